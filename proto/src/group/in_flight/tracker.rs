@@ -67,8 +67,12 @@ impl OffsetTracker {
     /// Marks a record as finished. Returns `false` if it was not in flight.
     #[inline]
     pub fn finish(&mut self, offset: i64) -> bool {
-        let Some(at) = self.position(offset) else { return false };
-        self.runs[at].is_finished = true;
+        if self.runs.front().is_some_and(|run| run.first == offset) {
+            self.runs.pop_front();
+        } else {
+            let Some(at) = self.position(offset) else { return false };
+            self.runs[at].is_finished = true;
+        }
         self.unfinished -= 1;
         while self.runs.front().is_some_and(|run| run.is_finished) {
             self.runs.pop_front();

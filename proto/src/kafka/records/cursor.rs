@@ -23,14 +23,29 @@ pub struct RecordCursor {
     base_offset: i64,
     next_offset: i64,
     form: Form,
+    usual: Usual,
 }
+
+/// What the fast path needs of the batch, prepared once. The default admits no record.
+#[derive(Debug, Clone, Copy, Default)]
+struct Usual {
+    /// The first offset delta that is not skipped, and how many follow from there.
+    first_delta: u32,
+    deltas: u32,
+    base_timestamp: i64,
+    /// Zero if the broker has set one time for all records, and otherwise all ones.
+    time_mask: i64,
+}
+
+/// The most bytes before a usual record's key: the attributes, and four numbers of three bytes.
+const USUAL_HEAD: usize = 13;
 
 type Walked = Result<RawRecord, RecordsError>;
 
 impl RecordCursor {
     pub(super) fn new(payload: Bytes, count: u32, form: Form, base_offset: i64, next_offset: i64) -> Self {
-        let (at, from, position) = (0, i64::MIN, base_offset);
-        Self { payload, at, left: count, from, position, base_offset, next_offset, form }
+        let (at, from, position, usual) = (0, i64::MIN, base_offset, Usual::default());
+        Self { payload, at, left: count, from, position, base_offset, next_offset, form, usual }.from(from)
     }
 
     /// Skips the records below `offset`, which is much cheaper than decoding them.
@@ -43,6 +58,18 @@ impl RecordCursor {
     pub fn skip_below(&mut self, offset: i64) {
         self.from = offset;
         self.position = self.position.max(offset);
+        if let Form::Batch { base_timestamp, log_append_time } = self.form
+            && i32::try_from(self.payload.len()).is_ok()
+        {
+            let delta =
+                |offset: i64| offset.saturating_sub(self.base_offset).clamp(0, i32::MAX.into()) as u32;
+            self.usual = Usual {
+                first_delta: delta(offset),
+                deltas: delta(self.next_offset).saturating_sub(delta(offset)),
+                base_timestamp: log_append_time.unwrap_or(base_timestamp),
+                time_mask: if log_append_time.is_some() { 0 } else { -1 },
+            };
+        }
     }
 
     /// The payload that the records point into.
@@ -78,29 +105,35 @@ impl RecordCursor {
     }
 
     /// The fast path of [`Self::next`], for a well-formed record of magic 2 that is not skipped, and whose lengths and
-    /// deltas are below 2^20. In any other case it returns `None` without advancing; call [`Self::next`] then.
+    /// deltas are below 2^20. In any other case, and for a last record of under 13 bytes, it returns `None` without
+    /// advancing; call [`Self::next`] then.
     ///
     /// Without an error case, the record stays in registers until the caller stores it.
     #[inline(always)]
     pub fn next_usual(&mut self) -> Option<RawRecord> {
-        let Form::Batch { base_timestamp, log_append_time } = self.form else { return None };
-        let left = self.left.checked_sub(1)?;
-        // these numbers are in zigzag form: twice the value, and odd if it is negative
-        let (length, start) = small(&self.payload, self.at)?;
-        let end = start + length / 2;
-        let bytes = self.payload.get(..end).filter(|_| u32::try_from(end).is_ok())?;
-        let (time, at) = small(bytes, start + 1)?;
-        let (delta, at) = small(bytes, at)?;
-        let (key, at) = usual_field(bytes, at)?;
-        let (value, at) = usual_field(bytes, at)?;
-        let (headers, header_count) =
-            if matches!(bytes.get(at..)?, [0]) { (None, 0) } else { headers(bytes, at)? };
-        let offset = self.base_offset.checked_add(delta as i64 / 2)?;
-        if (length | delta) & 1 != 0 || offset < self.from || offset >= self.next_offset {
+        let (bytes, usual, left) = (&*self.payload, &self.usual, self.left.checked_sub(1)?);
+        // an array needs no bounds check for each byte
+        let head: &[u8; USUAL_HEAD] = bytes.get(self.at..)?.first_chunk()?;
+        let (length, at) = small(head, 0)?;
+        let end = (self.at + at).wrapping_add(unsigned(length) as usize);
+        let (time, at) = small(head, at + 1)?;
+        let timestamp = usual.base_timestamp.wrapping_add(zigzag64(time as u64) & usual.time_mask);
+        let (delta, at) = small(head, at)?;
+        if unsigned(delta).wrapping_sub(usual.first_delta) >= usual.deltas {
             return None;
         }
+        let offset = self.base_offset + i64::from(unsigned(delta));
+        let (length, at) = small(head, at)?;
+        let (key, at) = usual_field(length, self.at + at)?;
+        let (length, at) = small(bytes, at)?;
+        let (value, at) = usual_field(length, at)?;
+        // either check also shows that the earlier fields lie within the record
+        let (headers, header_count) = if bytes.get(at) == Some(&0) && at + 1 == end {
+            (None, 0)
+        } else {
+            headers_apart(bytes.get(..end)?, at)?
+        };
         (self.left, self.at, self.position) = (left, end, offset + 1);
-        let timestamp = log_append_time.unwrap_or(base_timestamp.wrapping_add(zigzag64(time as u64)));
         Some(RawRecord { offset, timestamp, key, value, headers, header_count })
     }
 
@@ -211,17 +244,26 @@ fn field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
     Some((Some(Range32::new(start, end)?), end))
 }
 
-/// Like [`field`], for a short field. The caller must check that the field ends within `bytes`, and those within 4 GiB.
+/// Decodes a small zigzag number. A negative one becomes 2^31 or more, which no usual length or delta is.
 #[inline(always)]
-fn usual_field(bytes: &[u8], at: usize) -> Option<(Option<Range32>, usize)> {
-    match small(bytes, at)? {
-        (1, start) => Some((None, start)),
-        (length, start) if length & 1 == 0 => {
-            let end = start + length / 2;
-            Some((Some(Range32::new(start as u32 as usize, end as u32 as usize)?), end))
-        }
-        _ => None,
+fn unsigned(zigzag: usize) -> u32 {
+    (zigzag as u32).rotate_right(1)
+}
+
+/// Like [`field`], given the zigzag `length` of a field in a payload below 2 GiB. The caller must check the end.
+#[inline(always)]
+fn usual_field(length: usize, start: usize) -> Option<(Option<Range32>, usize)> {
+    if length & 1 != 0 {
+        return (length == 1).then_some((None, start));
     }
+    let end = start + length / 2;
+    Some((Some(Range32::new(start as u32 as usize, end as u32 as usize)?), end))
+}
+
+/// Keeps the loop of [`headers`] from taking the fast path's registers.
+#[inline(never)]
+fn headers_apart(bytes: &[u8], at: usize) -> Option<(Option<Range32>, u32)> {
+    headers(bytes, at)
 }
 
 /// Checks that the headers end exactly where the record does. Returns their range and count.

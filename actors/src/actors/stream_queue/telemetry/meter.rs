@@ -51,7 +51,7 @@ struct Counters {
 impl Meter {
     /// Counts a call that `began` at this time of the lease's clock, and ends now. Returns the time.
     #[inline]
-    pub(crate) fn ended(&self, began: u64) -> u64 {
+    fn ended(&self, began: u64) -> u64 {
         let now = clock::lease_nanos();
         self.observe(now.saturating_sub(began));
         now
@@ -68,7 +68,7 @@ impl Meter {
 
     #[inline]
     fn observe(&self, nanos: u64) {
-        let micros = nanos.saturating_add(500) / 1_000;
+        let micros = rounded_micros(nanos);
         self.0.buckets[BOUNDS.iter().take_while(|bound| **bound < micros).count()].fetch_add(1, Relaxed);
         if micros > 0 {
             self.0.micros.fetch_add(micros, Relaxed);
@@ -89,6 +89,66 @@ impl Meter {
             errors: self.0.errors.load(Relaxed),
             retries: self.0.retries.load(Relaxed),
         }
+    }
+}
+
+#[inline]
+fn rounded_micros(nanos: u64) -> u64 {
+    nanos.saturating_add(500) / 1_000
+}
+
+/// Times calls that overlap, on the precise clock. It reports those of the first bucket together.
+pub(crate) struct CallTimer {
+    meter: Meter,
+    /// The number and the total duration of the unreported calls.
+    calls: u64,
+    micros: u64,
+    /// When a call has just ended, which also serves as the beginning of the call that takes its place.
+    ended: Option<u64>,
+}
+
+impl CallTimer {
+    pub(crate) fn new(meter: &Meter) -> Self {
+        Self { meter: meter.clone(), calls: 0, micros: 0, ended: None }
+    }
+
+    /// The time at which a call begins.
+    #[inline]
+    pub(crate) fn begin(&mut self) -> u64 {
+        self.ended.take().unwrap_or_else(clock::lease_nanos)
+    }
+
+    /// Counts a call that `began` at this time, and ends now.
+    #[inline]
+    pub(crate) fn end(&mut self, began: u64) {
+        let nanos = self.ended.insert(clock::lease_nanos()).saturating_sub(began);
+        match rounded_micros(nanos) {
+            micros if micros <= BOUNDS[0] => {
+                (self.calls, self.micros) = (self.calls + 1, self.micros + micros)
+            }
+            _ => self.meter.observe(nanos),
+        }
+    }
+
+    /// Notes that other work may take time before the next call begins.
+    #[inline]
+    pub(crate) fn interrupt(&mut self) {
+        self.ended = None;
+    }
+
+    /// Ends a poll.
+    pub(crate) fn rest(&mut self) {
+        self.interrupt();
+        if self.calls > 0 {
+            self.meter.0.buckets[0].fetch_add(std::mem::take(&mut self.calls), Relaxed);
+            self.meter.0.micros.fetch_add(std::mem::take(&mut self.micros), Relaxed);
+        }
+    }
+}
+
+impl Drop for CallTimer {
+    fn drop(&mut self) {
+        self.rest();
     }
 }
 

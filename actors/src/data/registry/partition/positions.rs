@@ -167,6 +167,7 @@ impl Positions {
     }
 
     /// The first offset that is not handled.
+    #[inline]
     pub(crate) fn acked(&self) -> i64 {
         self.acked.load(Acquire)
     }

@@ -124,11 +124,24 @@ where
         if !self.windows.has_room() {
             return self.await_room(task);
         }
-        if ready!(self.intake.poll_gate(task))
-            && let Some(taken) = self.take()
-        {
+        if !ready!(self.intake.poll_gate(task)) {
+            return Poll::Ready(());
+        }
+        if self.run.as_ref().is_none_or(|(run, taken)| *taken == run.size().records) {
+            // reading takes time, so the next step checks the gate again
+            self.run = self.intake.read(self.run_size).map(|run| (run, 0));
+            self.pending.timer.interrupt();
+            self.refills = self.run.is_some();
+        } else if let Some(taken) = self.take() {
             self.owed_to_new = self.owed_to_new.saturating_sub(1);
-            self.deliver(taken, act, ctx);
+            if taken.attempts.ended_handler {
+                self.deliver(taken, act, ctx);
+            } else {
+                self.intake.claims.called(taken.extent());
+                self.call(taken, act, ctx);
+            }
+        } else {
+            self.pending.timer.interrupt();
         }
         Poll::Ready(())
     }
@@ -164,12 +177,9 @@ where
         Poll::Ready(())
     }
 
-    /// Takes the turn's next record, and returns it if it can start now.
+    /// Takes the run's next record, and returns it if it can start now.
     #[inline]
     fn take(&mut self) -> Option<Box<Taken>> {
-        if self.run.as_ref().is_none_or(|(run, taken)| *taken == run.size().records) {
-            self.run = self.intake.read(self.run_size).map(|run| (run, 0));
-        }
         let (run, index) = self.run.as_mut()?;
         let mut taken = Box::new(Taken {
             record: run.record(*index),
@@ -222,6 +232,7 @@ where
     }
 
     /// Releases or discards what the handler has emitted for the record, and applies the result.
+    #[inline]
     fn answered(&mut self, taken: Box<Taken>, result: HandlerResult) {
         let (extent, claim, offset) = (taken.extent(), taken.claim(), taken.record.offset());
         self.windows.answered(&taken);
@@ -242,6 +253,7 @@ where
     #[cold]
     fn failed(&mut self, mut taken: Box<Taken>, error: Option<&HandlerError>) {
         taken.renew();
+        self.pending.timer.interrupt();
         match self.intake.failed(&taken.record, taken.extent(), &mut taken.attempts, error) {
             Some(awaited) => self.pending.wait(taken, awaited),
             None => self.retire(&taken),
@@ -264,6 +276,7 @@ where
             self.windows.review().into_iter().for_each(|extent| self.intake.forget(extent));
         }
         self.intake.rest();
+        self.pending.timer.rest();
         Poll::Pending
     }
 }

@@ -113,6 +113,7 @@ where
     }
 
     fn call(&mut self, work: Work, records: Vec<Record<D::Output>>, act: &mut H, ctx: &mut Context<H>) {
+        self.pending.timer.interrupt();
         if let Some((work, result)) = self.pending.call(work, Gathered::new(records), act, ctx) {
             self.ended(work, Outcome::Answer(result));
         }
@@ -158,8 +159,7 @@ where
                 return Poll::Ready(());
             }
             work += 1 + records;
-            // an async call starts with its first poll, which must follow the check of its gates directly
-            let is_spent = (work >= WORK_PER_POLL || !has_budget_remaining()) && !this.pending.has_new();
+            let is_spent = work >= WORK_PER_POLL || !has_budget_remaining();
             // deliver nothing while the handler is in `ctx.wait` or is stopping
             if is_spent || ctx.waiting() {
                 task.waker().wake_by_ref();
@@ -167,6 +167,7 @@ where
             }
         }
         this.batches.intake.rest();
+        this.pending.timer.rest();
         Poll::Pending
     }
 }

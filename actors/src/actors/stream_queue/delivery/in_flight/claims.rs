@@ -245,10 +245,16 @@ impl Claims {
         let Some(claim) = self.current(extent.origin) else { return Gate::Halted };
         let gate = if may_drain { claim.open_to_finish() } else { claim.open() };
         if gate == Gate::Open {
-            claim.running += extent.records as usize;
-            self.running.store(self.running.load(Relaxed) + extent.records, Relaxed);
+            self.called(extent);
         }
         gate
+    }
+
+    /// Like [`open`](Self::open), directly after the claim's [gate](Self::gate) was found open.
+    #[inline]
+    pub(crate) fn called(&mut self, extent: Extent) {
+        self.claims[extent.origin.key as usize].running += extent.records as usize;
+        self.running.store(self.running.load(Relaxed) + extent.records, Relaxed);
     }
 
     /// Notes that the handler has returned a result. The hold lasts until [`rest`](Self::rest).

@@ -12,7 +12,7 @@ use super::slots::Slots;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
 use crate::actors::stream_queue::telemetry::handler_span::{self, Spanned};
-use crate::base::clock;
+use crate::actors::stream_queue::telemetry::meter::CallTimer;
 use crate::data::record::HandlerResult;
 use crate::data::registry::{OwnedPartition, Round};
 
@@ -77,6 +77,7 @@ enum State<H: Actor> {
 pub(crate) struct Pending<H: Actor, T> {
     slots: Slots<(T, State<H>)>,
     handling: Arc<Handling>,
+    pub(crate) timer: CallTimer,
     calls: usize,
     /// The slot whose call is being made or polled, which is at fault if the handler ends now.
     active: Option<usize>,
@@ -84,7 +85,8 @@ pub(crate) struct Pending<H: Actor, T> {
 
 impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
     pub(crate) fn new(handling: &Arc<Handling>) -> Self {
-        Self { slots: Slots::default(), handling: Arc::clone(handling), calls: 0, active: None }
+        let timer = CallTimer::new(&handling.meter);
+        Self { slots: Slots::default(), handling: Arc::clone(handling), timer, calls: 0, active: None }
     }
 
     /// Registers the task to wake when a call or a wait can continue.
@@ -102,7 +104,8 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         self.slots.has_new()
     }
 
-    /// Calls the handler, and returns the result if it has one at once.
+    /// Calls the handler, and returns the result if it has one at once. An async call starts with its first poll,
+    /// so that poll follows the caller's check of the gate directly.
     #[inline]
     pub(crate) fn call<M>(
         &mut self,
@@ -115,26 +118,36 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         M: Message<Result = HandlerResult> + Spanned,
         H: Handler<M, Result: 'static>,
     {
-        let (slot, began) = (self.slots.insert((records, State::Calling)), clock::lease_nanos());
+        let (slot, began) = (self.slots.insert((records, State::Calling)), self.timer.begin());
         self.active = Some(slot);
         let answer = match handler_span::is_wanted() {
             true => handler_span::in_span(act, message, ctx, &self.handling),
             false => Answer::of(act.handle(message, ctx), ctx),
         };
-        self.active = None;
-        match answer {
-            Answer::Now(result) => {
-                self.handling.meter.ended(began);
-                Some((self.slots.take(slot).0, result))
-            }
+        let polled = match answer {
+            Answer::Now(result) => Poll::Ready(result),
             Answer::Later(later) => {
-                let ((_, state), _) = self.slots.get_mut(slot);
+                let ((_, state), waker) = self.slots.get_mut(slot);
                 *state = State::Called(later.within(self.handling.timeout), began);
-                self.slots.poll_soon(slot);
-                self.calls += 1;
-                None
+                match state {
+                    State::Called(later, _) if !ctx.waiting() => {
+                        later.poll_inline(act, ctx, &mut Task::from_waker(waker))
+                    }
+                    // nothing of the handler runs while it is in `ctx.wait` or is stopping
+                    _ => {
+                        self.slots.poll_soon(slot);
+                        Poll::Pending
+                    }
+                }
             }
-        }
+        };
+        self.active = None;
+        let Poll::Ready(result) = polled else {
+            self.calls += 1;
+            return None;
+        };
+        self.timer.end(began);
+        Some((self.slots.take(slot).0, result))
     }
 
     pub(crate) fn wait(&mut self, records: T, what: Awaited) {
@@ -148,10 +161,11 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         let slot = self.slots.next_woken()?;
         let ((_, state), waker) = self.slots.get_mut(slot);
         let task = &mut Task::from_waker(waker);
+        self.timer.interrupt();
         self.active = Some(slot);
         let outcome = match state {
             State::Called(later, began) => later.poll_inline(act, ctx, task).map(|result| {
-                self.handling.meter.ended(*began);
+                self.timer.end(*began);
                 self.calls -= 1;
                 Outcome::Answer(result)
             }),
@@ -168,7 +182,7 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         let is_alone = self.slots.len() == 1;
         let cancel = |(slot, (records, state))| {
             if let State::Called(_, began) = state {
-                self.handling.meter.ended(began);
+                self.timer.end(began);
             }
             let part = match (self.active, state) {
                 (Some(active), _) if active == slot => Part::Cause,

@@ -114,10 +114,13 @@ impl PartitionClaim {
     ///
     /// A successful [`Flush`] acknowledges all deferred records, so the receipt may be dropped. If the actor ends first,
     /// its successor receives the first deferred record and all later ones again.
+    #[inline]
     pub fn defer<T>(&self, record: &Record<T>) -> Receipt {
-        let offset = record.offset();
-        let Some((claim, attempt)) = record.source().filter(|(it, _)| it.topic_partition == self.partition)
-        else {
+        let (offset, TopicPartition { topic, partition, .. }) = (record.offset(), &self.partition);
+        let is_own = |it: &TopicPartition| {
+            it.partition == *partition && (Arc::ptr_eq(&it.topic, topic) || it.topic == *topic)
+        };
+        let Some((claim, attempt)) = record.source().filter(|(it, _)| is_own(&it.topic_partition)) else {
             return Receipt { claim: Weak::new(), attempt: Attempt::default(), offset };
         };
         claim.positions.defer(offset, attempt);

@@ -114,9 +114,7 @@ where
 
     /// Lets the running call finish, and starts no other.
     fn finish_record(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
-        if matches!(self.driver.state, State::Handling(_)) {
-            let _ = Driver::wait(&mut self.driver, act, ctx, task);
-        }
+        let _ = self.driver.poll_call(act, ctx, task);
         let _ = self.driver.rest(task);
         if self.claim.gate.is_held() { Poll::Pending } else { Poll::Ready(()) }
     }

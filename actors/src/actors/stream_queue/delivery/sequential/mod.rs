@@ -170,7 +170,7 @@ where
         if let Step::Delivered(Ok(answer)) = step {
             self.stopwatch.called(reader.delivered_at());
             let result = ready!(self.result_of(answer, act, ctx, task));
-            return Poll::Ready(self.answered(result) && !is_traced);
+            return Poll::Ready(self.answered(result));
         }
         match step {
             Step::Delivered(Ok(_)) => {}
@@ -271,29 +271,35 @@ where
         task: &mut Task<'_>,
     ) -> Poll<Flow> {
         *left -= 1;
-        if !matches!(self.state, State::Reading) {
-            return self.wait(act, ctx, task);
-        }
-        if ready!(self.read(act, ctx, task)) {
+        let has_succeeded = match self.state {
+            State::Reading => ready!(self.read(act, ctx, task)),
+            State::Handling(_) => ready!(self.poll_call(act, ctx, task)),
+            State::Asking(_) | State::Fenced(_) => return self.wait(task),
+        };
+        if has_succeeded && !handler_span::is_wanted() {
             ready!(self.read_on(left, act, ctx, task));
         }
         Poll::Ready(Flow::GoOn)
     }
 
+    /// Polls the pending call, if there is one. Returns whether a call has succeeded.
+    #[inline(always)]
+    fn poll_call(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<bool> {
+        let State::Handling(later) = &mut self.state else { return Poll::Ready(false) };
+        let result = ready!(later.poll_inline(act, ctx, task));
+        self.stopwatch.answered();
+        self.state = State::Reading;
+        Poll::Ready(self.answered(result))
+    }
+
     #[inline(never)]
-    fn wait(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<Flow> {
+    fn wait(&mut self, task: &mut Task<'_>) -> Poll<Flow> {
         match &mut self.state {
-            State::Reading => {}
+            State::Reading | State::Handling(_) => {}
             State::Asking(request) => match ready!(Pin::new(request).poll(task)) {
                 Ok(Some(chunk)) => self.begin(chunk),
                 _ => return Poll::Ready(Flow::End),
             },
-            State::Handling(later) => {
-                let result = ready!(later.poll_inline(act, ctx, task));
-                self.stopwatch.answered();
-                self.state = State::Reading;
-                self.answered(result);
-            }
             State::Fenced(delay) => {
                 ready!(delay.as_mut().poll(task));
                 self.state = State::Reading;
