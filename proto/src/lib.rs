@@ -16,6 +16,8 @@
 #[cfg(feature = "avro")]
 #[doc(hidden)]
 pub mod avro;
+#[doc(hidden)]
+pub mod collections;
 pub mod config;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod group;

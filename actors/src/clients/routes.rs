@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 
+use kafka_troupe_proto::collections::SharedSort;
 use tokio::net::{TcpStream, lookup_host};
 
 use crate::base::retry::{SHORT_WAIT, first_success};
@@ -22,7 +23,7 @@ impl Routes {
 
     async fn connect_any(&self, host: &str, mut addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
         let last = lock(&self.0).get(host).copied();
-        addresses.sort_by_key(|it| Some(it.ip()) != last);
+        addresses.shared_sort_by_key(|it| Some(it.ip()) != last);
         let attempt =
             |address| async move { TcpStream::connect(address).await.map(|stream| (address, stream)) };
         let connected = first_success(addresses, SHORT_WAIT, attempt).await;

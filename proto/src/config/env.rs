@@ -9,6 +9,7 @@ use super::strays::Previous;
 use super::{
     ConfigError, ConfigErrors, ConsumerConfig, ConsumerConfigBuilder, Parsed, PropertyNotice, Secret,
 };
+use crate::collections::CollectTree;
 
 /// The variables that a builder has read.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +54,7 @@ impl ConsumerConfigBuilder {
         // sorted, so that the result does not depend on the order of the environment
         let named =
             variables.into_iter().map(|(name, value)| (name.as_ref().to_string_lossy().into_owned(), value));
-        for (name, value) in named.collect::<BTreeMap<_, _>>() {
+        for (name, value) in named.collect_tree::<BTreeMap<_, _>>() {
             let Some(rest) = name.strip_prefix(&prefix) else { continue };
             let (key, text) = (key_of(rest), value.as_ref().to_string_lossy());
             let is_known = keys().any(|known| known == key) || !matches!(Known::of(&key), Known::No);

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::property::{Known, advice, keys};
+use crate::collections::CollectTree;
 use crate::input;
 use crate::secrets::{HIDDEN, is_secret, sets_a_secret};
 
@@ -71,5 +72,5 @@ pub(super) fn after_unfinished_comments(text: &str) -> BTreeSet<usize> {
         }
         _ => std::mem::take(&mut is_open).then_some(number),
     };
-    input::lines(text).filter_map(follows).collect()
+    input::lines(text).filter_map(follows).collect_tree()
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 
 /// Offsets by partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
@@ -52,7 +53,7 @@ impl Copying {
         let is_behind = |key: &TopicPartition| self.owners.contains_key(key) && !self.to.contains_key(key);
         let one_sided: Vec<_> = from().map(|(key, _)| key).filter(|key| is_behind(key)).cloned().collect();
         match self.members.is_empty() || one_sided.is_empty() {
-            true => Ok(from().map(|(key, offset)| (key.clone(), self.step(key, *offset))).collect()),
+            true => Ok(from().map(|(key, offset)| (key.clone(), self.step(key, *offset))).collect_tree()),
             false => Err(one_sided),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::collections::CollectTree;
 use crate::zk::ConsumerThreadId;
 use crate::zk::registration::Subscription;
 use crate::zk::topic_filter::TopicFilterError;
@@ -31,13 +32,13 @@ impl Member {
     ) -> Result<Self, TopicFilterError> {
         let topics = match subscription {
             Subscription::Static(topics) => {
-                topics.iter().map(|(topic, n)| (topic.as_str().into(), *n)).collect()
+                topics.iter().map(|(topic, n)| (topic.as_str().into(), *n)).collect_tree()
             }
             Subscription::WhiteList { streams, .. } | Subscription::BlackList { streams, .. } => {
                 let filter = subscription.topic_filter().transpose()?;
                 let allowed =
                     all.iter().filter(|topic| filter.as_ref().is_some_and(|f| f.allows(topic, kept_out)));
-                allowed.map(|topic| (topic.as_str().into(), *streams)).collect()
+                allowed.map(|topic| (topic.as_str().into(), *streams)).collect_tree()
             }
         };
         Ok(Self { id: id.into(), topics })
@@ -68,12 +69,12 @@ impl GroupSnapshot {
             .iter()
             .filter_map(|member| member.topics.get(topic).map(|streams| (member, *streams)))
             .flat_map(|(member, streams)| (0..streams).map(|index| ConsumerThreadId::new(&member.id, index)))
-            .collect()
+            .collect_tree()
     }
 
     /// Every topic that any member subscribes to.
     pub fn subscribed_topics(&self) -> BTreeSet<Arc<str>> {
-        self.members.iter().flat_map(|member| member.topics.keys().cloned()).collect()
+        self.members.iter().flat_map(|member| member.topics.keys().cloned()).collect_tree()
     }
 
     /// The partitions of a topic, ascending; empty when it does not exist.

@@ -6,6 +6,7 @@
 use super::error_code::ErrorCode;
 use super::frame::{ApiKey, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
+use crate::collections::CollectTree;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -81,7 +82,7 @@ impl ApiVersions {
 
 impl FromIterator<(i16, VersionRange)> for ApiVersions {
     fn from_iter<I: IntoIterator<Item = (i16, VersionRange)>>(ranges: I) -> Self {
-        Self { by_api: ranges.into_iter().collect() }
+        Self { by_api: ranges.into_iter().collect_tree() }
     }
 }
 

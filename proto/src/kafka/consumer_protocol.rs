@@ -5,6 +5,7 @@
 
 use super::wire::{Reader, WireError, WireProblem, Writer};
 use crate::TopicPartition;
+use crate::collections::SharedSort;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -129,7 +130,7 @@ fn write_partitions<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) {
     let mut partitions = Vec::from_iter(partitions);
-    partitions.sort_unstable();
+    partitions.shared_sort();
     let topics: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).collect();
     out.array(what, &topics, |out, partitions| {
         out.string(what, &partitions[0].topic);

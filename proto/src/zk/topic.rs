@@ -3,6 +3,8 @@
 use serde_json::Value;
 use thiserror::Error;
 
+use crate::collections::SharedSort;
+
 /// A topic node that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("/brokers/topics/{topic} cannot be read: {reason}")]
@@ -31,7 +33,7 @@ pub fn partition_ids(topic: &str, data: &[u8]) -> Result<Vec<i32>, TopicError> {
     };
     let parse = |key: &String| key.parse().map_err(|_| error(format!("partition {key:?} is not a number")));
     let mut ids = partitions.keys().map(parse).collect::<Result<Vec<i32>, _>>()?;
-    ids.sort_unstable();
+    ids.shared_sort();
     Ok(ids)
 }
 

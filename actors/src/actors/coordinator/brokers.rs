@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::GroupProtocol;
 use kafka_troupe_proto::group::start::Evidence;
 use kafka_troupe_proto::group::{Effect, Generation, Grant, Input, Phase, SessionNumber};
@@ -59,7 +60,7 @@ fn number(session: SessionEpoch) -> SessionNumber {
 /// The topics to subscribe to. A KIP-848 coordinator refuses a whole heartbeat that lists a denied topic, and a classic
 /// leader with other ACLs would assign partitions that this member cannot read.
 fn allowed(topics: &Topics) -> BTreeSet<Arc<str>> {
-    topics.iter().filter(|(_, topic)| !topic.is_denied).map(|(name, _)| Arc::clone(name)).collect()
+    topics.iter().filter(|(_, topic)| !topic.is_denied).map(|(name, _)| Arc::clone(name)).collect_tree()
 }
 
 /// Reads the brokers and this member's topics. The group coordinator knows the other members.
@@ -77,7 +78,7 @@ fn read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
         let filtered = parts.subscription.topic_filter().is_some();
         let names = if filtered { reading.names(&parts.config).await? } else { Vec::new() };
         let own = own_member(&parts, &names)?;
-        let topics = reading.topics(own.topics.keys().cloned().collect(), &before).await?;
+        let topics = reading.topics(own.topics.keys().cloned().collect_tree(), &before).await?;
         Ok(Read { members: vec![own], brokers: reading.brokers().await?, topics, filtered })
     }
 }
@@ -87,13 +88,13 @@ impl Backend for BrokerGroup {
     fn recover(&mut self, core: &mut Core, ctx: &mut Ctx) {
         let claims = core.parts.registry.committable();
         let session = claims.first().map(|claim| claim.epoch);
-        self.adopted = claims.iter().map(|it| (it.topic_partition.clone(), it.renewed())).collect();
+        self.adopted = claims.iter().map(|it| (it.topic_partition.clone(), it.renewed())).collect_tree();
         Self::after(Arc::clone(&core.parts).stop_inherited(), ctx, move |this, core, generation, ctx| {
             core.recovering = false;
             if let Some(session) = session {
                 let claims = this.adopted.iter().filter(|(_, claim)| claim.epoch == session);
                 let claims = claims.map(|(tp, claim)| (tp.clone(), claim.thread.clone()));
-                core.machine.adopt_claims(number(session), generation, claims.collect());
+                core.machine.adopt_claims(number(session), generation, claims.collect_tree());
                 core.session = session;
             }
             this.lose_unless(core, core.parts.membership.identity().map(|it| it.session), ctx);

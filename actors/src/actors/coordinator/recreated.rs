@@ -22,6 +22,7 @@
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 
 use super::topics::{Incarnation, Topic, Topics};
 use super::{Core, Ctx, spawn};
@@ -51,7 +52,7 @@ impl Core {
     pub(super) fn read_topics_while_leaving(&self, ctx: &mut Ctx) {
         let (source, session, before) = (self.source.clone(), self.session, self.topics.clone());
         let read = async move {
-            source.open(session).await?.topics(before.keys().cloned().collect(), &before).await
+            source.open(session).await?.topics(before.keys().cloned().collect_tree(), &before).await
         };
         spawn(read, ctx, |read, this, _| match read {
             Ok(topics) => this.core.apply_topics(topics, this.core.filtered),

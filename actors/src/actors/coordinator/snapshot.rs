@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::{GroupSnapshot, Member};
 
 use super::{CoordinatorParts, Core, Topics};
@@ -21,7 +22,8 @@ impl Core {
     /// Applies the brokers and topics of a read, and returns the machine's view of it.
     pub(super) fn apply(&mut self, Read { members, brokers, topics, filtered }: Read) -> GroupSnapshot {
         let partitions = topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone()));
-        let snapshot = GroupSnapshot { members, partitions: partitions.collect(), brokers: brokers.len() };
+        let snapshot =
+            GroupSnapshot { members, partitions: partitions.collect_tree(), brokers: brokers.len() };
         self.set_brokers(brokers);
         self.apply_topics(topics, filtered);
         snapshot

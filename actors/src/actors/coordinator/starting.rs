@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::start::{self, Origin, Survey};
 use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
@@ -211,7 +212,8 @@ impl RebalanceCoordinator {
         ready: Vec<Ready>,
         ctx: &mut Ctx,
     ) {
-        let positions = ready.iter().map(|it| (it.start.partition.clone(), it.position.offset)).collect();
+        let positions =
+            ready.iter().map(|it| (it.start.partition.clone(), it.position.offset)).collect_tree();
         let assignment = match (self.core.machine.grant(), self.backend.peers()) {
             (None, Some(peers)) => Arc::clone(peers.plan()),
             _ => Arc::new(self.core.machine.plan().clone()),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use actix::prelude::*;
 use futures_util::future::try_join_all;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::group::{Input, Phase, Reason};
@@ -153,7 +154,7 @@ impl Reading {
             metadata.do_send(Watch(wanted.clone()));
         }
         let topics = try_join_all(wanted.iter().map(|name| self.topic(name, before.get(name)))).await?;
-        Ok(wanted.into_iter().zip(topics).collect())
+        Ok(wanted.into_iter().zip(topics).collect_tree())
     }
 
     async fn topic(&self, name: &Arc<str>, before: Option<&Topic>) -> Result<Topic, String> {

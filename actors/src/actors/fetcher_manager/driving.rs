@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::CollectTree;
+
 use super::*;
 use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
 use crate::actors::fetcher_manager::placements::{Found, InDoubt, Reported};
@@ -248,7 +250,7 @@ impl FetcherManager {
     pub(super) fn registered(&mut self, brokers: Vec<BrokerAddress>, ctx: &mut Context<Self>) {
         self.client.cluster.set(&brokers);
         let before = std::mem::take(&mut self.registered);
-        self.registered = brokers.into_iter().map(|broker| (broker.id, broker)).collect();
+        self.registered = brokers.into_iter().map(|broker| (broker.id, broker)).collect_tree();
         if before.keys().any(|id| !self.registered.contains_key(id)) {
             self.refresh_in(self.settings.leader_backoff, ctx);
         } else if self.refreshing.is_none() {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{
     EpochEnd, EpochPartition, EpochTopic, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -52,7 +53,7 @@ pub(super) async fn current_epochs(
     in_doubt: impl Iterator<Item = &InDoubt>,
 ) -> Result<BTreeSet<TopicPartition>, ConnectionError> {
     let ends = ask(leader, in_doubt.filter_map(|it| Some((it, it.epoch?)))).await?;
-    Ok(ends.into_iter().filter(|(_, end)| end.error.is_ok()).map(|(key, _)| key).collect())
+    Ok(ends.into_iter().filter(|(_, end)| end.error.is_ok()).map(|(key, _)| key).collect_tree())
 }
 
 async fn ask(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::{Assignor, ConsumerConfig, GroupProtocol};
 use kafka_troupe_proto::group::broker_assignor::Subscriber;
 use kafka_troupe_proto::group::membership::{
@@ -145,7 +146,7 @@ impl Exchange<'_> {
             Some(group) if &*group.state == "Stable" => {
                 let shares =
                     group.members.into_iter().flat_map(|it| ConsumerAssignment::decode(it.assignment));
-                Response::Described(Some(shares.flat_map(|it| it.partitions).collect()))
+                Response::Described(Some(shares.flat_map(|it| it.partitions).collect_tree()))
             }
             _ => Response::Described(None),
         })
@@ -206,7 +207,7 @@ impl Exchange<'_> {
         Ok(match response.error {
             ErrorCode::None => {
                 let assignment = self.checked(ConsumerAssignment::decode(response.assignment))?;
-                Response::Synced(assignment.partitions.into_iter().collect())
+                Response::Synced(assignment.partitions.into_iter().collect_tree())
             }
             error => error.into(),
         })
@@ -220,7 +221,7 @@ impl Exchange<'_> {
             ErrorCode::None => Response::ConsumerHeartbeat {
                 epoch: response.epoch,
                 interval: u64::try_from(response.heartbeat_interval_ms).unwrap_or(0),
-                assignment: response.assignment.map(|topics| topics.into_iter().flat_map(ids).collect()),
+                assignment: response.assignment.map(|topics| topics.into_iter().flat_map(ids).collect_tree()),
             },
             code => Response::Error { code, message: response.message },
         })
@@ -248,8 +249,8 @@ fn subscriber(JoinedMember { member: id, instance, metadata }: JoinedMember) -> 
     Subscriber {
         id,
         instance_id: instance,
-        topics: subscription.topics.into_iter().collect(),
-        owned: subscription.owned.into_iter().collect(),
+        topics: subscription.topics.into_iter().collect_tree(),
+        owned: subscription.owned.into_iter().collect_tree(),
         generation: subscription.generation,
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 
 use super::CommitError;
 
@@ -68,6 +69,6 @@ impl FromIterator<(TopicPartition, Result<CommittedOffset, CommitError>)> for Co
     where
         I: IntoIterator<Item = (TopicPartition, Result<CommittedOffset, CommitError>)>,
     {
-        Self(outcomes.into_iter().collect())
+        Self(outcomes.into_iter().collect_tree())
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::fetch::{
     AbortedTransaction, FetchDecoder, FetchHead, FetchPart, FetchRequest, FetchedPartition,
@@ -156,7 +157,7 @@ impl FetchReader {
                         let mut to_begin = Vec::new();
                         if records_size > self.chunk_bytes {
                             to_begin = std::mem::take(&mut partition.aborted);
-                            to_begin.sort_by_key(|it| Reverse(it.first_offset));
+                            to_begin.shared_sort_by_key(|it| Reverse(it.first_offset));
                         }
                         Unread { partition, to_begin, left: records_size }
                     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, ListOffsetsRequest, ListOffsetsTopic};
 
@@ -54,7 +55,7 @@ pub(crate) async fn denied_topics(
         topics.into_iter().map(|topic| ListOffsetsTopic { topic, partitions: vec![(0, EARLIEST)] }).collect();
     let mut topics = connection.call(&ListOffsetsRequest { read_committed: false, topics }).await?.topics;
     topics.retain(|topic| topic.partitions.iter().any(|it| it.error == ErrorCode::TopicAuthorizationFailed));
-    Ok(topics.into_iter().map(|it| it.topic).collect())
+    Ok(topics.into_iter().map(|it| it.topic).collect_tree())
 }
 
 /// Returns the remedy to append to a permanent error of a commit, or an empty string.

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use tokio::time::sleep;
 
@@ -48,7 +49,7 @@ impl From<Unanswered> for String {
     fn from(Unanswered(errors): Unanswered) -> Self {
         let mut errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         // the order of the brokers rotates, and a changed text would be reported again
-        errors.sort();
+        errors.shared_sort();
         if errors.is_empty() { "no broker is known yet".to_owned() } else { errors.join("; ") }
     }
 }
@@ -81,9 +82,9 @@ impl ClusterClient {
         let mut all = lists.concat();
         let has_connection = |it: &BrokerAddress| it.id >= 0 && self.cluster.pool.has(it);
         if self.is_routine && all.iter().filter(|it| has_connection(it)).count() >= ENOUGH_BROKERS {
-            all.sort_by_key(|it| !has_connection(it));
+            all.shared_sort_by_key(|it| !has_connection(it));
         }
-        all.sort_by_key(|it| is_over || !is_last(it));
+        all.shared_sort_by_key(|it| is_over || !is_last(it));
         all
     }
 

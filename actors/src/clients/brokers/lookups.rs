@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
 use kafka_troupe_proto::kafka::frame::ApiKey;
@@ -93,7 +94,7 @@ impl ClusterClient {
         suspects: BTreeSet<i32>,
     ) -> Result<Arc<Leaders>, String> {
         let (mut brokers, named, without_topics) = (self.candidates(), Some(&topics), &OnceLock::new());
-        brokers.sort_by_key(|it| suspects.contains(&it.id));
+        brokers.shared_sort_by_key(|it| suspects.contains(&it.id));
         let request = |mut connection: Connection| async move {
             let is_old = connection.version_of::<MetadataRequest>()? == 0;
             connection.metadata(named).await.inspect_err(|error| {
@@ -139,7 +140,7 @@ impl ClusterClient {
         });
         let mut brokers = self.candidates();
         // an isolated former coordinator keeps naming itself, and a seed may be an alias of it
-        brokers.sort_by_key(|it| (last.is_some() && it.id < 0, Some(it.id) == last));
+        brokers.shared_sort_by_key(|it| (last.is_some() && it.id < 0, Some(it.id) == last));
         let request = |mut connection: Connection| async move { connection.coordinator(key).await };
         let (source, found) = self.race(brokers, SHORT_WAIT * 2, request).await?;
         self.rotate();

@@ -29,6 +29,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use actix::Message;
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::metadata::MetadataResponse;
 
@@ -69,7 +70,7 @@ impl BrokerAddress {
     pub(crate) fn listed(response: &MetadataResponse) -> Vec<Self> {
         let brokers = response.brokers.iter().filter_map(|it| Self::advertised(it.id, &it.host, it.port));
         let mut brokers: Vec<_> = brokers.collect();
-        brokers.sort_unstable_by_key(|broker| broker.id);
+        brokers.shared_sort_by_key(|broker| broker.id);
         brokers
     }
 

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::config::{Secret, Store, StoreSource, TlsConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::certificate::X509Certificate;
@@ -112,7 +113,7 @@ fn read_path(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
         return read_file(path, bytes);
     }
     let mut paths = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    paths.sort();
+    paths.shared_sort();
     paths.iter().filter(|path| path.is_file()).try_for_each(|path| {
         bytes.push(b'\n');
         read_file(path, bytes).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))

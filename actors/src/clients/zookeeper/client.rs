@@ -3,6 +3,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::zk::paths::CONSUMERS;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
@@ -148,7 +149,7 @@ impl<L: Library> ZkClient for Client<L> {
     fn children(&self, path: &str, watch: bool) -> ZkFuture<Vec<String>> {
         self.call(ZkCall::new("get children of", path), move |library, full| async move {
             let mut names = library.children(&full, watch).await?;
-            names.sort_unstable();
+            names.shared_sort();
             Ok(names)
         })
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::config::ServerAddress;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -105,7 +106,7 @@ impl Servers {
         // new addresses come first, in random order, so that members spread over the servers
         let mut all: Vec<_> = self.names.iter().flat_map(|name| &name.addresses).copied().collect();
         let random = RandomState::new();
-        all.sort_by_cached_key(|it| (self.queue.iter().position(|known| known == it), random.hash_one(it)));
+        all.shared_sort_by_key(|it| (self.queue.iter().position(|known| known == it), random.hash_one(it)));
         all.dedup();
         (self.queue, self.resolved_at) = (all.into(), Instant::now());
         failed
@@ -126,7 +127,7 @@ impl Servers {
             }
         }
         let rank = |address: &SocketAddr| reachable.iter().position(|it| it == address).unwrap_or(usize::MAX);
-        self.queue.make_contiguous().sort_by_key(rank);
+        self.queue.make_contiguous().shared_sort_by_key(rank);
     }
 
     /// Probes each server in turn for up to `patience`, until one grants a session. The error is that of the last.

@@ -18,6 +18,7 @@ use std::sync::{Arc, Weak};
 
 use dashmap::DashMap;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::group::start::TopicIdentity;
 
 pub use chunk::FetchedChunk;
@@ -219,7 +220,7 @@ fn in_order(
 ) -> Vec<Arc<OwnedPartition>> {
     let entries = maps.iter().flat_map(|map| map.iter()).filter(|entry| test(entry));
     let mut all: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
-    all.sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
+    all.shared_sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
     all
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::list_groups::ListGroupsRequest;
@@ -34,7 +35,7 @@ impl KafkaAdmin {
         &self,
         topics: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<(), AdminError> {
-        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(|name| name.as_ref().into()).collect();
+        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(|name| name.as_ref().into()).collect_tree();
         if topics.is_empty() {
             return Ok(());
         }

@@ -1,5 +1,6 @@
 //! Describes a broker-coordinated group of any type.
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::consumer_group_describe::{
     ConsumerGroupDescribeRequest, DescribedConsumerGroup,
 };
@@ -130,7 +131,7 @@ fn host(reported: &str) -> String {
 }
 
 fn in_order(mut members: Vec<KafkaMember>) -> Vec<KafkaMember> {
-    members.iter_mut().for_each(|member| member.partitions.sort_unstable());
-    members.sort_by(|one, other| one.id.cmp(&other.id));
+    members.iter_mut().for_each(|member| member.partitions.shared_sort());
+    members.shared_sort_by(|one, other| one.id.cmp(&other.id));
     members
 }

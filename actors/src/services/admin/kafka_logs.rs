@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::{Compression, TopicPartition};
@@ -119,7 +120,7 @@ impl KafkaAdmin {
         question: Question,
         deadline: Instant,
     ) -> Vec<(TopicPartition, Outcome)> {
-        let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect();
+        let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect_tree();
         let found = timeout_at(deadline, self.client.clone().leaders(topics, BTreeSet::new())).await;
         let found = found.unwrap_or_else(|_| Err("the brokers are not responding".to_owned()));
         let (mut outcomes, mut by_leader) = (Vec::new(), BTreeMap::new());

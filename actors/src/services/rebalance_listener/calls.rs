@@ -7,6 +7,7 @@ use std::time::Duration;
 use actix::dev::ToEnvelope;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::schemas::status::v1 as status;
@@ -106,7 +107,7 @@ impl RebalanceListener {
     /// Sends [`OwnershipLost`] for those of `partitions` that were started.
     pub(crate) fn lost(&self, call_context: CallContext, partitions: &BTreeSet<TopicPartition>, why: &str) {
         let partitions: BTreeSet<_> =
-            self.end(self.stopping(|tp| partitions.contains(tp))).into_iter().collect();
+            self.end(self.stopping(|tp| partitions.contains(tp))).into_iter().collect_tree();
         if !partitions.is_empty() {
             let CallContext { consumer_id, generation } = call_context;
             self.lost.do_send(OwnershipLost { consumer_id, generation, partitions, why: why.to_owned() });
@@ -230,9 +231,9 @@ impl ReleaseCall {
             return;
         }
         let positions: BTreeMap<_, _> =
-            stopped.iter().map(|it| (&it.topic_partition, it.committable())).collect();
+            stopped.iter().map(|it| (&it.topic_partition, it.committable())).collect_tree();
         let position = |tp| positions.get(tp).copied().filter(|acked| *acked != NO_OFFSET);
-        let partitions: BTreeMap<_, _> = names.iter().map(|tp| (tp.clone(), position(tp))).collect();
+        let partitions: BTreeMap<_, _> = names.iter().map(|tp| (tp.clone(), position(tp))).collect_tree();
         let flush = Flush::of(stopped.iter().filter(|it| partitions.contains_key(&it.topic_partition)));
         let message = BeforeReleasingPartitions {
             consumer_id,

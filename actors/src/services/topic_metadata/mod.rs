@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::ServerAddress;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -256,7 +257,7 @@ async fn ask(
 ) -> Result<Picture, ConnectionError> {
     let mut picture = Picture::of(known, connection.metadata(scope.as_ref()).await?);
     picture.restrict(scope);
-    let missing = watched.iter().filter(|name| picture.is_without(name)).cloned().collect();
+    let missing = watched.iter().filter(|name| picture.is_without(name)).cloned().collect_tree();
     picture.denied = denied_topics(&mut connection, missing).await?;
     Ok(picture)
 }

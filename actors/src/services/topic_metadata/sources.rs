@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use tokio::time::Instant;
@@ -39,7 +40,7 @@ impl Sources {
             self.avoided.retain(|it| Some(it) == self.usual.as_ref());
         }
         let cannot_confirm = |id| missing.is_some_and(|it| id < 0 || it.by.contains(&id));
-        brokers.sort_by_key(|it| (self.avoided.contains(&it.address()), cannot_confirm(it.id)));
+        brokers.shared_sort_by_key(|it| (self.avoided.contains(&it.address()), cannot_confirm(it.id)));
     }
 
     /// Records an accepted response. Returns whether the next poll should go to another broker, because this one has

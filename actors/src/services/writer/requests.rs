@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::init_producer_id::InitProducerIdRequest;
 use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse, magic_of};
 use kafka_troupe_proto::producer::{Leaders, Outcome, RecordSet, Sending};
@@ -179,7 +180,7 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
         let results = topics.flat_map(|topic| {
             topic.partitions.iter().map(move |it| ((&*topic.topic, it.partition), (topic, it)))
         });
-        let results: BTreeMap<_, _> = results.collect();
+        let results: BTreeMap<_, _> = results.collect_tree();
         let outcome = |(key, bytes): (TopicPartition, Result<usize, Problem>)| {
             let omitted = || Problem::NoAnswer { why: format!("{broker} omitted {key} from its response") };
             let (bytes, (topic, result)) =

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::Coordination;
 use kafka_troupe_proto::group::bridge;
 use kafka_troupe_proto::zk::paths::GroupPaths;
@@ -138,7 +139,7 @@ impl ConsumerSystem {
         let metadata = TopicMetadataParts::new(&parts.config, parts.connect.clone(), tell, guard);
         let scope = match &parts.subscription {
             Subscription::Static(topics) => {
-                Some(topics.iter().map(|(name, _)| name.as_str().into()).collect())
+                Some(topics.iter().map(|(name, _)| name.as_str().into()).collect_tree())
             }
             _ => None,
         };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::IsolationLevel;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use tokio::time::Instant;
@@ -63,9 +64,9 @@ impl ConsumerSystem {
         if !claims.iter().any(is_in_doubt) || std::mem::replace(&mut self.lag.is_looking_up, true) {
             return;
         }
-        let topics = claims.iter().map(|claim| Arc::clone(&claim.topic_partition.topic)).collect();
+        let topics = claims.iter().map(|claim| Arc::clone(&claim.topic_partition.topic)).collect_tree();
         let lookup =
-            self.lag.client.clone().leaders(topics, self.lag.busy.iter().map(|(id, _)| *id).collect());
+            self.lag.client.clone().leaders(topics, self.lag.busy.iter().map(|(id, _)| *id).collect_tree());
         ctx.spawn(lookup.into_actor(self).map(|found, this, ctx| {
             this.lag.is_looking_up = false;
             match found {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use actix::MailboxError;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::health::Health;
 use kafka_troupe_proto::schemas::rebalance::v1::Partition;
@@ -121,7 +122,8 @@ fn begin(parts: &Parts) -> Status {
         status.delayed.extend(claim.due_in().map(|left| (key.clone(), left)));
     }
     let with_lag = claims.iter().filter(|claim| claim.lag().is_some());
-    status.lag_ages = with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect();
+    status.lag_ages =
+        with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect_tree();
     status
 }
 

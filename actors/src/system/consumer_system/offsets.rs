@@ -10,6 +10,7 @@ use std::time::Duration;
 use actix::prelude::*;
 use futures_util::future::{BoxFuture, join_all};
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use tokio::time::{Instant, sleep};
 
 use super::{Commit, ConsumerHandle, ConsumerSystem};
@@ -72,7 +73,7 @@ impl Offsets {
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
     ) -> BoxFuture<'static, Result<CommitOutcome, CommitError>> {
-        self.commit_these(ToCommit::Offsets(offsets.into_iter().collect()))
+        self.commit_these(ToCommit::Offsets(offsets.into_iter().collect_tree()))
     }
 
     /// Commits the record's offset + 1, which covers the record and all earlier ones in its partition. Succeeds without
@@ -220,7 +221,7 @@ fn failed(registry: &TopicRegistry, what: &ToCommit) -> CommitOutcome {
 /// Merges the outcomes of two members. The owner's result overrides `NotOwned`. Both may report a partition that is
 /// moving between them; then the higher offset wins.
 fn merged(one: &CommitOutcome, other: &CommitOutcome) -> CommitOutcome {
-    let mut all: BTreeMap<&TopicPartition, &Result<CommittedOffset, CommitError>> = one.iter().collect();
+    let mut all: BTreeMap<&TopicPartition, &Result<CommittedOffset, CommitError>> = one.iter().collect_tree();
     for (partition, outcome) in other.iter() {
         let known = all.entry(partition).or_insert(outcome);
         if weight(outcome) > weight(known) {

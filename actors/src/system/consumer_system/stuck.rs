@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::schemas::status::v1 as status;
 use tokio::time::Instant;
 
@@ -45,7 +46,7 @@ impl StuckHandlers {
     /// The handlers that are stuck now.
     pub(super) fn describe(&self) -> Vec<status::StuckHandler> {
         let mut stuck: Vec<_> = self.0.iter().filter(|waiting| waiting.is_stuck).collect();
-        stuck.sort_by_key(|waiting| (&waiting.claim.topic_partition, waiting.acked));
+        stuck.shared_sort_by_key(|waiting| (&waiting.claim.topic_partition, waiting.acked));
         let stuck = stuck.into_iter().map(|Waiting { claim, acked, since, .. }| status::StuckHandler {
             topic: claim.topic_partition.topic.to_string(),
             partition: claim.topic_partition.partition,

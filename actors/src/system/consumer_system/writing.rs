@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::ConsumerConfig;
 
 use super::ConsumerSystem;
@@ -48,7 +49,7 @@ impl Writing {
         let settings = if output.is_some() { Settings::of(config)? } else { Settings::for_letters(config) };
         let handlers = subscribed.iter().filter_map(|it| it.handler.as_ref());
         let delays: BTreeMap<_, _> =
-            handlers.flat_map(|it| it.handling().on_failure.stages()).cloned().collect();
+            handlers.flat_map(|it| it.handling().on_failure.stages()).cloned().collect_tree();
         let topics = dead_letter_topics(subscribed);
         let has_letters = !topics.is_empty() || !delays.is_empty();
         // the released name is a metric label

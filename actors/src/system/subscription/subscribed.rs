@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use kafka_troupe_proto::Then;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
@@ -121,7 +122,7 @@ pub(crate) fn check_transactional(all: &[Subscribed]) -> Result<(), String> {
 pub(crate) fn dead_letter_topics(all: &[Subscribed]) -> Vec<String> {
     let handlers = all.iter().filter_map(|it| it.handler.as_ref());
     let topics = handlers.flat_map(|handler| handler.handling().on_failure.dead_letter_topics());
-    topics.map(ToString::to_string).collect::<BTreeSet<_>>().into_iter().collect()
+    topics.map(ToString::to_string).collect_tree::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// The subscription as it is registered in ZooKeeper.

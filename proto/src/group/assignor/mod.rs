@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::GroupSnapshot;
 use crate::TopicPartition;
+use crate::collections::{CollectTree, SharedSort};
 use crate::config::{AssignmentStrategy, ConsumerConfig, RoundRobinPeers};
 use crate::java::java_hash;
 use crate::zk::ConsumerThreadId;
@@ -53,12 +54,12 @@ impl Strategy {
 
     /// Computes the assignment of the whole group.
     pub fn assign(self, snapshot: &GroupSnapshot) -> Plan {
-        self.pairs(snapshot).into_iter().collect()
+        self.pairs(snapshot).into_iter().collect_tree()
     }
 
     /// Computes one member's share of the assignment.
     pub fn assign_to(self, snapshot: &GroupSnapshot, consumer_id: &str) -> Plan {
-        self.pairs(snapshot).into_iter().filter(|(_, thread)| thread.consumer() == consumer_id).collect()
+        self.pairs(snapshot).into_iter().filter(|(_, thread)| thread.consumer() == consumer_id).collect_tree()
     }
 
     fn pairs(self, snapshot: &GroupSnapshot) -> Pairs {
@@ -89,9 +90,10 @@ fn range(snapshot: &GroupSnapshot) -> Pairs {
 /// The relaxed rule of 0.10.2 and later: cycles through all threads, skipping those not subscribed to the topic.
 fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String) -> Pairs {
     let topics = snapshot.subscribed_topics();
-    let subscribed: BTreeMap<_, _> = topics.iter().map(|topic| (topic, snapshot.threads(topic))).collect();
+    let subscribed: BTreeMap<_, _> =
+        topics.iter().map(|topic| (topic, snapshot.threads(topic))).collect_tree();
     let mut threads: Vec<_> = subscribed.values().flatten().collect();
-    threads.sort();
+    threads.shared_sort();
     threads.dedup();
     let mut partitions: Vec<_> = topics
         .iter()
@@ -100,7 +102,7 @@ fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String
             numbers.map(move |partition| TopicPartition::new(topic.clone(), *partition))
         })
         .collect();
-    partitions.sort_by_cached_key(|tp| java_hash(&key(tp)));
+    partitions.shared_sort_by_key(|tp| java_hash(&key(tp)));
 
     let mut circle = threads.iter().cycle();
     partitions

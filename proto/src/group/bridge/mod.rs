@@ -22,6 +22,7 @@ pub use formats::*;
 
 use super::{Effect, Generation, Grant, GroupSnapshot, Input, Machine, Phase};
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 
 /// What a read of the group found about the marker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -181,7 +182,7 @@ impl Step<'_> {
     fn report_holding(&mut self) {
         let is_known = || self.bridge.holding.as_ref().is_some_and(|known| self.running().eq(known));
         if self.bridge.is_in_group() && !is_known() {
-            let running: BTreeSet<_> = self.running().cloned().collect();
+            let running: BTreeSet<_> = self.running().cloned().collect_tree();
             self.bridge.holding = Some(running.clone());
             self.out.push(Action::Holding(running));
         }
@@ -201,7 +202,10 @@ impl Step<'_> {
             (Mode::Marked(marker), Stage::Unknown | Stage::Zookeeper) => {
                 self.bridge.stage = Stage::Joining { marker, offer: None };
                 // adopted nodes are not running, and an outsider may have their partitions by now
-                self.feed(Input::Granted(Grant { number: 0, partitions: self.running().cloned().collect() }));
+                self.feed(Input::Granted(Grant {
+                    number: 0,
+                    partitions: self.running().cloned().collect_tree(),
+                }));
                 self.report_holding();
                 self.out.push(Action::Join);
             }
@@ -236,7 +240,7 @@ impl Step<'_> {
             Stage::Joining { offer, .. } => {
                 *offer = Some(Offer { session, grant: grant.clone(), is_revoked: false });
                 grant.partitions =
-                    self.running().filter(|tp| grant.partitions.contains(tp)).cloned().collect();
+                    self.running().filter(|tp| grant.partitions.contains(tp)).cloned().collect_tree();
             }
             Stage::Granted { session: known, .. } => {
                 if known.replace(session).is_none() {

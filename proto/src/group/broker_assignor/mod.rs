@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::TopicPartition;
+use crate::collections::{CollectTree, SharedSort};
 use crate::config::Assignor;
 
 /// A member of the group, as its JoinGroup request describes it.
@@ -39,7 +40,7 @@ pub fn assign(
 ) -> BTreeMap<Arc<str>, BTreeSet<TopicPartition>> {
     let mut members = Vec::from_iter(members);
     // Java's order: static members by instance id, which survives their restart, then the others by member id
-    members.sort_by_cached_key(|member| {
+    members.shared_sort_by_key(|member| {
         let name = member.instance_id.as_ref().unwrap_or(&member.id);
         (member.instance_id.is_none(), Vec::from_iter(name.encode_utf16()))
     });
@@ -57,7 +58,7 @@ pub fn assign(
         .iter()
         .map(|member| Arc::clone(&member.id))
         .zip(shares.into_iter().map(BTreeSet::from_iter))
-        .collect()
+        .collect_tree()
 }
 
 /// A topic with at least one partition and one subscriber.

@@ -11,6 +11,8 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
+use crate::collections::SharedSort;
+
 /// Interchangeable partitions.
 pub(super) struct Pool<'a> {
     pub(super) size: usize,
@@ -92,7 +94,7 @@ impl Flow {
             Self { links: Vec::new(), pools: nodes, members: vec![Node::default(); members], search: 0 };
         // Members try the pools with the fewest subscribers first, which avoids most exchanges.
         let mut pools = Vec::from_iter(pools.iter().enumerate());
-        pools.sort_by_key(|(_, pool)| pool.subscribers.len());
+        pools.shared_sort_by_key(|(_, pool)| pool.subscribers.len());
         for (index, pool) in pools {
             for (&member, &owned) in pool.subscribers.iter().zip(&pool.owned) {
                 flow.pools[index].links.push(flow.links.len());

@@ -7,6 +7,7 @@ use super::{
     Settings,
 };
 use crate::TopicPartition;
+use crate::collections::{CollectTree, SharedSort};
 use crate::zk::ConsumerThreadId;
 
 /// All partitions that the group coordinator allows a member to hold. An eager revocation is an empty grant.
@@ -31,7 +32,7 @@ impl Machine {
     #[doc(hidden)]
     pub fn adopt_claims(&mut self, session: SessionNumber, generation: Generation, claims: Plan) {
         (self.session, self.phase, self.generation) = (Some(session), Phase::BackingOff, generation);
-        self.held = claims.into_iter().map(|(tp, thread)| (tp, Holding::Stopped { thread })).collect();
+        self.held = claims.into_iter().map(|(tp, thread)| (tp, Holding::Stopped { thread })).collect_tree();
     }
 
     /// The latest grant, or `None` while the plan is computed from znodes.
@@ -50,7 +51,8 @@ impl Machine {
             return;
         }
         let kept = self.held.iter().filter(|(tp, _)| grant.partitions.contains(tp));
-        self.plan = kept.filter_map(|(tp, holding)| Some((tp.clone(), holding.thread()?.clone()))).collect();
+        self.plan =
+            kept.filter_map(|(tp, holding)| Some((tp.clone(), holding.thread()?.clone()))).collect_tree();
         (self.grant, self.owes_revoked) = (Some(grant), true);
         self.trigger(now, Reason::ConsumersChanged, out);
         let stopped = self.stop_unplanned(now, out);
@@ -118,7 +120,7 @@ impl Machine {
             Some((tp, streams, held.filter(|index| *index < streams)))
         });
         let mut placed: Vec<_> = placed.collect();
-        placed.sort_by_key(|(.., held)| held.is_none());
+        placed.shared_sort_by_key(|(.., held)| held.is_none());
         // the topics of a filter share their streams, so the load over all topics breaks ties
         let (mut of_topic, mut total) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
         let mut plan = Plan::new();

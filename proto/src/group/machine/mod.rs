@@ -32,6 +32,7 @@ pub use messages::{
 use super::GroupSnapshot;
 use super::assignor::Plan;
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 use crate::zk::ConsumerThreadId;
 
 /// The stage of a member's rebalance.
@@ -292,7 +293,7 @@ impl Machine {
 
     /// Forgets the session's nodes without deleting or committing (INV-7). Returns whether there was a session.
     fn lose_session(&mut self, out: &mut Vec<Effect>) -> bool {
-        let partitions: BTreeSet<_> = mem::take(&mut self.held).into_keys().collect();
+        let partitions: BTreeSet<_> = mem::take(&mut self.held).into_keys().collect_tree();
         self.unwatched.clear();
         self.plan.clear();
         self.grant.iter_mut().for_each(|grant| grant.partitions.clear());

@@ -5,6 +5,7 @@ use std::mem;
 
 use super::{Asked, Effect, GroupSnapshot, Holding, Machine, Phase, Progress, Reason};
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 
 /// Only ZooKeeper can report zero brokers: a Metadata response without brokers counts as a failed read.
 const NO_BROKERS: &str = "no broker in /brokers/ids can be used: either none is registered (for a KRaft cluster, set \
@@ -91,7 +92,7 @@ impl Machine {
                 let numbers = snapshot.partitions_of(topic).iter();
                 numbers.map(|partition| TopicPartition::new(topic.clone(), *partition))
             })
-            .collect();
+            .collect_tree();
         self.appeared.retain(|tp| now.contains(tp));
         if let Some(known) = &self.known {
             self.appeared.extend(now.difference(known).cloned());

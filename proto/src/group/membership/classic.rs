@@ -15,6 +15,7 @@ use std::sync::Arc;
 use super::common::Common;
 use super::{Effect, Partitions, Request, Response, Round, TopicInfo, Topics, Track};
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 use crate::config::Assignor;
 use crate::group::broker_assignor::{Subscriber, assign};
 use crate::kafka::consumer_protocol::NO_GENERATION;
@@ -195,7 +196,7 @@ impl Classic {
         }
         self.watch = (round.is_leader || is_inherited).then(|| {
             let topics = round.members.iter().flat_map(|it| &it.topics).chain(&self.subscribed);
-            Watch { topics: topics.cloned().collect(), counts: BTreeMap::new(), is_inherited }
+            Watch { topics: topics.cloned().collect_tree(), counts: BTreeMap::new(), is_inherited }
         });
         match self.watch {
             Some(_) if round.skip_assignment => self.phase = Phase::Assigning(Vec::new()),
@@ -206,7 +207,7 @@ impl Classic {
 
     fn metadata_read(&mut self, common: &mut Common, topics: &BTreeMap<Arc<str>, TopicInfo>, denied: Topics) {
         let (Some(watch), Some(assignor)) = (&mut self.watch, self.assignor) else { return };
-        let counts = topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions)).collect();
+        let counts = topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions)).collect_tree();
         let Phase::Assigning(members) = &self.phase else {
             self.must_rejoin |= counts != watch.counts;
             return common.succeeded(Track::Main);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::common::{Common, delay};
 use super::{PartitionIds, Request, Response, Topics, Track};
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 use crate::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest as Heartbeat;
 use crate::kafka::metadata::TopicId;
 
@@ -59,7 +60,7 @@ impl Consumer {
     }
 
     pub fn granted_topics(&self) -> BTreeSet<TopicId> {
-        self.granted.iter().flatten().map(|(topic, _)| *topic).collect()
+        self.granted.iter().flatten().map(|(topic, _)| *topic).collect_tree()
     }
 
     /// Issues the grant and sends the requests that are due.
@@ -83,9 +84,9 @@ impl Consumer {
         if self.granted.as_ref().is_none_or(|granted| !known().eq(granted)) {
             let named =
                 known().map(|(topic, index)| TopicPartition::new(Arc::clone(&self.names[topic]), *index));
-            common.grant(named.collect());
+            common.grant(named.collect_tree());
             self.owned.extend(known());
-            self.granted = Some(known().copied().collect());
+            self.granted = Some(known().copied().collect_tree());
         }
     }
 

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::bridge::{self, KafkaOffset, Marker};
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 pub use report::{MoveBlocker, MovePlan, MoveStage, MoveStep, MoveTarget};
 
 /// What the servers store about a group. The fields must be read in the order of their declaration: for example, an
@@ -149,7 +150,7 @@ impl Facts {
 
     fn not_returned(&self) -> impl Iterator<Item = MoveBlocker> {
         let joined = self.in_broker_group.values().filter_map(|client| bridge::consumer_id(client));
-        let ids: BTreeSet<_> = self.lagging().chain(joined).collect();
+        let ids: BTreeSet<_> = self.lagging().chain(joined).collect_tree();
         ids.into_iter().map(|id| MoveBlocker::NotLeft { member: id.to_owned() })
     }
 

@@ -6,6 +6,7 @@ use std::fmt;
 
 use super::Owners;
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 use crate::group::assignor::{Plan, refused_before_0_10_2};
 use crate::group::{GroupSnapshot, Owner, Strategy};
 use crate::zk::ConsumerThreadId;
@@ -77,7 +78,7 @@ pub enum Likely {
 
 /// Finds partitions with the wrong owner, except those that the member `own` will release or claim by itself.
 pub(super) fn wrong(plan: &Plan, owners: &Owners, own: &str) -> BTreeMap<TopicPartition, Wrong> {
-    let all: BTreeSet<_> = plan.keys().chain(owners.keys()).collect();
+    let all: BTreeSet<_> = plan.keys().chain(owners.keys()).collect_tree();
     let mut found = BTreeMap::new();
     for tp in all {
         let planned = plan.get(tp).map(|thread| thread.consumer().to_owned());
@@ -103,7 +104,7 @@ pub(super) fn faults(
     snapshot: &GroupSnapshot,
     strategy: Strategy,
 ) -> Vec<PeerFault> {
-    let holders: BTreeSet<&str> = owners.values().map(|owner| member_of(&owner.thread)).collect();
+    let holders: BTreeSet<&str> = owners.values().map(|owner| member_of(&owner.thread)).collect_tree();
     let mut found: BTreeMap<(&str, Problem), BTreeSet<TopicPartition>> = BTreeMap::new();
     for (tp, wrong) in wrong {
         let fault = match (&wrong.owner, &wrong.planned) {

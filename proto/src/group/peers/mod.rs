@@ -19,6 +19,7 @@ pub use faults::{Likely, PeerFault, Problem};
 use super::assignor::Plan;
 use super::{GroupSnapshot, Owner, Settings};
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 use faults::{Wrong, faults};
 
 /// The owner of each partition that has an owner node.
@@ -169,9 +170,9 @@ impl PeerCheck {
     /// owns nothing, and which strategy it uses.
     fn suspects(&self) -> BTreeSet<TopicPartition> {
         let of = |wrong: &Wrong| [wrong.planned.clone(), wrong.owner.clone()];
-        let members: BTreeSet<String> = self.suspected.values().flat_map(of).flatten().collect();
+        let members: BTreeSet<String> = self.suspected.values().flat_map(of).flatten().collect_tree();
         let theirs = self.plan.iter().filter(|(_, thread)| members.contains(thread.consumer()));
-        theirs.map(|(tp, _)| tp).chain(self.suspected.keys()).cloned().collect()
+        theirs.map(|(tp, _)| tp).chain(self.suspected.keys()).cloned().collect_tree()
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Reason, ReasonKind, Verdict, verify};
+use crate::collections::CollectTree;
 use crate::schemas::group::v1::GroupView;
 
 /// The state of a repeated verification. Times are measured from the first view.
@@ -49,7 +50,7 @@ impl Looking {
 
     fn note_read(&mut self, view: &GroupView, verdict: &Verdict) {
         let behind: BTreeSet<_> =
-            verdict.reasons.iter().filter(|it| it.kind.waits_for_commit()).filter_map(key).collect();
+            verdict.reasons.iter().filter(|it| it.kind.waits_for_commit()).filter_map(key).collect_tree();
         let told = view.partitions.iter().filter(|it| it.log_end.is_some());
         self.read.extend(
             told.map(|it| (it.topic.clone(), it.partition)).filter(|partition| !behind.contains(partition)),

@@ -10,6 +10,7 @@ mod reason;
 use std::collections::BTreeMap;
 
 use crate::TopicPartition;
+use crate::collections::CollectTree;
 use crate::group::Member;
 use crate::group::moving::MoveBlocker;
 use crate::schemas::group::v1::{GroupMember, GroupPartition, GroupView};
@@ -65,7 +66,7 @@ struct Judged<'a> {
 /// Ownership and sessions are checked in `later`. An offset passes if it is at the log end or has advanced since
 /// `earlier`. Either store counts, because the members' store is unknown and an unused one may contain anything.
 pub fn verify(earlier: &GroupView, later: &GroupView) -> Verdict {
-    let before = earlier.partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+    let before = earlier.partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect_tree();
     let judged = Judged { before, now: later, paths: GroupPaths::new(&later.group) };
     let mut verdict = Verdict { reasons: judged.members(), unknown: later.errors.clone() };
     for shown in later.partitions.iter().filter(|it| it.is_subscribed && it.exists == Some(true)) {

@@ -1,4 +1,5 @@
 use super::{ControlType, RecordBatch};
+use crate::collections::SharedSort;
 use crate::kafka::fetch::AbortedTransaction;
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ pub struct TransactionFilter {
 impl TransactionFilter {
     /// A filter for the record set that came with `aborted`.
     pub fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
-        aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+        aborted.shared_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self { to_begin: aborted, aborting: BTreeSet::new() }
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
 use super::{Registration, Subscription};
+use crate::collections::SharedSort;
 use crate::zk::topic_filter::TopicFilterError;
 
 pub(super) fn registration(data: &[u8]) -> Result<Registration, String> {
@@ -18,7 +19,7 @@ pub(super) fn registration(data: &[u8]) -> Result<Registration, String> {
     let topics = topics.as_object().ok_or("`subscription` is not an object")?;
     let mut topics: Vec<_> = topics.iter().collect();
     if let Ok(Written { subscription: KeyOrder(order) }) = json(data) {
-        topics.sort_by_key(|(name, _)| order.get(*name));
+        topics.shared_sort_by_key(|(name, _)| order.get(*name));
     }
     let topics = topics.into_iter().map(|(name, count)| Ok((name.clone(), streams(name, count)?)));
     let subscription = subscription(pattern, topics.collect::<Result<_, String>>()?);

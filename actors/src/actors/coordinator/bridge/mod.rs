@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::bridge::{Action, Bridge, Event, Marker, Mode, acknowledgement, bridge_path};
 use kafka_troupe_proto::group::{Effect, Generation, Input, PeerCheck, Phase};
 use tokio::time::{sleep, timeout};
@@ -186,7 +187,7 @@ impl BridgeGroup {
         if let Some(own) = snapshot.member(core.parts.consumer_id.as_str())
             && !own.topics.keys().eq(self.brokers.topics.iter().flatten())
         {
-            self.brokers.topics = Some(own.topics.keys().cloned().collect());
+            self.brokers.topics = Some(own.topics.keys().cloned().collect_tree());
             self.subscribe(core);
         }
         let blocked = if let Mode::Blocked(why) = &mode { Some(why.clone()) } else { None };

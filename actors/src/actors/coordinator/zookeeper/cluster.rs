@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::Member;
 
 use super::Znodes;
@@ -46,7 +47,7 @@ pub(super) async fn verify(
     if matches!(refusal, Ok(Some(_))) && (group.recorded.is_none() || picture.cluster_id.is_none()) {
         // the id of any other topic that the group has read can still confirm the brokers
         let recorded = nodes.children(&nodes.paths.topics()).await.map_err(|error| error.to_string())?;
-        let scope = Some(recorded.into_iter().map(Arc::from).chain(topics.iter().cloned()).collect());
+        let scope = Some(recorded.into_iter().map(Arc::from).chain(topics.iter().cloned()).collect_tree());
         if !picture.covers(&scope) {
             refusal = group.refusal(&*read(metadata, scope).await?, &topics, &kafka).await;
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::{AssignmentStrategy, ConsumerConfig};
 use kafka_troupe_proto::group::bridge::{MARKER, Marker, marker_path};
 use kafka_troupe_proto::group::{Generation, Input, Member, SessionNumber};
@@ -142,7 +143,7 @@ fn unusable(znodes: &Znodes, id: &str, error: &TopicFilterError) -> String {
 /// Range needs the partitions of our own topics only; round-robin those of all members.
 fn wanted_topics(members: &[Member], own: Member, config: &ConsumerConfig) -> BTreeSet<Arc<str>> {
     if config.partition_assignment_strategy == AssignmentStrategy::Range {
-        return own.topics.into_keys().collect();
+        return own.topics.into_keys().collect_tree();
     }
-    members.iter().flat_map(|member| member.topics.keys().cloned()).collect()
+    members.iter().flat_map(|member| member.topics.keys().cloned()).collect_tree()
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::group::peers::{Look, Owners, PeerFault};
 use kafka_troupe_proto::group::{GroupSnapshot, Owner, PeerCheck, SessionNumber};
@@ -58,7 +59,7 @@ impl ZooKeeperGroup {
         self.peer_timer = None;
         let Some((asked, look)) = self.peers.look(core.now()) else { return };
         // the owner nodes of our running partitions are already watched
-        let ours = core.machine.running().map(|(tp, _)| tp.clone()).collect();
+        let ours = core.machine.running().map(|(tp, _)| tp.clone()).collect_tree();
         let io = owners(self.znodes.clone(), self.peers.clone(), look, core.parts.consumer_id.clone(), ours);
         Self::after(io, ctx, move |this, core, outcome, ctx| {
             let outcome = outcome.inspect_err(
@@ -113,7 +114,7 @@ async fn sample_matches(znodes: &Znodes, plan: &Plan, own: &ConsumerId) -> Resul
         ends.entry(thread.consumer()).or_insert([tp; 2])[1] = tp;
     }
     ends.remove(own.as_str());
-    let sample: BTreeSet<_> = ends.into_values().flatten().cloned().collect();
+    let sample: BTreeSet<_> = ends.into_values().flatten().cloned().collect_tree();
     let owners = read(znodes, sample.clone()).await?;
     Ok(sample.iter().all(|tp| owners.get(tp).is_some_and(|owner| owner.thread == plan[tp].as_str())))
 }
@@ -121,7 +122,7 @@ async fn sample_matches(znodes: &Znodes, plan: &Plan, own: &ConsumerId) -> Resul
 /// The owners of a group that follows `plan`. The check does not compare sessions.
 fn as_planned(plan: &Plan) -> Owners {
     let owners = plan.values().map(|thread| Owner { session: SessionNumber(0), thread: thread.to_string() });
-    plan.keys().cloned().zip(owners).collect()
+    plan.keys().cloned().zip(owners).collect_tree()
 }
 
 async fn read(znodes: &Znodes, wanted: BTreeSet<TopicPartition>) -> Result<Owners, ZkError> {

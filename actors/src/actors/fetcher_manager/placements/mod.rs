@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use tokio::time::Instant;
 
@@ -111,18 +112,18 @@ impl Placements {
             .iter()
             .filter(|(_, placed)| placed.is_due(now))
             .map(|(key, _)| Arc::clone(&key.topic))
-            .collect()
+            .collect_tree()
     }
 
     /// The brokers that reported the offset of a waiting partition as out of range.
     pub(super) fn suspects(&self) -> BTreeSet<i32> {
-        self.0.values().filter_map(|placed| placed.suspect).collect()
+        self.0.values().filter_map(|placed| placed.suspect).collect_tree()
     }
 
     /// The topics of the partitions that are fetched from one of these brokers.
     pub(super) fn fetched_topics(&self, from: impl Fn(i32) -> bool) -> BTreeSet<Arc<str>> {
         let fetched = self.0.iter().filter(|(_, placed)| placed.fetching_at().is_some_and(&from));
-        fetched.map(|(key, _)| Arc::clone(&key.topic)).collect()
+        fetched.map(|(key, _)| Arc::clone(&key.topic)).collect_tree()
     }
 
     /// Moves the partitions whose leader has changed; also returns the brokers that they were fetched from.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::bridge::TAG;
 use kafka_troupe_proto::group::start::{InKafka, Stamp};
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
@@ -140,7 +141,10 @@ pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob], role: &Role, stamps: b
     MemberCommitRequest {
         commit: OffsetCommitRequest { group, generation, member, topics: topics.collect() },
         instance: role.identity().and_then(|it| it.instance_id.clone()),
-        epochs: jobs.iter().filter_map(|job| Some((job.partition.clone(), job.detail.epoch()?))).collect(),
+        epochs: jobs
+            .iter()
+            .filter_map(|job| Some((job.partition.clone(), job.detail.epoch()?)))
+            .collect_tree(),
     }
 }
 
@@ -157,7 +161,7 @@ pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes
         };
         topic.partitions.into_iter().map(of)
     });
-    Outcomes { by_partition: outcomes.collect(), error: ErrorCode::None, acl: Acl::Read, on_rebalance }
+    Outcomes { by_partition: outcomes.collect_tree(), error: ErrorCode::None, acl: Acl::Read, on_rebalance }
 }
 
 pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
@@ -179,7 +183,7 @@ pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<InKafka> {
         })
     });
     Outcomes {
-        by_partition: outcomes.collect(),
+        by_partition: outcomes.collect_tree(),
         error: response.error,
         acl: Acl::Describe,
         on_rebalance: Retry::Later,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::producer::transaction::Setback;
 use tokio::time::{Instant, timeout_at};
 
@@ -71,7 +72,7 @@ impl Transactor {
         // the output of a deleted topic's records commits without an offset
         let claims = open.claims.iter().filter(|(_, it)| !it.commits.incarnation.is_outdated());
         let mut offers: BTreeMap<_, _> =
-            claims.map(|(key, claim)| (key.clone(), Offer::progress(claim))).collect();
+            claims.map(|(key, claim)| (key.clone(), Offer::progress(claim))).collect_tree();
         for (mut commit, reply) in requests {
             if commit.purpose == Purpose::Commit {
                 commit.offset = commit.claim.last_cut();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::producer::pace::Pace;
 use kafka_troupe_proto::producer::transaction::Transaction;
 use kafka_troupe_proto::producer::{Batch, Ticket};
@@ -115,7 +116,7 @@ impl Open {
     /// Adds as much output of these claims as the pace allows. The claims take turns.
     pub(super) fn fill(&mut self, ledger: &mut Ledger, mut claims: Vec<Arc<OwnedPartition>>) {
         claims.retain(|claim| claim.positions.progress(|it| it.released().untaken_memory() > 0));
-        claims.sort_unstable_by(|one, other| one.topic_partition.cmp(&other.topic_partition));
+        claims.shared_sort_by(|one, other| one.topic_partition.cmp(&other.topic_partition));
         let mut waiting = VecDeque::from(claims);
         waiting.rotate_left(waiting.partition_point(|it| Some(&it.topic_partition) <= self.turn.as_ref()));
         while !waiting.is_empty()

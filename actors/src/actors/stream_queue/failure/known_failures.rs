@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use tokio::time::Instant;
 
 use super::policy::Marks;
@@ -120,7 +121,7 @@ impl KnownFailures {
         let kept = self.0.iter().filter(|(_, it)| it.is_of(old) && it.offset >= new.positions.acked());
         let resets = new.positions.resets();
         let moved = |it: &FailedWith| FailedWith { partition: Arc::clone(new), resets, ..it.clone() };
-        let kept: BTreeMap<_, _> = kept.map(|(key, it)| (key.clone(), moved(it))).collect();
+        let kept: BTreeMap<_, _> = kept.map(|(key, it)| (key.clone(), moved(it))).collect_tree();
         self.forget(old);
         self.0.extend(kept.clone());
         Self(kept)

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::group::bridge::TAG;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView, SubscribedTopic};
 use kafka_troupe_proto::zk::ConsumerThreadId;
@@ -84,7 +85,7 @@ impl Taking {
 fn assemble(found: Found, known: &Known) -> GroupView {
     let mut members: Vec<_> =
         found.members.iter().map(describe_member).chain(found.broker_group.members()).collect();
-    members.sort_by(|one, other| one.id.cmp(&other.id));
+    members.shared_sort_by(|one, other| one.id.cmp(&other.id));
     let partitions: Vec<_> =
         found.partitions.iter().map(|key| partition(key, &found, &members, known)).collect();
     for member in &mut members {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::bridge;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, SubscribedTopic};
 
@@ -74,5 +75,5 @@ impl BrokerGroup {
 
 /// Includes the assigned topics, because a KIP-848 member that subscribes by a regular expression names none.
 fn topics(member: &KafkaMember) -> BTreeSet<&str> {
-    member.topics.iter().chain(member.partitions.iter().map(|key| &key.topic)).map(|it| &**it).collect()
+    member.topics.iter().chain(member.partitions.iter().map(|key| &key.topic)).map(|it| &**it).collect_tree()
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::Member;
 use kafka_troupe_proto::group::bridge::MARKER;
 use kafka_troupe_proto::zk::offset::parse_offset;
@@ -41,7 +42,7 @@ pub(crate) enum TopicsFrom {
 
 impl From<&BTreeMap<Arc<str>, KnownTopic>> for TopicsFrom {
     fn from(topics: &BTreeMap<Arc<str>, KnownTopic>) -> Self {
-        Self::Told(topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())
+        Self::Told(topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect_tree())
     }
 }
 
@@ -112,7 +113,7 @@ impl Reading {
             }
         }
         let mut keys: BTreeSet<_> =
-            found.owners.keys().chain(found.committed_kafka.keys()).cloned().collect();
+            found.owners.keys().chain(found.committed_kafka.keys()).cloned().collect_tree();
         if self.shows_left_offsets {
             keys.extend(self.partitions_below(&self.nodes.paths.offsets(), &mut found.errors).await);
         }
@@ -159,7 +160,7 @@ impl Reading {
         });
         for member in self
             .nodes
-            .each(ids.collect::<BTreeSet<_>>(), async |id| self.member(id).await)
+            .each(ids.collect_tree::<BTreeSet<_>>(), async |id| self.member(id).await)
             .await
             .into_iter()
             .flatten()
@@ -178,7 +179,7 @@ impl Reading {
             TopicsFrom::Metadata(metadata) => {
                 let owned = keys.iter().map(|key| Arc::clone(&key.topic));
                 let scope =
-                    (!is_filtered).then(|| self.wanted(&[], found).into_iter().chain(owned).collect());
+                    (!is_filtered).then(|| self.wanted(&[], found).into_iter().chain(owned).collect_tree());
                 reported_by(metadata, scope, &mut denials).await.map(with_names)
             }
             TopicsFrom::Told(topics) => Ok(with_names(topics.clone())),
@@ -195,7 +196,7 @@ impl Reading {
             None if matches!(self.topics_from, TopicsFrom::Metadata(_)) => Known::default(),
             None => {
                 let left = keys.iter().map(|key| Arc::clone(&key.topic));
-                let topics = self.numbers(wanted.iter().cloned().chain(left).collect(), found).await;
+                let topics = self.numbers(wanted.iter().cloned().chain(left).collect_tree(), found).await;
                 Known { topics, are_all: false, wanted }
             }
         }
@@ -260,7 +261,7 @@ impl Reading {
             };
             Some((key, owner))
         });
-        found.owners = read.await.into_iter().flatten().collect();
+        found.owners = read.await.into_iter().flatten().collect_tree();
     }
 
     async fn offsets(&self, found: &mut Found) {
@@ -275,7 +276,7 @@ impl Reading {
                 Err(error) => Some((key.clone(), Err(error.to_string()))),
             }
         });
-        found.committed = read.await.into_iter().flatten().collect();
+        found.committed = read.await.into_iter().flatten().collect_tree();
     }
 }
 
@@ -318,7 +319,7 @@ async fn reported_by(
 ) -> Result<Topics, String> {
     let picture = read(metadata, scope).await?;
     denials.extend(picture.denied.iter().map(|topic| topic_denial(topic)));
-    Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect())
+    Ok(picture.topics.iter().map(|(name, it)| (Arc::clone(name), it.partitions.clone())).collect_tree())
 }
 
 fn with_names(topics: Topics) -> (Vec<String>, Option<Topics>) {

@@ -27,6 +27,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::Instant;
 
@@ -136,7 +137,7 @@ impl PartitionReader {
         };
         let in_background = options.retry_in_background;
         let mut reader = Self {
-            readings: partitions.into_iter().map(reading).collect(),
+            readings: partitions.into_iter().map(reading).collect_tree(),
             decompressor: options.read.decompressor(),
             options,
             client,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::{Instant, timeout};
@@ -67,7 +68,7 @@ impl PartitionReader {
         if !is_due || std::mem::replace(&mut self.is_finding, true) {
             return;
         }
-        let topics = self.readings.keys().map(|key| Arc::clone(&key.topic)).collect();
+        let topics = self.readings.keys().map(|key| Arc::clone(&key.topic)).collect_tree();
         let found = self.client.clone().leaders(topics, BTreeSet::new());
         self.under_way.push(Box::pin(async { Event::Found(found.await) }));
     }
@@ -155,7 +156,8 @@ impl PartitionReader {
         asked: Vec<Wanted>,
         outcome: Result<Vec<(TopicPartition, FetchedPartition)>, String>,
     ) {
-        let mut asked: BTreeMap<_, _> = asked.into_iter().map(|(key, offset, _)| (key, offset)).collect();
+        let mut asked: BTreeMap<_, _> =
+            asked.into_iter().map(|(key, offset, _)| (key, offset)).collect_tree();
         // a partition may have moved to another leader meanwhile
         asked.retain(|key, _| self.readings.get(key).is_some_and(|it| it.leader_id() == Some(broker)));
         self.asked.remove(&broker);

@@ -10,6 +10,7 @@ mod viewing;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::config::ZooKeeperSecurity;
 use kafka_troupe_proto::group::bridge::MARKER;
 use kafka_troupe_proto::zk::broker::{BrokerRegistration, SecurityProtocol};
@@ -90,7 +91,7 @@ impl ZooKeeperAdmin {
     /// ZooKeeper does not respond.
     pub async fn groups(&self) -> Result<Vec<String>, AdminError> {
         let mut groups = self.nodes("").children(paths::CONSUMERS).await?;
-        groups.sort_unstable();
+        groups.shared_sort();
         Ok(groups)
     }
 
@@ -109,7 +110,7 @@ impl ZooKeeperAdmin {
     pub async fn members(&self, group: &str) -> Result<Vec<String>, AdminError> {
         let mut members = self.nodes(group).children(&self.group(group)?.ids()).await?;
         members.retain(|id| id != MARKER);
-        members.sort_unstable();
+        members.shared_sort();
         Ok(members)
     }
 
@@ -133,7 +134,7 @@ impl ZooKeeperAdmin {
         let nodes = self.nodes("");
         let ids = nodes.children(paths::BROKER_IDS).await?;
         let mut ids: Vec<i32> = ids.iter().filter_map(|id| id.parse().ok()).collect();
-        ids.sort_unstable();
+        ids.shared_sort();
         let read = nodes.each(ids, async |id| (id, nodes.data(&paths::broker(id)).await)).await;
         let (mut brokers, mut warnings) = (Vec::new(), Vec::new());
         for (id, read) in read {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::bridge::{self, KafkaOffset, MARKER_DATA, Marker};
 use kafka_troupe_proto::group::moving::{
     Facts, MovePlan, MoveStage, MoveStep, MoveTarget, Registered, Stored,
@@ -156,7 +157,7 @@ impl ZooKeeperAdmin {
         let is_used = facts.stage() != MoveStage::ZooKeeper;
         let kafka = &if is_used { kafka.clone().of_groups_in_kafka() } else { kafka.clone() };
         let members = kafka.consumers(group).await?.into_iter().flat_map(|it| it.members);
-        facts.in_broker_group = members.map(|it| (it.id, it.client_id)).collect();
+        facts.in_broker_group = members.map(|it| (it.id, it.client_id)).collect_tree();
         if is_absent || !facts.is_written(how.to) {
             facts.offsets = self.stored(group, kafka, how.force).await?;
         }
@@ -208,7 +209,7 @@ impl ZooKeeperAdmin {
                 .map(|it| KafkaOffset { offset: it.offset, is_tagged: it.metadata == bridge::TAG }),
             is_subscribed: known.is_wanted(key),
         };
-        Ok(known.existing(&found.partitions).iter().map(|key| (key.clone(), stored(key))).collect())
+        Ok(known.existing(&found.partitions).iter().map(|key| (key.clone(), stored(key))).collect_tree())
     }
 }
 

@@ -1,6 +1,7 @@
 //! The offsets that a group has in ZooKeeper.
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::zk::offset::{format_offset, parse_offset};
 
 use super::{AdminError, ZooKeeperAdmin, named};
@@ -29,7 +30,7 @@ impl ZooKeeperAdmin {
         let paths = self.group(group)?;
         let nodes = self.nodes(group);
         let mut keys = self.list_partitions(&paths.offsets()).await?.keys;
-        keys.sort_unstable();
+        keys.shared_sort();
         let read = nodes.each(keys, async |key: TopicPartition| {
             let path = paths.offset(&key);
             let Some((data, stat)) = nodes.data(&path).await? else { return Ok(None) };

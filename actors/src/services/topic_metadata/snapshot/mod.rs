@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kafka_troupe_proto::collections::{CollectTree, SharedSort};
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::metadata::{self, MetadataResponse, TopicId};
@@ -80,7 +81,7 @@ impl Picture {
             let name = Arc::clone(&topic.name);
             KnownTopic::next(before(&name), topic).map(|topic| (name, topic))
         });
-        Self { topics: topics.collect(), brokers, cluster_id: response.cluster_id, ..Self::default() }
+        Self { topics: topics.collect_tree(), brokers, cluster_id: response.cluster_id, ..Self::default() }
     }
 
     /// Whether the snapshot says of each topic of `scope` whether it exists.
@@ -117,7 +118,7 @@ impl Picture {
                 .filter(differs)
                 .chain(self.denied.symmetric_difference(&known.denied))
                 .cloned()
-                .collect(),
+                .collect_tree(),
         }
     }
 
@@ -174,7 +175,7 @@ impl KnownTopic {
             return known.cloned();
         }
         let mut partitions: Vec<_> = topic.partitions.iter().map(|partition| partition.partition).collect();
-        partitions.sort_unstable();
+        partitions.shared_sort();
         partitions.dedup();
         Some(Self { partitions, id: topic.id, is_internal: topic.is_internal })
     }

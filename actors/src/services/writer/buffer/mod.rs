@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::producer::{Batch, Ticket};
 use kafka_troupe_proto::{Outgoing, OutputProblem, TopicPartition};
@@ -364,7 +365,7 @@ impl State {
         {
             return;
         }
-        failed.sort_unstable();
+        failed.shared_sort();
         let is_failed = |number: &u64| failed.binary_search(number).is_ok();
         ledger.producer.retain(|it| {
             it.sender != SENDER || (!is_failed(&it.number) && self.unsettled.is_open(it.number))

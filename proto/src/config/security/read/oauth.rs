@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::login::{Entry, credentials};
 use super::{Read, Reader};
+use crate::collections::CollectTree;
 use crate::config::security::keys::{self, LOGIN_HANDLER, RESTRICTED_OAUTH, STRIMZI_HANDLER, USE_CALLBACK};
 use crate::config::security::oauth::URL;
 use crate::config::{ConfigError, OAuthConfig, TlsConfig, TokenEndpoint, TokenSource};
@@ -37,7 +38,7 @@ impl Reader<'_> {
             None => (unsecured(entry)?, "unsecuredLoginExtension_"),
         };
         let mut extensions: BTreeMap<String, String> =
-            entry.prefixed(prefix).map(|(name, text)| (name.into(), text.into())).collect();
+            entry.prefixed(prefix).map(|(name, text)| (name.into(), text.into())).collect_tree();
         if let Some(list) = self.get("sasl.oauthbearer.extensions")? {
             for pair in list.text.split(',') {
                 let (name, text) = pair
@@ -83,8 +84,9 @@ impl Reader<'_> {
     }
 
     fn endpoint_tls(&mut self, entry: &Entry) -> Read<TlsConfig> {
-        let values =
-            keys::names().filter_map(|key| Some((key, entry.options.get(key)?.as_str().into()))).collect();
+        let values = keys::names()
+            .filter_map(|key| Some((key, entry.options.get(key)?.as_str().into())))
+            .collect_tree();
         let mut options = Reader { values: &values, providers: self.providers, used: BTreeSet::new() };
         let mut tls = options.tls("ssl.").map_err(|error| entry.invalid(error.to_string()))?;
         tls.prefix = "the JAAS option ssl.";
