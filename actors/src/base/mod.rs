@@ -6,3 +6,4 @@ pub(crate) mod platform;
 pub(crate) mod retry;
 pub mod supervise;
 pub(crate) mod sync;
+pub(crate) mod tasks;

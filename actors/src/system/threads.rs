@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use actix::{Arbiter, ArbiterHandle, System};
 
 use crate::base::platform;
+use crate::base::tasks;
 
 // thread names; `HOST` runs the `System` of an application that has none
 pub(super) const CONTROL: &str = "troupe-control";
@@ -57,7 +58,7 @@ impl Thread {
             platform::name_thread(STREAM);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             // the runtime drops its tasks after the arbiter's local tasks, so after every `Actor::stopped`
-            runtime.spawn(async move {
+            tasks::spawn_on(runtime.handle(), async move {
                 let _living: Sender<()> = living;
                 std::future::pending::<()>().await;
             });

@@ -66,7 +66,7 @@ pub(super) trait Backend: Any + Send + Sync {
     }
 
     /// Runs `io` without blocking the mailbox, and returns to this back end with its result.
-    fn after<T>(
+    fn after<T: 'static>(
         io: impl Future<Output = T> + 'static,
         ctx: &mut Ctx,
         then: impl FnOnce(&mut Self, &mut Core, T, &mut Ctx) + 'static,

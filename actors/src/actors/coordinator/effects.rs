@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::{Effect, Generation, Input, Phase, Progress};
 use tokio::time::Instant;
@@ -15,6 +14,7 @@ use crate::actors::fetcher_manager::StopFetching;
 use crate::actors::offset_committer::FlushGeneration;
 use crate::actors::stream_queue::Clear;
 use crate::base::deadline::Deadline;
+use crate::base::tasks;
 use crate::clients::brokers::{BrokerAddress, SetBrokers};
 use crate::data::registry::{DeliveryGate, OwnedPartition};
 use crate::services::rebalance_listener::{CallContext, ReleaseCall, ReleaseReason};
@@ -130,7 +130,11 @@ impl CoordinatorParts {
     ) {
         let end = || stopped_by.get().map_or(end, |by| by.min(end));
         let share = call.share_of_handlers(end().saturating_duration_since(Instant::now()));
-        if stopped_by.bound(join_all(owned.iter().map(|partition| drain(partition, share)))).await.is_none() {
+        if stopped_by
+            .bound(tasks::join_all(owned.iter().map(|partition| drain(partition, share))))
+            .await
+            .is_none()
+        {
             tracing::warn!(why = "the shutdown deadline passed", "stopped waiting for handlers");
         }
         owned.iter().for_each(|partition| partition.gate.close());

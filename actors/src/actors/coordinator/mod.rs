@@ -243,7 +243,7 @@ impl Core {
 
     fn spawn_operation(&mut self, operation: impl Future<Output = ()> + 'static) {
         while self.operations.try_join_next().is_some() {}
-        self.operations.spawn_local(operation);
+        self.operations.spawn_local(Box::pin(operation) as ResponseFuture<()>);
     }
 
     fn answer_registered(&mut self, outcome: &Result<SessionNumber, String>) {
@@ -255,12 +255,12 @@ impl Core {
 }
 
 /// Runs `io` without blocking the mailbox, and passes its result to `then`.
-fn spawn<T>(
+fn spawn<T: 'static>(
     io: impl Future<Output = T> + 'static,
     ctx: &mut Ctx,
     then: impl FnOnce(T, &mut RebalanceCoordinator, &mut Ctx) + 'static,
 ) -> SpawnHandle {
-    ctx.spawn(fut::wrap_future(io).map(then))
+    ctx.spawn(fut::wrap_future(Box::pin(io) as ResponseFuture<T>).map(then))
 }
 
 /// Cancels the task in `slot`, and stores `next` there.

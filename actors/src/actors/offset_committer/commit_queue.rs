@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::commit::{self, Refusal};
 use tokio::sync::{RwLockReadGuard, RwLockWriteGuard};
@@ -18,6 +17,7 @@ use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, Failin
 use crate::base::clock;
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
+use crate::base::tasks;
 use crate::clients::brokers::BURST;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
@@ -119,7 +119,7 @@ impl CommitQueue {
         let (Some(kafka), Some(_guard)) = (&self.stores.kafka, self.commit_lock().exclusive().await) else {
             return;
         };
-        let outcomes = join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
+        let outcomes = tasks::join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
         if let Some(error) = outcomes.into_iter().find_map(Result::err) {
             tracing::warn!(%error, "stored offsets were not refreshed; they expire if this lasts for offsets.retention.minutes");
         }

@@ -44,7 +44,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
-use futures_util::future::{FutureExt, LocalBoxFuture, join_all};
+use futures_util::future::{FutureExt, LocalBoxFuture};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
@@ -66,6 +66,7 @@ pub(crate) use transactor::{Rewind, Transacting, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
+use crate::base::tasks;
 use crate::clients::brokers::SetBrokers;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 use commit_queue::CommitQueue;
@@ -302,7 +303,7 @@ fn flush_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output
         ToCommit::Offsets(offsets) => offsets.iter().filter_map(release).collect(),
     };
     claims.retain(|it| it.has_unstored_output());
-    async move { _ = join_all(claims.iter().map(|it| it.output_flushed(OUTPUT_WAIT))).await }
+    async move { _ = tasks::join_all(claims.iter().map(|it| it.output_flushed(OUTPUT_WAIT))).await }
 }
 
 impl Handler<FlushGeneration> for OffsetCommitter {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 
 use super::{CommitError, OffsetCommitter};
+use crate::base::tasks;
 use crate::data::registry::{Blocker, OwnedPartition, Unanswered};
 
 /// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is enabled.
@@ -110,7 +111,7 @@ impl OffsetCommitter {
                 if automatic && is_progress {
                     let (queue, key) = (Arc::clone(&queue), claim.topic_partition.clone());
                     let current = move || Vec::from_iter(registry.get(&key));
-                    actix::spawn(async move { queue.run(current, "start_at").await });
+                    tasks::spawn_local(async move { _ = queue.run(current, "start_at").await });
                 }
                 return Ok(Some(sought));
             }

@@ -41,6 +41,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -50,6 +51,7 @@ pub use self::messages::*;
 use self::port::{ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
 use self::watches::{WatchKey, WatchKind};
 use crate::base::supervise::ExitGuard;
+use crate::base::tasks;
 pub use crate::clients::zookeeper::{
     CLIENT_THREAD, SessionConfig, ZOOKEEPER_LOG_FILTER, ZkCall, ZkError, ZooKeeperAsync, port,
 };
@@ -157,7 +159,7 @@ impl ZkSession {
         let opening = self.connector.connect(spec, self.holder.sink(session));
         let actor = ctx.address();
         // if the actor has stopped, the message is dropped, which ends the client
-        actix::spawn(async move { actor.do_send(Opened { session, at, result: opening.await }) });
+        tasks::spawn_local(async move { actor.do_send(Opened { session, at, result: opening.await }) });
     }
 
     /// Abandons `session` and opens a new one.
@@ -260,14 +262,7 @@ impl ZkSession {
             let error = self.failure.clone().unwrap_or(ZkError::ConnectionLoss(call));
             return Box::pin(async move { Err(error) });
         };
-        let (reply, answer) = oneshot::channel();
-        let after = self.config.operation_timeout * 3 + patience;
-        let (work, timed_out) = (work(live.clone()), ZkError::Timeout { call: call.clone(), after });
-        live.client.spawn(Box::pin(async move {
-            let _ = reply.send(timeout(after, work).await.unwrap_or(Err(timed_out)));
-        }));
-        // the task is dropped only when the client, and thus the session, ends
-        Box::pin(async move { answer.await.unwrap_or(Err(ZkError::SessionExpired(call))) })
+        run_on(&live, call, self.config.operation_timeout * 3 + patience, Box::pin(work(live.clone())))
     }
 
     /// [Runs](Self::run) `work` only if `planned` is the current session (rule 3).
@@ -288,6 +283,22 @@ impl ZkSession {
         }
         self.run(call, Duration::ZERO, work)
     }
+}
+
+/// Runs `work` on the client's runtime, and times out `after` that long.
+fn run_on<T: Send + 'static>(
+    live: &Live,
+    call: ZkCall,
+    after: Duration,
+    work: BoxFuture<'static, Result<T, ZkError>>,
+) -> ResponseFuture<Result<T, ZkError>> {
+    let (reply, answer) = oneshot::channel();
+    let timed_out = ZkError::Timeout { call: call.clone(), after };
+    live.client.spawn(Box::pin(async move {
+        let _ = reply.send(timeout(after, work).await.unwrap_or(Err(timed_out)));
+    }));
+    // the task is dropped only when the client, and thus the session, ends
+    Box::pin(async move { answer.await.unwrap_or(Err(ZkError::SessionExpired(call))) })
 }
 
 /// Tries briefly to close an abandoned session, which may still hold our nodes on the server.

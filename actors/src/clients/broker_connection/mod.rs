@@ -106,10 +106,10 @@ impl BrokerConnection {
         let dialling = Dialling { host, port, options };
         let mut connection = match () {
             #[cfg(feature = "sasl")]
-            () if dialling.options.sasl.is_some() => Box::pin(dialling.connect_with_sasl()).await?,
-            () => dialling.connect().await?,
+            () if dialling.options.sasl.is_some() => dialling.connect_with_sasl().boxed().await?,
+            () => dialling.connect().boxed().await?,
         };
-        connection.verify_cluster().await?;
+        connection.verify_cluster().boxed().await?;
         connection.exchange = Exchange::Complete;
         Ok(connection)
     }
@@ -124,13 +124,13 @@ impl BrokerConnection {
         self.options.clone_from(options);
         #[cfg(feature = "sasl")]
         self.renew_session().await.map_err(|problem| self.error(problem))?;
-        self.verify_cluster().await
+        self.verify_cluster().boxed().await
     }
 
     /// Opens a connection without negotiating versions.
     async fn dial(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
         let address = ServerAddress::new(host, port).to_string();
-        let dialling = options.open(host, port);
+        let dialling = options.open(host, port).boxed();
         let dialled = within(options.socket_timeout, "to connect", dialling).await;
         Ok(Self {
             stream: dialled.map_err(|problem| ConnectionError::new(&address, options.explain(problem)))?,
@@ -202,7 +202,7 @@ impl BrokerConnection {
         let answered = async {
             let id = self.send(request, version).await?;
             let usual = std::mem::replace(&mut self.options.socket_timeout, timeout);
-            let head = self.read_head(id, MAX_RESPONSE_BYTES).await;
+            let head = self.read_head(id, MAX_RESPONSE_BYTES).boxed().await;
             self.options.socket_timeout = usual;
             if let Err(ConnectionProblem::TimedOut { .. }) = head {
                 // the text of `TimedOut` would blame socket.timeout.ms
@@ -221,7 +221,7 @@ impl BrokerConnection {
         version: i16,
     ) -> Result<R::Response, ConnectionProblem> {
         let id = self.send(request, version).await?;
-        let size = self.read_head(id, MAX_RESPONSE_BYTES).await?;
+        let size = self.read_head(id, MAX_RESPONSE_BYTES).boxed().await?;
         self.read_response(version, size).await
     }
 
@@ -230,7 +230,7 @@ impl BrokerConnection {
         version: i16,
         size: usize,
     ) -> Result<R, ConnectionProblem> {
-        let response = R::decode(version, self.read_body(size).await?)?;
+        let response = R::decode(version, self.read_body(size).boxed().await?)?;
         self.throttled(response.throttle_ms());
         Ok(response)
     }
@@ -265,13 +265,13 @@ impl BrokerConnection {
 
     /// Sends a request and returns its correlation id.
     async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
-        self.prepare_request().await?;
+        self.prepare_request().boxed().await?;
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
         self.has_received = false;
         let out = std::mem::take(&mut self.request);
         let mut out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
-        within(self.options.socket_timeout, "to send a request", self.stream.send(&out)).await?;
+        within(self.options.socket_timeout, "to send a request", self.stream.send(&out)).boxed().await?;
         // `Debug` must not show the request, which may hold a password
         out.clear();
         self.request = out;

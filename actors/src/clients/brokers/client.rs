@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use tokio::time::sleep;
@@ -110,7 +111,7 @@ impl ClusterClient {
             }
             Ok(connection)
         };
-        self.ask(broker, check).await
+        self.ask(broker, check).boxed().await
     }
 
     async fn reuse_or_open(
@@ -119,11 +120,11 @@ impl ClusterClient {
         idle: Option<Box<BrokerConnection>>,
     ) -> Result<Connection, ConnectionError> {
         if let Some(mut idle) = idle
-            && Box::pin(idle.reuse(&self.options)).await.is_ok()
+            && idle.reuse(&self.options).boxed().await.is_ok()
         {
             return Ok(Connection::new(&self.cluster, broker, idle, true));
         }
-        let opened = Box::pin(BrokerConnection::connect(&broker.host, broker.port, self.options.clone()));
+        let opened = BrokerConnection::connect(&broker.host, broker.port, self.options.clone()).boxed();
         Ok(Connection::new(&self.cluster, broker, Box::new(opened.await?), false))
     }
 
@@ -139,7 +140,7 @@ impl ClusterClient {
     ) -> Result<T, ConnectionError> {
         let mut connections = Vec::from_iter(self.cluster.pool.take(broker).map(Some));
         connections.push(None);
-        let attempt = |idle| async { requests(self.reuse_or_open(broker, idle).await?).await };
+        let attempt = |idle| async { requests(self.reuse_or_open(broker, idle).boxed().await?).await };
         let asked = first_success(connections, LONG_WAIT.min(self.limit / 4), attempt).await;
         asked.map_err(|mut errors| errors.pop().expect("a new connection is always tried"))
     }

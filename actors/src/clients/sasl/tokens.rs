@@ -22,6 +22,7 @@ use super::LoginError::{self, Rejected, Unavailable};
 use super::token_endpoint::{Endpoint, MAX_BYTES, TIMEOUT, URL};
 use super::{blocking, next_backoff};
 use crate::base::sync::lock;
+use crate::base::tasks;
 
 /// The assumed lifetime of a token that states none.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
@@ -108,7 +109,7 @@ impl Tokens {
         }
         let this = Arc::clone(self);
         // a task of its own, so that a slow source completes even if every login times out first
-        let task = tokio::spawn(async move {
+        let task = tasks::spawn(async move {
             this.store(this.request().await);
             drop(refreshing);
         });

@@ -14,6 +14,7 @@ use super::client_thread::{self, Shared};
 use super::error::{ZkCall, ZkError};
 use super::port::{ConnectSpec, EventSink, NodeMode, Stat, ZkClient, ZkConnector, ZkFuture, ZkTask};
 use super::servers::Servers;
+use crate::base::tasks;
 
 /// A `tracing_subscriber::EnvFilter` directive for applications that use `zookeeper-async` directly, which logs the
 /// session password at info level. Troupe's own clients do not need it: their threads have no subscriber.
@@ -123,7 +124,7 @@ impl<L: Library> Client<L> {
             }
             let (mut reply, answer) = oneshot::channel();
             let (full, session) = (shared.spec.servers.absolute(&call.path), shared.clone());
-            runtime.spawn(async move {
+            tasks::spawn_on(&runtime, async move {
                 let turn = async { (slots.acquire().await, session.authenticated().await) };
                 // skip a request whose caller stopped waiting while it was queued
                 let _slot = tokio::select! {
@@ -196,7 +197,7 @@ impl<L: Library> ZkClient for Client<L> {
     fn close(&self) -> ZkFuture<()> {
         // close even a client that is broken by a mismatched reply: its session may still be alive on the server
         let (library, (done, closed)) = (self.library.clone(), oneshot::channel());
-        self.runtime.spawn(async move { done.send(library.close().await) });
+        tasks::spawn_on(&self.runtime, async move { _ = done.send(library.close().await) });
         let (call, after) = (ZkCall::new("close session", "/"), self.shared.spec.operation_timeout);
         Box::pin(async move {
             match timeout(after, closed).await {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
@@ -14,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::kafka::BACKOFF;
 use super::{AdminError, KafkaAdmin};
 use crate::base::supervise::Slot;
+use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
@@ -139,7 +139,7 @@ impl KafkaAdmin {
             };
             keys.iter().map(|key| (key.clone(), outcome(&listed, key))).collect::<Vec<_>>()
         });
-        outcomes.extend(join_all(asked).await.into_iter().flatten());
+        outcomes.extend(tasks::join_all(asked).await.into_iter().flatten());
         outcomes
     }
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use futures_util::future::join_all;
 use kafka_troupe_proto::kafka::create_topics::{CreateTopicsRequest, DEFAULTS_FROM, NewTopic};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::metadata::Topic;
 
 use super::kafka::AttemptError;
 use super::{AdminError, KafkaAdmin};
+use crate::base::tasks;
 use crate::clients::brokers::{Acl, BrokerAddress, Topics};
 
 /// The replication factor for brokers that cannot supply their default, if there are that many.
@@ -78,7 +78,7 @@ impl KafkaAdmin {
                 self.client.connect_checked(&broker).await?.metadata(Some(&names)).await
             };
             let mut ready = Err(ErrorCode::BrokerNotAvailable.into());
-            for response in join_all(self.brokers().into_iter().filter(|it| it.id >= 0).map(ask))
+            for response in tasks::join_all(self.brokers().into_iter().filter(|it| it.id >= 0).map(ask))
                 .await
                 .into_iter()
                 .flatten()

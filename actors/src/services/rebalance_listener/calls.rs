@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::replies::{Flush, PendingStarts};
 use super::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason};
 use crate::base::sync::lock;
+use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
 /// A member's listener and its call history, which survive a restart of the rebalance coordinator.
@@ -163,7 +164,7 @@ impl RebalanceListener {
         (calls.last_error, calls.failing) = (error.clone(), error.clone());
         drop(history);
         if in_time.is_err() {
-            actix::spawn(Arc::clone(self).await_late_reply(error, answer));
+            tasks::spawn_local(Arc::clone(self).await_late_reply(error, answer));
         }
         tracing::warn!(
             listener = self.name,

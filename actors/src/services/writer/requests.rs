@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::future::join_all;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::init_producer_id::InitProducerIdRequest;
 use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse, magic_of};
@@ -14,6 +13,7 @@ use kafka_troupe_proto::{Compression, ErrorCode, OutputProblem as Problem, Topic
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 
+use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
 
@@ -151,7 +151,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
     ) -> Result<(), ConnectionError> {
         let id = self.transactional_id.as_deref();
         let sets =
-            join_all(batches.iter().map(|it| encode(it, version, id.is_some(), connection.address()))).await;
+            tasks::join_all(batches.iter().map(|it| encode(it, version, id.is_some(), connection.address())))
+                .await;
         let parts = batches
             .iter()
             .zip(&sets)

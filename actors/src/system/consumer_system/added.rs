@@ -3,11 +3,11 @@
 use std::future::Future;
 
 use actix::prelude::*;
-use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::metrics::DESCRIBE;
 use super::{ConsumerHandle, ConsumerSystem, StartError, Status};
+use crate::base::tasks;
 
 /// Attaches a second member before it registers, so before its handlers can request a commit.
 #[derive(Message)]
@@ -56,7 +56,7 @@ impl ConsumerSystem {
         async move {
             // each member first waits for its own actors
             let asked = added.iter().map(|member| timeout(2 * DESCRIBE, member.status()));
-            join_all(asked).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
+            tasks::join_all(asked).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
         }
     }
 }

@@ -5,6 +5,7 @@ use tokio::runtime::Handle;
 
 use super::StartError;
 use super::life::Life;
+use crate::base::tasks;
 use crate::system::threads::{HOST, Thread};
 
 pub(super) struct Application {
@@ -34,7 +35,7 @@ impl Application {
     /// Runs a task that is dropped when the application's runtime ends.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match &self.tokio {
-            Some(tokio) => drop(tokio.spawn(task)),
+            Some(tokio) => drop(tasks::spawn_on(tokio, task)),
             None => drop(self.system.arbiter().spawn(task)),
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 use tokio::time::{Instant, sleep};
@@ -19,6 +19,7 @@ use crate::actors::offset_committer::{
 };
 use crate::actors::stream_queue::CommitDue;
 use crate::base::supervise::Slot;
+use crate::base::tasks;
 use crate::data::record::Record;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
@@ -112,7 +113,7 @@ impl Handler<Commit> for ConsumerSystem {
         Box::pin(async move {
             let own = commit_by(&committer, &what, "asked for");
             let (own, answers) =
-                tokio::join!(own, join_all(added.iter().map(|member| commit_by_added(member, &what))));
+                tokio::join!(own, tasks::join_all(added.iter().map(|member| commit_by_added(member, &what))));
             let registries = std::iter::once(&registry).chain(added.iter().map(|member| &member.registry));
             let answers = registries.zip(std::iter::once(own).chain(answers));
             let answers: Vec<_> = answers.filter_map(|(its, answer)| Some((its, answer?))).collect();

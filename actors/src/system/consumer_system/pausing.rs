@@ -8,6 +8,7 @@ use kafka_troupe_proto::TopicPartition;
 
 use super::{ConsumerHandle, ConsumerSystem};
 use crate::actors::stream_queue::HaltsChanged;
+use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
 
 /// Pauses partitions; see [`ConsumerHandle::pause`].
@@ -167,7 +168,7 @@ impl ConsumerSystem {
         self.forget_ended();
         let telling: Vec<_> = self.added.iter().map(|it| it.address().send(message.clone())).collect();
         Box::pin(async move {
-            futures_util::future::join_all(telling).await;
+            tasks::join_all(telling).await;
             Ok(())
         })
     }

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures_util::future::join_all;
 use kafka_troupe_proto::Then;
 use tokio::time::timeout;
 
 use super::{ConsumerSystem, Parts};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
+use crate::base::tasks;
 use crate::clients::brokers::MEMORY;
 use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::{Blocker, OwnedPartition, Rejection};
@@ -38,7 +38,7 @@ impl ConsumerSystem {
         let parts = Arc::clone(&self.parts);
         let claims = parts.registry.matching(|it| it.positions.is_full() && !it.gate.is_closed());
         let settled =
-            async move { (join_all(claims.iter().map(|claim| settle(&parts, claim))).await, claims) };
+            async move { (tasks::join_all(claims.iter().map(|claim| settle(&parts, claim))).await, claims) };
         ctx.spawn(settled.into_actor(self).map(|(results, claims), this, ctx| {
             let delay = if results.iter().all(Result::is_ok) { INTERVALS.0 } else { INTERVALS.1 };
             for (result, claim) in results.into_iter().zip(claims) {

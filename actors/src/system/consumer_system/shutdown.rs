@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures_util::future::join_all;
 use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
 use tokio::time::{Instant, timeout};
 
@@ -19,6 +18,7 @@ use crate::actors::offset_committer;
 use crate::actors::stream_queue;
 use crate::actors::zk_session;
 use crate::actors::zk_session::SessionState;
+use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, Outbox, OwnedPartition};
 use crate::services::topic_metadata;
 use crate::system::group_view;
@@ -84,7 +84,7 @@ impl ConsumerSystem {
         // keep the added members: their draining handlers may still commit through this member's handle
         let added = self.added.clone();
         let others = async move {
-            join_all(added.iter().map(|member| async move { member.leave(within, why).await })).await
+            tasks::join_all(added.iter().map(|member| async move { member.leave(within, why).await })).await
         };
         let own = leave_group(Arc::clone(&self.parts), within, Arc::clone(self.alive.life()));
         let all = async move { tokio::join!(own, others) };

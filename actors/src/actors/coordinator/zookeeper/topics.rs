@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::broker::{BrokerError, BrokerRegistration, SecurityProtocol};
@@ -11,6 +10,7 @@ use kafka_troupe_proto::zk::{paths, topic};
 
 use super::Znodes;
 use crate::actors::coordinator::topics::{Incarnation, Topic};
+use crate::base::tasks;
 use crate::clients::brokers::BrokerAddress;
 use crate::clients::zookeeper::ZkError;
 
@@ -55,7 +55,7 @@ impl Znodes {
         let ids = ids.iter().filter_map(|id| id.parse::<i32>().ok());
         let reads = ids.map(async |id| (id, self.data(&paths::broker(id), false).await));
         let (mut usable, mut unusable) = (Vec::new(), Vec::new());
-        for (id, read) in join_all(reads).await {
+        for (id, read) in tasks::join_all(reads).await {
             match read {
                 Ok((data, _)) => match address(id, &data, protocol) {
                     Ok(address) => usable.push(address),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::producer::transaction::Setback;
 use tokio::time::{Instant, timeout_at};
@@ -12,6 +11,7 @@ use super::{Open, Reply, Transactor, Trouble};
 use crate::actors::offset_committer::CommitError;
 use crate::actors::offset_committer::offsets_channel::{Commit, InTransaction};
 use crate::actors::offset_committer::stores::Purpose;
+use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
 use crate::services::writer::Ledger;
 
@@ -100,7 +100,7 @@ impl Transactor {
         let commits =
             self.offers.iter().map(|it| self.channel.commit(it.commit.clone().within(&transaction)));
         let late = "the group coordinator has not accepted the offsets within transaction.timeout.ms";
-        let results = timeout_at(deadline, join_all(commits)).await;
+        let results = timeout_at(deadline, tasks::join_all(commits)).await;
         let results = results.map_err(|_| Trouble::Setback(Setback::Silent, late.to_owned()))?;
         for (offer, result) in self.offers.iter_mut().zip(results) {
             offer.refusal = result.err();
@@ -124,7 +124,7 @@ impl Transactor {
             }
             Ok(())
         });
-        let read: Result<(), CommitError> = join_all(reads).await.into_iter().collect();
+        let read: Result<(), CommitError> = tasks::join_all(reads).await.into_iter().collect();
         read.map_err(|error| {
             Trouble::Setback(Setback::Retriable, format!("the last outcome is unknown: {error}"))
         })

@@ -21,6 +21,7 @@ use crate::actors::stream_queue::telemetry::meter::Meter;
 use crate::actors::stream_queue::{
     Flush, Handling, KnownFailures, PartitionClaim, StreamParts, StreamQueue, Tally,
 };
+use crate::base::tasks;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerError, HandlerResult, ReadOptions, Record};
@@ -153,7 +154,7 @@ impl HandlerFactory {
         let (feed, load) = (OneByOne::new(decoder), Arc::new(load));
         let launch = move |parts| {
             let (feed, load) = (feed.clone(), Arc::clone(&load));
-            actix::spawn(async move {
+            tasks::spawn_local(async move {
                 let load = async |claim| load(claim).await.map_err(Into::into);
                 load_and_run(parts, load, |parts, claim, handle, address| {
                     Hosted::new(parts, feed, claim, handle, address)

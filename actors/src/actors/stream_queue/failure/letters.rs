@@ -12,6 +12,7 @@ use crate::actors::stream_queue::delivery::hold::Hold;
 use crate::actors::stream_queue::queue::turn::Wait;
 use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
+use crate::base::tasks;
 use crate::data::record::Record;
 use crate::data::registry::{LetterNote, OwnedPartition};
 use crate::services::dead_letters::{Address, DeadLetterError, DeadLetters, EncodedLetter, REASON, Route};
@@ -98,7 +99,7 @@ impl Letter {
             (Wait::begin(&claim, queue), Hold::new(Arc::clone(&claim), claim.gate.round()));
         hold.open();
         claim.give_up(self.note.offset);
-        actix::spawn(async move {
+        tasks::spawn_local(async move {
             while let Err(error) = self.write(&claim).await {
                 if claim.gate.has_ended() {
                     return tracing::error!(%error, "a letter is lost, because its handler had committed the record");

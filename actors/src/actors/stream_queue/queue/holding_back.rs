@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::turn::{TURN, Wait};
 use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, StreamQueue};
 use crate::base::clock;
+use crate::base::tasks;
 use crate::data::registry::{Delayed, OwnedPartition};
 
 /// Whether the record at `offset` must wait because its partition has too much output. Staged output may itself wait for
@@ -87,7 +88,7 @@ impl StreamQueue {
         let (claim, round) = (Arc::clone(&chunk.partition), chunk.round());
         let wait = Wait::begin(&claim, &ctx.address());
         self.queues.put_back(chunk.for_next_turn());
-        actix::spawn(async move {
+        tasks::spawn_local(async move {
             tokio::select! {
                 biased;
                 () = event => {}

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::turn::TURN;
 use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, NextChunk, Place, Queues, StreamQueue};
+use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
 /// Evicted chunks are fetched twice; this rate limits that extra traffic for each stream.
@@ -147,7 +148,7 @@ impl Handler<NextTurn> for StreamQueue {
         } else {
             let chunk = self.next_turn(of, ctx);
             // the consumer may already be gone
-            actix::spawn(async move { drop(request.send(chunk.await)) });
+            tasks::spawn_local(async move { drop(request.send(chunk.await)) });
         }
     }
 }

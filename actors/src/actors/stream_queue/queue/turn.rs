@@ -11,6 +11,7 @@ use tokio::task::{JoinHandle, yield_now};
 use super::scheduling::WaitEnded;
 use crate::actors::stream_queue::StreamQueue;
 use crate::base::clock::{self, Tick};
+use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
 
 /// How long the records of one partition are delivered in a row.
@@ -58,7 +59,7 @@ impl OwnTurns {
     /// Ready during a turn. Between two turns, the thread runs its timers, its I/O and its other tasks.
     pub(crate) fn poll(&mut self, task: &mut Task<'_>) -> Poll<()> {
         if clock::tick() >= self.ends {
-            let yielding = self.yielding.get_or_insert_with(|| actix::spawn(yield_now()));
+            let yielding = self.yielding.get_or_insert_with(|| tasks::spawn_local(yield_now()));
             // the task fails only if the runtime ends
             let _ = ready!(yielding.poll_unpin(task));
             *self = Self { ends: clock::tick() + TURN, yielding: None };

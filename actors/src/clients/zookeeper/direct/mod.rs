@@ -29,6 +29,7 @@ use super::negotiation::check_granted;
 use super::port::{NodeMode, Stat};
 use super::servers::{LONGEST_PROBE, Probed, Servers};
 use crate::base::sync::lock;
+use crate::base::tasks;
 use connection::{Connection, Handle, Watched};
 use login::Failure;
 pub(super) use login::Login;
@@ -60,7 +61,7 @@ impl Direct {
             leave: Notify::new(),
             ended: watch::Sender::new(SessionState::Disconnected),
         });
-        tokio::spawn(this.clone().stay_connected(servers, first, login));
+        tasks::spawn(this.clone().stay_connected(servers, first, login));
         this
     }
 

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::frames::{self, Request};
 use crate::base::sync::lock;
+use crate::base::tasks;
 use crate::clients::zookeeper::client_thread::Shared;
 use crate::clients::zookeeper::negotiation::check_granted;
 use crate::clients::zookeeper::probe;
@@ -86,7 +87,7 @@ impl Relay {
             left: watch::Sender::new(0),
             open: watch::Sender::new(0),
         });
-        tokio::spawn(relay.clone().accept(listener));
+        tasks::spawn(relay.clone().accept(listener));
         Ok(relay)
     }
 
@@ -116,7 +117,7 @@ impl Relay {
         let mut unidentified = VecDeque::<JoinHandle<()>>::new();
         loop {
             match listener.accept().await {
-                Ok((peer, _)) => unidentified.push_back(tokio::spawn(self.clone().identify(peer))),
+                Ok((peer, _)) => unidentified.push_back(tasks::spawn(self.clone().identify(peer))),
                 // for example, out of file descriptors
                 Err(_) => sleep(PAUSE).await,
             }
@@ -134,7 +135,7 @@ impl Relay {
             && self.admits(&connect)
         {
             self.open.send_modify(|open| *open += 1);
-            tokio::spawn(self.forward(peer, connect, begun));
+            tasks::spawn(self.forward(peer, connect, begun));
         }
     }
 

@@ -9,6 +9,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use crate::base::sync::lock;
+use crate::base::tasks;
 
 /// Fewer callers are woken directly, which costs less than the timer.
 const MANY: usize = 16;
@@ -38,7 +39,7 @@ impl Relay {
             let (first, this) = (wakers[0].clone(), Arc::clone(self));
             drop(wakers);
             first.wake();
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 tokio::time::sleep(PATIENCE).await;
                 this.pass_on();
             });

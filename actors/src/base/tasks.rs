@@ -1,0 +1,42 @@
+//! Spawns and joins futures behind a `dyn` pointer.
+//!
+//! tokio compiles up to four copies of its task for each type of future, and `join_all` a whole scheduler. Sharing one
+//! copy shortens every application's build, for one more allocation per future.
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+/// Runs `task` on this thread's arbiter.
+pub(crate) fn spawn_local(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
+    actix::spawn(task.boxed_local())
+}
+
+/// Runs `task` on the current runtime.
+pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    spawn_on(&Handle::current(), task)
+}
+
+pub(crate) fn spawn_on(runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    runtime.spawn(task.boxed())
+}
+
+/// Runs the futures concurrently, and returns their results in order. Only those that were woken are polled.
+pub(crate) fn join_all<'a, T: Send + 'a>(
+    futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
+) -> BoxFuture<'a, Vec<T>> {
+    join_boxed(futures.into_iter().map(FutureExt::boxed).collect()).boxed()
+}
+
+async fn join_boxed<T: Send>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {
+    let mut results: Vec<_> = futures.iter().map(|_| None).collect();
+    let mut running = FuturesUnordered::new();
+    for (future, result) in futures.into_iter().zip(&mut results) {
+        running.push(async move { *result = Some(future.await) }.boxed());
+    }
+    while running.next().await.is_some() {}
+    drop(running);
+    results.into_iter().map(|result| result.expect("every future has ended")).collect()
+}
