@@ -63,6 +63,7 @@
 //! | `json` (default) | The `Json` decoder |
 //! | `avro` | The module `avro`: Avro keys and values, with a schema registry |
 //! | `tls` (default) | TLS for brokers |
+//! | `tls-pem` | The part of `tls` that reads PEM files with unencrypted keys, which builds faster |
 //! | `tls-ring` | TLS by ring, for processors that the default provider does not support |
 //! | `sasl` (default) | SASL for brokers: PLAIN, SCRAM and OAUTHBEARER |
 //! | `kerberos` | SASL/GSSAPI, through the system's library |

@@ -9,6 +9,6 @@ mod routes;
 pub(crate) mod sasl;
 #[cfg(feature = "avro")]
 pub(crate) mod schema_registry;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-pem")]
 pub(crate) mod tls;
 pub(crate) mod zookeeper;

@@ -13,7 +13,7 @@ use crate::base::sync::lock;
 use crate::clients::routes::Routes;
 #[cfg(feature = "sasl")]
 use crate::clients::sasl::SaslClient;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-pem")]
 use crate::clients::tls::TlsClient;
 
 /// Options for connecting to brokers. Clones share a cache of detected 0.8 and 0.9 brokers, so only the first
@@ -37,7 +37,7 @@ pub struct ConnectOptions {
     /// Connections to brokers of any other cluster are refused.
     pub(crate) cluster: ExpectedCluster,
     pub(crate) security: Arc<SecurityConfig>,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-pem")]
     pub(super) tls: Option<TlsClient>,
     /// The shared SASL state, or why the settings cannot be honoured.
     #[cfg(feature = "sasl")]
@@ -64,7 +64,7 @@ impl ConnectOptions {
             record_buffers: Arc::default(),
             cluster: ExpectedCluster::default(),
             security: Arc::default(),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-pem")]
             tls: None,
             #[cfg(feature = "sasl")]
             sasl: None,
@@ -75,7 +75,7 @@ impl ConnectOptions {
     pub fn with_security(self, security: &SecurityConfig) -> Self {
         Self {
             security: Arc::new(security.clone()),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-pem")]
             tls: security.tls.as_ref().map(TlsClient::new),
             #[cfg(feature = "sasl")]
             sasl: security.sasl.as_ref().map(|config| SaslClient::new(config).map(Arc::new)),

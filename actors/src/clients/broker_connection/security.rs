@@ -13,7 +13,7 @@ impl ConnectOptions {
     /// Checks all that needs no broker: the settings, the features of this build, and the TLS stores.
     pub(crate) async fn prepare(&self) -> Result<(), String> {
         self.check_settings()?;
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-pem")]
         if let (Some(tls), super::Transport::Tcp) = (&self.tls, &self.transport) {
             tls.config().await?;
         }
@@ -22,7 +22,7 @@ impl ConnectOptions {
 
     pub(super) fn check_settings(&self) -> Result<(), String> {
         self.security.check().map_err(|why| why.to_string())?;
-        if self.security.tls.is_some() && !cfg!(feature = "tls") {
+        if self.security.tls.is_some() && !cfg!(feature = "tls-pem") {
             return Err("security.protocol asks for TLS; enable the feature `tls` of kafka-troupe".into());
         }
         if self.security.sasl.is_some() && !cfg!(feature = "sasl") {
@@ -38,7 +38,7 @@ impl ConnectOptions {
     /// Opens the byte stream to a broker. The pipe to an in-memory broker is never encrypted.
     pub(super) async fn open(&self, host: &str, port: u16) -> std::io::Result<Socket> {
         let socket = self.transport.dial(host, port, &self.routes).await?;
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-pem")]
         let socket = match (&self.tls, socket) {
             (Some(tls), Socket::Tcp(stream)) => Box::pin(Socket::encrypt(tls, host, stream)).await?,
             (_, socket) => socket,
@@ -48,7 +48,7 @@ impl ConnectOptions {
 
     /// Translates the I/O errors of a TLS stream.
     pub(super) fn explain(&self, problem: ConnectionProblem) -> ConnectionProblem {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-pem")]
         if let (Some(tls), ConnectionProblem::Io(error)) = (&self.tls, &problem) {
             if error.kind() == std::io::ErrorKind::UnexpectedEof {
                 return ConnectionProblem::Closed;

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 #[cfg(feature = "testkit")]
 use super::memory::MemoryBrokers;
 use crate::clients::routes::Routes;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-pem")]
 use {
     crate::clients::tls::TlsClient,
     futures_util::FutureExt,
@@ -20,7 +20,7 @@ use {
 };
 
 /// rustls reads at most 4 KiB at a time, which would cost a system call each without a buffer below it.
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-pem")]
 const TLS_READ_BUFFER: usize = 128 << 10;
 
 /// How brokers are reached.
@@ -58,7 +58,7 @@ impl Transport {
 pub(super) enum Socket {
     Tcp(TcpStream),
     /// The wrapper keeps the auto traits of the public connection type.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-pem")]
     Tls(Box<AssertUnwindSafe<TlsStream<BufReader<TcpStream>>>>),
     #[cfg(feature = "testkit")]
     Memory(tokio::io::DuplexStream),
@@ -69,14 +69,14 @@ impl Socket {
     pub(super) fn abort(self) -> io::Result<()> {
         match self {
             Self::Tcp(stream) => stream.set_zero_linger(),
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-pem")]
             Self::Tls(stream) => stream.get_ref().0.get_ref().set_zero_linger(),
             #[cfg(feature = "testkit")]
             Self::Memory(_) => Ok(()),
         }
     }
 
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-pem")]
     pub(super) async fn encrypt(tls: &TlsClient, host: &str, stream: TcpStream) -> io::Result<Self> {
         let stream = tls.connect(host, BufReader::with_capacity(TLS_READ_BUFFER, stream)).await?;
         Ok(Self::Tls(Box::new(AssertUnwindSafe(stream))))
@@ -90,7 +90,7 @@ impl Socket {
         };
         match (sent.await, self) {
             // the broker may have sent an alert that says why it closed the connection
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-pem")]
             (Err(error), Self::Tls(stream)) => {
                 Err(stream.0.read_u8().now_or_never().and_then(Result::err).unwrap_or(error))
             }
@@ -106,7 +106,7 @@ macro_rules! each {
                 let $stream = Pin::new(stream);
                 $poll
             }
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-pem")]
             Socket::Tls(stream) => {
                 let $stream = Pin::new(&mut stream.0);
                 $poll

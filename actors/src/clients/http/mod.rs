@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::clients::routes::Routes;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-pem")]
 use crate::clients::tls::TlsClient;
 use HttpError::{Rejected, TooLarge, Unavailable};
 use proxy::{HttpProxy, unauthorized};
@@ -47,17 +47,17 @@ pub(super) struct HttpServer {
     port: u16,
     limits: Limits,
     proxy: Option<HttpProxy>,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-pem")]
     tls: Option<TlsClient>,
 }
 
 impl HttpServer {
-    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "an https: URL is refused"))]
+    #[cfg_attr(not(feature = "tls-pem"), expect(unused_variables, reason = "an https: URL is refused"))]
     pub(super) fn new(url: &str, tls: &TlsConfig, limits: Limits) -> Result<Self, &'static str> {
         let invalid = "the URL is invalid";
         let uri: Uri = url.parse().map_err(|_| invalid)?;
         let is_https = uri.scheme_str() != Some("http");
-        if is_https && !cfg!(feature = "tls") {
+        if is_https && !cfg!(feature = "tls-pem") {
             return Err("an https: URL needs the `tls` feature of kafka-troupe");
         }
         let authority = uri.authority().ok_or(invalid)?;
@@ -69,7 +69,7 @@ impl HttpServer {
             port: authority.port_u16().or(default_port).ok_or(invalid)?,
             limits,
             proxy: None,
-            #[cfg(feature = "tls")]
+            #[cfg(feature = "tls-pem")]
             tls: is_https.then(|| TlsClient::new(tls)),
             uri,
         })
@@ -122,7 +122,7 @@ impl HttpServer {
         stream: TcpStream,
         request: Request<String>,
     ) -> Result<Response<Bytes>, HttpError> {
-        #[cfg(feature = "tls")]
+        #[cfg(feature = "tls-pem")]
         if let Some(tls) = &self.tls {
             let failed = |error| tls.explain(&error).map_or_else(|| Unavailable(error.to_string()), Rejected);
             return self.exchange(tls.connect(&self.host, stream).await.map_err(failed)?, request).await;

@@ -10,8 +10,10 @@ mod export;
 mod flaws;
 mod handshake;
 mod identity;
+#[cfg(feature = "tls")]
 mod jks;
 mod pem;
+#[cfg(feature = "tls")]
 mod pkcs12;
 mod provider;
 mod store;

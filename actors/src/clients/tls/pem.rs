@@ -4,6 +4,7 @@ use base64ct::{Base64, Encoding};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer};
 
+#[cfg(feature = "tls")]
 use super::pkcs12;
 use super::store::{Entries, Problem};
 
@@ -25,10 +26,19 @@ pub(super) fn parse(bytes: &[u8], key_password: Option<&str>) -> Result<Entries,
             ("CERTIFICATE" | "X509CERTIFICATE", _) => certificates.push(der()?.into()),
             ("TRUSTEDCERTIFICATE", _) => certificates.extend(trusted_for_servers(&der()?)?),
             (_, None) => {}
+            #[cfg(not(feature = "tls"))]
+            _ if label == "ENCRYPTEDPRIVATEKEY" || body.starts_with("Proc-Type:") => {
+                return Err(Problem::Other(
+                    "this build reads no encrypted key; decrypt it with `openssl pkey`, or enable the feature `tls` of \
+                     kafka-troupe",
+                ));
+            }
+            #[cfg(feature = "tls")]
             _ if body.starts_with("Proc-Type:") => return Err(pkcs12::KEY_ENCRYPTION),
             ("PRIVATEKEY", _) => keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
             ("RSAPRIVATEKEY", _) => keys.push(PrivateKeyDer::Pkcs1(der()?.into())),
             ("ECPRIVATEKEY", _) => keys.push(PrivateKeyDer::Sec1(der()?.into())),
+            #[cfg(feature = "tls")]
             ("ENCRYPTEDPRIVATEKEY", Some(password)) => keys.push(pkcs12::decrypt_key(&der()?, password)?),
             _ => {}
         }

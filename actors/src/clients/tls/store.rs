@@ -10,7 +10,9 @@ use kafka_troupe_proto::config::{Secret, Store, StoreSource, TlsConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::certificate::X509Certificate;
 
-use super::{jks, pem, pkcs12};
+use super::pem;
+#[cfg(feature = "tls")]
+use super::{jks, pkcs12};
 
 /// The size limit of a store. All public root certificates together take 0.2 MiB.
 const MAX_BYTES: usize = 16 << 20;
@@ -26,6 +28,7 @@ pub(super) struct Entries {
 }
 
 /// Why a store cannot be parsed. The text never quotes the content.
+#[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "nothing is decrypted"))]
 pub(super) enum Problem {
     StorePassword,
     KeyPassword,
@@ -79,13 +82,20 @@ impl Content {
     }
 
     /// Private keys are needed only if there is a `key_password`.
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "nothing is decrypted"))]
     fn parse(&self, settings: &TlsConfig, key_password: Option<&str>) -> Result<Entries, String> {
         let (bytes, password) = (&self.bytes[..], self.store.password.as_ref().map(Secret::expose));
         let parsed = match bytes {
+            #[cfg(feature = "tls")]
             [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password, key_password),
             [0x30, 0x80..=0x84, ..] if x509(bytes).is_some() => {
                 Ok(Entries { certificates: vec![bytes.to_vec().into()], keys: Vec::new() })
             }
+            #[cfg(not(feature = "tls"))]
+            [0xfe, 0xed, 0xfe, 0xed, ..] | [0x30, 0x80..=0x84, ..] => Err(Problem::Other(
+                "this build reads no JKS or PKCS12 store; use PEM files, or enable the feature `tls` of kafka-troupe",
+            )),
+            #[cfg(feature = "tls")]
             [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, password.or(key_password).unwrap_or_default()),
             _ => pem::parse(bytes, key_password),
         };

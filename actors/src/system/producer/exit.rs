@@ -26,7 +26,7 @@ impl Exit {
     pub(super) fn watch(shared: Arc<Shared>, limit: Duration, runtime: &tokio::runtime::Handle) -> Arc<Self> {
         let exit = Arc::new(Self { shared, limit, has_begun: AtomicBool::new(false) });
         let guard = Guard(Arc::clone(&exit));
-        tasks::spawn_on(&runtime, async move {
+        tasks::spawn_on(runtime, async move {
             guard.0.shared.ended().await;
             drop(guard);
         });

@@ -124,7 +124,7 @@ impl CallTimer {
         let nanos = self.ended.insert(clock::lease_nanos()).saturating_sub(began);
         match rounded_micros(nanos) {
             micros if micros <= BOUNDS[0] => {
-                (self.calls, self.micros) = (self.calls + 1, self.micros + micros)
+                (self.calls, self.micros) = (self.calls + 1, self.micros + micros);
             }
             _ => self.meter.observe(nanos),
         }
