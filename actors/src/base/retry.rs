@@ -1,9 +1,9 @@
 //! When to try again, and when to try another server meanwhile.
 
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
 /// How long a server or an address may be silent before others are tried too. RFC 8305 suggests this for addresses.
@@ -25,20 +25,31 @@ pub(crate) async fn first_success<C, T, E, F: Future<Output = Result<T, E>>>(
     patience: Duration,
     attempt: impl Fn(C) -> F,
 ) -> Result<T, Vec<E>> {
-    let (mut waiting, mut attempts) = (candidates.into_iter(), FuturesUnordered::new());
+    let (mut waiting, mut attempts) = (candidates.into_iter(), Vec::new());
     let (mut errors, mut more) = (Vec::new(), 1);
     loop {
-        attempts.extend(waiting.by_ref().take(more).map(&attempt));
-        let outcome = match waiting.len() {
-            0 => Ok(attempts.next().await),
-            _ => timeout(patience, attempts.next()).await,
-        };
-        more = if outcome.is_ok() { 1 } else { attempts.len() };
-        match outcome {
-            Ok(Some(Ok(done))) => return Ok(done),
-            Ok(Some(Err(error))) => errors.push(error),
-            Ok(None) => return Err(errors),
-            Err(_) => {}
+        for candidate in waiting.by_ref().take(more) {
+            attempts.push(Box::pin(attempt(candidate)));
+        }
+        if attempts.is_empty() {
+            return Err(errors);
+        }
+        // the attempts are few, and a `FuturesUnordered` for each caller would lengthen the build
+        let next = poll_fn(|task| {
+            for at in 0..attempts.len() {
+                if let Poll::Ready(outcome) = attempts[at].as_mut().poll(task) {
+                    drop(attempts.remove(at));
+                    return Poll::Ready(outcome);
+                }
+            }
+            Poll::Pending
+        });
+        let limit = if waiting.len() == 0 { Duration::MAX } else { patience };
+        more = 1;
+        match timeout(limit, next).await {
+            Ok(Ok(done)) => return Ok(done),
+            Ok(Err(error)) => errors.push(error),
+            Err(_) => more = attempts.len(),
         }
     }
 }

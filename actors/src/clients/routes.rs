@@ -1,11 +1,10 @@
 //! Opens TCP connections to host names that have several addresses, some of which may drop packets.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 
-use kafka_troupe_proto::collections::SharedSort;
+use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use tokio::net::{TcpStream, lookup_host};
 
 use crate::base::retry::{SHORT_WAIT, first_success};
@@ -13,7 +12,7 @@ use crate::base::sync::lock;
 
 /// The address of each host name that accepted the last connection.
 #[derive(Debug, Default)]
-pub(crate) struct Routes(Mutex<BTreeMap<String, IpAddr>>);
+pub(crate) struct Routes(Mutex<OrderedMap<String, IpAddr>>);
 
 impl Routes {
     /// Connects to the first address of `host` that accepts, beginning with the last one that did.

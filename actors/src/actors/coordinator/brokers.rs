@@ -1,13 +1,13 @@
 //! The back end of a group that brokers coordinate. The group session's grant is both the plan and the lock, and the
 //! member counts as registered from the first grant of a session.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::GroupProtocol;
 use kafka_troupe_proto::group::start::Evidence;
 use kafka_troupe_proto::group::{Effect, Generation, Grant, Input, Phase, SessionNumber};
@@ -43,7 +43,7 @@ pub(super) struct BrokerGroup {
     /// Eagerly revoked partitions. They keep their pause if the next grant returns them.
     returnable: BTreeSet<TopicPartition>,
     /// Copies of the previous instance's claims, until each is started again or released.
-    adopted: BTreeMap<TopicPartition, OwnedPartition>,
+    adopted: OrderedMap<TopicPartition, OwnedPartition>,
     /// The timer that polls the metadata of unknown granted partitions.
     poll: Option<SpawnHandle>,
 }

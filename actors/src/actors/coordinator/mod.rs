@@ -44,12 +44,12 @@ mod survey;
 mod topics;
 mod zookeeper;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::group::{
@@ -178,16 +178,16 @@ struct Core {
     /// The session in which this member registered.
     session: SessionEpoch,
     /// Claimed partitions that wait for their position or the listener, with the rebalance that claimed them.
-    starting: BTreeMap<TopicPartition, Generation>,
+    starting: OrderedMap<TopicPartition, Generation>,
     /// Claimed partitions that fail to start, and since when. The machine counts them as owned and reports nothing.
-    unstarted: BTreeMap<TopicPartition, Instant>,
+    unstarted: OrderedMap<TopicPartition, Instant>,
     /// Partitions to include in the next call to the listener.
     asked_next: Vec<Ready>,
     offsets_in_kafka: Reads<(), GroupOffsets>,
     /// The relevant topics as of the last group read.
     topics: Topics,
     /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
-    incarnations: BTreeMap<TopicPartition, Option<Incarnation>>,
+    incarnations: OrderedMap<TopicPartition, Option<Incarnation>>,
     /// Whether any member subscribed with a filter at the last group read.
     filtered: bool,
     /// The tasks of single partitions. As futures of the context, all would be polled at every wake-up.
@@ -210,12 +210,12 @@ impl RebalanceCoordinator {
             source,
             began: Instant::now(),
             session: SessionEpoch::default(),
-            starting: BTreeMap::new(),
-            unstarted: BTreeMap::new(),
+            starting: OrderedMap::new(),
+            unstarted: OrderedMap::new(),
             asked_next: Vec::new(),
             offsets_in_kafka: Reads::default(),
             topics: Topics::new(),
-            incarnations: BTreeMap::new(),
+            incarnations: OrderedMap::new(),
             filtered: false,
             operations: JoinSet::new(),
             traces: Traces::new(&parts.config.group_id, parts.consumer_id.as_str()),

@@ -40,7 +40,7 @@ impl Core {
         self.parts.registry.history.set_topics(existing.map(|(name, it)| (Arc::clone(name), it.identity)));
         let counts = &self.parts.registry.partition_counts;
         counts.retain(|name, _| self.topics.contains_key(name));
-        for (name, topic) in &self.topics {
+        for (name, topic) in self.topics.iter() {
             counts.insert(Arc::clone(name), u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX));
         }
         self.keep_outdated_uncommitted();
@@ -95,7 +95,7 @@ impl Core {
         let (mut recreated, registry) = (Vec::new(), &self.parts.registry);
         // revoked partitions are kept until their final commit is done
         self.incarnations.retain(|partition, _| registry.may_be_written(partition));
-        for (partition, begun) in &mut self.incarnations {
+        for (partition, begun) in self.incarnations.iter_mut() {
             let Some(Topic { incarnation: Some(now), identity, .. }) = self.topics.get(&partition.topic)
             else {
                 continue;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt, TryFutureExt};
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::{OffsetReset, OffsetsStorage};
 use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::start::{Stamp, Survey};
@@ -44,7 +45,7 @@ impl<K: Ord, T: Send + Sync + 'static> Reads<K, T> {
 }
 
 /// The stamps of the group's offsets in Kafka, for each topic that has offsets.
-pub(super) type GroupOffsets = BTreeMap<Arc<str>, BTreeSet<Stamp>>;
+pub(super) type GroupOffsets = OrderedMap<Arc<str>, BTreeSet<Stamp>>;
 
 impl Core {
     /// Surveys the group's offsets in Kafka for a starting partition. Nothing is read until the result is awaited.

@@ -1,12 +1,12 @@
 //! Reads topics and brokers, either from the nodes below `/brokers` or from Metadata responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use actix::prelude::*;
 use futures_util::future::try_join_all;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::group::{Input, Phase, Reason};
@@ -30,7 +30,7 @@ use crate::services::topic_metadata::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Incarnation(pub(super) i64);
 
-pub(super) type Topics = BTreeMap<Arc<str>, Topic>;
+pub(super) type Topics = OrderedMap<Arc<str>, Topic>;
 
 /// A topic as it was read.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 
 use super::*;
 use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
@@ -129,7 +129,7 @@ impl FetcherManager {
         follows: bool,
         ctx: &mut Context<Self>,
     ) {
-        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), BTreeMap::<_, Vec<_>>::new());
+        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), OrderedMap::<_, Vec<_>>::new());
         for assigned in partitions {
             let fetcher = sharing.fetcher_of(broker, &assigned.partition.topic_partition);
             by_fetcher.entry(fetcher).or_default().push(assigned);
@@ -278,7 +278,7 @@ impl FetcherManager {
 pub(super) fn reachable(
     leaders: &Leaders,
     key: &TopicPartition,
-    brokers: &BTreeMap<i32, BrokerAddress>,
+    brokers: &OrderedMap<i32, BrokerAddress>,
 ) -> Result<Led, String> {
     let led = leaders.of(key)?;
     let is_known = brokers.contains_key(&led.broker);

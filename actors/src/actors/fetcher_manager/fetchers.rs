@@ -1,11 +1,11 @@
 //! Starts, stops and tracks the fetchers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, ArbiterHandle, Context, Handler, Message};
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::IsolationLevel;
 
 use super::sharing::{FetcherId, Sharing};
@@ -20,11 +20,11 @@ const COOL_DOWN: Duration = Duration::from_secs(60);
 pub(super) struct Fetchers {
     settings: Arc<FetchSettings>,
     arbiter: ArbiterHandle,
-    running: BTreeMap<FetcherId, Running>,
+    running: OrderedMap<FetcherId, Running>,
     /// The state of each fetcher that survives restarts.
-    histories: BTreeMap<FetcherId, History>,
+    histories: OrderedMap<FetcherId, History>,
     /// The byte budgets by broker id.
-    budgets: BTreeMap<i32, Arc<Budget>>,
+    budgets: OrderedMap<i32, Arc<Budget>>,
     last_life: u64,
 }
 

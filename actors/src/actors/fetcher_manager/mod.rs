@@ -41,12 +41,12 @@ mod reset_rule;
 mod sharing;
 mod truncation;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use tokio::time::Instant;
 
@@ -103,9 +103,9 @@ pub struct FetcherManager {
     guard: ExitGuard,
     placements: Placements,
     /// Addresses by broker id, from the registration or from metadata, whichever changed last.
-    brokers: BTreeMap<i32, BrokerAddress>,
+    brokers: OrderedMap<i32, BrokerAddress>,
     /// The brokers of the last [`SetBrokers`].
-    registered: BTreeMap<i32, BrokerAddress>,
+    registered: OrderedMap<i32, BrokerAddress>,
     fetchers: Fetchers,
     /// A Metadata request is in flight.
     looking_up: bool,
@@ -147,8 +147,8 @@ impl FetcherManager {
             store,
             guard,
             placements: Placements::default(),
-            brokers: BTreeMap::new(),
-            registered: BTreeMap::new(),
+            brokers: OrderedMap::new(),
+            registered: OrderedMap::new(),
             looking_up: false,
             driving: false,
             refreshing: None,
@@ -182,7 +182,7 @@ impl FetcherManager {
 
     /// Sends [`RemovePartitions`] for the given pairs of broker id and partition.
     fn remove_from_fetchers(&self, partitions: impl IntoIterator<Item = (i32, TopicPartition)>) {
-        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), BTreeMap::<_, Vec<_>>::new());
+        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), OrderedMap::<_, Vec<_>>::new());
         for (broker, partition) in partitions {
             by_fetcher.entry(sharing.fetcher_of(broker, &partition)).or_default().push(partition);
         }

@@ -4,11 +4,11 @@
 //! the last fetched record ends. A new claim takes that epoch from its offset in Kafka; ZooKeeper stores none. Without
 //! an epoch, or before Kafka 2.4, a truncation is noticed only while the position is beyond the log end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{
     EpochEnd, EpochPartition, EpochTopic, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -20,7 +20,7 @@ use crate::clients::brokers::Acl;
 use crate::clients::brokers::log_ends::{LeaderConnection, by_partition};
 use crate::data::registry::{NO_EPOCH, OwnedPartition};
 
-pub(super) type EpochEnds = BTreeMap<TopicPartition, EpochEnd>;
+pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
 
 /// The result of comparing a position with the end offset of its epoch.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ async fn ask(
     leader: &mut LeaderConnection,
     epochs: impl Iterator<Item = (&InDoubt, i32)>,
 ) -> Result<EpochEnds, ConnectionError> {
-    let mut topics: BTreeMap<Arc<str>, Vec<EpochPartition>> = BTreeMap::new();
+    let mut topics: OrderedMap<Arc<str>, Vec<EpochPartition>> = OrderedMap::new();
     for (InDoubt { partition, epoch, .. }, leader_epoch) in epochs {
         let TopicPartition { topic, partition } = &partition.topic_partition;
         let asked = EpochPartition {

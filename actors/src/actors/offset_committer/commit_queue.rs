@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::commit::{self, Refusal};
 use tokio::sync::{RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
@@ -30,7 +31,7 @@ pub(super) struct CommitQueue {
     failures: AtomicU64,
     last_error: Mutex<Option<String>>,
     /// The current failure of each partition, so that a repeated error is logged only once.
-    failing: Mutex<BTreeMap<TopicPartition, FailingCommit>>,
+    failing: Mutex<OrderedMap<TopicPartition, FailingCommit>>,
 }
 
 impl CommitQueue {
@@ -193,7 +194,7 @@ impl CommitQueue {
         outcome
     }
 
-    fn failing(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, FailingCommit>> {
+    fn failing(&self) -> MutexGuard<'_, OrderedMap<TopicPartition, FailingCommit>> {
         lock(&self.failing)
     }
 

@@ -38,11 +38,12 @@ mod handling;
 mod queue;
 mod telemetry;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use tokio::time::Instant;
 
 pub use crate::data::record::ReadOptions;
@@ -157,11 +158,11 @@ pub struct StreamQueue {
     /// The consumer's request, while no chunk is ready.
     waiting: Option<queue::scheduling::Request>,
     /// The consumers, if each partition has its own actor.
-    places: BTreeMap<TopicPartition, Place>,
+    places: OrderedMap<TopicPartition, Place>,
     decompressor: delivery::sequential::SharedDecompressor,
     committer: Slot<OffsetCommitter>,
     /// The partitions to refetch after a handler restart.
-    partitions: BTreeMap<TopicPartition, Arc<OwnedPartition>>,
+    partitions: OrderedMap<TopicPartition, Arc<OwnedPartition>>,
     /// Partitions that are being refetched because a chunk was missing.
     gaps: BTreeSet<TopicPartition>,
     /// Failures that survive handler restarts.
@@ -195,10 +196,10 @@ impl StreamQueue {
             next_eviction: Instant::now(),
             will_make_room: false,
             waiting: None,
-            places: BTreeMap::new(),
+            places: OrderedMap::new(),
             decompressor: Arc::default(),
             committer,
-            partitions: BTreeMap::new(),
+            partitions: OrderedMap::new(),
             gaps: BTreeSet::new(),
             known: KnownFailures::default(),
             failed: None,

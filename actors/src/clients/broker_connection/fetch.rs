@@ -3,12 +3,11 @@
 //! holds all of it.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::SharedSort;
+use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::fetch::{
     AbortedTransaction, FetchDecoder, FetchHead, FetchPart, FetchRequest, FetchedPartition,
@@ -231,7 +230,7 @@ impl FetchReader {
 fn remove_ended(aborted: &mut Vec<AbortedTransaction>, records: &Bytes) {
     // from this offset, only control batches are decoded
     let mut markers = RecordBatches::new(records.clone(), i64::MAX, DecodeOptions::default());
-    let (mut decompressor, mut last_aborts) = (Decompressor::default(), BTreeMap::new());
+    let (mut decompressor, mut last_aborts) = (Decompressor::default(), OrderedMap::new());
     while !aborted.is_empty()
         && let Some(Ok(marker)) = markers.next_batch(&mut decompressor)
     {

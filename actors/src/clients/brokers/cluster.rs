@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -30,11 +31,11 @@ pub struct Cluster {
     /// The addresses to begin with, such as `bootstrap.servers`.
     seeds: Vec<BrokerAddress>,
     /// The last leader lookup of each topic.
-    leaders: Mutex<BTreeMap<Arc<str>, Lookup>>,
+    leaders: Mutex<OrderedMap<Arc<str>, Lookup>>,
     pub(super) coordinators: Mutex<BTreeMap<CoordinatorKey, Coordinator>>,
     pub(super) pool: Pool,
     /// Until when each cause of a failure counts as reported.
-    causes: Mutex<BTreeMap<String, Instant>>,
+    causes: Mutex<OrderedMap<String, Instant>>,
 }
 
 /// When a leader lookup ended, and its result.

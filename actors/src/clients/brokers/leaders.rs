@@ -1,9 +1,9 @@
 //! The partition leaders of one Metadata response. No I/O.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::metadata::MetadataResponse;
 
@@ -17,10 +17,10 @@ pub(crate) struct Leaders {
     /// The live brokers.
     pub(crate) brokers: Vec<BrokerAddress>,
     /// Topic-level errors.
-    refused: BTreeMap<Arc<str>, ErrorCode>,
-    leaders: BTreeMap<TopicPartition, Result<Led, ErrorCode>>,
+    refused: OrderedMap<Arc<str>, ErrorCode>,
+    leaders: OrderedMap<TopicPartition, Result<Led, ErrorCode>>,
     /// The in-sync replicas of the partitions that have a leader.
-    in_sync: BTreeMap<TopicPartition, Vec<i32>>,
+    in_sync: OrderedMap<TopicPartition, Vec<i32>>,
 }
 
 impl Leaders {

@@ -1,10 +1,10 @@
 //! Asks a leader for the start or end offsets of its logs, or for offsets by timestamp.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::list_offsets::{
     EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsTopic, ListedOffset,
 };
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The ListOffsets version that searches by segment modification time instead of record timestamp.
 const SEGMENT_TIMES: i16 = 0;
 
-pub(crate) type Listed = BTreeMap<TopicPartition, ListedOffset>;
+pub(crate) type Listed = OrderedMap<TopicPartition, ListedOffset>;
 
 /// The result of [`LeaderConnection::list_ends`].
 pub(crate) struct Ends {
@@ -54,7 +54,7 @@ impl LeaderConnection {
         if self.knows_only_segment_times()? {
             in_place_of_none = self.list(at(&none, |_| true, EARLIEST)).await?;
         }
-        asked.extend(none.iter().filter_map(|(key, _)| in_place_of_none.remove_entry(key)));
+        asked.extend(none.iter().filter_map(|(key, _)| Some((key.clone(), in_place_of_none.remove(key)?))));
         // needed only for reporting, so a failure is ignored
         let begins = self.list(at(wanted, |time| time != EARLIEST, EARLIEST));
         let begins = timeout(PATIENCE, begins).await.ok().and_then(Result::ok).unwrap_or_default();
@@ -89,7 +89,7 @@ impl LeaderConnection {
         if wanted.is_empty() {
             return Ok(Listed::new());
         }
-        let mut topics: BTreeMap<Arc<str>, Vec<(i32, i64)>> = BTreeMap::new();
+        let mut topics: OrderedMap<Arc<str>, Vec<(i32, i64)>> = OrderedMap::new();
         for (key, time) in wanted {
             topics.entry(key.topic).or_default().push((key.partition, time));
         }
@@ -118,8 +118,8 @@ fn is_none(listed: &ListedOffset) -> bool {
 pub(crate) fn by_partition<T>(
     topics: impl Iterator<Item = (Arc<str>, Vec<T>)>,
     number: impl Fn(&T) -> i32,
-) -> BTreeMap<TopicPartition, T> {
-    let mut all = BTreeMap::new();
+) -> OrderedMap<TopicPartition, T> {
+    let mut all = OrderedMap::new();
     for (topic, partitions) in topics {
         let keyed = |it: T| (TopicPartition::new(Arc::clone(&topic), number(&it)), it);
         all.extend(partitions.into_iter().map(keyed));

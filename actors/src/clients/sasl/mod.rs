@@ -8,13 +8,13 @@ mod mechanisms;
 mod token_endpoint;
 mod tokens;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::{Credentials, SaslConfig, Secret};
 use tokio::time::Instant;
 
@@ -90,7 +90,7 @@ pub(crate) struct SaslClient {
     // the caches are replaced as a whole, so a panic cannot leave them inconsistent
     source: AssertUnwindSafe<Source>,
     /// The last rejection by each broker address, until a login there succeeds.
-    rejections: Mutex<BTreeMap<String, Rejection>>,
+    rejections: Mutex<OrderedMap<String, Rejection>>,
 }
 
 impl SaslClient {

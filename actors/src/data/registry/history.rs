@@ -3,11 +3,12 @@
 //! The memory supplies a position only when no store has an offset, so a commit by another owner and a deliberate
 //! reset always take precedence.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use tokio::time::Instant;
 
@@ -52,7 +53,7 @@ pub(crate) struct History(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    topics: BTreeMap<Arc<str>, TopicHistory>,
+    topics: OrderedMap<Arc<str>, TopicHistory>,
     /// The topics that have disappeared, oldest first.
     deleted: VecDeque<(Arc<str>, Option<TopicIdentity>)>,
     /// A claim with a committed offset was lost, and no partition has been claimed since.
@@ -64,7 +65,7 @@ struct State {
 struct TopicHistory {
     identity: Option<TopicIdentity>,
     /// Renewed copies, which share the stored offsets of their originals and so learn of the final commit.
-    claims: BTreeMap<i32, OwnedPartition>,
+    claims: OrderedMap<i32, OwnedPartition>,
     /// The partitions whose last claim was lost rather than handed over.
     lost: BTreeSet<i32>,
     /// The member has seen an earlier topic of this name.

@@ -1,9 +1,9 @@
 //! What the application has paused.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 
 use super::{Halt, HaltReason, OwnedPartition, TopicRegistry};
 use crate::base::sync::lock;
@@ -16,10 +16,10 @@ pub(super) struct Pauses(Mutex<Paused>);
 #[derive(Default)]
 pub(super) struct Paused {
     /// Paused topics, which also pause future claims.
-    topics: BTreeMap<Arc<str>, Halt>,
+    topics: OrderedMap<Arc<str>, Halt>,
     /// Paused partitions that this member may reclaim without releasing them: for another thread, or after a restart of
     /// the rebalance coordinator.
-    kept: BTreeMap<TopicPartition, (SessionEpoch, Halt)>,
+    kept: OrderedMap<TopicPartition, (SessionEpoch, Halt)>,
 }
 
 impl Pauses {

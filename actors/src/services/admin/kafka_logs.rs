@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::{Compression, TopicPartition};
@@ -123,7 +123,7 @@ impl KafkaAdmin {
         let topics = keys.iter().map(|key| Arc::clone(&key.topic)).collect_tree();
         let found = timeout_at(deadline, self.client.clone().leaders(topics, BTreeSet::new())).await;
         let found = found.unwrap_or_else(|_| Err("the brokers are not responding".to_owned()));
-        let (mut outcomes, mut by_leader) = (Vec::new(), BTreeMap::new());
+        let (mut outcomes, mut by_leader) = (Vec::new(), OrderedMap::new());
         for key in keys {
             match found.as_ref().map_err(|why| (why.clone(), true)).and_then(|leaders| leader(leaders, &key))
             {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
 use kafka_troupe_proto::kafka::offset_delete::OffsetDeleteRequest;
@@ -273,7 +274,7 @@ fn keys(offsets: &[(TopicPartition, i64)]) -> Vec<TopicPartition> {
 }
 
 fn by_topic<'a, T>(all: impl Iterator<Item = (&'a TopicPartition, T)>) -> Vec<(Arc<str>, Vec<T>)> {
-    let mut topics: BTreeMap<Arc<str>, Vec<T>> = BTreeMap::new();
+    let mut topics: OrderedMap<Arc<str>, Vec<T>> = OrderedMap::new();
     for (key, one) in all {
         topics.entry(Arc::clone(&key.topic)).or_default().push(one);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use actix::dev::ToEnvelope;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::schemas::status::v1 as status;
@@ -33,7 +33,7 @@ pub(crate) struct RebalanceListener {
 }
 
 /// Partitions with the rebalance that started them, which distinguishes a later start of the same partition.
-pub(crate) type Started = BTreeMap<TopicPartition, Generation>;
+pub(crate) type Started = OrderedMap<TopicPartition, Generation>;
 
 /// The partitions announced to the listener, and call statistics.
 #[derive(Default)]

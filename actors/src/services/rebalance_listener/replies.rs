@@ -1,10 +1,10 @@
 //! What the application decides during a listener call: where partitions start, and whether their flush failed.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::base::sync::lock;
 use crate::data::registry::OwnedPartition;
@@ -12,7 +12,7 @@ use crate::data::registry::OwnedPartition;
 /// The partitions whose start waits for the listener, each with the number of its call and the target of its last seek.
 #[derive(Debug, Default)]
 pub(crate) struct PendingStarts {
-    starts: Mutex<BTreeMap<TopicPartition, (u64, Option<i64>)>>,
+    starts: Mutex<OrderedMap<TopicPartition, (u64, Option<i64>)>>,
     calls: AtomicU64,
 }
 

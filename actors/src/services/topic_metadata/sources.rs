@@ -1,10 +1,10 @@
 //! Chooses the broker for the next poll, and confirms that missing topics or partitions are gone. No I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::collections::SharedSort;
+use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ pub(super) struct Sources {
     /// Responses that were accepted since the last rotation.
     answers: u32,
     /// Topics that the group knows to be recreated, with their outdated ids.
-    outdated: BTreeMap<Arc<str>, TopicId>,
+    outdated: OrderedMap<Arc<str>, TopicId>,
     /// Addresses that have reported an outdated id.
     avoided: BTreeSet<ServerAddress>,
 }

@@ -1,9 +1,9 @@
 //! The writer's state that survives its restarts: the unstored records and the counters.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::producer::{Batch, Producer, Ticket};
 use kafka_troupe_proto::schemas::status::v1::DeadLetters;
 use kafka_troupe_proto::{ErrorCode, OutputProblem};
@@ -17,7 +17,7 @@ pub(crate) struct Ledger {
     pub(crate) producer: Producer,
     /// The origin of the producer's clock.
     pub(super) began: Instant,
-    pub(super) brokers: BTreeMap<i32, BrokerAddress>,
+    pub(super) brokers: OrderedMap<i32, BrokerAddress>,
     cluster: Arc<Cluster>,
     /// The topic of the last error.
     failing: Arc<str>,
@@ -30,7 +30,7 @@ impl Ledger {
         Self {
             producer,
             began: Instant::now(),
-            brokers: BTreeMap::new(),
+            brokers: OrderedMap::new(),
             cluster,
             failing: Arc::default(),
             status: OutputStatus::default(),

@@ -27,12 +27,13 @@ mod source;
 mod status;
 pub(crate) mod trace_context;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::OutputProblem;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::producer::{Effect, Outcome, Producer, Sending};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
@@ -135,7 +136,7 @@ impl WriterSetup {
 /// The actor that produces records: the output, dead letters and retries of a member, or those of a producer.
 pub struct Writer {
     pub(crate) setup: WriterSetup,
-    links: BTreeMap<i32, (UnboundedSender<Vec<Sending>>, SpawnHandle)>,
+    links: OrderedMap<i32, (UnboundedSender<Vec<Sending>>, SpawnHandle)>,
     disconnects: u64,
     /// The next time of each [`Timer`].
     timers: [Option<(Instant, SpawnHandle)>; 3],
@@ -158,7 +159,7 @@ impl Writer {
     pub(crate) fn with(setup: WriterSetup, guard: Option<ExitGuard>) -> Self {
         Self {
             setup,
-            links: BTreeMap::new(),
+            links: OrderedMap::new(),
             disconnects: 0,
             timers: [None; 3],
             will_poll: false,

@@ -1,11 +1,11 @@
 //! The writer's requests: leaders, a producer id, and the Produce requests to one broker.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::init_producer_id::InitProducerIdRequest;
 use kafka_troupe_proto::kafka::produce::{ProduceRequest, ProduceResponse, magic_of};
 use kafka_troupe_proto::producer::{Leaders, Outcome, RecordSet, Sending};
@@ -181,7 +181,7 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
         let results = topics.flat_map(|topic| {
             topic.partitions.iter().map(move |it| ((&*topic.topic, it.partition), (topic, it)))
         });
-        let results: BTreeMap<_, _> = results.collect_tree();
+        let results: OrderedMap<_, _> = results.collect_tree();
         let outcome = |(key, bytes): (TopicPartition, Result<usize, Problem>)| {
             let omitted = || Problem::NoAnswer { why: format!("{broker} omitted {key} from its response") };
             let (bytes, (topic, result)) =

@@ -1,12 +1,12 @@
 //! Configures and starts a member.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
 use actix::dev::ToEnvelope;
 use actix::prelude::*;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
@@ -367,7 +367,8 @@ impl Builder {
 
     /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
     fn lay_out(&self, system: &System, life: &Life) -> io::Result<LaidOut> {
-        let (mut streams, mut handlers, mut places) = (Streams::default(), BTreeMap::new(), BTreeMap::new());
+        let (mut streams, mut handlers, mut places) =
+            (Streams::default(), OrderedMap::new(), OrderedMap::new());
         for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
             for index in 0..*count {
                 let chunks = self.config.queued_max_message_chunks as usize;
@@ -390,7 +391,7 @@ impl Builder {
 }
 
 /// The streams, with their handler factories and arbiters by stream name.
-type LaidOut = (Arc<Streams>, BTreeMap<String, HandlerFactory>, BTreeMap<String, ArbiterHandle>);
+type LaidOut = (Arc<Streams>, OrderedMap<String, HandlerFactory>, OrderedMap<String, ArbiterHandle>);
 
 /// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`.
 fn consumer_id(config: &ConsumerConfig) -> ConsumerId {

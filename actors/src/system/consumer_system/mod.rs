@@ -45,11 +45,11 @@ mod stuck;
 mod terminated;
 mod writing;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use kafka_troupe_proto::zk::ConsumerId;
@@ -121,9 +121,9 @@ pub(crate) struct Parts {
     lease: Arc<Lease>,
     pub(crate) streams: Arc<Streams>,
     /// Handler factories by stream name; streams without one are pulled.
-    handlers: BTreeMap<String, HandlerFactory>,
+    handlers: OrderedMap<String, HandlerFactory>,
     /// The arbiter of each stream, by stream name.
-    stream_arbiters: BTreeMap<String, ArbiterHandle>,
+    stream_arbiters: OrderedMap<String, ArbiterHandle>,
     listener: Option<Arc<RebalanceListener>>,
     /// The commit handle that the builder gave out; receives this actor's address at the start.
     offsets: Offsets,
@@ -186,8 +186,8 @@ impl Parts {
 /// The actor that supervises one member of a consumer group. Start with [`ConsumerSystem::builder`].
 pub struct ConsumerSystem {
     pub(crate) parts: Arc<Parts>,
-    budgets: BTreeMap<String, RestartBudget>,
-    lives: BTreeMap<String, u64>,
+    budgets: OrderedMap<String, RestartBudget>,
+    lives: OrderedMap<String, u64>,
     /// Members added by [`ConsumerHandle::subscribe`].
     added: Vec<ConsumerHandle>,
     stuck: StuckHandlers,
@@ -207,8 +207,8 @@ impl ConsumerSystem {
         Self {
             lag: LagRefresh::new(&parts),
             parts: Arc::new(parts),
-            budgets: BTreeMap::new(),
-            lives: BTreeMap::new(),
+            budgets: OrderedMap::new(),
+            lives: OrderedMap::new(),
             added: Vec::new(),
             stuck: StuckHandlers::default(),
             stalls: Stalls::default(),

@@ -10,12 +10,13 @@
 //!   the last batches whole, fetches below the end return nothing until the next append. That looks exactly like a
 //!   broker that cannot read its log, so it is accepted only if the topic's configuration says that it is compacted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::schemas::status::v1 as status;
 use kafka_troupe_proto::zk::{paths, topic};
@@ -32,7 +33,7 @@ const CHECK: Duration = Duration::from_secs(1);
 
 /// The partitions that were waiting for records at the last check.
 #[derive(Default)]
-pub(super) struct Stalls(BTreeMap<TopicPartition, Waiting>);
+pub(super) struct Stalls(OrderedMap<TopicPartition, Waiting>);
 
 /// A partition that has been waiting for records at one position.
 struct Waiting {

@@ -1,11 +1,10 @@
 //! Assembles a member's writers, and checks the settings of its retry and dead-letter topics.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 
 use super::ConsumerSystem;
@@ -32,7 +31,7 @@ pub(super) struct Writing {
     /// A failure policy names a dead-letter or retry topic.
     pub(super) has_letters: bool,
     /// The retry topics and their delays.
-    pub(super) delays: BTreeMap<Arc<str>, Duration>,
+    pub(super) delays: OrderedMap<Arc<str>, Duration>,
 }
 
 impl Writing {
@@ -48,7 +47,7 @@ impl Writing {
         }
         let settings = if output.is_some() { Settings::of(config)? } else { Settings::for_letters(config) };
         let handlers = subscribed.iter().filter_map(|it| it.handler.as_ref());
-        let delays: BTreeMap<_, _> =
+        let delays: OrderedMap<_, _> =
             handlers.flat_map(|it| it.handling().on_failure.stages()).cloned().collect_tree();
         let topics = dead_letter_topics(subscribed);
         let has_letters = !topics.is_empty() || !delays.is_empty();

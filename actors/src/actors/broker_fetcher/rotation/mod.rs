@@ -13,11 +13,12 @@ mod handover;
 mod response;
 mod waiting;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::fetch::FetchPartition;
 use tokio::time::Instant;
@@ -41,7 +42,7 @@ const LONGEST_REVIEW: Duration = Duration::from_secs(1);
 /// The partitions of one fetcher.
 #[derive(Default)]
 pub(super) struct Rotation {
-    entries: BTreeMap<TopicPartition, Entry>,
+    entries: OrderedMap<TopicPartition, Entry>,
     /// The partitions that are not quiet, and those removed since the last request.
     active: BTreeSet<TopicPartition>,
     streams: Vec<Stream>,
@@ -224,7 +225,7 @@ impl Rotation {
         if !changed.contains(&true) && self.next_review.is_some_and(|at| now < at) {
             return;
         }
-        for (key, entry) in &mut self.entries {
+        for (key, entry) in self.entries.iter_mut() {
             let Some(epoch) = entry.quiet_in else { continue };
             let is_same = entry.assigned.partition.log.leader_epoch() == epoch;
             if changed[entry.stream] || !(is_same && entry.is_deliverable() && entry.is_idle()) {
@@ -339,7 +340,9 @@ impl Rotation {
 
     fn move_to_back(&mut self, key: &TopicPartition) {
         let order = self.take_order();
-        self.entries.entry(key.clone()).and_modify(|entry| entry.order = order);
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.order = order;
+        }
     }
 
     fn take_order(&mut self) -> u64 {

@@ -12,10 +12,10 @@
 //! removed (forgotten) and added again later. Every request is a full fetch before Fetch 7, or if the broker's session
 //! cache is full. A request for a new session carries the old id, so that the broker can evict the old one.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::{
     FetchHead, FetchPartition, FetchTopic, ForgottenTopic, NEW_SESSION_EPOCH,
@@ -30,7 +30,7 @@ pub(super) struct FetchSession {
     /// The epoch of the next request; [`NEW_SESSION_EPOCH`] starts a session.
     epoch: i32,
     /// The session's partitions once the broker has processed the last request.
-    known: BTreeMap<TopicPartition, FetchPartition>,
+    known: OrderedMap<TopicPartition, FetchPartition>,
     /// Whether the next request must start a new session.
     renew: bool,
 }

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use kafka_troupe_proto::kafka::fetch::{FetchRequest, FetchResponse, NEW_SESSION_EPOCH};
 use kafka_troupe_proto::kafka::frame::{Response, encode_request};
 use kafka_troupe_proto::kafka::wire::Writer;

@@ -11,11 +11,11 @@ mod survey;
 mod topics;
 mod znodes;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::{ClaimAnswer, Effect, Generation, Input, PeerCheck};
 use tokio::sync::Mutex;
 
@@ -34,7 +34,7 @@ pub(super) struct ZooKeeperGroup {
     /// The last session that was reported as connected.
     seen: Option<SessionEpoch>,
     /// Serializes the operations on each owner node.
-    node_locks: BTreeMap<TopicPartition, Arc<Mutex<()>>>,
+    node_locks: OrderedMap<TopicPartition, Arc<Mutex<()>>>,
     /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
     /// so the resulting `ReadOwner` is skipped.
     watched: Option<TopicPartition>,
@@ -58,7 +58,7 @@ impl ZooKeeperGroup {
             znodes: Znodes::new(parts),
             accepts_marker,
             seen: None,
-            node_locks: BTreeMap::new(),
+            node_locks: OrderedMap::new(),
             watched: None,
             surveys: survey::Surveys::default(),
             peers: peers::new_check(parts),

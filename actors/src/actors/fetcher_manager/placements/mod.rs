@@ -19,12 +19,12 @@
 //! When a topic is recreated, its partitions become leaderless from any state. A resolving partition finishes first and
 //! is then resolved again, because the result may refer to the deleted topic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use tokio::time::Instant;
 
@@ -43,15 +43,15 @@ pub(super) const REPLICA_BACKOFF: Duration = Duration::from_secs(30);
 
 /// All partitions that the manager has been asked to fetch.
 #[derive(Default)]
-pub(super) struct Placements(BTreeMap<TopicPartition, Placed>);
+pub(super) struct Placements(OrderedMap<TopicPartition, Placed>);
 
 /// The work that results from a leader lookup.
 #[derive(Default)]
 pub(super) struct Found {
     /// Partitions that are ready to fetch, by broker.
-    pub(super) fetch: BTreeMap<i32, Vec<Assigned>>,
+    pub(super) fetch: OrderedMap<i32, Vec<Assigned>>,
     /// Partitions whose position must be resolved first, by broker.
-    pub(super) resolve: BTreeMap<i32, Vec<InDoubt>>,
+    pub(super) resolve: OrderedMap<i32, Vec<InDoubt>>,
     /// Partitions without a leader, with the reason. Omits those whose reason is unchanged.
     pub(super) leaderless: Vec<(TopicPartition, String)>,
     /// Metadata has begun to report a lower epoch for these than is known.
@@ -134,7 +134,7 @@ impl Placements {
         now: Instant,
     ) -> (Vec<(i32, TopicPartition)>, Found) {
         let (mut deposed, mut found) = (Vec::new(), Found::default());
-        for (key, placed) in &mut self.0 {
+        for (key, placed) in self.0.iter_mut() {
             let Some(broker) = placed.fetching_at() else { continue };
             let led = leader_of(key);
             if placed.is_deposed(led.as_ref().ok(), &is_registered) {
@@ -315,7 +315,7 @@ impl Placements {
         now: Instant,
     ) -> Vec<(i32, TopicPartition)> {
         let mut back = Vec::new();
-        for (key, placed) in &mut self.0 {
+        for (key, placed) in self.0.iter_mut() {
             if let Place::Following { broker, until } = placed.place
                 && (until <= now || !is_known(broker))
             {
@@ -337,7 +337,7 @@ impl Placements {
         now: Instant,
     ) -> Vec<(i32, TopicPartition)> {
         let mut left = Vec::new();
-        for (key, placed) in &mut self.0 {
+        for (key, placed) in self.0.iter_mut() {
             if let Place::Following { broker, .. } = placed.place
                 && is_out_of_sync(key, broker)
             {
@@ -357,7 +357,7 @@ impl Placements {
         why: &str,
         retry_at: Instant,
     ) {
-        for (key, placed) in &mut self.0 {
+        for (key, placed) in self.0.iter_mut() {
             if placed.fetching_at() != Some(broker) || !selects(key) {
                 continue;
             }

@@ -1,10 +1,9 @@
 //! Builds requests from many jobs, and splits each response by partition.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::bridge::TAG;
 use kafka_troupe_proto::group::start::{InKafka, Stamp};
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
@@ -25,7 +24,7 @@ const RECORD_BYTES: usize = 100 + Stamp::MAX_LEN;
 
 /// The per-partition results of a response.
 pub(super) struct Outcomes<T> {
-    by_partition: BTreeMap<TopicPartition, Result<T, ErrorCode>>,
+    by_partition: OrderedMap<TopicPartition, Result<T, ErrorCode>>,
     /// The top-level error code.
     error: ErrorCode,
     acl: Acl,
@@ -125,7 +124,7 @@ pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
 pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob], role: &Role, stamps: bool) -> MemberCommitRequest {
     // earlier releases recognise a bridge's commit only if the tag is all of its metadata
     let unstamped = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
-    let mut topics: BTreeMap<Arc<str>, Vec<CommitPartition>> = BTreeMap::new();
+    let mut topics: OrderedMap<Arc<str>, Vec<CommitPartition>> = OrderedMap::new();
     for Job { partition: TopicPartition { topic, partition }, detail, .. } in jobs {
         let metadata = match (&detail.kept, detail.stamp.filter(|_| stamps)) {
             (Some(kept), _) => Arc::clone(&kept.metadata),
@@ -165,7 +164,7 @@ pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes
 }
 
 pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
-    let mut topics: BTreeMap<Arc<str>, Vec<i32>> = BTreeMap::new();
+    let mut topics: OrderedMap<Arc<str>, Vec<i32>> = OrderedMap::new();
     for Job { partition: TopicPartition { topic, partition }, .. } in jobs {
         topics.entry(Arc::clone(topic)).or_default().push(*partition);
     }

@@ -1,9 +1,8 @@
 //! The offsets of a transaction: which they are, and what follows from its outcome.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::producer::transaction::Setback;
 use tokio::time::{Instant, timeout_at};
 
@@ -71,7 +70,7 @@ impl Transactor {
         }
         // the output of a deleted topic's records commits without an offset
         let claims = open.claims.iter().filter(|(_, it)| !it.commits.incarnation.is_outdated());
-        let mut offers: BTreeMap<_, _> =
+        let mut offers: OrderedMap<_, _> =
             claims.map(|(key, claim)| (key.clone(), Offer::progress(claim))).collect_tree();
         for (mut commit, reply) in requests {
             if commit.purpose == Purpose::Commit {

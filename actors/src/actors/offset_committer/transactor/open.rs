@@ -1,10 +1,10 @@
 //! What the open transaction holds. The writer adds output to it at the [`Pace`] of the brokers, and the transactor ends it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kafka_troupe_proto::collections::SharedSort;
+use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use kafka_troupe_proto::producer::pace::Pace;
 use kafka_troupe_proto::producer::transaction::Transaction;
 use kafka_troupe_proto::producer::{Batch, Ticket};
@@ -39,7 +39,7 @@ pub(super) struct Open {
     /// Only the transactor advances the machine.
     pub(super) machine: Transaction,
     /// The claims whose last cuts are part of the transaction, or of the last one while that is in doubt.
-    pub(super) claims: BTreeMap<TopicPartition, Arc<OwnedPartition>>,
+    pub(super) claims: OrderedMap<TopicPartition, Arc<OwnedPartition>>,
     pub(super) began: Option<Instant>,
     /// Why the writer cannot store the transaction's output.
     pub(super) failure: Option<String>,
@@ -74,7 +74,7 @@ impl Transacting {
     ) -> Arc<Self> {
         let open = Open {
             machine: Transaction::default(),
-            claims: BTreeMap::new(),
+            claims: OrderedMap::new(),
             began: None,
             failure: None,
             collector: Arc::clone(collector),
@@ -198,7 +198,7 @@ impl Open {
     }
 
     /// Prepares for the next transaction, and returns the claims of the last.
-    pub(super) fn end(&mut self) -> BTreeMap<TopicPartition, Arc<OwnedPartition>> {
+    pub(super) fn end(&mut self) -> OrderedMap<TopicPartition, Arc<OwnedPartition>> {
         (self.began, self.stored, self.largest) = (None, 0, None);
         std::mem::take(&mut self.claims)
     }

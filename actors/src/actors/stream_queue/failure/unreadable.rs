@@ -1,11 +1,11 @@
 //! Tracks partitions that are blocked by an unreadable record. Their queued chunks are dropped and refetched, because
 //! continuing with the next chunk would skip the rest of this one.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::base::clock;
 use crate::base::retry::backoff;
@@ -30,7 +30,7 @@ pub struct Unreadable {
 
 /// The unreadable partitions of one stream.
 #[derive(Default)]
-pub(crate) struct UnreadablePartitions(BTreeMap<TopicPartition, (Arc<OwnedPartition>, Unreadable)>);
+pub(crate) struct UnreadablePartitions(OrderedMap<TopicPartition, (Arc<OwnedPartition>, Unreadable)>);
 
 impl UnreadablePartitions {
     /// Records a read error and returns its history. A repeated error is logged only once.

@@ -1,23 +1,25 @@
 //! The chunks of a stream: one queue per partition, served round-robin.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::actors::stream_queue::FetchedChunk;
 use crate::data::registry::OwnedPartition;
 
 #[derive(Default)]
 pub(crate) struct Queues {
-    queues: BTreeMap<TopicPartition, VecDeque<FetchedChunk>>,
+    queues: OrderedMap<TopicPartition, VecDeque<FetchedChunk>>,
     /// The keys of `queues`, in the order of their next turns.
     order: VecDeque<TopicPartition>,
 }
 
 impl Queues {
     fn queue_of(&mut self, chunk: &FetchedChunk) -> &mut VecDeque<FetchedChunk> {
-        self.queues.entry(chunk.partition.topic_partition.clone()).or_insert_with_key(|key| {
+        let key = &chunk.partition.topic_partition;
+        self.queues.entry(key.clone()).or_insert_with(|| {
             self.order.push_back(key.clone());
             VecDeque::new()
         })

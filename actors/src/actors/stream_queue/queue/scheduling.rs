@@ -59,7 +59,9 @@ impl StreamQueue {
         let Some(Place { waiting, claim, .. }) = self.places.get_mut(partition) else { return };
         let (Some(request), claim) = (waiting.take(), Arc::clone(claim)) else { return };
         let waiting = self.grant(request, |queues| queues.next_of(&claim), ctx);
-        self.places.entry(partition.clone()).and_modify(|place| place.waiting = waiting);
+        if let Some(place) = self.places.get_mut(partition) {
+            place.waiting = waiting;
+        }
     }
 
     /// Answers a request with the next chunk that may be delivered, or returns the request.

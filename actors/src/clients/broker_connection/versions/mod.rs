@@ -22,10 +22,10 @@
 //! A 0.9 broker gets ApiVersions only until it is detected. The request throws in a network thread (KAFKA-3547), which
 //! then drops the events of its current poll. The other connections among them hang until their clients time out.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::api_versions::{ApiVersions, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_troupe_proto::kafka::frame::{ApiKey, Response};
@@ -76,10 +76,10 @@ struct Old {
 
 /// Old brokers by address. Clones share the map.
 #[derive(Clone, Debug, Default)]
-pub(super) struct OldBrokers(Arc<Mutex<BTreeMap<String, Old>>>);
+pub(super) struct OldBrokers(Arc<Mutex<OrderedMap<String, Old>>>);
 
 impl OldBrokers {
-    fn with<T>(&self, what: impl FnOnce(&mut BTreeMap<String, Old>) -> T) -> T {
+    fn with<T>(&self, what: impl FnOnce(&mut OrderedMap<String, Old>) -> T) -> T {
         what(&mut lock(&self.0))
     }
 

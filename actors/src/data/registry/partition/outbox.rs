@@ -2,11 +2,11 @@
 //!
 //! [`Progress`] decides what is written. This file adds what needs a clock or another actor.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::OutputProblem;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::producer::Ticket;
 use kafka_troupe_proto::progress::{Progress, Taken};
@@ -58,11 +58,11 @@ pub(crate) struct Outbox {
     /// `None` until the first letter. Letters go to the member's own writer, even if output goes to that of another.
     letter_binding: Option<Binding>,
     /// The unstored letters, by input.
-    letters: BTreeMap<i64, Arc<dyn LetterNote>>,
+    letters: OrderedMap<i64, Arc<dyn LetterNote>>,
     /// The partition delivers nothing while a letter is not stored.
     waits_for_letters: bool,
     /// By input. Unlike a staged letter, these outlive aborts.
-    pub(super) replacements: BTreeMap<i64, Replacement>,
+    pub(super) replacements: OrderedMap<i64, Replacement>,
     credit: Arc<Credit>,
     /// What is charged to the stream; `None` once the claim has ended.
     charged: Option<Usage>,
@@ -103,9 +103,9 @@ impl Outbox {
             progress,
             output_binding: None,
             letter_binding: None,
-            letters: BTreeMap::new(),
+            letters: OrderedMap::new(),
             waits_for_letters: false,
-            replacements: BTreeMap::new(),
+            replacements: OrderedMap::new(),
             credit,
             charged: Some(Usage::default()),
             announced: 0,

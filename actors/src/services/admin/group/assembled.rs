@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::SharedSort;
+use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use kafka_troupe_proto::group::bridge::TAG;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView, SubscribedTopic};
 use kafka_troupe_proto::zk::ConsumerThreadId;
@@ -31,8 +31,8 @@ pub(crate) struct Found {
     pub(crate) broker_group: BrokerGroup,
     /// The partitions to show, sorted.
     pub(crate) partitions: Vec<TopicPartition>,
-    pub(crate) owners: BTreeMap<TopicPartition, Result<FoundOwner, String>>,
-    pub(crate) committed: BTreeMap<TopicPartition, Result<i64, String>>,
+    pub(crate) owners: OrderedMap<TopicPartition, Result<FoundOwner, String>>,
+    pub(crate) committed: OrderedMap<TopicPartition, Result<i64, String>>,
     pub(crate) committed_kafka: BTreeMap<TopicPartition, Committed>,
     pub(crate) log_ends: BTreeMap<TopicPartition, i64>,
     pub(crate) log_starts: BTreeMap<TopicPartition, i64>,

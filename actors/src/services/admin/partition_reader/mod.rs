@@ -21,13 +21,13 @@ mod recovery_tests;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::Instant;
 
@@ -67,9 +67,9 @@ use walk::{Chunk, Walk};
 pub struct PartitionReader {
     options: PartitionReadOptions,
     client: ClusterClient,
-    readings: BTreeMap<TopicPartition, PartitionState>,
+    readings: OrderedMap<TopicPartition, PartitionState>,
     /// Brokers with a request in flight, and the time left until each counts as silent.
-    asked: BTreeMap<i32, Duration>,
+    asked: OrderedMap<i32, Duration>,
     /// A leader lookup is in flight.
     is_finding: bool,
     /// When the last leader lookup ended.
@@ -80,7 +80,7 @@ pub struct PartitionReader {
     decompressor: Decompressor,
     errors: VecDeque<PartitionReadError>,
     /// The number of fetches sent to each broker, which rotates the order of its partitions.
-    fetches: BTreeMap<i32, usize>,
+    fetches: OrderedMap<i32, usize>,
 }
 
 impl KafkaAdmin {
@@ -141,14 +141,14 @@ impl PartitionReader {
             decompressor: options.read.decompressor(),
             options,
             client,
-            asked: BTreeMap::new(),
+            asked: OrderedMap::new(),
             found_at: Instant::now(),
             is_finding: false,
             under_way: FuturesUnordered::new(),
             chunks: VecDeque::new(),
             walk: None,
             errors: VecDeque::new(),
-            fetches: BTreeMap::new(),
+            fetches: OrderedMap::new(),
         };
         while !reader.readings.values().all(|it| it.is_begun() || in_background && it.retry.cause.is_some()) {
             reader.poll_once(false).await;

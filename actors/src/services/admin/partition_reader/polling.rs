@@ -1,12 +1,12 @@
 //! Schedules the reader's requests and applies their responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::{Instant, timeout};
@@ -93,7 +93,7 @@ impl PartitionReader {
         within: Duration,
         request: impl Fn(&PartitionState) -> Option<T>,
     ) -> Vec<(BrokerAddress, Vec<T>)> {
-        let mut by_leader = BTreeMap::new();
+        let mut by_leader = OrderedMap::new();
         for reading in self.readings.values().filter(|it| !it.is_over(self.options.until)) {
             let leader = reading.leader.as_ref().filter(|it| !self.asked.contains_key(&it.id));
             if let Some((leader, request)) = leader.and_then(|leader| Some((leader, request(reading)?))) {
@@ -156,7 +156,7 @@ impl PartitionReader {
         asked: Vec<Wanted>,
         outcome: Result<Vec<(TopicPartition, FetchedPartition)>, String>,
     ) {
-        let mut asked: BTreeMap<_, _> =
+        let mut asked: OrderedMap<_, _> =
             asked.into_iter().map(|(key, offset, _)| (key, offset)).collect_tree();
         // a partition may have moved to another leader meanwhile
         asked.retain(|key, _| self.readings.get(key).is_some_and(|it| it.leader_id() == Some(broker)));

@@ -7,13 +7,12 @@ mod delivery;
 mod relay;
 mod unsettled;
 
-use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
-use kafka_troupe_proto::collections::SharedSort;
+use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::producer::{Batch, Ticket};
 use kafka_troupe_proto::{Outgoing, OutputProblem, TopicPartition};
@@ -83,7 +82,7 @@ struct State {
     /// The producer may still hold a batch with records that have failed or were cancelled.
     has_stragglers: bool,
     /// The topics whose last attempt has failed.
-    troubles: BTreeMap<Arc<str>, Trouble>,
+    troubles: OrderedMap<Arc<str>, Trouble>,
     failed: Undelivered,
     unobserved: Undelivered,
 }

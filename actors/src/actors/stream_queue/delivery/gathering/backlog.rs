@@ -1,6 +1,6 @@
 //! The records that wait for a batch, and the rule for when one is due.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll};
@@ -9,6 +9,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::Gather;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -24,12 +25,12 @@ pub(super) struct Backlog {
     queue: VecDeque<Piece>,
     queued: Size,
     /// By partition and not by claim: records also wait for a call under an earlier claim.
-    blocked: BTreeMap<TopicPartition, Blocked>,
+    blocked: OrderedMap<TopicPartition, Blocked>,
     /// The records in `blocked` for each [`Blocker`].
     behind: [Size; 2],
     timer: Option<Pin<Box<Sleep>>>,
     /// The latest round of each claim that has had records, by the claim's address.
-    rounds: BTreeMap<usize, Round>,
+    rounds: OrderedMap<usize, Round>,
     /// The ends of those rounds. Each future keeps its claim, so that no other can have that address.
     ends: FuturesUnordered<LocalBoxFuture<'static, (usize, Round)>>,
 }

@@ -7,7 +7,6 @@ pub(super) mod feed;
 pub(super) mod hosted;
 mod waiting;
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use actix::fut::ActorFuture;
 use actix::prelude::*;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::sync::oneshot;
 
@@ -71,7 +71,7 @@ pub(super) struct Driver<H: Actor, F: Feed> {
     /// Failures inherited from earlier instances of the handler.
     known: KnownFailures,
     /// The failed records of the other partitions.
-    unfinished: BTreeMap<TopicPartition, Unfinished>,
+    unfinished: OrderedMap<TopicPartition, Unfinished>,
     /// The backoffs that partitions wait for.
     waiting: FuturesUnordered<Waiting>,
     policy: Executor,
@@ -99,7 +99,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
             state,
             failing: None,
             known,
-            unfinished: BTreeMap::new(),
+            unfinished: OrderedMap::new(),
             waiting: FuturesUnordered::new(),
             policy,
             ended: false,

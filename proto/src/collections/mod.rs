@@ -1,9 +1,13 @@
-//! Collecting and sorting with little machine code, for everything outside the path of records.
+//! Maps, collecting and sorting with little machine code, for everything outside the path of records.
 //!
 //! The standard library compiles its sort anew for each comparison, and `collect` into a B-tree includes one. Each copy
 //! takes about 8 KB, which every application's release build must optimize.
 
+mod ordered_map;
+
 use std::cmp::Ordering;
+
+pub use ordered_map::OrderedMap;
 
 /// Collects into a `BTreeMap` or `BTreeSet` without a sort.
 pub trait CollectTree: Iterator + Sized {
