@@ -43,6 +43,7 @@ struct Start {
 }
 
 /// A number that no other running thread has.
+#[inline]
 fn this_thread() -> usize {
     thread_local!(static PLACE: u8 = const { 0 });
     PLACE.with(|place| std::ptr::from_ref(place).addr())
@@ -99,6 +100,7 @@ impl PartitionActor {
         self.calling.store(if is_calling { this_thread() } else { 0 }, Relaxed);
     }
 
+    #[inline]
     pub(crate) fn caller(&self) -> Caller {
         if self.calling.load(Relaxed) == this_thread() { Caller::Call } else { Caller::Other }
     }

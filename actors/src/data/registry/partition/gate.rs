@@ -259,6 +259,7 @@ impl DeliveryGate {
     }
 
     /// The round of chunks that are queued now.
+    #[inline]
     pub(crate) fn round(&self) -> Round {
         Round(self.word() & !SHUT)
     }

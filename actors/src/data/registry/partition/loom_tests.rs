@@ -129,10 +129,37 @@ fn output_that_races_with_its_acknowledgement_is_refused_or_holds_the_commit() {
 fn a_receipt_that_races_with_the_end_of_its_call_takes_effect() {
     loom::model(|| {
         let positions = Arc::new(handling(true));
-        positions.defer(0, Attempt(0));
+        positions.defer(0, Attempt(0), Caller::Call);
         let upload = beside(&positions, |it| it.progress(|it| it.receipt(0, Attempt(0), Caller::Other)));
         positions.ack(1);
         upload.join().unwrap();
         assert_eq!(positions.settled(), 1);
+    });
+}
+
+#[test]
+fn a_receipt_that_races_with_later_deferrals_finishes_none_of_them() {
+    loom::model(|| {
+        let positions = Arc::new(handling(false));
+        positions.advance_delivered(4);
+        positions.defer(0, Attempt(0), Caller::Call);
+        positions.ack(1);
+        let upload = beside(&positions, |positions| {
+            positions.progress(|it| {
+                it.receipt(0, Attempt(0), Caller::Other);
+                it.settled()
+            })
+        });
+        for offset in 1..3 {
+            positions.defer(offset, Attempt(0), Caller::Call);
+            positions.ack(offset + 1);
+        }
+        assert_eq!([upload.join().unwrap(), positions.settled()], [1, 1]);
+
+        // a failed call takes back only its own deferral
+        positions.defer(3, Attempt(0), Caller::Call);
+        positions.fail_delivered();
+        positions.progress(|it| it.receipt(1, Attempt(0), Caller::Other));
+        assert_eq!(positions.settled(), 2);
     });
 }

@@ -4,11 +4,11 @@
 //! therefore need only a load and a store.
 //!
 //! All that decides a commit is in [`Progress`], behind one lock. Whoever takes that lock first tells the machine the
-//! acknowledged position, so the machine is right even if an acknowledgement has bypassed it.
+//! acknowledged position and the deferrals, so the machine is right even if those have bypassed it.
 
 use std::ops::Range;
 
-use kafka_troupe_proto::progress::{Attempt, Progress};
+use kafka_troupe_proto::progress::{Attempt, Caller, Progress};
 use tokio::sync::Notify;
 
 use super::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
@@ -26,11 +26,50 @@ pub enum Joint {
     Gap,
 }
 
+/// Consecutive records of one attempt, each of which its own call has deferred. Only the first needs the lock.
+struct DeferredRun {
+    attempt: AtomicU64,
+    /// The offset after the run. Only the calls of the partition's actor write it.
+    end: AtomicI64,
+    /// The first offset of the run that the machine does not know. The lock guards it.
+    unreported: AtomicI64,
+}
+
+impl DeferredRun {
+    /// Adds a record without the lock, if it is the next one.
+    #[inline]
+    fn extend(&self, offset: i64, attempt: Attempt) -> bool {
+        let is_next = offset == self.end.load(Relaxed) && attempt.0 == self.attempt.load(Relaxed);
+        if is_next {
+            self.end.store(offset + 1, Release);
+        }
+        is_next
+    }
+
+    /// Begins another run under the lock, with a record that the machine knows.
+    fn restart(&self, offset: i64, attempt: Attempt) {
+        self.attempt.store(attempt.0, Relaxed);
+        self.unreported.store(offset + 1, Relaxed);
+        self.end.store(offset + 1, Release);
+    }
+
+    /// Runs the steps that the calls would have run under the lock.
+    #[inline]
+    fn report(&self, progress: &mut Progress) {
+        for offset in self.unreported.load(Relaxed)..self.end.load(Acquire) {
+            progress.advance(offset);
+            progress.defer(offset, Attempt(self.attempt.load(Relaxed)));
+            self.unreported.store(offset + 1, Relaxed);
+        }
+    }
+}
+
 /// The positions of a claim, each of them [`NO_OFFSET`] until the partition has one.
 pub(crate) struct Positions {
     fetched: AtomicI64,
     delivered: AtomicI64,
     acked: AtomicI64,
+    deferred: DeferredRun,
     outbox: Mutex<Outbox>,
     // copies of the machine's answers, which spare each record the lock
     awaits_ack: AtomicBool,
@@ -52,6 +91,7 @@ impl Positions {
             fetched: offset.into(),
             delivered: offset.into(),
             acked: offset.into(),
+            deferred: DeferredRun { attempt: 0.into(), end: NO_OFFSET.into(), unreported: NO_OFFSET.into() },
             outbox: outbox.into(),
             awaits_ack: false.into(),
             is_full: false.into(),
@@ -68,10 +108,17 @@ impl Positions {
     #[inline]
     pub(crate) fn with<T>(&self, step: impl FnOnce(&mut Outbox) -> T) -> T {
         let mut outbox = lock(&self.outbox);
-        outbox.progress.advance(self.acked());
+        self.catch_up(&mut outbox.progress);
         let result = step(&mut outbox);
         self.publish(&mut outbox);
         result
+    }
+
+    fn catch_up(&self, progress: &mut Progress) {
+        // read first, because a call defers its record before that is acknowledged
+        let acked = self.acked();
+        self.deferred.report(progress);
+        progress.advance(acked);
     }
 
     fn publish(&self, outbox: &mut Outbox) {
@@ -212,10 +259,20 @@ impl Positions {
 
     /// See [`Progress::defer`].
     #[inline]
-    pub(crate) fn defer(&self, offset: i64, attempt: Attempt) {
+    pub(crate) fn defer(&self, offset: i64, attempt: Attempt, caller: Caller) {
+        let is_usual = caller == Caller::Call && offset == self.acked() && !self.awaits_ack.load(Acquire);
+        if !(is_usual && self.deferred.extend(offset, attempt)) {
+            self.defer_with_lock(offset, attempt, caller);
+        }
+    }
+
+    fn defer_with_lock(&self, offset: i64, attempt: Attempt, caller: Caller) {
         let mut outbox = lock(&self.outbox);
-        outbox.progress.advance(self.acked());
+        self.catch_up(&mut outbox.progress);
         outbox.progress.defer(offset, attempt);
+        if caller == Caller::Call {
+            self.deferred.restart(offset, attempt);
+        }
         // without staged output there is nothing to publish
         if self.awaits_ack.load(Acquire) {
             self.publish(&mut outbox);

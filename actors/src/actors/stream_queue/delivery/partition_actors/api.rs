@@ -123,7 +123,7 @@ impl PartitionClaim {
         let Some((claim, attempt)) = record.source().filter(|(it, _)| is_own(&it.topic_partition)) else {
             return Receipt { claim: Weak::new(), attempt: Attempt::default(), offset };
         };
-        claim.positions.defer(offset, attempt);
+        claim.positions.defer(offset, attempt, claim.actor.caller());
         Receipt { claim: Arc::downgrade(claim), attempt, offset }
     }
 }
