@@ -79,6 +79,20 @@ fn synchronous_calls_are_counted_exactly_and_a_slow_one_has_its_own_duration() {
 }
 
 #[test]
+fn the_idle_time_between_concurrent_calls_belongs_to_neither() {
+    run(async |cluster| {
+        let script = Script::on("bad", Action::Fail);
+        script.set("slow", Action::Sleep(millis(70)));
+        let subscribed = topic().in_flight(InFlight::window(2)).on_failure(retry(2).then(Then::Skip));
+        produce_batch(cluster, &["slow", "bad", "slow", "fast", "slow"]);
+        let handle = start(cluster, &[], subscribed.handle(script.factory())).await;
+        group(cluster).until_handled("orders").await;
+        let it = calls(&handle).await;
+        assert_eq!((it.calls, it.duration), (7, millis(210)));
+    });
+}
+
+#[test]
 fn the_lag_in_seconds_grows_while_a_record_waits_and_not_while_the_partition_is_idle() {
     // the second partition waits behind a stuck handler, and continues beside a retrying or stopped one
     for (action, retries, other) in [(Action::Block, 0, 30), (Action::Fail, 1_000, 0), (Action::Fail, 0, 0)] {

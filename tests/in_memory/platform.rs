@@ -72,6 +72,28 @@ fn a_concurrent_closure_gets_no_record_after_the_machine_has_slept_past_its_leas
     });
 }
 
+/// The stream yields its thread now and then, and another task may block that thread for any time.
+#[test]
+fn no_concurrent_closure_starts_after_a_sleep_between_two_polls_of_its_stream() {
+    for sleep_after in (1..1_000).step_by(100) {
+        run(async |cluster| {
+            produce_batch(cluster, &["value"; 1_500]);
+            let (fenced, sink) = Recorder::pair();
+            let concurrent = topic().in_flight(InFlight::window(16)).handle_async(async move |record| {
+                sink.push(record.is_fenced());
+                if sink.count() == sleep_after {
+                    actix::spawn(async { suspend(secs(8 * 3600)) });
+                }
+                HandlerResult::Ok(())
+            });
+            let member = start(cluster, &[], concurrent).await;
+            group(cluster).until_handled("orders").await;
+            assert_eq!(fenced.all().iter().position(|it| *it), None, "a sleep after {sleep_after} calls");
+            member.shutdown().await;
+        });
+    }
+}
+
 #[test]
 fn a_pull_loop_gets_no_record_after_the_machine_has_slept_past_its_lease() {
     check_that_sleep_ends_the_lease(async |cluster, sleeper| {

@@ -68,11 +68,9 @@ impl Meter {
 
     #[inline]
     fn observe(&self, nanos: u64) {
-        let micros = rounded_micros(nanos);
-        self.0.buckets[BOUNDS.iter().take_while(|bound| **bound < micros).count()].fetch_add(1, Relaxed);
-        if micros > 0 {
-            self.0.micros.fetch_add(micros, Relaxed);
-        }
+        let micros = nanos.saturating_add(500) / 1_000;
+        add(&self.0.buckets[BOUNDS.iter().take_while(|bound| **bound < micros).count()], 1);
+        add(&self.0.micros, micros);
     }
 
     pub(crate) fn describe(&self, stream: &str) -> HandlerStatus {
@@ -92,24 +90,22 @@ impl Meter {
     }
 }
 
+/// Adds without a locked instruction, because all calls of a stream run on one thread.
 #[inline]
-fn rounded_micros(nanos: u64) -> u64 {
-    nanos.saturating_add(500) / 1_000
+fn add(counter: &AtomicU64, more: u64) {
+    counter.store(counter.load(Relaxed) + more, Relaxed);
 }
 
-/// Times calls that overlap, on the precise clock. It reports those of the first bucket together.
+/// Times calls that overlap, on the precise clock.
 pub(crate) struct CallTimer {
     meter: Meter,
-    /// The number and the total duration of the unreported calls.
-    calls: u64,
-    micros: u64,
     /// When a call has just ended, which also serves as the beginning of the call that takes its place.
     ended: Option<u64>,
 }
 
 impl CallTimer {
     pub(crate) fn new(meter: &Meter) -> Self {
-        Self { meter: meter.clone(), calls: 0, micros: 0, ended: None }
+        Self { meter: meter.clone(), ended: None }
     }
 
     /// The time at which a call begins.
@@ -121,34 +117,13 @@ impl CallTimer {
     /// Counts a call that `began` at this time, and ends now.
     #[inline]
     pub(crate) fn end(&mut self, began: u64) {
-        let nanos = self.ended.insert(clock::lease_nanos()).saturating_sub(began);
-        match rounded_micros(nanos) {
-            micros if micros <= BOUNDS[0] => {
-                (self.calls, self.micros) = (self.calls + 1, self.micros + micros);
-            }
-            _ => self.meter.observe(nanos),
-        }
+        self.ended = Some(self.meter.ended(began));
     }
 
-    /// Notes that other work may take time before the next call begins.
+    /// Notes that other work or a wait may take time before the next call begins.
     #[inline]
     pub(crate) fn interrupt(&mut self) {
         self.ended = None;
-    }
-
-    /// Ends a poll.
-    pub(crate) fn rest(&mut self) {
-        self.interrupt();
-        if self.calls > 0 {
-            self.meter.0.buckets[0].fetch_add(std::mem::take(&mut self.calls), Relaxed);
-            self.meter.0.micros.fetch_add(std::mem::take(&mut self.micros), Relaxed);
-        }
-    }
-}
-
-impl Drop for CallTimer {
-    fn drop(&mut self) {
-        self.rest();
     }
 }
 
@@ -213,7 +188,7 @@ impl Stopwatch {
         let took = clock::nanos(now.since(std::mem::replace(&mut self.tick, now)));
         let Some(instant_calls) = std::mem::take(&mut self.calls).checked_sub(1) else { return };
         self.answered = None;
-        self.meter.0.buckets[0].fetch_add(instant_calls, Relaxed);
+        add(&self.meter.0.buckets[0], instant_calls);
         if is_pending {
             self.pending = Some(clock::lease_nanos().saturating_sub(took));
         } else {

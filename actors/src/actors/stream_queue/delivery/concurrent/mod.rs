@@ -276,7 +276,7 @@ where
             self.windows.review().into_iter().for_each(|extent| self.intake.forget(extent));
         }
         self.intake.rest();
-        self.pending.timer.rest();
+        self.pending.timer.interrupt();
         Poll::Pending
     }
 }

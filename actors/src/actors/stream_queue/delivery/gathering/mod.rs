@@ -167,7 +167,6 @@ where
             }
         }
         this.batches.intake.rest();
-        this.pending.timer.rest();
         Poll::Pending
     }
 }

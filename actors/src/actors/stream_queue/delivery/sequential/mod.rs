@@ -233,33 +233,35 @@ where
         ctx: &mut Context<H>,
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
-        let (later, result) = match (answer, self.handling.timeout) {
-            (Answer::Now(result), _) => return Poll::Ready(result),
+        let mut keep = |later| {
+            self.state = State::Handling(later);
+            Poll::Pending
+        };
+        match (answer, self.handling.timeout) {
+            (Answer::Now(result), _) => Poll::Ready(result),
             // nothing of the handler runs while it is in `ctx.wait` or is stopping
             (Answer::Later(later), timeout) if ctx.waiting() => {
                 task.waker().wake_by_ref();
-                (later.within(timeout), Poll::Pending)
+                keep(later.within(timeout))
             }
             (Answer::Later(Later::Future(mut future)), None) => match future.as_mut().poll(task) {
-                Poll::Pending => (Later::Future(future), Poll::Pending),
-                Poll::Ready(result) => return Poll::Ready(result),
+                Poll::Pending => keep(Later::Future(future)),
+                Poll::Ready(result) => Poll::Ready(result),
             },
             (Answer::Later(Later::ActorFuture(mut future)), None) => {
                 match future.as_mut().poll(act, ctx, task) {
-                    Poll::Pending => (Later::ActorFuture(future), Poll::Pending),
-                    Poll::Ready(result) => return Poll::Ready(result),
+                    Poll::Pending => keep(Later::ActorFuture(future)),
+                    Poll::Ready(result) => Poll::Ready(result),
                 }
             }
             (Answer::Later(later), timeout) => {
                 let mut later = later.within(timeout);
-                let result = later.poll(act, ctx, task);
-                (later, result)
+                match later.poll(act, ctx, task) {
+                    Poll::Pending => keep(later),
+                    Poll::Ready(result) => Poll::Ready(result),
+                }
             }
-        };
-        if result.is_pending() {
-            self.state = State::Handling(later);
         }
-        result
     }
 
     /// Runs one step of the state machine, and the records that follow it directly.
