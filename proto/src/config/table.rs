@@ -240,7 +240,7 @@ declare! {
         }
         fetch_adaptive_connection: bool {
             "troupe.fetch.adaptive.connection", "true or false", default "true, or false if num.consumer.fetchers is set" => true;
-            "Whether a fetcher whose fetches have grown to `troupe.fetch.adaptive.max.bytes` reads half of its backlog over a second connection, so that one response arrives while the other request travels."
+            "Whether a fetcher whose handlers wait for a distant broker reads half of its backlog over a second connection, so that one response arrives while the other request travels."
         }
         fetch_min_bytes: u32 {
             "fetch.min.bytes", "bytes", default "1", check checks::at_least::<0>;

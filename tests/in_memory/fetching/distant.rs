@@ -80,7 +80,7 @@ fn a_backlog_takes_few_round_trips_unless_the_sizes_are_fixed() {
 
 #[test]
 fn a_handler_that_stops_during_a_large_response_holds_no_more_memory_and_loses_nothing() {
-    for partitions in [1, 50] {
+    for (partitions, connections) in [(1, 1), (50, 2)] {
         run(async |cluster| {
             fill(cluster, partitions);
             let stops = |_, count| if count == 2_000 { secs(20) } else { Duration::ZERO };
@@ -92,8 +92,8 @@ fn a_handler_that_stops_during_a_large_response_holds_no_more_memory_and_loses_n
             assert_each_once_in_order(&seen.take(RECORDS).await, partitions);
             let (_, bytes) = fetched(&handle).await;
             assert!(
-                (4_200_000..4_900_000).contains(&bytes),
-                "{bytes}: the rest of one response is discarded"
+                (4_200_000..4_200_000 + connections * 500_000).contains(&bytes),
+                "{bytes}: each connection discards the rest of one response"
             );
             handle.shutdown().await;
         });
@@ -158,6 +158,50 @@ fn a_second_connection_reads_half_of_a_backlog_and_then_closes() {
     };
     let (two, one) = (read_with(&[]), read_with(&[("num.consumer.fetchers", "1")]));
     assert!(two < one * 3 / 4, "{two:?} with two connections, {one:?} with one");
+}
+
+/// The link stops the growth of fetches far below their largest size.
+#[test]
+fn a_second_connection_also_fills_the_gaps_on_a_limited_link() {
+    let [two, one] =
+        [&[GROWING][..], &[GROWING, ("troupe.fetch.adaptive.connection", "false")]].map(|more| {
+            let took = Recorder::default();
+            run(async |cluster| {
+                fill(cluster, 8);
+                cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
+                    true => Fate::RespondSlowly(500),
+                    false => Fate::Respond,
+                });
+                let ((handle, seen), began) =
+                    (read(cluster, 1, more, |_, _| Duration::ZERO).await, Instant::now());
+                assert_each_once_in_order(&seen.take(RECORDS).await, 8);
+                took.push(began.elapsed());
+                assert!(fetched(&handle).await.1 < 4_400_000, "records were fetched twice");
+                handle.shutdown().await;
+            });
+            took.all()[0]
+        });
+    assert!(two < one * 3 / 4, "{two:?} with two connections, {one:?} with one");
+}
+
+#[test]
+fn a_handler_of_any_speed_fetches_little_twice() {
+    let paces: [fn(i32, usize) -> Duration; 4] = [
+        |_, _| millis(1),
+        |_, count| millis((count % 3 == 2).into()),
+        |_, count| millis((count % 10 == 9).into()),
+        |_, count| millis(if count % 500 == 499 { 50 } else { 0 }),
+    ];
+    for (at, time) in paces.into_iter().enumerate() {
+        run(async |cluster| {
+            fill(cluster, 8);
+            let (handle, seen) = read(cluster, 1, &[GROWING], time).await;
+            assert_each_once_in_order(&seen.take(RECORDS).await, 8);
+            let (_, bytes) = fetched(&handle).await;
+            assert!(bytes < 4_700_000, "pace {at}: {bytes} bytes");
+            handle.shutdown().await;
+        });
+    }
 }
 
 #[test]

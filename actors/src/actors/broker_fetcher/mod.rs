@@ -19,8 +19,8 @@
 //!   fetcher waits without a timer until a stream grants credit.
 //! * For a distant broker, fetches grow past the streams' free bytes (`rotation/growth.rs`). The excess is queued only
 //!   while its stream has room. The response waits briefly for a full stream; then that stream's records are discarded
-//!   and fetched again at the configured size. If the largest fetch is still too small, a second connection takes half
-//!   of the backlog until that has been read.
+//!   and fetched again at the configured size. If the link idles between fetches, or the largest fetch is too small, a
+//!   second connection takes half of the backlog until that has been read.
 //! * Brokers close idle connections (`connections.max.idle.ms`), which only the next request reveals. If the first
 //!   request after an idle period finds the connection closed and gets no byte of a response, the fetcher reconnects at
 //!   once. It does so only once, or a broker that closes on every request would cause a busy loop.

@@ -2,7 +2,7 @@
 //!
 //! A fetcher has one request in flight, so its rate is at most one response per round trip. While a partition's queue
 //! runs empty although the broker has records, and the round trip is a noticeable part of each fetch, the next response
-//! may be two to four times as large as the last. It shrinks again when the stream falls behind, the backlog ends,
+//! may be 2 to 16 times as large as the last. It shrinks again when the stream falls behind, the backlog ends,
 //! the link is the limit, or the broker applies a quota.
 
 use std::time::Duration;
@@ -13,6 +13,9 @@ const CALM_AFTER_THROTTLE: Duration = Duration::from_secs(2);
 
 /// A response that takes longer than this to arrive delays the broker's other partitions noticeably.
 const LONG_TRANSFER: Duration = Duration::from_secs(1);
+
+/// From this round trip on, a second connection is worth opening before fetches have reached their largest size.
+const DISTANT: Duration = Duration::from_millis(5);
 
 /// How a whole response arrived.
 #[derive(Clone, Copy, Default)]
@@ -30,7 +33,9 @@ pub(in super::super) struct Timing {
 pub(super) struct Observed {
     /// The stream was at least half full when the response began.
     pub(super) was_crowded: bool,
-    /// A partition with known lag had nothing queued when its records came.
+    /// The stream had nothing queued when the response began.
+    pub(super) was_empty: bool,
+    /// A partition with known lag had nothing queued when its records came, or the stream has kept pace with them.
     pub(super) was_starved: bool,
     /// A partition that got records still has lag.
     pub(super) has_backlog: bool,
@@ -46,6 +51,8 @@ pub(super) struct Growth {
     pub(super) last: Observed,
     /// Whether the last response was a reason to grow.
     pub(super) is_too_small: bool,
+    /// Whether the stream and the link to a distant broker were both idle for a noticeable part of the last fetch.
+    pub(super) has_idled: bool,
     /// What remains of [`CALM_AFTER_THROTTLE`].
     calm: Duration,
 }
@@ -53,25 +60,36 @@ pub(super) struct Growth {
 impl Growth {
     /// Adapts the size to the response that has just ended. It stays between `least` and `most`, or is 0.
     pub(super) fn adapt(&mut self, timing: Timing, least: usize, most: usize) {
-        let Observed { was_crowded, was_starved, has_backlog, has_overflowed, bytes } = self.last;
+        let Observed { was_crowded, was_empty, was_starved, has_backlog, has_overflowed, bytes } = self.last;
         self.is_too_small = false;
         self.calm = match timing.is_throttled {
             true => CALM_AFTER_THROTTLE,
             false => self.calm.saturating_sub(timing.round_trip.saturating_add(timing.transfer)),
         };
-        let is_link_full = timing.transfer > LONG_TRANSFER && timing.round_trip < timing.transfer / 32;
+        let Timing { round_trip, transfer, is_throttled } = timing;
+        let fills_link = |transfer: Duration| transfer > LONG_TRANSFER && round_trip < transfer / 32;
+        let wants_more = was_starved && has_backlog && self.calm.is_zero();
+        // two connections share the link, so each response would take twice as long
+        let has_gap = round_trip > DISTANT.max(transfer / 64) && !fills_link(transfer * 2);
+        let has_idled = wants_more && was_empty && has_gap;
+        let grown = |factor| self.bytes.max(bytes.saturating_mul(factor)).min(most);
         let next = if has_overflowed {
             0
-        } else if was_crowded || !has_backlog || timing.is_throttled || is_link_full {
+        } else if was_crowded || !has_backlog || is_throttled || fills_link(transfer) {
             self.bytes / 2
-        } else if was_starved && self.calm.is_zero() && timing.round_trip > timing.transfer / 8 {
+        } else if wants_more && round_trip > transfer / 8 {
             self.is_too_small = true;
-            let factor = if timing.round_trip > timing.transfer { 4 } else { 2 };
-            self.bytes.max(bytes.saturating_mul(factor)).min(most)
+            // aims at a transfer of eight round trips, unless the handler was still busy with other partitions
+            let aim = (round_trip.div_duration_f64(transfer) * 8.0) as usize;
+            grown(if was_empty { aim.clamp(2, 16) } else { 2 })
+        } else if has_idled {
+            // the second connection keeps its partitions only while their stream has a size
+            grown(1)
         } else {
             self.bytes
         };
         self.bytes = if next > least { next } else { 0 };
+        self.has_idled = has_idled && self.bytes > 0;
     }
 
     /// Whether a larger response would probably not fit in this stream.
@@ -89,10 +107,32 @@ mod tests {
     /// Ends a response that left a starved stream with a backlog. Returns the next size in MiB.
     fn starved(growth: &mut Growth, transfer_ms: u64) -> usize {
         let bytes = growth.bytes.max(MIB);
-        growth.last = Observed { was_starved: true, has_backlog: true, bytes, ..Observed::default() };
+        growth.last =
+            Observed { was_empty: true, was_starved: true, has_backlog: true, bytes, ..Observed::default() };
         let [round_trip, transfer] = [100, transfer_ms].map(Duration::from_millis);
         growth.adapt(Timing { round_trip, transfer, is_throttled: false }, MIB, 64 * MIB);
         growth.bytes / MIB
+    }
+
+    #[test]
+    fn a_response_grows_by_as_much_as_its_transfer_was_too_short() {
+        assert_eq!([0, 10, 100, 700, 900].map(|ms| starved(&mut Growth::default(), ms)), [16, 16, 8, 2, 0]);
+    }
+
+    #[test]
+    fn only_an_empty_stream_of_a_distant_broker_without_a_quota_asks_for_a_second_connection() {
+        let idles = |was_empty, times: [u64; 2], is_throttled| {
+            let last = Observed { was_empty, was_starved: true, has_backlog: true, ..Observed::default() };
+            let mut growth = Growth { bytes: 16 * MIB, last, ..Growth::default() };
+            let [round_trip, transfer] = times.map(Duration::from_millis);
+            growth.adapt(Timing { round_trip, transfer, is_throttled }, MIB, 64 * MIB);
+            growth.has_idled
+        };
+        assert!(idles(true, [20, 250], false));
+        assert!(!idles(false, [20, 250], false), "the handler is busy");
+        assert!(!idles(true, [1, 12], false), "the broker is near");
+        assert!(!idles(true, [10, 900], false), "the link is full");
+        assert!(!idles(true, [20, 250], true), "the broker throttles");
     }
 
     #[test]

@@ -2,20 +2,23 @@
 
 use kafka_troupe_proto::TopicPartition;
 
-use super::Rotation;
 use super::entry::{Entry, Request};
+use super::{Rotation, Stream};
 use crate::actors::broker_fetcher::FetchSettings;
 
 impl Rotation {
-    /// Moves every second partition with lag to `other`, if even the largest fetches leave the streams waiting.
+    /// Moves every second partition with lag to `other`, if the link idles between fetches, or if even the largest
+    /// fetches leave the streams waiting.
     pub(in super::super) fn share_backlog(&mut self, other: &mut Self, settings: &FetchSettings) {
         let limited = self.streams.iter().filter(|stream| stream.growth.is_too_small);
         let bytes = limited.map(|stream| stream.growth.bytes).fold(0, usize::saturating_add);
-        if bytes == 0 || bytes < usize::try_from(settings.adaptive_max_bytes).unwrap_or_default() {
+        let is_largest =
+            bytes > 0 && bytes >= usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
+        let waits = |it: &Stream| it.growth.has_idled || (is_largest && it.growth.is_too_small);
+        if !self.streams.iter().any(waits) {
             return;
         }
-        let behind =
-            self.active_entries().filter(|it| self.streams[it.stream].growth.is_too_small && it.is_behind());
+        let behind = self.active_entries().filter(|it| waits(&self.streams[it.stream]) && it.is_behind());
         let half = behind.skip(1).step_by(2).map(key).collect();
         self.hand_over(half, other);
     }

@@ -8,9 +8,9 @@ use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::Instant;
 
-use super::Rotation;
 use super::entry::{Entry, Request};
 use super::growth::{Observed, Timing};
+use super::{Rotation, Stream};
 use crate::actors::broker_fetcher::verdict::{Verdict, judge};
 use crate::actors::broker_fetcher::{FailedPartition, FetchSettings};
 use crate::data::registry::{Credit, FetchedChunk, OwnedPartition};
@@ -35,8 +35,8 @@ impl Rotation {
     pub(in super::super) fn response_began(&mut self, at: Instant) {
         self.response_began = Some(at);
         for stream in &mut self.streams {
-            stream.growth.last =
-                Observed { was_crowded: stream.credit.is_half_full(), ..Observed::default() };
+            let (was_crowded, was_empty) = (stream.credit.is_half_full(), stream.credit.used().1 == 0);
+            stream.growth.last = Observed { was_crowded, was_empty, ..Observed::default() };
         }
     }
 
@@ -78,7 +78,11 @@ impl Rotation {
     /// Adapts the fetch sizes to a response that has been applied.
     pub(in super::super) fn response_ended(&mut self, timing: Timing, settings: &FetchSettings) {
         let most = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
-        self.streams.iter_mut().for_each(|stream| stream.growth.adapt(timing, settings.chunk_bytes(), most));
+        for Stream { credit, growth, .. } in &mut self.streams {
+            // no lag is known before the first response, but a fast handler shows by its end
+            growth.last.was_starved |= growth.last.was_empty && credit.used().1 < growth.last.bytes / 2;
+            growth.adapt(timing, settings.chunk_bytes(), most);
+        }
     }
 
     /// Confirms the log ends of the partitions that the last response omitted because nothing has changed. Quiet
