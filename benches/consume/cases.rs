@@ -63,6 +63,8 @@ pub enum Case {
     Groups,
     /// Rate and memory with the brokers at a distance
     Distance,
+    /// The same for a backlog of 300 to 640 MB and for a limited link, in a broker group
+    Backlog,
     /// Rate and CPU time of copying keyed records to another topic
     Pipeline,
     /// The same in transactions of 100 ms
@@ -89,6 +91,10 @@ impl Case {
     /// Whether the case models a service, which reads keyed records in a broker group.
     pub fn is_service(self) -> bool {
         matches!(self, Self::Handlers | Self::Sinks)
+    }
+
+    pub fn has_broker_group(self) -> bool {
+        self.is_service() || self == Self::Backlog
     }
 
     pub fn copies(self) -> bool {
@@ -220,7 +226,7 @@ impl Workload {
             Case::Cost | Case::Tls => format!("{size} B, {}", codec.compression()),
             Case::Handlers => format!("{size} B, keyed"),
             Case::Groups => format!("{size} B"),
-            Case::Distance => format!("{link}, {partitions}"),
+            Case::Distance | Case::Backlog => format!("{link}, {partitions}"),
             Case::Pipeline | Case::Transactions | Case::Letters => format!("{size} B, {link}"),
             Case::Producer => match self.awaiting {
                 0 => format!("{size} B, {link}, 1 task enqueues"),
@@ -266,7 +272,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
         Case::Cost | Case::Handlers | Case::Sinks | Case::Groups | Case::Tls | Case::Avro => &[8],
         Case::Pipeline | Case::Transactions | Case::Producer | Case::Quota | Case::Letters => &[8],
-        Case::Distance => &[1, 8, 64],
+        Case::Distance | Case::Backlog => &[1, 8, 64],
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
         Case::Idle => &[5000],
@@ -305,14 +311,19 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             Case::Groups => vec![new(100, 20_000_000, 3000, &[Floor, Handler, Classic, Kip848])],
             Case::Distance => {
                 let base = new(1000, 2_000_000, 1500, &[&[Handler], &PEERS[..]].concat());
-                let all = [Distance { millis: 2, ..FAR }, FAR, Distance { mbit: 1000, ..FAR }];
-                let links = or(&arguments.link, if partitions == 8 { &all } else { &[FAR] });
-                // on a slow link, what a peer has fetched before its first record would be much of a short run
-                let millis = |link: Distance| if link.mbit > 0 { 6000 } else { base.millis };
-                links
-                    .into_iter()
-                    .map(|link| Workload { link, millis: millis(link), ..base.clone() })
-                    .collect()
+                let all = [Distance { millis: 2, ..FAR }, FAR];
+                distance(&base, if partitions == 8 { &all } else { &[FAR] }, arguments)
+            }
+            Case::Backlog => {
+                let records = match partitions {
+                    1 => 300_000,
+                    2..=8 => 400_000,
+                    _ => 640_000,
+                };
+                // a JVM would need a longer topic for its warm-up
+                let base = new(1000, records, 6000, &[Handler, Rdkafka, Rskafka, Krafka, FranzGo]);
+                let all = [FAR, Distance { mbit: 1000, ..FAR }];
+                distance(&base, if partitions == 8 { &all } else { &[FAR] }, arguments)
             }
             Case::Pipeline => {
                 let peers = [Rdkafka, RdkafkaDefaults, Krafka, KrafkaDefaults, FranzGo, FranzGoDefaults];
@@ -376,6 +387,15 @@ fn vary(base: &Workload, sizes: &[usize], links: &[Distance], arguments: &Argume
         for link in or(&arguments.link, links) {
             all.push(Workload { topic: Topic { size, ..base.topic }, link, ..base.clone() });
         }
+    }
+    all
+}
+
+fn distance(base: &Workload, links: &[Distance], arguments: &Arguments) -> Vec<Workload> {
+    let mut all = vary(base, &[1000], links, arguments);
+    // on a slow link, what a peer has fetched before its first record would be much of a short run
+    for workload in all.iter_mut().filter(|it| it.link.mbit > 0) {
+        (workload.millis, workload.topic.records) = (6000, 2_000_000);
     }
     all
 }

@@ -177,12 +177,12 @@ impl Contender {
              streams={streams} warmup={warmup} millis={millis}"
         );
         words.extend(job.split(' ').map(str::to_owned));
-        if !case.is_service() {
+        if !case.has_broker_group() {
             words.push(format!("zookeeper={}", servers.zookeeper_connect()));
         }
         if self.is_peer() && !self.has_defaults() {
             let bytes = match case {
-                Case::Distance => ((arguments.fetch_mib << 20) / partitions).max(1 << 20),
+                Case::Distance | Case::Backlog => ((arguments.fetch_mib << 20) / partitions).max(1 << 20),
                 Case::Pipeline | Case::Transactions => 2 << 20,
                 _ => 1 << 20,
             };
@@ -194,7 +194,7 @@ impl Contender {
         }
         // as documented, a ZooKeeper group finds its brokers in ZooKeeper if it can
         let uses_zookeeper = !self.is_peer()
-            && !case.is_service()
+            && !case.has_broker_group()
             && !matches!(self, Self::Classic | Self::Kip848 | Self::ExactlyOnce | Self::Producer);
         if !uses_zookeeper || link.listener().is_some() || setup.kafka.is_kraft() {
             words.push(format!("bootstrap={}", servers.bootstrap(link)));

@@ -45,7 +45,7 @@ struct Arguments {
     /// Partitions of the topic (all cases)
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Vec<i32>,
-    /// Links as MILLISECONDS of a round trip, or MILLISECONDS@MBIT; 0 is loopback (distance, and the cases that write)
+    /// Links as MILLISECONDS of a round trip, or MILLISECONDS@MBIT; 0 is loopback (distance, backlog, and the cases that write)
     #[arg(long, value_delimiter = ',')]
     link: Vec<Distance>,
     /// Brokers of the cluster; the floor needs 1
@@ -54,7 +54,7 @@ struct Arguments {
     /// Codecs of the batches (cost)
     #[arg(long, value_delimiter = ',')]
     codec: Vec<Codec>,
-    /// Bytes of a value (cost, and the cases that write)
+    /// Bytes of a value (cost, distance, backlog, and the cases that write)
     #[arg(long, value_delimiter = ',')]
     size: Vec<usize>,
     /// Records in each filled topic, rounded up to whole batches
@@ -72,7 +72,7 @@ struct Arguments {
     /// A consumer property for Troupe; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     property: Vec<String>,
-    /// The MiB that a tuned peer fetches from a distant broker, divided among the partitions (distance)
+    /// The MiB that a tuned peer fetches from a distant broker, divided among the partitions (distance, backlog)
     #[arg(long, default_value_t = 32)]
     fetch_mib: i32,
     /// Measure nothing: print each contender's command, and keep the servers running until interrupted

@@ -64,7 +64,7 @@ pub fn print(results: &[Measured]) {
             Case::Sinks => sinks(&results),
             Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Tls => cost(&results, Contender::Rdkafka),
-            Case::Distance => distance(&results),
+            Case::Distance | Case::Backlog => distance(&results),
             Case::Pipeline => pipeline(&results, 0),
             Case::Producer => pipeline(&results, 1),
             Case::Quota => quota(&results),
