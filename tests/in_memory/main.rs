@@ -20,6 +20,7 @@ mod kafka_offsets;
 mod lag;
 mod listener;
 mod listener_calls;
+mod logs;
 mod metadata_mode;
 mod modes;
 mod move_command;

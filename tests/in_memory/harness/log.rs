@@ -27,6 +27,11 @@ impl Log {
         (log, set_subscriber(subscriber))
     }
 
+    /// The lines at `warn` and `error`.
+    pub fn warnings(&self) -> Vec<String> {
+        self.lines().filter(|it| it.contains("WARN") || it.contains("ERROR")).collect()
+    }
+
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect::<Vec<_>>().into_iter()

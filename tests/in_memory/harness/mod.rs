@@ -56,6 +56,14 @@ pub fn run_on(cluster: impl FnOnce() -> TestCluster, test: impl AsyncFnOnce(&Tes
     kafka_troupe::testkit::run(async { test(&cluster().topic("orders", 1)).await });
 }
 
+/// Runs a test in a ZooKeeper group, among bridges, and under each protocol of the brokers.
+pub fn in_each_group(test: impl AsyncFn(&TestCluster)) {
+    run(async |cluster| test(cluster).await);
+    let bridges = || TestCluster::without_zookeeper(1).property("zookeeper.connect", "zookeeper:2181");
+    run_on(|| bridges().property("troupe.coordination", "bridge"), async |cluster| test(cluster).await);
+    crate::broker_groups::each_protocol(async |cluster, _| test(cluster).await);
+}
+
 pub fn orders(partition: i32) -> TopicPartition {
     TopicPartition::new("orders", partition)
 }

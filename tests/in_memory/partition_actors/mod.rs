@@ -1,7 +1,7 @@
 //! One actor per partition: loading, deferred acknowledgements, flushes and supervision.
 
 mod asking;
-mod counter;
+pub mod counter;
 mod recreation;
 
 use broker_groups::{each_protocol, settled};
@@ -11,14 +11,6 @@ use kafka_troupe::SeekError;
 use crate::*;
 
 const OFTEN: Property = ("auto.commit.interval.ms", "100");
-
-/// Runs a test in a ZooKeeper group, among bridges, and under each protocol of the brokers.
-fn in_each_group(test: impl AsyncFn(&TestCluster)) {
-    run(async |cluster| test(cluster).await);
-    let bridges = || TestCluster::without_zookeeper(1).property("zookeeper.connect", "zookeeper:2181");
-    run_on(|| bridges().property("troupe.coordination", "bridge"), async |cluster| test(cluster).await);
-    each_protocol(async |cluster, _| test(cluster).await);
-}
 
 async fn counting(cluster: &TestCluster, store: &Store) -> ConsumerHandle {
     let member = start(cluster, &[OFTEN, ("client.id", "g_a")], store.subscribe(topic())).await;

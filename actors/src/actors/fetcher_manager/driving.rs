@@ -233,7 +233,9 @@ impl FetcherManager {
         else {
             return given_back;
         };
-        if disposition != Disposition::Fatal && retry_at > self.retry_at() {
+        if partition.gate.is_closed() {
+            tracing::debug!(partition = %key, broker, why, "the claim ended during a request");
+        } else if disposition != Disposition::Fatal && retry_at > self.retry_at() {
             tracing::error!(partition = %key, why, "partition cannot be fetched now");
         } else if !self.client.cluster.is_news(broker, why, BURST) {
             tracing::debug!(partition = %key, broker, why, "partition failed");

@@ -8,6 +8,7 @@ use kafka_troupe_proto::group::FailurePolicy;
 
 use super::delivery::answer::is_cancellable;
 use super::delivery::mode::Mode;
+use super::telemetry::failure_log::FailureLog;
 use super::telemetry::meter::Meter;
 
 /// The delivery settings of a subscription.
@@ -28,6 +29,7 @@ pub(crate) struct Handling {
     pub(crate) refusal: Option<&'static str>,
     /// The group for spans, set when the stream starts.
     pub(crate) group: Arc<str>,
+    pub(crate) log: FailureLog,
     /// The counters of the stream, set when it starts.
     pub(crate) meter: Meter,
 }

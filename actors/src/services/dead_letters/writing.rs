@@ -43,10 +43,6 @@ impl Address {
         let Self { topic, partition, offset, .. } = self.clone();
         DeadLetterError { problem: DeadLetterProblem::of(problem, &topic), topic, partition, offset }
     }
-
-    pub(crate) fn log_written(&self) {
-        tracing::info!(topic = %self.topic, partition = %self.partition, offset = self.offset, "dead letter written");
-    }
 }
 
 /// A dead letter or a retry. As a message, it succeeds once all in-sync replicas have the letter.

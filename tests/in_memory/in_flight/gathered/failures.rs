@@ -214,7 +214,7 @@ fn a_transient_error_retries_the_whole_batch_until_it_passes_or_the_member_leave
             let handle = start(cluster, &[], subscription.handle_gathered_async(GATHER, handler)).await;
             sleep(secs(60)).await;
             assert_eq!(sink.sizes(), [60; 12], "the backoff doubles from 100 ms to 10 s");
-            assert_eq!(log.lines().filter(|line| line.contains("the database is down")).count(), 12);
+            assert_eq!(log.lines().filter(|line| line.contains("the database is down")).count(), 2);
             assert_eq!(status(&handle).await.retried.len(), 3);
             assert_mentions(&format!("{:?}", handle.health().await), &["Failing", "the database is down"]);
             if passes {

@@ -8,6 +8,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 
 use super::policy::PARTITION_STOPPED;
+use crate::actors::stream_queue::telemetry::failure_log::{FailureLog, log_failure};
 use crate::actors::stream_queue::{FailedWith, HandlerGone, KnownFailures, StreamQueue};
 use crate::base::clock;
 use crate::base::supervise::RestartBudget;
@@ -95,6 +96,10 @@ impl From<Failure> for PassedOver {
 }
 
 impl StreamQueue {
+    pub(crate) fn failure_log(&self) -> FailureLog {
+        self.parts.handler.as_ref().map(|it| it.handling().log.clone()).unwrap_or_default()
+    }
+
     /// The partitions assigned to this stream, including those that have sent no chunk yet.
     pub(crate) fn assigned_partitions(&self) -> Vec<Arc<OwnedPartition>> {
         let all = self.parts.registry.all();
@@ -121,15 +126,18 @@ impl StreamQueue {
         }
         let (at, failures) = ended_with.map(|it| (it.offset, it.failures)).unzip();
         let partition = ended_with.map(|it| it.partition.topic_partition.to_string());
-        let stream = &self.parts.name;
-        tracing::error!(
+        let (stream, message, why) = (&self.parts.name, "restarting the handler", "handler ended");
+        log_failure!(
+            self.failure_log(),
+            error,
+            message,
+            why,
             stream,
             partition,
             offset = at,
             failures,
             ?delay,
-            why = "handler ended",
-            "restarting the handler"
+            why
         );
         failed.into_iter().for_each(|failed| self.known.note(failed));
     }

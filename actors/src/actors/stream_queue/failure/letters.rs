@@ -10,6 +10,7 @@ use kafka_troupe_proto::{LetterFormat, OutputProblem};
 use super::failing::GivenUp;
 use crate::actors::stream_queue::delivery::hold::Hold;
 use crate::actors::stream_queue::queue::turn::Wait;
+use crate::actors::stream_queue::telemetry::failure_log::{FailureLog, log_failure};
 use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
 use crate::base::tasks;
@@ -24,6 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Destination {
     letters: DeadLetters,
     route: Route,
+    log: FailureLog,
 }
 
 impl Destination {
@@ -33,7 +35,7 @@ impl Destination {
         let format = if delay.is_some() { LetterFormat::Spring } else { handling.on_failure.letter_format() };
         let first_retry = stages.first().map(|(first, _)| Arc::clone(first));
         let route = Route { topic, format, delay, first_retry, is_retried: handling.stage > 0 };
-        Self { letters: letters.clone(), route }
+        Self { letters: letters.clone(), route, log: handling.log.clone() }
     }
 
     /// Fails if no topic could store the letter.
@@ -53,6 +55,7 @@ impl Destination {
             attempts,
             since: clock::now(),
             queue: queue.downgrade(),
+            log: self.log.clone(),
         };
         Ok(Letter { letters: self.letters.clone(), encoded, note: Arc::new(note) })
     }
@@ -119,6 +122,7 @@ struct Note {
     attempts: u32,
     since: SystemTime,
     queue: actix::WeakAddr<StreamQueue>,
+    log: FailureLog,
 }
 
 impl LetterNote for Note {
@@ -147,9 +151,10 @@ impl LetterNote for Note {
         let failure =
             Failure { partition: Arc::clone(claim), offset: *offset, why: why.clone(), attempts: *attempts };
         if let Some(delay) = address.delay {
-            return tracing::warn!(%failure, topic = %address.topic, ?delay, "the record could not be handled, and was moved to a retry topic");
+            let message = "the record could not be handled, and was moved to a retry topic";
+            return log_failure!(self.log, warn, message, why, %failure, topic = %address.topic, ?delay);
         }
-        address.log_written();
+        log_failure!(self.log, warn, "dead letter written", why, %failure, topic = %address.topic);
         if let Some(queue) = self.queue.upgrade() {
             queue.do_send(DeadLettered(failure));
         }

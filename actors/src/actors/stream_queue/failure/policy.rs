@@ -7,6 +7,7 @@ use actix::{Addr, System};
 use kafka_troupe_proto::group::Decision;
 
 use super::letters::Destination;
+use crate::actors::stream_queue::telemetry::failure_log::log_failure;
 use crate::actors::stream_queue::{Failure, Handling, PartitionFailed, Skipped, StreamFailed, StreamQueue};
 use crate::data::record::{Detached, ErrorKind, HandlerError, Record};
 use crate::services::dead_letters::DeadLetters;
@@ -119,9 +120,10 @@ impl Executor {
         // Between attempts the record is neither stuck nor halted, so nothing else shows it in the status.
         problems.set_retry(failure.offset, failure.attempts, &failure.why);
         if is_stopped && failure.partition.reported_stop().is_none() {
-            tracing::error!(%failure, retried_every = ?delay, "{PARTITION_STOPPED}");
+            log_failure!(self.handling.log, error, PARTITION_STOPPED, &failure.why, %failure, retried_every = ?delay);
         } else {
-            tracing::warn!(%failure, ?delay, "the record could not be handled; retrying");
+            let message = "the record could not be handled; retrying";
+            log_failure!(self.handling.log, warn, message, &failure.why, %failure, ?delay);
         }
         if is_stopped {
             problems.report_stopped(failure.offset);

@@ -1,5 +1,6 @@
-//! The status, metrics and spans of a stream.
+//! The status, metrics, logs and spans of a stream.
 
+pub(super) mod failure_log;
 pub(super) mod handler_span;
 mod messaging;
 pub(super) mod meter;

@@ -18,6 +18,7 @@ use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
 use crate::actors::stream_queue::delivery::in_flight::{Awaited, Intake, Memory, Part, Run, Size};
 use crate::actors::stream_queue::failure::policy::{Marks, Verdict};
+use crate::actors::stream_queue::telemetry::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
 use crate::data::registry::Gate;
 
@@ -227,7 +228,8 @@ impl Batches {
         } else {
             batch.iter_mut().for_each(|piece| piece.limit = count.div_ceil(2));
             let failure = failure(&batch[0], format!("{error:#}"), 0);
-            tracing::warn!(records = count, why = failure.why, "a batch could not be handled; splitting it");
+            let (message, why) = ("a batch could not be handled; splitting it", &failure.why);
+            log_failure!(self.intake.handling.log, warn, message, why, records = count, why);
             self.intake.handling.meter.failed(&failure, Some(&error), true);
         }
         self.backlog.put_back(batch.into_iter());

@@ -13,6 +13,7 @@ use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::hold::{Hold, while_fenced};
 use crate::actors::stream_queue::failure::ending;
+use crate::actors::stream_queue::telemetry::failure_log::{FailureLog, log_failure};
 use crate::data::record::HandlerError;
 use crate::data::registry::{ActorStep, OwnedPartition};
 
@@ -38,7 +39,7 @@ pub(crate) async fn load_and_run<H, A>(
     let (actor, handle, start) = match loaded {
         Ok(loaded) => loaded,
         Err(why) => {
-            report(&claim, why);
+            report(&parts.handling.log, &claim, why);
             return parts.queue.do_send(HandlerGone { life, failed: Vec::new() });
         }
     };
@@ -94,8 +95,9 @@ async fn loaded<H>(
     }
 }
 
-pub(super) fn report(claim: &OwnedPartition, why: String) {
-    tracing::error!(partition = %claim.topic_partition, why, "the partition's actor did not start; retrying");
+pub(super) fn report(log: &FailureLog, claim: &OwnedPartition, why: String) {
+    let message = "the partition's actor did not start; retrying";
+    log_failure!(log, error, message, &why, partition = %claim.topic_partition, why);
     let why = format!("the partition's actor did not start: {why}");
     claim.actor.failed(ActorStep::Load, claim.positions.settled(), why);
 }

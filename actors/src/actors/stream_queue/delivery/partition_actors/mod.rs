@@ -132,7 +132,8 @@ impl StreamQueue {
                 tracing::info!(partition = %key, old = claim.positions.settled(), new = offset, why = "start_at", "position set");
                 return Some((new, known));
             };
-            loading::report(&new, format!("the start offset {offset} was not stored: {error}"));
+            let why = format!("the start offset {offset} was not stored: {error}");
+            loading::report(&this.failure_log(), &new, why);
             this.actor_gone(life, Vec::new(), ctx);
             None
         }))

@@ -19,6 +19,7 @@ use super::feed::Feed;
 use super::{Driver, DriverParts, State};
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
+use crate::actors::stream_queue::telemetry::failure_log::log_failure;
 use crate::actors::stream_queue::{Flush, Mode, PartitionClaim};
 use crate::base::sync::lock;
 use crate::data::record::HandlerResult;
@@ -185,7 +186,8 @@ where
         }
         if let Err(error) = result {
             let (offset, why) = (positions.settled(), format!("the flush failed: {error:#}"));
-            tracing::error!(%partition, offset, why, "the partition's actor is dropped, and its uncommitted records will be redelivered");
+            let message = "the partition's actor is dropped, and its uncommitted records will be redelivered";
+            log_failure!(self.driver.handling.log, error, message, &why, %partition, offset, why);
             actor.failed(ActorStep::Flush, offset, why);
             return false;
         }

@@ -1,0 +1,70 @@
+//! The log is quiet while all is well, and short during an outage.
+
+use kafka_troupe::Gather;
+
+use crate::partition_actors::counter::Store;
+use crate::*;
+
+/// Creates the topic `wide` with a backlog in each partition.
+fn wide(cluster: &TestCluster, partitions: i32) -> Subscription {
+    cluster.create_topic("wide", partitions as usize);
+    for partition in 0..partitions {
+        cluster.brokers().append(&TopicPartition::new("wide", partition), &["slow"; 30]);
+    }
+    Subscription::topic("wide").streams(4)
+}
+
+#[test]
+fn a_first_start_a_hand_over_and_a_shutdown_log_no_warning() {
+    // the time of the load decides which step of the first offset reset it interrupts
+    for load in [0, 15, 25, 45] {
+        in_each_group(async |cluster| {
+            let ((log, _logging), store) = (Log::begin(), Store::default());
+            cluster.brokers().set_pace(Arc::new(|| millis(5)));
+            store.set("load", Action::Sleep(millis(load)));
+            (0..2).for_each(|partition| store.save(partition, (0, 0)));
+            let first = start(cluster, &[], store.subscribe(wide(cluster, 4).streams(1))).await;
+            store.handled.reaches(5).await;
+            let second =
+                builder(cluster, "b", &[]).subscription(store.subscribe(Subscription::topic("wide")));
+            let second = second.start().await.unwrap();
+            sleep(secs(8)).await;
+            assert_eq!(status(&second).await.partitions.len(), 2);
+            first.shutdown().await;
+            store.handled.reaches(120).await;
+            second.shutdown().await;
+            assert_eq!(log.warnings(), [""; 0], "a load of {load} ms");
+        });
+    }
+}
+
+#[test]
+fn an_outage_of_a_minute_logs_its_cause_and_a_count_in_fewer_than_20_lines() {
+    for mode in ["closure", "concurrent", "gathered", "letters", "load", "flush"] {
+        run(async |cluster| {
+            let ((log, _logging), store, topic) = (Log::begin(), Store::default(), wide(cluster, 24));
+            cluster.create_topic("dead", 1);
+            store.set(mode, Action::Fail);
+            let fail = async |record: Record| Err(format!("row {}: the database is bad", record.offset()));
+            let subscribed = match mode {
+                "closure" => topic.handle_async(fail),
+                "concurrent" => topic.in_flight(InFlight::window(8)).handle_async(fail),
+                "gathered" => {
+                    topic.handle_gathered_async(Gather::records(50), async |_| Err("the database is bad"))
+                }
+                "letters" => {
+                    topic.on_failure(retry(5).then(Then::DeadLetter("dead".into()))).handle_async(fail)
+                }
+                _ => store.subscribe(topic.flush_after(secs(1))),
+            };
+            let _member = start(cluster, &[LONG_POLL], subscribed).await;
+            sleep(secs(60)).await;
+            let lines = log.warnings();
+            assert!(lines.len() < 20, "{mode}: {lines:#?}");
+            let counts = |it: &&String| it.contains("is bad") && it.contains("more in the last");
+            let counted: Vec<_> = lines.iter().filter(counts).collect();
+            assert!(!counted.is_empty(), "{mode}: {lines:#?}");
+            assert_eq!(counted.iter().any(|it| it.contains("dead letter written")), mode == "letters");
+        });
+    }
+}
