@@ -182,6 +182,15 @@ fn unfetched(partition: &OwnedPartition, now_ms: i64) -> Option<String> {
     Some(format!("{topic}-{number} has not been fetched from offset {fetched} for {lasted} s: {unfetched}"))
 }
 
+/// A number of attempts in words: "once", or "2 times".
+#[doc(hidden)]
+pub fn times(count: impl Into<u64>) -> String {
+    match count.into() {
+        1 => "once".to_owned(),
+        count => format!("{count} times"),
+    }
+}
+
 /// Tells an operator how to give up one record.
 #[doc(hidden)]
 pub fn skip_advice(topic: &str, partition: i32, offset: i64) -> String {
@@ -197,7 +206,8 @@ fn halted(halted: &HaltedPartition) -> Option<String> {
             "{topic}-{partition} is stopped at offset {offset}: {why}; to continue, resume the partition"
         )),
         ("failed", _) => Some(format!(
-            "{topic}-{partition} is stopped at offset {offset}, which failed {attempts} times: {why}; {}",
+            "{topic}-{partition} is stopped at offset {offset}, which failed {}: {why}; {}",
+            times(*attempts),
             skip_advice(topic, *partition, *offset)
         )),
         _ => None,
@@ -206,10 +216,13 @@ fn halted(halted: &HaltedPartition) -> Option<String> {
 
 fn ending_handlers(member: &StatusSnapshot) -> impl Iterator<Item = String> {
     member.streams.iter().filter_map(|stream| {
-        let HandlerEnding { since_ms, times, why } = stream.handler_ending.as_ref()?;
+        let HandlerEnding { since_ms, times: failures, why } = stream.handler_ending.as_ref()?;
         let lasted = overdue(*since_ms, member.taken_ms)?;
         let name = &stream.name;
-        Some(format!("the handler of stream {name} has failed to start {times} times in {lasted} s: {why}"))
+        Some(format!(
+            "the handler of stream {name} has failed to start {} in {lasted} s: {why}",
+            times(*failures)
+        ))
     })
 }
 
@@ -228,7 +241,8 @@ fn retried(retried: &RetriedRecord, now_ms: i64) -> String {
         return format!("{topic}-{partition} has waited at offset {offset} for {lasted} s: {why}");
     }
     format!(
-        "{topic}-{partition} is still retrying offset {offset}, which failed {attempts} times in {lasted} s: {why}"
+        "{topic}-{partition} is still retrying offset {offset}, which failed {} in {lasted} s: {why}",
+        times(*attempts)
     )
 }
 
@@ -270,7 +284,8 @@ fn silent_actors(member: &StatusSnapshot) -> impl Iterator<Item = String> {
     let is_silent = |name: &str| NEEDED.contains(&name);
     let silent =
         member.actors.iter().filter(move |actor| is_silent(&actor.name) && actor.answered_in_ms.is_none());
-    silent.map(|actor| format!("actor {} is not responding (restarted {} times)", actor.name, actor.restarts))
+    silent
+        .map(|actor| format!("actor {} is not responding (restarted {})", actor.name, times(actor.restarts)))
 }
 
 #[cfg(test)]

@@ -193,7 +193,7 @@ function drawActors() {
     table(child.children[1], `Streams of ${of.id}`, [['Stream'], ['Queued', 'number'], ['Mean call', 'number'], ['Errors', 'number'], ['Retries', 'number'], ['Skipped', 'number'], ['Dead letters', 'number'], ['Handler restarts', 'number'], ['Restarts', 'number']], streams, ([name]) => name,
       ([name, stream]) => [name, `${count(stream.get('chunks'))} chunks, ${bytes(stream.get('bytes'))}`, ...calls(stream.get('handler')), count(stream.get('skipped')), count(stream.get('dead_letters')), times(stream.get('restarts')), times(queueOf(name)?.get('restarts'))], 'No streams.');
     table(child.children[2], `Actors of ${of.id}`, [['Actor'], ['Messages', 'number'], ['Response time', 'number'], ['Restarts', 'number']], others, ([name]) => name,
-      ([name, actor]) => [name, count(actor.get('handled')), answers(name, actor), times(actor.get('restarts'))], 'No actors.');
+      ([name, actor]) => [name === 'dead-letter-writer' ? 'writer' : name, count(actor.get('handled')), answers(name, actor), times(actor.get('restarts'))], 'No actors.');
     const brokers = [...of.member.get('brokers')].sort();
     table(child.children[3], `Brokers of ${of.id}`, [['Broker'], ['Connection'], ['Partitions', 'number'], ['Fetches', 'number'], ['Bytes', 'number']], brokers, ([name]) => name,
       ([name, broker]) => [`${name.replace(/-0$/, '')} at ${broker.get('address')}`, broker.get('connected') ? 'connected' : { like: 'not', make: () => el('span', { 'data-is': 'bad' }, 'not connected') }, count(broker.get('partitions')), count(broker.get('requests')), bytes(broker.get('bytes'))], 'No broker connections.');

@@ -176,6 +176,7 @@ function drawAttention({ group, members, partitions }) {
     }
   }
   byId('attention').parentElement.classList.toggle('calm', all.length === 0);
+  text(byId('attention-title'), all.length === 0 ? 'Status' : 'Needs attention');
   if (all.length === 0) {
     const active = partitions.some(of => of.it.has('due')) ? 'active or waiting for a retry' : 'active';
     const words = group.has('ended') ? 'All consumers in this process have shut down.' : `No problems: all partitions are ${active}, no handler is stuck, and all local sessions are connected.`;

@@ -114,3 +114,17 @@ impl Handler<Count> for Other {
         MessageResult((0, 0))
     }
 }
+
+#[test]
+fn a_question_that_waits_for_a_stopped_partition_names_the_stop() {
+    run(async |cluster| {
+        let store = Store::default();
+        store.set("poison", Action::Fail);
+        produce_batch(cluster, &["x", "poison"]);
+        let member = start(cluster, &[], store.subscribe(topic().on_failure(retry(0)))).await;
+        store.handled.reaches(1).await;
+        let error = ask(&member, 0).caught_up().send(Count).await.unwrap_err().to_string();
+        assert_mentions(&error, &["the partition is stopped at offset 1: poison is bad"]);
+        assert_mentions(&format!("{:?}", member.health().await), &["which failed once: poison is bad"]);
+    });
+}

@@ -80,6 +80,7 @@ async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() 
         .await;
     browser.until_text("#member-table", &["orders (client <b>elsewhere</b> at 127.0.0.1)", "≤ 42"]).await;
     browser.until_text("#attention", &["No problems"]).await;
+    browser.until_text("#attention-title", &["Status"]).await;
     browser.shoot("broker-group").await;
     assert_eq!(browser.eval("return document.querySelectorAll('#member-table tbody tr').length").await, 3);
     let page = browser.text("body").await.to_lowercase();

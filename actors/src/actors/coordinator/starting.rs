@@ -171,7 +171,7 @@ impl Core {
         if let Some(offset) = target.take_if(|offset| owned.may_be_of_old_log(*offset)) {
             tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
         }
-        tracing::info!(%partition, offset = ?target.or(position.offset), thread = %start.thread, "partition starts");
+        tracing::info!(%partition, offset = target.or(position.offset), thread = %start.thread, "partition starts");
         let partition = Arc::new(target.map(|offset| owned.sought(offset)).unwrap_or(owned));
         self.parts.registry.insert(Arc::clone(&partition));
         if target.is_some() {

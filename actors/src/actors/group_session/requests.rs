@@ -111,6 +111,7 @@ impl Exchange<'_> {
             }
             error = response.results.first().map_or(ErrorCode::None, |it| it.error);
         }
+        let error = if error.is_ok() { "the broker reports no value".to_owned() } else { error.to_string() };
         tracing::warn!(
             group = self.config.group_id,
             %error,

@@ -36,11 +36,11 @@ pub enum ConnectionProblem {
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// Connecting, sending or receiving timed out.
-    #[error("waited {limit:?} {what} (socket.timeout.ms)")]
+    #[error("waited {limit:?} {what}")]
     TimedOut {
         /// The operation that timed out.
         what: &'static str,
-        /// The timeout that applied (`socket.timeout.ms`).
+        /// The timeout that applied: `socket.timeout.ms`, or the limit of the request's sender.
         limit: Duration,
     },
     /// The broker closed the connection before its response was complete.

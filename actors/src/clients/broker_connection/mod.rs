@@ -31,6 +31,7 @@ use futures_util::FutureExt;
 use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::api_versions::ApiVersions;
 use kafka_troupe_proto::kafka::frame::{self, ApiKey, Request, Response};
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
@@ -133,7 +134,10 @@ impl BrokerConnection {
         let dialling = options.open(host, port).boxed();
         let dialled = within(options.socket_timeout, "to connect", dialling).await;
         Ok(Self {
-            stream: dialled.map_err(|problem| ConnectionError::new(&address, options.explain(problem)))?,
+            stream: dialled.map_err(|problem| {
+                let problem = options.explain(problem);
+                ConnectionError { hint: hint(&problem, &options), ..ConnectionError::new(&address, problem) }
+            })?,
             address,
             options,
             versions: ApiVersions::default(),
@@ -205,7 +209,7 @@ impl BrokerConnection {
             let head = self.read_head(id, MAX_RESPONSE_BYTES).boxed().await;
             self.options.socket_timeout = usual;
             if let Err(ConnectionProblem::TimedOut { .. }) = head {
-                // the text of `TimedOut` would blame socket.timeout.ms
+                // the text of `TimedOut` would not name the request
                 let text = format!("waited {timeout:?} for the response to {}", R::NAME);
                 return Err(std::io::Error::new(std::io::ErrorKind::TimedOut, text).into());
             }
@@ -349,9 +353,22 @@ impl BrokerConnection {
             ConnectionProblem::Closed if !self.options.served_by().contains(&self.address) => {
                 "; it has served no request yet, so it may be stopping, not support the request, or require TLS or SASL"
             }
-            _ => "",
+            _ => hint(&problem, &self.options),
         };
         ConnectionError { unanswered, hint, ..ConnectionError::new(&self.address, problem) }
+    }
+}
+
+/// The setting or the mistake behind a problem, if one is known.
+fn hint(problem: &ConnectionProblem, options: &ConnectOptions) -> &'static str {
+    match problem {
+        ConnectionProblem::TimedOut { limit, .. } if *limit == options.configured_timeout => {
+            " (socket.timeout.ms)"
+        }
+        ConnectionProblem::NoCommonVersion { request: MetadataRequest::NAME, theirs: None, .. } => {
+            "; this may be the port of a KRaft controller, so use a broker's listener"
+        }
+        _ => "",
     }
 }
 

@@ -25,6 +25,8 @@ pub struct ConnectOptions {
     pub client_id: String,
     /// `socket.timeout.ms` (30 s): longest wait for the connection, and for the next bytes of a response.
     pub socket_timeout: Duration,
+    /// The value of the property, which some senders replace in `socket_timeout`.
+    pub(super) configured_timeout: Duration,
     /// How brokers are reached; TCP by default.
     pub transport: Transport,
     /// Brokers that are known not to support ApiVersions.
@@ -57,6 +59,7 @@ impl ConnectOptions {
         Self {
             client_id: client_id.into(),
             socket_timeout,
+            configured_timeout: socket_timeout,
             transport: Transport::default(),
             old_brokers: OldBrokers::default(),
             served_by: Arc::default(),

@@ -233,6 +233,14 @@ async fn a_request_the_broker_does_not_know_is_not_sent() {
     let told =
         format!("no common version of MetadataRequest: this client supports {}", MetadataRequest::VERSIONS);
     assert!(error.to_string().contains(&told), "{error}");
+    assert!(error.to_string().ends_with("a KRaft controller, so use a broker's listener"), "{error}");
+}
+
+#[test]
+fn only_the_configured_timeout_names_its_property() {
+    let options = ConnectOptions::new("", Duration::from_secs(30)).with_timeout(Duration::from_secs(3));
+    let waited = |seconds| ConnectionProblem::TimedOut { what: "", limit: Duration::from_secs(seconds) };
+    assert_eq!([30, 3].map(|it| hint(&waited(it), &options)), [" (socket.timeout.ms)", ""]);
 }
 
 #[tokio::test]

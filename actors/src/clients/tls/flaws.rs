@@ -48,7 +48,8 @@ fn key(it: &X509Certificate<'_>) -> Option<String> {
             Some(format!("an RSA key of {} bits", key.key_size()))
         }
         PublicKey::DSA(_) => Some("a DSA key".to_owned()),
-        _ => curve.map(|it| format!("a {} key", name(&it))),
+        PublicKey::EC(_) => curve.map(|it| format!("a {} key", name(&it))),
+        _ => None,
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::ConsumerHandle;
 use super::added::ListAdded;
-use crate::data::registry::{NO_OFFSET, OwnedPartition, TopicRegistry};
+use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition, TopicRegistry};
 
 /// How often a waiting question looks for changes that its partition's actor does not announce.
 const RECHECK: Duration = Duration::from_millis(20);
@@ -221,7 +221,10 @@ impl<A> Ask<A> {
                 ),
                 Some(_) if log_end == NO_OFFSET => "the partition has not been fetched yet".to_owned(),
                 Some(_) if reached < log_end || self.after.is_some_and(|offset| reached <= offset) => {
-                    format!("the partition's actor has only come to offset {reached}")
+                    match claim.gate.halted_for(HaltReason::Failed).or_else(|| claim.reported_stop()) {
+                        Some(stop) => format!("the partition is stopped at offset {reached}: {}", stop.why),
+                        None => format!("the partition's actor has only come to offset {reached}"),
+                    }
                 }
                 Some(actor) => {
                     let wrong = || AskError::WrongActor(partition.clone(), type_name::<A>());

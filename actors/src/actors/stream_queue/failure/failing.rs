@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::times;
 
 use super::policy::PARTITION_STOPPED;
 use crate::actors::stream_queue::telemetry::failure_log::{FailureLog, log_failure};
@@ -37,8 +38,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { partition, offset, why, attempts } = self;
-        let times = if *attempts == 1 { "once" } else { &format!("{attempts} times") };
-        write!(f, "{}@{offset}, tried {times}: {why}", partition.topic_partition)
+        write!(f, "{}@{offset}, tried {}: {why}", partition.topic_partition, times(*attempts))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::health::times;
 use tokio::time::Instant;
 
 use super::policy::Marks;
@@ -82,7 +83,7 @@ impl FailedWith {
 impl fmt::Display for FailedWith {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { partition, offset, failures, .. } = self;
-        write!(f, "{}@{offset}, which has failed {failures} times", partition.topic_partition)
+        write!(f, "{}@{offset}, which has failed {}", partition.topic_partition, times(*failures))
     }
 }
 

@@ -41,6 +41,23 @@ async fn a_certificate_whose_signature_cannot_be_checked_works_once_it_is_truste
 }
 
 #[tokio::test]
+async fn an_ordinary_rsa_key_is_not_blamed_for_other_flaws() {
+    let keys = Keys::shared();
+    authority("usual-ca", "rsa:2048");
+    keys.openssl("req -new -newkey rsa:2048 -nodes -subj /CN=usual -keyout usual.key -out usual.csr");
+    for (extension, flags, cause) in [
+        (Keys::CA, "", "is marked as a CA"),
+        ("", "-sha1", "has the signature algorithm sha1WithRSAEncryption"),
+        ("certificatePolicies=critical,1.2.3.4", "", "has the critical extension certificatePolicies"),
+    ] {
+        keys.write("usual.ext", format!("{}\n{extension}", Keys::LOOPBACK));
+        let ca = "-CA usual-ca.pem -CAkey usual-ca.key -set_serial 7";
+        keys.openssl(&format!("x509 -req -in usual.csr {ca} -extfile usual.ext -out usual.pem {flags}"));
+        expect_of(trusting("usual-ca.pem"), "localhost", ("usual", "usual"), cause).await;
+    }
+}
+
+#[tokio::test]
 async fn an_unsupported_key_is_named() {
     // The server cannot load these keys either. It signs with another, which fails at the same step.
     for (name, key, cause) in
