@@ -183,3 +183,30 @@ fn an_actor_that_is_being_restarted_is_named() {
         });
     }
 }
+
+#[test]
+fn a_subscribed_topic_that_stays_missing_makes_the_member_unready_unless_that_is_allowed() {
+    for is_allowed in [false, true] {
+        in_each_group(async |cluster| {
+            let properties = [LONG_POLL, ("troupe.allow.missing.topics", "true")];
+            let properties = &properties[..if is_allowed { 2 } else { 1 }];
+            let (member, _stream) = pull_from(builder(cluster, "a", properties), "odrers").await;
+            // first mistyped, and then deleted
+            for _ in 0..2 {
+                sleep(secs(10)).await;
+                assert!(member.health().await.is_ready());
+                crash(&member, "rebalance-coordinator");
+                sleep(secs(14)).await;
+                let health = member.health().await;
+                assert_eq!((health.is_live(), health.is_ready()), (true, is_allowed), "{health:?}");
+                assert_eq!(format!("{health:?}").contains("hides it: odrers; correct the name"), !is_allowed);
+
+                cluster.create_topic("odrers", 1);
+                group(cluster).until_owned("odrers").await;
+                sleep(secs(10)).await;
+                assert_eq!(member.health().await, Health::Healthy);
+                cluster.delete_topic("odrers");
+            }
+        });
+    }
+}

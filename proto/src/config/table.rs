@@ -147,6 +147,10 @@ declare! {
             "troupe.shutdown.timeout.ms", "milliseconds", default "25000", check checks::millis::<1>;
             "How long a shutdown may take after SIGTERM or the end of the application's runtime, and how long any shutdown waits for `Actor::stopped`. Handlers are cut off 5 s before its end (halfway, if it is under 10 s), to allow the final commit. So keep it at least 5 s above `troupe.drain.timeout.ms`, and below the process's grace period (30 s in Kubernetes)."
         }
+        allow_missing_topics: bool {
+            "troupe.allow.missing.topics", "true or false", default "false";
+            "Whether the member stays ready while a subscribed topic or a retry topic does not exist. Otherwise it is `failing` after 15 s, and keeps reading its other topics. A topic filter may always match nothing."
+        }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;
             "How long a handler may spend on one record or batch before it is reported as stuck. The handler is not interrupted. Checked once a second; 0 disables the check."

@@ -64,6 +64,7 @@ impl Handler<GetStatus> for ConsumerSystem {
         let streams = parts.streams.describe(&parts.registry);
         snapshot.stuck = self.stuck.describe();
         self.stalls.describe(&mut snapshot.partitions);
+        let missing = self.missing.describe();
         let (is_leaving, is_starting) = (self.stopping, self.alive.life().joined.borrow().is_none());
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
@@ -79,6 +80,10 @@ impl Handler<GetStatus> for ConsumerSystem {
                 restarts.into_iter().map(|(name, restarts)| asked.describe(name, restarts)).collect();
             asked.fill(&mut snapshot);
             asked.member.iter().for_each(|(member, _)| add_membership(&mut snapshot, member, &lease));
+            if let Some(missing) = missing {
+                let separator = if snapshot.failing.is_empty() { "" } else { "; " };
+                snapshot.failing.extend([separator, &missing]);
+            }
             describe_unwritten(&mut snapshot, &registry);
             (snapshot.records, snapshot.bytes) = registry.counted();
             snapshot.added = added.iter().map(|it| it.snapshot.clone()).collect();

@@ -4,7 +4,8 @@
 //!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`, `ListAdded`; events `ChildExited`,
 //!   `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
-//!   (`stuck.rs`), stalled partitions (`stalls.rs`), the lag refreshes in progress (`lag.rs`), and a guard that
+//!   (`stuck.rs`), stalled partitions (`stalls.rs`), missing topics (`missing_topics.rs`),
+//!   the lag refreshes in progress (`lag.rs`), and a guard that
 //!   stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
@@ -29,6 +30,7 @@ mod handle;
 mod lag;
 mod life;
 mod metrics;
+mod missing_topics;
 mod offsets;
 mod partition_status;
 mod pausing;
@@ -91,6 +93,7 @@ use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
 use lag::LagRefresh;
 use life::Alive;
+use missing_topics::MissingTopics;
 use ports::Ports;
 use stalls::Stalls;
 use stuck::StuckHandlers;
@@ -192,6 +195,7 @@ pub struct ConsumerSystem {
     added: Vec<ConsumerHandle>,
     stuck: StuckHandlers,
     stalls: Stalls,
+    missing: MissingTopics,
     lag: LagRefresh,
     stopping: bool,
     alive: Alive,
@@ -212,6 +216,7 @@ impl ConsumerSystem {
             added: Vec::new(),
             stuck: StuckHandlers::default(),
             stalls: Stalls::default(),
+            missing: MissingTopics::default(),
             stopping: false,
             alive,
         }
@@ -228,6 +233,7 @@ impl Actor for ConsumerSystem {
         self.look_for_stuck_handlers(ctx);
         self.watch_for_rejections(ctx);
         Self::watch_for_stalls(ctx);
+        self.watch_for_missing_topics(ctx);
         Self::keep_lag_fresh(ctx);
     }
 }

@@ -552,7 +552,7 @@ pub struct StatusSnapshot {
     /// When this snapshot was taken, in epoch milliseconds.
     #[prost(int64, tag = "12")]
     pub taken_ms: i64,
-    /// Why the member has not owned its whole assignment for too long; otherwise empty.
+    /// Why the member has not owned its whole assignment or found a subscribed topic for too long; otherwise empty.
     #[prost(string, tag = "13")]
     pub failing: ::prost::alloc::string::String,
     /// Other members that do not follow the assignment. These faults do not affect this member's health.
