@@ -1,5 +1,6 @@
 //! Metrics and their exposition.
 
+mod alerts;
 mod exposition;
 mod metrics;
 mod metrics_text;

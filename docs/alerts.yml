@@ -1,0 +1,77 @@
+# Prometheus alert rules for Troupe. List this file under `rule_files`, and adjust the limits to your service.
+# A counter can rise before its first scrape, so the last four rules also fire for a new series above zero.
+groups:
+  - name: troupe
+    rules:
+      - alert: TroupeMemberFailing
+        expr: max by (group, consumer_id) (troupe_health{state="failing"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The member is failing. /readyz names the partition, the offset and the cause.
+      - alert: TroupeMemberSuspended
+        expr: max by (group, consumer_id) (troupe_health{state="suspended"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The member has no session or no lease, and delivers nothing.
+      - alert: TroupeRecordsLate
+        expr: max by (group, topic) (troupe_partition_lag_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A record has waited for over five minutes.
+      - alert: TroupeHandlerErrors
+        expr: |
+          sum by (group) (rate(troupe_handler_errors_total[5m]))
+          > 0.05 * sum by (group) (rate(troupe_handler_duration_seconds_count[5m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 5% of the handler calls fail.
+      - alert: TroupeHandlerSlow
+        expr: histogram_quantile(0.99, sum by (group, le) (rate(troupe_handler_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: One handler call in a hundred takes over a second.
+      - alert: TroupeWritesFailing
+        expr: sum by (group) (rate(troupe_output_failures_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Writes keep failing, and hold back the commits of their inputs.
+      - alert: TroupeTransactionsAborting
+        expr: sum by (group) (rate(troupe_transactions_aborted_total[5m])) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: Transactions keep failing. The log and the dashboard have the cause.
+      - alert: TroupeSessionLost
+        expr: |
+          sum by (group) (increase(troupe_group_lost_sessions_total[15m]) > 0
+            or (troupe_group_lost_sessions_total > 0 unless last_over_time(troupe_group_lost_sessions_total[1h] offset 15m)))
+        labels: {severity: warning}
+        annotations:
+          summary: A member lost its place in the group, so records since its last commit are repeated.
+      - alert: TroupeResetSkippedRecords
+        expr: |
+          sum by (group) (increase(troupe_reset_skipped_records_total[15m]) > 0
+            or (troupe_reset_skipped_records_total > 0 unless last_over_time(troupe_reset_skipped_records_total[1h] offset 15m)))
+        labels: {severity: critical}
+        annotations:
+          summary: An offset reset skipped records, for example after retention deleted them.
+      - alert: TroupeRecordsSkipped
+        expr: |
+          sum by (group) (increase(troupe_stream_skipped_total[15m]) > 0
+            or (troupe_stream_skipped_total > 0 unless last_over_time(troupe_stream_skipped_total[1h] offset 15m)))
+        labels: {severity: warning}
+        annotations:
+          summary: The failure policy or the application has skipped records.
+      - alert: TroupeDeadLetters
+        expr: |
+          sum by (group) (increase(troupe_stream_dead_letters_total[15m]) > 0
+            or (troupe_stream_dead_letters_total > 0 unless last_over_time(troupe_stream_dead_letters_total[1h] offset 15m)))
+        labels: {severity: warning}
+        annotations:
+          summary: The failure policy has written dead letters.

@@ -1,0 +1,154 @@
+# For `promtool test rules`. Each rule is quiet after 30 minutes, and fires after 60.
+rule_files: [../../../docs/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'troupe_health{group="g",consumer_id="a",state="failing"}'
+        values: 0x30 1x30
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeMemberFailing}
+      - eval_time: 60m
+        alertname: TroupeMemberFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g, consumer_id: a}
+            exp_annotations:
+              summary: The member is failing. /readyz names the partition, the offset and the cause.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_health{group="g",consumer_id="a",state="suspended"}'
+        values: 0x27 1 1 1 1x30
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeMemberSuspended}
+      - eval_time: 60m
+        alertname: TroupeMemberSuspended
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g, consumer_id: a}
+            exp_annotations:
+              summary: The member has no session or no lease, and delivers nothing.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_partition_lag_seconds{group="g",consumer_id="a",topic="t"}'
+        values: 200x30 400x30
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeRecordsLate}
+      - eval_time: 60m
+        alertname: TroupeRecordsLate
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t}
+            exp_annotations:
+              summary: A record has waited for over five minutes.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_handler_errors_total{group="g",consumer_id="a"}'
+        values: 0+1x30 40+10x30
+      - series: 'troupe_handler_duration_seconds_count{group="g",consumer_id="a"}'
+        values: 0+100x61
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeHandlerErrors}
+      - eval_time: 60m
+        alertname: TroupeHandlerErrors
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: Over 5% of the handler calls fail.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_handler_duration_seconds_bucket{group="g",consumer_id="a",le="1"}'
+        values: 0+100x30 3090+90x30
+      - series: 'troupe_handler_duration_seconds_bucket{group="g",consumer_id="a",le="2.5"}'
+        values: 0+100x61
+      - series: 'troupe_handler_duration_seconds_bucket{group="g",consumer_id="a",le="+Inf"}'
+        values: 0+100x61
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeHandlerSlow}
+      - eval_time: 60m
+        alertname: TroupeHandlerSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: One handler call in a hundred takes over a second.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_output_failures_total{group="g",consumer_id="a"}'
+        values: 0x27 1 1 1 2+1x30
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeWritesFailing}
+      - eval_time: 60m
+        alertname: TroupeWritesFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: Writes keep failing, and hold back the commits of their inputs.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_transactions_aborted_total{group="g",consumer_id="a"}'
+        values: 0x27 1 1 1 2+1x30
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeTransactionsAborting}
+      - eval_time: 60m
+        alertname: TroupeTransactionsAborting
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g}
+            exp_annotations:
+              summary: Transactions keep failing. The log and the dashboard have the cause.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_group_lost_sessions_total{group="g",consumer_id="a"}'
+        values: 0x55 1x5
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeSessionLost}
+      - eval_time: 60m
+        alertname: TroupeSessionLost
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: A member lost its place in the group, so records since its last commit are repeated.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_reset_skipped_records_total{group="g",consumer_id="a"}'
+        values: 0x55 1x5
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeResetSkippedRecords}
+      - eval_time: 60m
+        alertname: TroupeResetSkippedRecords
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g}
+            exp_annotations:
+              summary: An offset reset skipped records, for example after retention deleted them.
+  # a reset at the start precedes the first scrape
+  - interval: 1m
+    input_series:
+      - series: 'troupe_reset_skipped_records_total{group="g",consumer_id="a"}'
+        values: _x55 9x5
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeResetSkippedRecords}
+      - eval_time: 60m
+        alertname: TroupeResetSkippedRecords
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g}
+            exp_annotations:
+              summary: An offset reset skipped records, for example after retention deleted them.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_stream_skipped_total{group="g",consumer_id="a"}'
+        values: 0x55 1x5
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeRecordsSkipped}
+      - eval_time: 60m
+        alertname: TroupeRecordsSkipped
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: The failure policy or the application has skipped records.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_stream_dead_letters_total{group="g",consumer_id="a"}'
+        values: 0x55 1x5
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeDeadLetters}
+      - eval_time: 60m
+        alertname: TroupeDeadLetters
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: The failure policy has written dead letters.
