@@ -321,7 +321,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                     _ => 640_000,
                 };
                 // a JVM would need a longer topic for its warm-up
-                let base = new(1000, records, 6000, &[Handler, Rdkafka, Rskafka, Krafka, FranzGo]);
+                let base = new(1000, records, 6000, &[Handler, Rdkafka, Rskafka, FranzGo]);
                 let all = [FAR, Distance { mbit: 1000, ..FAR }];
                 distance(&base, if partitions == 8 { &all } else { &[FAR] }, arguments)
             }
