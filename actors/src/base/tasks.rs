@@ -3,11 +3,38 @@
 //! tokio compiles up to four copies of its task for each type of future, and `join_all` a whole scheduler. Sharing one
 //! copy shortens every application's build, for one more allocation per future.
 
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
+
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
+
+/// A boxed future that is also `Sync`, as are the public futures that await it. The mutex is never locked.
+pub(crate) struct Erased<'a, T>(Mutex<BoxFuture<'a, T>>);
+
+impl<T> Future for Erased<'_, T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<T> {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner).poll_unpin(task)
+    }
+}
+
+pub(crate) trait Erase: Future + Send + Sized {
+    /// Hides the future's type, so that its code is not compiled again with each future that awaits it.
+    fn erased<'a>(self) -> Erased<'a, Self::Output>
+    where
+        Self: 'a,
+    {
+        Erased(Mutex::new(self.boxed()))
+    }
+}
+
+impl<F: Future + Send> Erase for F {}
 
 /// Runs `task` on this thread's arbiter.
 pub(crate) fn spawn_local(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
@@ -26,8 +53,8 @@ pub(crate) fn spawn_on(runtime: &Handle, task: impl Future<Output = ()> + Send +
 /// Runs the futures concurrently, and returns their results in order. Only those that were woken are polled.
 pub(crate) fn join_all<'a, T: Send + 'a>(
     futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
-) -> BoxFuture<'a, Vec<T>> {
-    join_boxed(futures.into_iter().map(FutureExt::boxed).collect()).boxed()
+) -> Erased<'a, Vec<T>> {
+    join_boxed(futures.into_iter().map(FutureExt::boxed).collect()).erased()
 }
 
 async fn join_boxed<T: Send>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {

@@ -44,3 +44,8 @@ async fn plain_pem_files_always_work_and_other_stores_name_their_feature() {
         }
     }
 }
+
+/// Without `sasl`, released programs may rely on futures that are `Sync`. The compiler checks this.
+#[cfg(not(feature = "default"))]
+const _: fn(&kafka_troupe::admin::KafkaAdmin) -> Box<dyn Sync + '_> =
+    |admin| Box::new(admin.log_offsets(&[], -1));

@@ -44,6 +44,8 @@ use transport::Socket;
 pub use transport::Transport;
 use versions::Dialling;
 
+use crate::base::tasks::Erase as _;
+
 /// The largest response that is read, in bytes; a fetch response may be larger by the size that was requested. The
 /// reply of a port that speaks TLS or HTTP looks like a larger response.
 pub const MAX_RESPONSE_BYTES: usize = 128 << 20;
@@ -107,10 +109,10 @@ impl BrokerConnection {
         let dialling = Dialling { host, port, options };
         let mut connection = match () {
             #[cfg(feature = "sasl")]
-            () if dialling.options.sasl.is_some() => dialling.connect_with_sasl().boxed().await?,
-            () => dialling.connect().boxed().await?,
+            () if dialling.options.sasl.is_some() => dialling.connect_with_sasl().erased().await?,
+            () => dialling.connect().erased().await?,
         };
-        connection.verify_cluster().boxed().await?;
+        connection.verify_cluster().erased().await?;
         connection.exchange = Exchange::Complete;
         Ok(connection)
     }
@@ -125,13 +127,13 @@ impl BrokerConnection {
         self.options.clone_from(options);
         #[cfg(feature = "sasl")]
         self.renew_session().await.map_err(|problem| self.error(problem))?;
-        self.verify_cluster().boxed().await
+        self.verify_cluster().erased().await
     }
 
     /// Opens a connection without negotiating versions.
     async fn dial(host: &str, port: u16, options: ConnectOptions) -> Result<Self, ConnectionError> {
         let address = ServerAddress::new(host, port).to_string();
-        let dialling = options.open(host, port).boxed();
+        let dialling = options.open(host, port).erased();
         let dialled = within(options.socket_timeout, "to connect", dialling).await;
         Ok(Self {
             stream: dialled.map_err(|problem| {
@@ -206,7 +208,7 @@ impl BrokerConnection {
         let answered = async {
             let id = self.send(request, version).await?;
             let usual = std::mem::replace(&mut self.options.socket_timeout, timeout);
-            let head = self.read_head(id, MAX_RESPONSE_BYTES).boxed().await;
+            let head = self.read_head(id, MAX_RESPONSE_BYTES).erased().await;
             self.options.socket_timeout = usual;
             if let Err(ConnectionProblem::TimedOut { .. }) = head {
                 // the text of `TimedOut` would not name the request
@@ -225,7 +227,7 @@ impl BrokerConnection {
         version: i16,
     ) -> Result<R::Response, ConnectionProblem> {
         let id = self.send(request, version).await?;
-        let size = self.read_head(id, MAX_RESPONSE_BYTES).boxed().await?;
+        let size = self.read_head(id, MAX_RESPONSE_BYTES).erased().await?;
         self.read_response(version, size).await
     }
 
@@ -234,7 +236,7 @@ impl BrokerConnection {
         version: i16,
         size: usize,
     ) -> Result<R, ConnectionProblem> {
-        let response = R::decode(version, self.read_body(size).boxed().await?)?;
+        let response = R::decode(version, self.read_body(size).erased().await?)?;
         self.throttled(response.throttle_ms());
         Ok(response)
     }
@@ -269,13 +271,13 @@ impl BrokerConnection {
 
     /// Sends a request and returns its correlation id.
     async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
-        self.prepare_request().boxed().await?;
+        self.prepare_request().erased().await?;
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
         self.has_received = false;
         let out = std::mem::take(&mut self.request);
         let mut out = frame::encode_request_into(out, request, version, id, &self.options.client_id)?;
-        within(self.options.socket_timeout, "to send a request", self.stream.send(&out)).boxed().await?;
+        within(self.options.socket_timeout, "to send a request", self.stream.send(&out)).erased().await?;
         // `Debug` must not show the request, which may hold a password
         out.clear();
         self.request = out;

@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use tokio::time::sleep;
@@ -11,6 +10,7 @@ use tokio::time::sleep;
 use super::{BrokerAddress, Cluster, Connection};
 use crate::base::retry::{SHORT_WAIT, first_success};
 use crate::base::sync::lock;
+use crate::base::tasks::Erase as _;
 use crate::clients::broker_connection::{BrokerConnection, ConnectOptions, ConnectionError};
 
 /// How long a broker may be silent before others are asked too, if its own view matters more than speed. Also how long
@@ -111,7 +111,7 @@ impl ClusterClient {
             }
             Ok(connection)
         };
-        self.ask(broker, check).boxed().await
+        self.ask(broker, check).erased().await
     }
 
     async fn reuse_or_open(
@@ -120,11 +120,11 @@ impl ClusterClient {
         idle: Option<Box<BrokerConnection>>,
     ) -> Result<Connection, ConnectionError> {
         if let Some(mut idle) = idle
-            && idle.reuse(&self.options).boxed().await.is_ok()
+            && idle.reuse(&self.options).erased().await.is_ok()
         {
             return Ok(Connection::new(&self.cluster, broker, idle, true));
         }
-        let opened = BrokerConnection::connect(&broker.host, broker.port, self.options.clone()).boxed();
+        let opened = BrokerConnection::connect(&broker.host, broker.port, self.options.clone()).erased();
         Ok(Connection::new(&self.cluster, broker, Box::new(opened.await?), false))
     }
 
@@ -140,7 +140,7 @@ impl ClusterClient {
     ) -> Result<T, ConnectionError> {
         let mut connections = Vec::from_iter(self.cluster.pool.take(broker).map(Some));
         connections.push(None);
-        let attempt = |idle| async { requests(self.reuse_or_open(broker, idle).boxed().await?).await };
+        let attempt = |idle| async { requests(self.reuse_or_open(broker, idle).erased().await?).await };
         let asked = first_success(connections, LONG_WAIT.min(self.limit / 4), attempt).await;
         asked.map_err(|mut errors| errors.pop().expect("a new connection is always tried"))
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use futures_util::FutureExt as _;
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
@@ -15,6 +14,7 @@ use super::cluster::Coordinator;
 use super::{BrokerAddress, ClusterClient, Connection, Leaders, Topics, Unanswered};
 use crate::base::retry::SHORT_WAIT;
 use crate::base::sync::lock;
+use crate::base::tasks::Erase as _;
 use crate::clients::broker_connection::{ConnectionError, ConnectionProblem};
 
 /// Below this version, a broker with `auto.create.topics.enable` creates the topics that a request names.
@@ -82,7 +82,7 @@ impl ClusterClient {
     /// Requests the metadata of `topics`, or of all for `None`, from any broker.
     pub(crate) async fn metadata(&self, topics: Option<&Topics>) -> Result<MetadataResponse, Unanswered> {
         let request = |mut connection: Connection| async move { connection.metadata(topics).await };
-        Ok(self.ask_any(self.candidates(), request).boxed().await?.1)
+        Ok(self.ask_any(self.candidates(), request).erased().await?.1)
     }
 
     /// Looks up the leaders of `topics` and caches them. The brokers in `suspects` are asked last.
@@ -104,7 +104,7 @@ impl ClusterClient {
                 }
             })
         };
-        let (source, response) = match self.ask_any(brokers, request).boxed().await {
+        let (source, response) = match self.ask_any(brokers, request).erased().await {
             Ok(answer) => answer,
             Err(errors) => return Ok(Arc::new(Leaders::none(without_topics.get().ok_or(errors)?.clone()))),
         };
@@ -143,7 +143,7 @@ impl ClusterClient {
         // an isolated former coordinator keeps naming itself, and a seed may be an alias of it
         brokers.shared_sort_by_key(|it| (last.is_some() && it.id < 0, Some(it.id) == last));
         let request = |mut connection: Connection| async move { connection.coordinator(key).await };
-        let (source, found) = self.race(brokers, SHORT_WAIT * 2, request).boxed().await?;
+        let (source, found) = self.race(brokers, SHORT_WAIT * 2, request).erased().await?;
         self.rotate();
         found.map_err(|error| {
             let problem = ConnectionProblem::Refused { api: ApiKey::FindCoordinator, error };
