@@ -210,3 +210,33 @@ fn a_subscribed_topic_that_stays_missing_makes_the_member_unready_unless_that_is
         });
     }
 }
+
+#[test]
+fn a_missing_or_hidden_retry_topic_is_reported_once_while_the_other_topic_flows() {
+    use kafka_troupe::actors::testkit::TopicAccess;
+    for (is_hidden, exactly_once) in [(false, "false"), (false, "true"), (true, "false"), (true, "true")] {
+        run_on(
+            || TestCluster::without_zookeeper(1),
+            async |cluster| {
+                if is_hidden {
+                    cluster.create_topic("later", 1);
+                    cluster.brokers().set_topic_access("later", TopicAccess::Nothing);
+                }
+                let ((seen, make), policy) = (recording(), retry(0).retry_topics([("later", secs(1))]));
+                let properties = [LONG_POLL, ("troupe.exactly.once", exactly_once)];
+                let member = start(cluster, &properties, topic().on_failure(policy).handle(make)).await;
+                sleep(secs(20)).await;
+                let why = status(&member).await.failing;
+                assert!(why.contains("later") && why.matches("grant Describe").count() == 1, "{why}");
+                produce(cluster, &["order"]);
+                assert_eq!(seen.settled().await, ["order"]);
+
+                match is_hidden {
+                    true => cluster.brokers().set_topic_access("later", TopicAccess::Read),
+                    false => cluster.create_topic("later", 1),
+                }
+                until_async("the member is healthy", async || member.health().await == Health::Healthy).await;
+            },
+        );
+    }
+}

@@ -80,9 +80,9 @@ impl Handler<GetStatus> for ConsumerSystem {
                 restarts.into_iter().map(|(name, restarts)| asked.describe(name, restarts)).collect();
             asked.fill(&mut snapshot);
             asked.member.iter().for_each(|(member, _)| add_membership(&mut snapshot, member, &lease));
-            if let Some(missing) = missing {
-                let separator = if snapshot.failing.is_empty() { "" } else { "; " };
-                snapshot.failing.extend([separator, &missing]);
+            // a broker group has its own report of a denied topic
+            if snapshot.failing.is_empty() {
+                snapshot.failing = missing.unwrap_or_default();
             }
             describe_unwritten(&mut snapshot, &registry);
             (snapshot.records, snapshot.bytes) = registry.counted();

@@ -35,7 +35,7 @@ impl MissingTopics {
         (!names.is_empty()).then(|| {
             format!(
                 "a subscribed topic does not exist, or an ACL hides it: {}; correct the name, create the topic, grant \
-                 Describe on it, or set troupe.allow.missing.topics=true",
+                 Describe and Read on it, or set troupe.allow.missing.topics=true",
                 names.join(", ")
             )
         })

@@ -4,9 +4,8 @@
 //!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`, `ListAdded`; events `ChildExited`,
 //!   `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
-//!   (`stuck.rs`), stalled partitions (`stalls.rs`), missing topics (`missing_topics.rs`),
-//!   the lag refreshes in progress (`lag.rs`), and a guard that
-//!   stops the threads when this actor is dropped (`life.rs`).
+//!   (`stuck.rs`), stalled partitions (`stalls.rs`), missing topics (`missing_topics.rs`), the lag refreshes in progress
+//!   (`lag.rs`), and a guard that stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
