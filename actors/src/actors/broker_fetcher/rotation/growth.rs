@@ -70,7 +70,7 @@ impl Growth {
         let fills_link = |transfer: Duration| transfer > LONG_TRANSFER && round_trip < transfer / 32;
         let wants_more = was_starved && has_backlog && self.calm.is_zero();
         // two connections share the link, so each response would take twice as long
-        let has_gap = round_trip > DISTANT.max(transfer / 64) && !fills_link(transfer * 2);
+        let has_gap = round_trip > DISTANT && !fills_link(transfer * 2);
         let has_idled = wants_more && was_empty && has_gap;
         let grown = |factor| self.bytes.max(bytes.saturating_mul(factor)).min(most);
         let next = if has_overflowed {
