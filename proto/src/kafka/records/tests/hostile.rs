@@ -59,6 +59,27 @@ proptest! {
     }
 }
 
+/// The walk compares the fast path with the general one. These records are long enough to take it.
+#[test]
+fn both_paths_agree_whichever_byte_of_a_record_is_damaged() {
+    let mut writer = RecordBatchWriter::new(5);
+    let usual = NewRecord { key: Some(b"key"), value: Some(b"some value"), ..NewRecord::default() };
+    writer.push(&usual);
+    writer.push(&NewRecord { timestamp: 900, headers: &[("h", Some(b"v"))], ..usual });
+    writer.push(&NewRecord { key: None, ..usual });
+    let (length, set) = (writer.payload().len(), writer.finish().unwrap());
+    let mut cursor = all_batches(set.clone(), 0)[0].records();
+    assert_eq!(std::iter::from_fn(|| cursor.next_usual()).count(), 3);
+    for at in set.len() - length..set.len() {
+        for byte in 0..=u8::MAX {
+            let mut damaged = set.to_vec();
+            damaged[at] = byte;
+            survives(damaged.clone(), 0);
+            survives(damaged, 6);
+        }
+    }
+}
+
 #[test]
 fn cut_sets() {
     let set = sample();
