@@ -176,6 +176,25 @@ async fn a_connection_closed_during_the_handshake_is_retried() {
     session.ask(register(IDS)).await.unwrap();
 }
 
+/// A busy Netty server can send the SASL challenge before the connect reply. The client sees that as a lost connection.
+#[cfg(feature = "zookeeper-secure")]
+#[test]
+fn a_run_of_failed_logins_with_the_right_password_does_not_fail_the_start() {
+    secured(|| {
+        System::new().block_on(async {
+            let (proxy, proxied) = proxy_to(&chroot().await);
+            let lose_challenges = async {
+                for _ in 0..8 {
+                    proxy.lose_matching_reply(|reply| reply.windows(6).any(|it| it == b"nonce="));
+                    until_async("a login", async || !proxy.will_lose_reply()).await;
+                }
+            };
+            let ((), (session, _)) = tokio::join!(biased; lose_challenges, Session::connected(&proxied));
+            session.ask(register(IDS)).await.unwrap();
+        });
+    });
+}
+
 also_secured! {
     register_claim_and_delete_survive_a_lost_reply;
     the_session_survives_reset_and_silent_connections_to_its_only_address

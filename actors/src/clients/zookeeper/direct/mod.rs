@@ -7,6 +7,7 @@
 //! | resumes a session without its last transaction, so a lagging server accepts it | a request through the leader precedes all others |
 //! | presumes expiry after a long pause, although a restarted server may still have the session | only a server's refusal to resume the session counts as expiry |
 //! | continues anonymously if the server has no SASL configuration | that request fails without an identity |
+//! | sends its SASL request before the connect reply, which a busy Netty server can answer first; that fails like a wrong password on ZooKeeper 3.4 | the login is repeated, and only a long run of failures is blamed on the settings |
 //! | reports every TLS failure as "no available hosts" | the probe uses our own TLS client, which names the cause |
 //! | keeps one watcher per read, and panics in a watcher that outlives it | the [`Connection`] owns and deduplicates them |
 //! | creates nodes with a request that ZooKeeper 3.4 lacks | we declare the server to be 3.4 |
@@ -36,8 +37,11 @@ pub(super) use login::Login;
 
 /// The minimum interval between connections.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often the first login may fail without a stated reason, each time after a successful probe.
-const FIRST_ATTEMPTS: usize = 5;
+/// How often the first login may fail without a stated reason, each time after a successful probe. Wrong settings fail
+/// every login, and a busy server that reorders its replies fails one in five to ten, often several in a row.
+const FIRST_ATTEMPTS: usize = 25;
+/// The failures that suffice to name the likely causes before `zookeeper.connection.timeout.ms` ends the attempts.
+const FEWEST_ATTEMPTS: usize = 5;
 
 /// A session of `zookeeper-client`.
 pub(super) struct Direct {
@@ -67,6 +71,7 @@ impl Direct {
 
     async fn stay_connected(self: Arc<Self>, mut servers: Servers, mut server: Probed, mut login: Login) {
         let (shared, mut failures) = (&self.shared, 0);
+        let late = Instant::now() + shared.spec.connection_timeout / 2;
         loop {
             let (mut begun, address) = (Instant::now(), server.address);
             self.has_several.store(servers.are_several(), Ordering::Relaxed);
@@ -81,7 +86,8 @@ impl Direct {
                 Ok(Err(Failure::Disconnected)) if !login.has_session() => failures += 1,
                 Ok(Err(Failure::Disconnected)) | Err(_) => {}
             }
-            if failures == FIRST_ATTEMPTS {
+            let most = if Instant::now() < late { FIRST_ATTEMPTS } else { FEWEST_ATTEMPTS };
+            if failures >= most && !login.has_session() {
                 return shared.fail(format!("{address}: {}", login.likely_causes()));
             }
             server = loop {
