@@ -109,12 +109,14 @@ impl Variables {
                     let name = variable(property).or_else(|| variable(super::security::alias_of(property)?));
                     reason.extend(name.map(|name| format!(" (set by {name})")));
                 }
+                ConfigError::Missing { property: "zookeeper.connect" } => {
+                    let why = format!(
+                        "required; set {prefix}BOOTSTRAP_SERVERS, or {prefix}ZOOKEEPER_CONNECT for a ZooKeeper group"
+                    );
+                    *problem = ConfigError::invalid("bootstrap.servers", why);
+                }
                 ConfigError::Missing { property } => {
-                    let mut why =
-                        format!("required; set {prefix}{}", property.replace('.', "_").to_uppercase());
-                    if !super::errors::alternative(property).is_empty() {
-                        why += &format!(", or {prefix}BOOTSTRAP_SERVERS for a group without ZooKeeper");
-                    }
+                    let why = format!("required; set {prefix}{}", property.replace('.', "_").to_uppercase());
                     *problem = ConfigError::invalid(property, why);
                 }
                 ConfigError::NoEffect(notice) => name_unknown(notice),

@@ -13,7 +13,7 @@ use crate::secrets::without_credentials;
 #[non_exhaustive]
 pub enum ConfigError {
     /// A required property is not set.
-    #[error("missing required property `{property}`{}", alternative(.property))]
+    #[error("missing required property {}", missing(.property))]
     Missing {
         /// The property.
         property: &'static str,
@@ -48,6 +48,16 @@ pub(super) fn alternative(property: &str) -> &'static str {
         " (or `bootstrap.servers`, for a group without ZooKeeper)"
     } else {
         ""
+    }
+}
+
+/// `zookeeper.connect` is missing only if no server is named at all, and most groups need the brokers instead.
+fn missing(property: &str) -> String {
+    match property {
+        "zookeeper.connect" => {
+            "`bootstrap.servers` (or `zookeeper.connect`, for a ZooKeeper group)".to_owned()
+        }
+        _ => format!("`{property}`"),
     }
 }
 

@@ -163,7 +163,7 @@ fn errors_name_the_key_as_it_was_written() {
         (KAFKA, "troupe.coordination=bridge", "`zookeeper.connect`: required with"),
         ("", "troupe.coordination=kafka", "`bootstrap.servers`: required with"),
         ("", "bootstrap.servers=b:x", "`bootstrap.servers`"),
-        ("", "bootstrap.servers=", "or `bootstrap.servers`"),
+        ("", "bootstrap.servers=", "property `bootstrap.servers` (or `zookeeper.connect`"),
         (BRIDGE, "group.protocol=consumer", "`group.protocol`: a bridge"),
         (BRIDGE, "group.instance.id=a", "`group.instance.id`: a bridge"),
     ] {
