@@ -108,10 +108,10 @@ fn a_classic_rebalance_shows_in_the_health_and_keeps_the_lag_in_the_view() {
     run_on(
         || TestCluster::without_zookeeper(1),
         async |cluster| {
-            produce(cluster, &["a", "b"]);
             let (a, _stream) = join(cluster, "a", "orders").await;
             let (b, _stream) = join(cluster, "b", "orders").await;
             let (c, _stream) = join(cluster, "c", "orders").await;
+            produce(cluster, &["a", "b"]);
             // the rebalance waits for the killed member
             cluster.kill(&b).await;
             c.shutdown().await;
@@ -171,4 +171,24 @@ fn the_released_status_calls_return_the_parts_of_the_status() {
         });
         assert_eq!(whole, in_parts);
     });
+}
+
+#[test]
+fn a_view_that_is_read_during_the_first_join_knows_the_member_as_its_own() {
+    for delay in (0..400).step_by(20) {
+        run_on(
+            || TestCluster::without_zookeeper(1),
+            async |cluster| {
+                let describe = ApiKey::DescribeGroups.code();
+                let fate = move |api| {
+                    if api == describe { Fate::ApplyLate(millis(900)) } else { Fate::RespondLate(millis(20)) }
+                };
+                cluster.brokers().set_script(move |it| fate(it.api));
+                let member = builder(cluster, "a", &[]).pull("orders", 1).spawn().await.unwrap();
+                sleep(millis(delay)).await;
+                let Ok(view) = member.group().await else { return };
+                assert!(view.members.iter().all(|it| it.is_own), "after {delay} ms: {view:?}");
+            },
+        );
+    }
 }

@@ -4,6 +4,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 
 use super::{ConsumerSystem, GetStatus};
+use crate::services::admin::group::assembled::with_own;
 use crate::system::group_view::{GroupViewError, ReadGroup};
 
 /// Asks for a [`GroupView`]; see [`ConsumerHandle::group`](super::ConsumerHandle::group).
@@ -15,15 +16,19 @@ impl Handler<Group> for ConsumerSystem {
     type Result = ResponseFuture<Result<GroupView, GroupViewError>>;
 
     fn handle(&mut self, _: Group, ctx: &mut Self::Context) -> Self::Result {
-        self.forget_ended();
-        let added = self.added.iter().map(|member| &member.consumer_id);
-        let mut own: Vec<_> = added.chain([&self.parts.consumer_id]).map(ToString::to_string).collect();
-        let (status, reader) = (self.handle(GetStatus, ctx), self.parts.group_reader.clone());
+        let (system, reader) = (ctx.address(), self.parts.group_reader.clone());
         let group = self.parts.config.group_id.clone();
         Box::pin(async move {
-            own.extend(status.await.members().iter().filter_map(|it| it.membership.clone()?.member_id));
-            let why = "the group reader is being restarted; try again";
-            reader.send(ReadGroup { own }).await.unwrap_or_else(|_| Err(GroupViewError::new(&group, why)))
+            let error = |why| GroupViewError::new(&group, why);
+            let read = reader.send(ReadGroup { own: Vec::new() }).await;
+            let view = read.map_err(|_| error("the group reader is being restarted; try again"))??;
+            // after the read, because a member that joins meanwhile learns its member id only then
+            let status =
+                system.send(GetStatus).await.map_err(|_| error("the consumer system has shut down"))?;
+            let ids = status.members().into_iter().flat_map(|it| {
+                [Some(it.consumer_id.clone()), it.membership.as_ref().and_then(|it| it.member_id.clone())]
+            });
+            Ok(with_own(view, &Vec::from_iter(ids.flatten())))
         })
     }
 }
