@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub struct Cluster {
     pub(super) pool: Pool,
     /// Until when each cause of a failure counts as reported.
     causes: Mutex<OrderedMap<String, Instant>>,
+    /// The log has named what the brokers' metadata lacks.
+    pub(super) has_logged_lack: AtomicBool,
 }
 
 /// When a leader lookup ended, and its result.

@@ -1,6 +1,7 @@
 //! Finds metadata, leaders and coordinators. No lookup creates a topic, except a coordinator's internal one.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use kafka_troupe_proto::collections::SharedSort;
@@ -37,6 +38,19 @@ pub(crate) fn metadata_request(version: i16, topics: Option<&Topics>) -> Metadat
     MetadataRequest { topics: named.map(|topics| topics.iter().cloned().collect()) }
 }
 
+/// The evidence that a response has for none of its topics. Compatible brokers have no Kafka version that would tell.
+fn lack(response: &MetadataResponse) -> Option<&'static str> {
+    let topics = || response.topics.iter().filter(|it| it.partitions.iter().any(|it| it.leader.is_some()));
+    topics().next()?;
+    let has_ids = topics().any(|it| it.id.is_some());
+    match (has_ids, topics().flat_map(|it| &it.partitions).any(|it| it.leader_epoch.is_some())) {
+        (true, true) => None,
+        (true, false) => Some("leader epochs"),
+        (false, true) => Some("topic ids"),
+        (false, false) => Some("topic ids and leader epochs"),
+    }
+}
+
 impl Connection {
     /// Requests the metadata of `topics`, or of all for `None`. The response may cover more.
     ///
@@ -58,6 +72,15 @@ impl Connection {
         if version < RELIABLE_EPOCHS {
             let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|partition| partition.leader_epoch = None);
+        }
+        if let Some(lacks) = lack(&response)
+            && !self.cluster.has_logged_lack.swap(true, Relaxed)
+        {
+            tracing::info!(
+                broker = self.address(),
+                lacks,
+                "the broker's metadata lacks evidence, so a new owner can miss a recreated topic or a truncated log"
+            );
         }
         Ok(response)
     }
