@@ -59,6 +59,12 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
         to.counter("troupe_handler_errors_total", &[("stream", &handler.stream)], handler.errors);
         to.counter("troupe_handler_retries_total", &[("stream", &handler.stream)], handler.retries);
     }
+    for topic in &details.missing_topics {
+        to.gauge("troupe_topic_missing", &[("topic", topic)], 1.0);
+    }
+    for ((action, outcome), count) in &details.actions {
+        to.counter("troupe_operator_actions_total", &[("action", action), ("outcome", outcome)], *count);
+    }
     details.output.iter().for_each(|output| emit_output(output, to));
     details.membership.iter().for_each(|membership| emit_membership(membership, to));
 }

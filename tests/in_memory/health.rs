@@ -240,3 +240,33 @@ fn a_missing_or_hidden_retry_topic_is_reported_once_while_the_other_topic_flows(
         );
     }
 }
+
+#[test]
+fn a_dead_letter_topic_is_checked_at_the_start_and_watched_afterwards() {
+    in_each_group(async |cluster| {
+        let (log, _logging) = Log::begin();
+        let (member, _) =
+            scripted(cluster, retry(0).then(Then::DeadLetter("daed".into())), &Script::default()).await;
+        let missing = async || {
+            let topics = member.status().await.unwrap().missing_topics;
+            let text = kafka_troupe::metrics::scrape([&member]).await;
+            let is_set =
+                |it: &str| it.starts_with("troupe_topic_missing{") && it.ends_with(r#"topic="daed"} 1"#);
+            assert_eq!(text.lines().filter(|it| is_set(it)).count(), topics.len(), "{text}");
+            topics
+        };
+        sleep(secs(1)).await;
+        // first mistyped, and then deleted
+        for round in 1..=2 {
+            assert_eq!(missing().await, ["daed"]);
+            sleep(secs(31)).await;
+            assert_eq!(log.warnings().iter().filter(|it| it.contains("does not exist")).count(), round);
+            assert_eq!(member.health().await, Health::Healthy, "no record waits for the topic");
+            cluster.create_topic("daed", 1);
+            sleep(secs(16)).await;
+            assert_eq!(missing().await, [""; 0]);
+            cluster.delete_topic("daed");
+            sleep(secs(16)).await;
+        }
+    });
+}

@@ -68,3 +68,61 @@ fn an_outage_of_a_minute_logs_its_cause_and_a_count_in_fewer_than_20_lines() {
         });
     }
 }
+
+#[test]
+fn an_outage_of_the_brokers_or_of_writes_logs_fewer_than_20_lines_a_minute() {
+    for (outage, once) in
+        ["brokers", "replicas", "acl", "commits"].into_iter().flat_map(|it| [(it, "false"), (it, "true")])
+    {
+        run_on(
+            || TestCluster::without_zookeeper(1).topic("invoices", 4),
+            async |cluster| {
+                let (log, _logging) = Log::begin();
+                let builder = builder(cluster, "a", &[LONG_POLL, ("troupe.exactly.once", once)]);
+                let out = builder.output();
+                let copy = async move |it: Record| {
+                    sleep(millis(500)).await;
+                    out.emit(&it, kafka_troupe::Outgoing::to("invoices").value("copy"))
+                };
+                let _member =
+                    builder.subscription(wide(cluster, 24).handle_async(copy)).start().await.unwrap();
+                sleep(secs(2)).await;
+                let commits = [ApiKey::OffsetCommit.code(), ApiKey::TxnOffsetCommit.code()];
+                match outage {
+                    "brokers" => cluster.brokers().stop(0),
+                    "replicas" => {
+                        cluster.brokers().refuse_produce("invoices", Some(ErrorCode::NotEnoughReplicas))
+                    }
+                    "acl" => cluster
+                        .brokers()
+                        .refuse_produce("invoices", Some(ErrorCode::TopicAuthorizationFailed)),
+                    _ => cluster.brokers().set_script(move |it| {
+                        if commits.contains(&it.api) { Fate::Refuse(30) } else { Fate::Respond }
+                    }),
+                }
+                sleep(secs(60)).await;
+                let lines = log.warnings();
+                assert!((1..20).contains(&lines.len()), "{outage}, exactly once {once}: {lines:#?}");
+            },
+        );
+    }
+}
+
+#[test]
+fn brokers_without_topic_ids_or_leader_epochs_are_named_once() {
+    for (generation, lines) in [(Generation::Kafka1_1, 1), (Generation::Kafka4, 0)] {
+        run_on(
+            || TestCluster::without_zookeeper(1),
+            async |cluster| {
+                let (log, _logging) = Log::begin();
+                cluster.brokers().set_generation(0, generation);
+                let _member = pull(cluster, &[LONG_POLL]).await;
+                sleep(secs(70)).await;
+                assert_eq!(
+                    log.lines().filter(|it| it.contains("topic ids and leader epochs")).count(),
+                    lines
+                );
+            },
+        );
+    }
+}

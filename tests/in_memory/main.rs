@@ -1,6 +1,7 @@
 //! Tests of whole members on the public testkit: in-memory ZooKeeper and brokers, and a paused clock.
 
 mod acknowledging;
+mod actions;
 mod avro;
 mod bridge;
 mod broker_groups;
@@ -18,6 +19,7 @@ mod idle;
 mod in_flight;
 mod kafka_offsets;
 mod lag;
+mod limits;
 mod listener;
 mod listener_calls;
 mod logs;
@@ -35,6 +37,7 @@ mod recreated_topics;
 mod restarts;
 mod scale;
 mod seeking;
+mod settling;
 mod shutdown;
 mod spans;
 mod starting;

@@ -1,7 +1,8 @@
-//! The operating system, clocks, locks, retries and supervision. This layer knows nothing about Kafka.
+//! The operating system, clocks, locks, retries, logs and supervision. This layer knows nothing about Kafka.
 
 pub(crate) mod clock;
 pub(crate) mod deadline;
+pub(crate) mod failure_log;
 pub(crate) mod platform;
 pub(crate) mod retry;
 pub mod supervise;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{ConfigError, ConsumerConfig, Coordination, OffsetReset, explained};
+use crate::producer::{TOPIC_NAME_RULE, is_topic_name};
 use crate::secrets::unless_secret;
 
 type Check = Result<(), String>;
@@ -66,6 +67,10 @@ pub(super) fn consumer_id(id: &Option<String>) -> Check {
 
 pub(super) fn optional_string(name: &Option<String>) -> Check {
     name.as_deref().map_or(Ok(()), wire_string)
+}
+
+pub(super) fn optional_topic(name: &Option<String>) -> Check {
+    if name.as_deref().is_none_or(is_topic_name) { Ok(()) } else { Err(TOPIC_NAME_RULE.into()) }
 }
 
 /// A count or size from `MIN` to the largest Java int, the type on the wire.

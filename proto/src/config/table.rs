@@ -151,9 +151,13 @@ declare! {
             "troupe.allow.missing.topics", "true or false", default "false";
             "Whether the member stays ready while a subscribed topic or a retry topic does not exist. Otherwise it is `failing` after 15 s, and keeps reading its other topics. A topic filter may always match nothing."
         }
+        actions_dead_letter_topic: Option<String>, set by String {
+            "troupe.actions.dead.letter.topic", "name", default "none" => None, check checks::optional_topic;
+            "The topic to which an operator's action Dead-letter writes a record, if the subscription's failure policy names no dead-letter topic."
+        }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;
-            "How long a handler may spend on one record or batch before it is reported as stuck. The handler is not interrupted. Checked once a second; 0 disables the check."
+            "How long a handler may spend on one record or batch before it is reported as stuck. The handler is not interrupted. Checked once a second; 0 disables the check. A partition that has work and settles no record is reported 15 s after this time, or after 45 s if this is 0."
         }
         new_partitions_reset: OffsetReset {
             "troupe.new.partitions.reset", "smallest, largest, by_duration:PnDTnHnMnS or to_time:milliseconds-since-1970", default "smallest", check checks::new_partitions_reset;

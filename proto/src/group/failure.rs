@@ -74,6 +74,8 @@ pub struct FailurePolicy {
     then: Then,
     undecodable: Option<Then>,
     rejected: Then,
+    /// The most records that are given up, and among how many consecutive offsets.
+    limit: Option<(u32, u32)>,
     retry_topics: Vec<(Arc<str>, Duration)>,
     allows_reordering: bool,
     letters: LetterFormat,
@@ -96,6 +98,7 @@ impl FailurePolicy {
             then,
             undecodable,
             rejected: Then::StopPartition,
+            limit: None,
             retry_topics,
             allows_reordering,
             letters,
@@ -136,6 +139,17 @@ impl FailurePolicy {
     /// fault of a record, and always makes the partition wait.
     pub fn rejected_output(mut self, then: Then) -> Self {
         self.rejected = then;
+        self
+    }
+
+    /// Skips or dead-letters at most `records` among any `of` consecutive offsets of a partition. A record beyond that limit
+    /// stops its partition instead, so that a bad release cannot empty a topic into dead letters. There is no limit by
+    /// default. The start refuses a limit unless `records` is at least 1 and below `of`.
+    ///
+    /// A record of a retry topic counts in the partition from which it came. Each member keeps its own count, which begins
+    /// again when the stopped partition is resumed.
+    pub fn give_up_at_most(mut self, records: u32, of: u32) -> Self {
+        self.limit = Some((records, of));
         self
     }
 
@@ -209,6 +223,11 @@ impl FailurePolicy {
     /// The action for a record whose output is rejected.
     pub fn on_rejection(&self) -> &Then {
         &self.rejected
+    }
+
+    /// The arguments of [`give_up_at_most`](Self::give_up_at_most).
+    pub fn limit(&self) -> Option<(u32, u32)> {
+        self.limit
     }
 
     pub fn allows_reordering(&self) -> bool {

@@ -194,7 +194,9 @@ pub fn times(count: impl Into<u64>) -> String {
 /// Tells an operator how to give up one record.
 #[doc(hidden)]
 pub fn skip_advice(topic: &str, partition: i32, offset: i64) -> String {
-    format!("to give up this record, skip({topic:?}, {partition}, {offset})")
+    format!(
+        "to give up this record, use Skip in the dashboard, or call skip({topic:?}, {partition}, {offset})"
+    )
 }
 
 fn halted(halted: &HaltedPartition) -> Option<String> {

@@ -65,6 +65,11 @@ impl Store {
         }
     }
 
+    /// An actor that has loaded nothing.
+    pub fn counter(&self, claim: PartitionClaim) -> Counter {
+        Counter { store: self.clone(), claim, state: (0, 0) }
+    }
+
     pub fn subscribe(&self, subscription: Subscription) -> Subscribed {
         let store = self.clone();
         subscription.handle_partitions(async move |claim| {

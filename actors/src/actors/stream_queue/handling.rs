@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use actix::{Handler, Message};
 use kafka_troupe_proto::group::FailurePolicy;
+use kafka_troupe_proto::{Origin, TopicPartition};
 
 use super::delivery::answer::is_cancellable;
 use super::delivery::mode::Mode;
-use super::telemetry::failure_log::FailureLog;
 use super::telemetry::meter::Meter;
+use crate::base::failure_log::FailureLog;
+use crate::data::record::Record;
+use crate::data::registry::OwnedPartition;
 
 /// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +42,31 @@ impl Handling {
     pub(crate) fn answered_by<H: Handler<M, Result: 'static>, M: Message>(mut self) -> Self {
         self.uncancellable |= !is_cancellable::<H, H::Result>();
         self
+    }
+
+    /// Counts records that the policy is about to skip or dead-letter.
+    ///
+    /// # Errors
+    /// Describes the policy's limit if the records would exceed it. They are then not counted.
+    pub(crate) fn count_given_up(&self, claim: &OwnedPartition, records: &[Record]) -> Result<(), String> {
+        let (Some(limit @ (most, of)), Some(allowances)) = (self.on_failure.limit(), claim.allowances.get())
+        else {
+            return Ok(());
+        };
+        let origin = |record: &Record| match self.stage {
+            0 => (claim.topic_partition.clone(), record.offset()),
+            _ => {
+                let Origin { topic, partition, offset, .. } = record.origin();
+                (TopicPartition::new(topic, partition), offset)
+            }
+        };
+        if allowances.take(&claim.topic_partition, &Vec::from_iter(records.iter().map(origin)), limit) {
+            return Ok(());
+        }
+        Err(format!(
+            "the failure policy gives up at most {most} of {of} records (give_up_at_most), and a retry of the \
+             partition begins that count again"
+        ))
     }
 
     /// The delay of the retry topic that the stream reads.

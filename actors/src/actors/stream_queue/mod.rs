@@ -330,7 +330,7 @@ impl Handler<ChunkFailed> for StreamQueue {
             return self.proceed(&partition, ctx);
         }
         self.report.lock().status.last_error = Some(error.to_string());
-        let known = self.report.lock().unreadable.failed(&partition, error, &self.parts.name);
+        let known = self.report.lock().unreadable.failed(&partition, error, &self.parts.name, self.group());
         let Unreadable { error, since, attempts } = known;
         partition.name(partition.blocker(error.offset..error.resume_at, &error.why, attempts));
         let halt = Halt { offset: Some(error.offset), since, why: error.to_string(), attempts };

@@ -29,13 +29,13 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::{
-    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, Outbox, Rejection,
-    Unanswered,
+    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, NO_RESPONSE, Outbox,
+    Rejection, Unanswered,
 };
+use partition::{Allowances, Named, Retried, SkippedByReset};
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };
-use partition::{Named, Retried, SkippedByReset};
 use pausing::Pauses;
 pub(crate) use puller::{Habit, Puller};
 
@@ -50,6 +50,7 @@ pub struct TopicRegistry {
     paused: Pauses,
     pub(crate) skipped: Arc<SkippedByReset>,
     pub(crate) named: Arc<Named>,
+    pub(crate) allowances: Arc<Allowances>,
     /// Offsets of claims that have ended, in case the stored ones vanish.
     pub(crate) history: History,
     /// Records and bytes delivered under claims that have ended, so that counters never restart.
@@ -69,6 +70,7 @@ impl TopicRegistry {
         self.transactional_writer.get().into_iter().for_each(|writer| partition.transact(*writer));
         partition.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
         partition.named.get_or_init(|| Arc::clone(&self.named));
+        partition.allowances.get_or_init(|| Arc::clone(&self.allowances));
         let mut paused = self.paused.lock();
         paused.apply(&partition);
         if let Some(earlier) = self.partitions.insert(partition.topic_partition.clone(), partition) {

@@ -56,11 +56,11 @@ impl Paused {
 
 impl TopicRegistry {
     /// Pauses a partition until it is resumed or released. Returns its claim, if it is owned.
-    pub(crate) fn pause(&self, partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+    pub(crate) fn pause(&self, partition: &TopicPartition, why: &str) -> Option<Arc<OwnedPartition>> {
         let _pausing = self.paused.lock();
         let claim = self.get(partition)?;
         if !claim.gate.is_halted_as(HaltReason::Paused) {
-            claim.gate.halt(HaltReason::Paused, Halt::now("paused by the application"));
+            claim.gate.halt(HaltReason::Paused, Halt::now(why));
         }
         Some(claim)
     }
@@ -72,6 +72,13 @@ impl TopicRegistry {
         let claim = self.get(partition)?;
         claim.resume(HaltReason::Paused);
         Some(claim)
+    }
+
+    /// Ends the pause of a partition, but not a stop at a record. Returns its claim, if it is owned.
+    pub(crate) fn unpause(&self, partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+        let mut paused = self.paused.lock();
+        paused.kept.remove(partition);
+        self.get(partition).inspect(|claim| claim.gate.lift(&[HaltReason::Paused]))
     }
 
     /// Pauses a topic, including partitions that are claimed later. Returns the current claims.

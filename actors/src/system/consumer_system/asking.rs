@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::ConsumerHandle;
 use super::added::ListAdded;
-use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition, TopicRegistry};
+use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
 
 /// How often a waiting question looks for changes that its partition's actor does not announce.
 const RECHECK: Duration = Duration::from_millis(20);
@@ -107,10 +107,10 @@ impl ConsumerHandle {
     }
 
     /// The first result of `find` in the registries of this member and its added members.
-    async fn find<T>(&self, find: impl Fn(&TopicRegistry) -> Option<T>) -> Option<T> {
+    pub(super) async fn find<T>(&self, find: impl Fn(&Self) -> Option<T>) -> Option<T> {
         let mut members = vec![self.clone()];
         while let Some(member) = members.pop() {
-            if let Some(found) = find(&member.registry) {
+            if let Some(found) = find(&member) {
                 return Some(found);
             }
             members.extend(member.system.send(ListAdded).await.unwrap_or_default());
@@ -183,7 +183,7 @@ impl<A> Ask<A> {
         let number = match &self.target {
             Target::Partition(number) => *number,
             Target::Key(key) => {
-                let count = self.member.find(|registry| registry.partition_count(&self.topic)).await;
+                let count = self.member.find(|it| it.registry.partition_count(&self.topic)).await;
                 let count = count.ok_or_else(|| AskError::UnknownTopic(self.topic.to_string()))?;
                 self.partitioner.partition_of(key, count)
             }
@@ -202,7 +202,7 @@ impl<A> Ask<A> {
     {
         let mut log_end = if self.caught_up { NO_OFFSET } else { 0 };
         loop {
-            let Some(claim) = self.member.find(|registry| registry.get(partition)).await else {
+            let Some(claim) = self.member.find(|it| it.registry.get(partition)).await else {
                 return Ok(None);
             };
             let mut changed = std::pin::pin!(claim.actor.changed.notified());

@@ -58,7 +58,7 @@ impl Handler<WatchJoin> for ConsumerSystem {
                 ctx.notify(Shutdown { within: None, why: "the start failed" });
             }
             if joined.is_ok() {
-                this.check_letter_topics(ctx);
+                this.watch_letter_topics(ctx);
                 this.stop_if_refused(ctx);
             }
             life.joined.send_replace(Some(joined));

@@ -64,7 +64,8 @@ impl Handler<GetStatus> for ConsumerSystem {
         let streams = parts.streams.describe(&parts.registry);
         snapshot.stuck = self.stuck.describe();
         self.stalls.describe(&mut snapshot.partitions);
-        let missing = self.missing.describe();
+        let (missing, unsettled) = (self.topics.fault(), self.settling.describe(parts));
+        let (missing_topics, actions) = (self.topics.missing(), self.actions.counts.clone());
         let (is_leaving, is_starting) = (self.stopping, self.alive.life().joined.borrow().is_none());
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
@@ -85,6 +86,7 @@ impl Handler<GetStatus> for ConsumerSystem {
                 snapshot.failing = missing.unwrap_or_default();
             }
             describe_unwritten(&mut snapshot, &registry);
+            unsettled.add_to(&mut snapshot);
             (snapshot.records, snapshot.bytes) = registry.counted();
             snapshot.added = added.iter().map(|it| it.snapshot.clone()).collect();
             if is_leaving {
@@ -96,7 +98,7 @@ impl Handler<GetStatus> for ConsumerSystem {
             snapshot.health = Some(Health::of(&snapshot).into());
             let membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
             let output = asked.letters.map(|(writer, _)| writer.output);
-            Status { snapshot, membership, output, added, ..own }
+            Status { snapshot, membership, output, added, missing_topics, actions, ..own }
         })
     }
 }

@@ -1,11 +1,12 @@
 //! # ConsumerSystem: starts, supervises and monitors one member of a group
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
-//!   [`ResumeTopic`], [`Shutdown`], `WatchJoin`, `ListAdded`; events `ChildExited`,
+//!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`; events `ChildExited`,
 //!   `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
-//!   (`stuck.rs`), stalled partitions (`stalls.rs`), missing topics (`missing_topics.rs`), the lag refreshes in progress
-//!   (`lag.rs`), and a guard that stops the threads when this actor is dropped (`life.rs`).
+//!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing topics
+//!   (`named_topics.rs`), operators' actions (`actions.rs`), the lag refreshes in progress (`lag.rs`), and a guard
+//!   that stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
@@ -18,18 +19,21 @@
 //! the member can still leave its group after the application's runtime ends. Each handler has its own arbiter, so a
 //! blocking handler delays no other stream. These arbiters stop last; if one stops early, the member leaves its group.
 
+#[doc(hidden)]
+pub mod actions;
 mod added;
 mod application;
 mod asking;
 mod builder;
 pub(crate) mod children;
 mod first_join;
+mod given_up;
 mod group;
 mod handle;
 mod lag;
 mod life;
 mod metrics;
-mod missing_topics;
+mod named_topics;
 mod offsets;
 mod partition_status;
 mod pausing;
@@ -38,6 +42,7 @@ mod rejections;
 mod rewinding;
 mod seeking;
 mod sessions;
+mod settling;
 mod shutdown;
 mod skipping;
 mod stalls;
@@ -84,16 +89,18 @@ use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{Cluster, ClusterClient};
 use crate::data::lease::Lease;
 use crate::data::membership::Membership;
-use crate::data::registry::TopicRegistry;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
 use crate::services::dead_letters::DeadLetters;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
+use actions::Actions;
 use lag::LagRefresh;
 use life::Alive;
-use missing_topics::MissingTopics;
+use named_topics::NamedTopics;
 use ports::Ports;
+use settling::Settling;
 use stalls::Stalls;
 use stuck::StuckHandlers;
 use writing::Writing;
@@ -174,6 +181,12 @@ impl Parts {
         self.config.auto_commit_enable || self.config.exactly_once || self.commit_after.is_some()
     }
 
+    /// The settings of the claim's subscription, unless that is pulled.
+    fn handling_of(&self, claim: &OwnedPartition) -> Option<&Handling> {
+        let stream = self.streams.of(&claim.topic_partition.topic, claim.thread.index())?;
+        self.handlers.get(&stream.name).map(HandlerFactory::handling)
+    }
+
     /// A stream's handle for dead letters, if a failure policy needs one.
     fn dead_letters(&self, handling: &Handling) -> Option<DeadLetters> {
         // An offset that the application stores itself would pass an unstored letter. With transactions, none skips records.
@@ -194,7 +207,9 @@ pub struct ConsumerSystem {
     added: Vec<ConsumerHandle>,
     stuck: StuckHandlers,
     stalls: Stalls,
-    missing: MissingTopics,
+    settling: Settling,
+    topics: NamedTopics,
+    actions: Actions,
     lag: LagRefresh,
     stopping: bool,
     alive: Alive,
@@ -215,7 +230,9 @@ impl ConsumerSystem {
             added: Vec::new(),
             stuck: StuckHandlers::default(),
             stalls: Stalls::default(),
-            missing: MissingTopics::default(),
+            settling: Settling::default(),
+            topics: NamedTopics::default(),
+            actions: Actions::default(),
             stopping: false,
             alive,
         }
@@ -232,7 +249,9 @@ impl Actor for ConsumerSystem {
         self.look_for_stuck_handlers(ctx);
         self.watch_for_rejections(ctx);
         Self::watch_for_stalls(ctx);
-        self.watch_for_missing_topics(ctx);
+        Self::watch_settling(ctx);
+        self.watch_subscribed_topics(ctx);
+        Self::watch_given_up_records(ctx);
         Self::keep_lag_fresh(ctx);
     }
 }

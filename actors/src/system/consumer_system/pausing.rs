@@ -181,7 +181,9 @@ impl Handler<Pause> for ConsumerSystem {
 
     fn handle(&mut self, Pause(partitions): Pause, _: &mut Self::Context) -> Self::Result {
         tracing::info!(partitions = list(&partitions), why = "the application", "paused");
-        let others = self.change(partitions, |partition| self.parts.registry.pause(partition));
+        let others = self.change(partitions, |partition| {
+            self.parts.registry.pause(partition, "paused by the application")
+        });
         self.change_others(others, Pause)
     }
 }

@@ -9,15 +9,12 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::Then;
-use tokio::time::timeout;
 
 use super::{ConsumerSystem, Parts};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
 use crate::base::tasks;
 use crate::clients::brokers::MEMORY;
-use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::{Blocker, OwnedPartition, Rejection};
-use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
 
 /// The time between two looks for rejected output, and after a letter that could not be written.
 const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
@@ -46,7 +43,7 @@ impl ConsumerSystem {
                 match result {
                     Ok(true) => this.restart_delivery(partition),
                     Err(why) if this.parts.brokers.is_news(partition, &why, MEMORY) => {
-                        tracing::error!(%partition, why, "a record with rejected output is not dead-lettered yet; retrying");
+                        tracing::error!(%partition, why, "a record with rejected output is not given up yet; retrying");
                     }
                     _ => {}
                 }
@@ -70,13 +67,17 @@ async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<bool, Stri
         return Ok(false);
     }
     let failure = Failure { partition: Arc::clone(claim), offset, why: blocker.why.clone(), attempts: 1 };
+    let limit =
+        |record| handling.count_given_up(claim, &[record]).map_err(|it| format!("{}; {it}", blocker.why));
     let letter = match (handling.on_failure.on_rejection(), parts.dead_letters(handling)) {
         // a timer's output counts as that of the last record, whose omission would not change it
         _ if !is_letter && claim.omits(offset).is_some() => return Ok(false),
-        (Then::Skip, _) => None,
+        (Then::Skip, _) if handling.on_failure.limit().is_none() => None,
+        (Then::Skip, _) => limit(parts.read_again(claim, offset).await?).map(|()| None)?,
         (Then::DeadLetter(to), Some(letters)) if !is_letter || *to != topic => {
-            let (destination, record) =
-                (Destination::new(handling, &letters, Arc::clone(to)), read(parts, claim, offset).await?);
+            let record = parts.read_again(claim, offset).await?;
+            limit(record.clone())?;
+            let destination = Destination::new(handling, &letters, Arc::clone(to));
             Some(destination.letter(&record, &failure, &queue).map_err(|it| it.to_string())?)
         }
         _ => return Ok(false),
@@ -96,7 +97,7 @@ async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<bool, Stri
         false
     } else {
         parts.end_claim(claim).await;
-        parts.registry.renew(claim, Arc::new(without(claim, &blocker, unwritten)))
+        parts.registry.renew(claim, Arc::new(without(claim, &blocker, unwritten.map(Arc::new))))
     };
     if is_skipped && (is_alone || is_replaced) {
         queue.do_send(Skipped(failure));
@@ -105,7 +106,11 @@ async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<bool, Stri
 }
 
 /// Copies a closed claim. The copy omits the record, and has `letter` as its output.
-fn without(claim: &OwnedPartition, record: &Blocker, letter: Option<Letter>) -> OwnedPartition {
+pub(super) fn without(
+    claim: &OwnedPartition,
+    record: &Blocker,
+    letter: Option<Arc<Letter>>,
+) -> OwnedPartition {
     match letter {
         Some(letter) => claim.renewed().replacing(record, Arc::new(move |claim| _ = letter.stage(claim))),
         None => claim.renewed().omitting(record),
@@ -114,21 +119,5 @@ fn without(claim: &OwnedPartition, record: &Blocker, letter: Option<Letter>) -> 
 
 fn stream_of<'a>(parts: &'a Parts, claim: &OwnedPartition) -> Option<(&'a Handling, Addr<StreamQueue>)> {
     let stream = parts.streams.of(&claim.topic_partition.topic, claim.thread.index())?;
-    Some((parts.handlers.get(&stream.name)?.handling(), stream.queue.get()?))
-}
-
-async fn read(parts: &Parts, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
-    let read = ReadOptions::from(&*parts.config);
-    let options = PartitionReadOptions { until: ReadUntil::Offset(offset + 1), read, ..Default::default() };
-    let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];
-    let first = async { KafkaAdmin::with(parts.client()).read_partitions(start, options).await.next().await };
-    let why = match timeout(parts.config.socket_timeout, Box::pin(first)).await {
-        Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.incarnation.is_outdated() => {
-            return Ok(record);
-        }
-        Ok(Some(Err(error))) => error.to_string(),
-        Ok(_) => "it is no longer in the log; skip it".to_owned(),
-        Err(_) => "its leader has not responded".to_owned(),
-    };
-    Err(format!("the record at offset {offset} cannot be read: {why}"))
+    Some((parts.handling_of(claim)?, stream.queue.get()?))
 }

@@ -7,6 +7,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::IsolationLevel;
 
+use super::skipping::Loss;
 use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::offset_committer::{CommitError, CommitSeek};
 use crate::base::clock;
@@ -162,6 +163,9 @@ impl Handler<Seek> for ConsumerSystem {
         };
         Box::pin(sought.into_actor(self).map(move |outcome, this, _| {
             this.restart_delivery(&partition);
+            if outcome.is_ok() {
+                this.settling.forget(&partition);
+            }
             outcome
         }))
     }
@@ -202,7 +206,7 @@ async fn seek_own(parts: Arc<Parts>, Seek { partition, offset }: Seek) -> Result
         let is_stuck = !parts.end_claim(&claim).await && claim.positions.handled() == offset - 1;
         blocker = blocker.or_else(named).or_else(|| claim.unacknowledged(offset - 1).filter(|_| is_stuck));
         let is_done = match &blocker {
-            Some(blocker) => parts.give_up(&claim, blocker).await.is_some(),
+            Some(blocker) => parts.give_up(&claim, blocker, Loss::Skipped).await.is_some(),
             // after an error the partition continues at its old position
             None => reposition(&parts, &claim, offset)
                 .await

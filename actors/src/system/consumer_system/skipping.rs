@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use tokio::time::timeout;
 
 use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::offset_committer::CommitSkip;
 use crate::actors::stream_queue::{Clear, Failure};
+use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::{Blocker, OwnedPartition};
+use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
 
 /// Why [`ConsumerHandle::skip`] has given up no record.
 #[derive(Debug, thiserror::Error)]
@@ -89,6 +92,9 @@ impl Handler<Skip> for ConsumerSystem {
             if before.is_some_and(|claim| claim.gate.is_closed()) {
                 this.restart_delivery(&partition);
             }
+            if outcome.is_ok() {
+                this.settling.forget(&partition);
+            }
             outcome
         }))
     }
@@ -103,27 +109,67 @@ impl ConsumerSystem {
 }
 
 async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
-    let owned = || parts.registry.get(&partition).ok_or_else(|| SkipError::NotOwned(partition.clone()));
     let not_blocking = || SkipError::NotBlocking { partition: partition.clone(), offset };
-    let mut claim = owned()?;
+    let claim = parts.registry.get(&partition).ok_or_else(|| SkipError::NotOwned(partition.clone()))?;
     let blocker =
         claim.blockers().find(|it| it.offsets.start == offset).or_else(|| claim.unacknowledged(offset));
     let blocker = blocker.ok_or_else(not_blocking)?;
     if blocker.offsets.end != offset + 1 {
         return Err(SkipError::UnreadableBatch { partition, offset, resume_at: blocker.offsets.end });
     }
-    while !claim.has_given_up(&blocker) {
-        parts.end_claim(&claim).await;
-        match parts.give_up(&claim, &blocker).await {
-            Some(true) => return Ok(()),
-            Some(false) => break,
-            None => claim = owned()?,
-        }
+    match parts.end_and_give_up(claim, &blocker, Loss::Skipped).await {
+        Some(true) => Ok(()),
+        Some(false) => Err(not_blocking()),
+        None => Err(SkipError::NotOwned(partition.clone())),
     }
-    Err(not_blocking())
+}
+
+/// What becomes of a record that is given up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Loss {
+    Skipped,
+    /// Its dead letter is stored.
+    Lettered,
 }
 
 impl Parts {
+    /// Gives up a record under the partition's current claim. Returns `false` if the record has finished or is already
+    /// given up, and `None` if the partition is no longer owned.
+    pub(super) async fn end_and_give_up(
+        &self,
+        mut claim: Arc<OwnedPartition>,
+        blocker: &Blocker,
+        loss: Loss,
+    ) -> Option<bool> {
+        while !claim.has_given_up(blocker) {
+            self.end_claim(&claim).await;
+            match self.give_up(&claim, blocker, loss).await {
+                None => claim = self.registry.get(&claim.topic_partition)?,
+                outcome => return outcome,
+            }
+        }
+        Some(false)
+    }
+
+    /// Fetches a record that the stream may no longer have.
+    pub(super) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
+        let read = ReadOptions::from(&*self.config);
+        let options =
+            PartitionReadOptions { until: ReadUntil::Offset(offset + 1), read, ..Default::default() };
+        let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];
+        let first =
+            async { KafkaAdmin::with(self.client()).read_partitions(start, options).await.next().await };
+        let why = match timeout(self.config.socket_timeout, Box::pin(first)).await {
+            Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.incarnation.is_outdated() => {
+                return Ok(record);
+            }
+            Ok(Some(Err(error))) => error.to_string(),
+            Ok(_) => "it is no longer in the log; skip it".to_owned(),
+            Err(_) => "its leader has not responded".to_owned(),
+        };
+        Err(format!("the record at offset {offset} cannot be read: {why}"))
+    }
+
     /// Closes a claim that is about to be replaced. Returns whether its handler has finished in time.
     pub(super) async fn end_claim(&self, claim: &OwnedPartition) -> bool {
         let partition = &claim.topic_partition;
@@ -141,7 +187,12 @@ impl Parts {
 
     /// Replaces a closed claim with one that omits the record. Returns `false` if the record has finished meanwhile, and
     /// `None` if the claim is no longer current.
-    pub(super) async fn give_up(&self, claim: &Arc<OwnedPartition>, blocker: &Blocker) -> Option<bool> {
+    pub(super) async fn give_up(
+        &self,
+        claim: &Arc<OwnedPartition>,
+        blocker: &Blocker,
+        loss: Loss,
+    ) -> Option<bool> {
         if !claim.is_held_up_by(blocker) {
             return self.registry.renew(claim, Arc::new(claim.renewed())).then_some(false);
         }
@@ -151,6 +202,9 @@ impl Parts {
             return None;
         }
         claim.name(blocker.clone());
+        if loss == Loss::Lettered {
+            return Some(true);
+        }
         let Blocker { offsets, why, attempts, .. } = blocker.clone();
         let failure = Failure { partition: Arc::clone(claim), offset: offsets.start, why, attempts };
         tracing::warn!(%failure, next = offsets.end, "the record is skipped by the application");

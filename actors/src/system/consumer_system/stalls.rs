@@ -111,6 +111,11 @@ impl Waiting {
 }
 
 impl Stalls {
+    /// Whether the partition waits for records, and that is no stall so far.
+    pub(super) fn excuses(&self, partition: &TopicPartition) -> bool {
+        self.0.get(partition).is_some_and(|it| it.stall.is_none())
+    }
+
     /// Marks stalled partitions as unfetched, which health, metrics and the dashboard report.
     pub(super) fn describe(&self, partitions: &mut [status::OwnedPartition]) {
         for shown in partitions {

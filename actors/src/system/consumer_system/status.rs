@@ -41,6 +41,11 @@ pub struct Status {
     pub output: Option<OutputStatus>,
     /// The owned partitions of retry topics whose next record is not due, with the time that is left.
     pub delayed: BTreeMap<TopicPartition, Duration>,
+    /// The dead-letter topics that do not exist, and the subscribed topics whose absence makes the member fail.
+    pub missing_topics: Vec<String>,
+    /// The number of operators' actions, by action and outcome.
+    #[doc(hidden)]
+    pub actions: BTreeMap<(&'static str, &'static str), u64>,
     /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper`, or while the actor that
     /// keeps the membership is not responding.
     pub membership: Option<GroupMembership>,

@@ -59,7 +59,7 @@ impl StuckHandlers {
 }
 
 /// Whether the partition waits for its handler. The wait for a retry is reported separately.
-fn is_with_handler(claim: &OwnedPartition) -> bool {
+pub(super) fn is_with_handler(claim: &OwnedPartition) -> bool {
     claim.gate.is_held() && !claim.waits_for_retry()
 }
 

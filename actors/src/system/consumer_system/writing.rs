@@ -1,19 +1,16 @@
-//! Assembles a member's writers, and checks the settings of its retry and dead-letter topics.
+//! Assembles a member's writers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 
-use super::ConsumerSystem;
 use super::children::{LETTERS, WRITER};
 use crate::actors::offset_committer::Transacting;
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::brokers::ClusterClient;
-use crate::services::admin::KafkaAdmin;
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 use crate::system::subscription::subscribed::{Subscribed, dead_letter_topics};
 
@@ -28,7 +25,7 @@ pub(super) struct Writing {
     pub(super) direct: Option<WriterSetup>,
     /// The writer's name in the status; `None` if the member needs no writer.
     pub(super) name: Option<&'static str>,
-    /// A failure policy names a dead-letter or retry topic.
+    /// The member has a dead-letter or retry topic.
     pub(super) has_letters: bool,
     /// The retry topics and their delays.
     pub(super) delays: OrderedMap<Arc<str>, Duration>,
@@ -49,7 +46,15 @@ impl Writing {
         let handlers = subscribed.iter().filter_map(|it| it.handler.as_ref());
         let delays: OrderedMap<_, _> =
             handlers.flat_map(|it| it.handling().on_failure.stages()).cloned().collect_tree();
-        let topics = dead_letter_topics(subscribed);
+        let mut topics = dead_letter_topics(subscribed);
+        if let Some(topic) = config.actions_dead_letter_topic.as_ref().filter(|it| !topics.contains(it)) {
+            if delays.contains_key(topic.as_str()) {
+                return Err(format!(
+                    "troupe.actions.dead.letter.topic: {topic} is a retry topic; name a topic of its own"
+                ));
+            }
+            topics.push(topic.clone());
+        }
         let has_letters = !topics.is_empty() || !delays.is_empty();
         // the released name is a metric label
         let name = (has_letters || output.is_some() || config.exactly_once).then_some(if topics.is_empty() {
@@ -103,34 +108,4 @@ fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
     let random = || format!("{:016x}", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
     let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
     format!("{prefix}{}-{}", config.group_id, config.group_instance_id.clone().unwrap_or_else(random)).into()
-}
-
-impl ConsumerSystem {
-    /// Reports dead-letter and retry topics that could delete a record before it is used.
-    pub(super) fn check_letter_topics(&self, ctx: &mut Context<Self>) {
-        for topic in lock(&self.parts.writing.setup.ledger).letters.topics.clone() {
-            let brokers = KafkaAdmin::with(self.parts.client());
-            ctx.spawn(fut::wrap_future(async move {
-                if brokers.is_compacted(&topic).await == Ok(true) {
-                    tracing::error!(%topic, "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete");
-                }
-            }));
-        }
-        for (topic, delay) in self.parts.writing.delays.clone() {
-            let brokers = KafkaAdmin::with(self.parts.client());
-            ctx.spawn(fut::wrap_future(async move {
-                let retention = brokers.topic_setting(&topic, "retention.ms").await.ok().flatten();
-                match retention.and_then(|it| it.parse::<i64>().ok()) {
-                    Some(retention_ms) if (0..=delay.as_millis() as i64).contains(&retention_ms) => {
-                        tracing::error!(%topic, retention_ms, ?delay, "the retry topic can delete records before they are due; raise its retention.ms well above the delay");
-                    }
-                    Some(_) => {}
-                    None => tracing::info!(%topic, "the retention of the retry topic was not checked, which needs the topic, Kafka 1.1 and the ACL DescribeConfigs"),
-                }
-                if brokers.is_compacted(&topic).await == Ok(true) {
-                    tracing::error!(%topic, "the retry topic is compacted, so a record can replace an earlier one that waits; set cleanup.policy=delete");
-                }
-            }));
-        }
-    }
 }

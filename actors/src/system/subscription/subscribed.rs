@@ -85,6 +85,13 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
                  to rejected_output"
             ));
         }
+        let limit = handling.and_then(|handling| handling.on_failure.limit());
+        if let Some((records, of)) = limit.filter(|(records, of)| !(1..*of).contains(records)) {
+            return Err(format!(
+                "{topics}: give_up_at_most({records}, {of}) is no share of the records; pass at least 1, and fewer than \
+                 the second number"
+            ));
+        }
         if *streams == 0 {
             return Err(format!("{topics}: at least one stream is needed"));
         }

@@ -127,7 +127,7 @@ pub struct StuckHandler {
     #[prost(string, tag = "5")]
     pub thread: ::prost::alloc::string::String,
 }
-/// A failed record that the failure policy is retrying. The partition cannot advance past it.
+/// A record that is being retried, or that has waited for too long. The partition cannot advance past it.
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetriedRecord {
@@ -140,7 +140,7 @@ pub struct RetriedRecord {
     /// The record's offset.
     #[prost(int64, tag = "3")]
     pub offset: i64,
-    /// The number of failed attempts. It is 0 while the record waits for its decoder.
+    /// The number of failed attempts. It is 0 while the record waits for something else, such as its decoder.
     #[prost(uint32, tag = "4")]
     pub attempts: u32,
     /// The time of the first failure, in epoch milliseconds.
@@ -149,7 +149,7 @@ pub struct RetriedRecord {
     /// The handler's last error.
     #[prost(string, tag = "6")]
     pub why: ::prost::alloc::string::String,
-    /// Whether the retries have lasted for troupe.handler.stuck.ms, or the wait for the decoder for 15 s.
+    /// Whether the retries or the wait have lasted so long that the member is failing.
     #[prost(bool, tag = "7")]
     pub is_stuck: bool,
 }

@@ -29,6 +29,7 @@ use super::commit_queue::CommitQueue;
 use super::kafka_sink::Carrier;
 use super::offsets_channel::{Commit, OffsetsChannel};
 use super::{CommitError, GroupMember};
+use crate::base::failure_log::FailureLog;
 use crate::base::supervise::Inbox;
 use crate::clients::brokers::{ClusterClient, MEMORY};
 use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
@@ -98,6 +99,7 @@ pub(super) struct Transactor {
     cause: Option<String>,
     /// The aborts since the last commit.
     aborts: u32,
+    log: FailureLog,
     /// One interval after the last transaction has ended, so that distant brokers do not shorten the time for output.
     seal_at: Instant,
 }
@@ -112,8 +114,21 @@ impl Transactor {
     ) -> Self {
         let transactional_id = Arc::clone(&setup.shared.id);
         let (producer, seal_at) = (TxnProducer { transactional_id, id: -1, epoch: -1 }, Instant::now());
-        let (waiting, offers, cause, aborts) = Default::default();
-        Self { setup, queue, channel, registry, member, producer, waiting, offers, cause, aborts, seal_at }
+        let (waiting, offers, cause, aborts, log) = Default::default();
+        Self {
+            setup,
+            queue,
+            channel,
+            registry,
+            member,
+            producer,
+            waiting,
+            offers,
+            cause,
+            aborts,
+            log,
+            seal_at,
+        }
     }
 
     fn with<T>(&self, step: impl FnOnce(&mut Ledger, &mut Open) -> T) -> T {

@@ -10,6 +10,7 @@ use super::{Open, Reply, Transactor, Trouble};
 use crate::actors::offset_committer::CommitError;
 use crate::actors::offset_committer::offsets_channel::{Commit, InTransaction};
 use crate::actors::offset_committer::stores::Purpose;
+use crate::base::failure_log::log_failure;
 use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
 use crate::services::writer::Ledger;
@@ -139,7 +140,13 @@ impl Transactor {
             claims.values().for_each(|claim| claim.cut_committed());
             (status.committed, self.aborts) = (status.committed + 1, 0);
         } else if let Some(why) = &cause {
-            tracing::warn!(why, "the transaction was aborted; its inputs are delivered again");
+            log_failure!(
+                self.log,
+                warn,
+                "the transaction was aborted; its inputs are delivered again",
+                why,
+                why
+            );
             (status.aborted, status.last_abort) = (status.aborted + 1, Some(why.clone()));
             self.aborts += 1;
         }

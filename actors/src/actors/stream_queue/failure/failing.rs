@@ -8,10 +8,11 @@ use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::times;
 
+use super::advice::Advice;
 use super::policy::PARTITION_STOPPED;
-use crate::actors::stream_queue::telemetry::failure_log::{FailureLog, log_failure};
 use crate::actors::stream_queue::{FailedWith, HandlerGone, KnownFailures, StreamQueue};
 use crate::base::clock;
+use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 
@@ -32,6 +33,10 @@ impl Failure {
     /// Remembers that the log or the status names this record.
     pub(crate) fn name(&self) {
         self.partition.name(self.partition.blocker(self.offset..self.offset + 1, &self.why, self.attempts));
+    }
+
+    pub(crate) fn advice<'a>(&'a self, group: &'a str) -> Advice<'a> {
+        Advice { group, partition: &self.partition.topic_partition, offsets: self.offset..self.offset + 1 }
     }
 }
 
@@ -98,6 +103,11 @@ impl From<Failure> for PassedOver {
 impl StreamQueue {
     pub(crate) fn failure_log(&self) -> FailureLog {
         self.parts.handler.as_ref().map(|it| it.handling().log.clone()).unwrap_or_default()
+    }
+
+    /// The member's group, if the stream has a handler.
+    pub(crate) fn group(&self) -> &str {
+        self.parts.handler.as_ref().map_or("", |it| &it.handling().group)
     }
 
     /// The partitions assigned to this stream, including those that have sent no chunk yet.
@@ -200,7 +210,7 @@ impl Handler<PartitionFailed> for StreamQueue {
             return;
         }
         failure.name();
-        tracing::error!(%failure, "{PARTITION_STOPPED}");
+        tracing::error!(%failure, advice = %failure.advice(self.group()), "{PARTITION_STOPPED}");
         self.stop_partition(&failure, &partition, failure.why.clone());
     }
 }
@@ -214,7 +224,7 @@ impl Handler<StreamFailed> for StreamQueue {
             return;
         }
         let stream = &self.parts.name;
-        tracing::error!(stream, %failure, "the stream is stopped: resume its partitions to retry the record");
+        tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
         for partition in self.assigned_partitions() {
             let its_own = Arc::ptr_eq(&partition, &failure.partition);
             let why = if its_own { failure.why.clone() } else { stopped_with(&failure) };

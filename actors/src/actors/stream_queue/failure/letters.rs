@@ -10,9 +10,9 @@ use kafka_troupe_proto::{LetterFormat, OutputProblem};
 use super::failing::GivenUp;
 use crate::actors::stream_queue::delivery::hold::Hold;
 use crate::actors::stream_queue::queue::turn::Wait;
-use crate::actors::stream_queue::telemetry::failure_log::{FailureLog, log_failure};
 use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
+use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::tasks;
 use crate::data::record::Record;
 use crate::data::registry::{LetterNote, OwnedPartition};
@@ -36,6 +36,10 @@ impl Destination {
         let first_retry = stages.first().map(|(first, _)| Arc::clone(first));
         let route = Route { topic, format, delay, first_retry, is_retried: handling.stage > 0 };
         Self { letters: letters.clone(), route, log: handling.log.clone() }
+    }
+
+    pub(crate) fn is_retry_topic(&self) -> bool {
+        self.route.delay.is_some()
     }
 
     /// Fails if no topic could store the letter.

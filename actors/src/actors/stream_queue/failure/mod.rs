@@ -1,5 +1,6 @@
 //! What happens to a record that cannot be handled or read. `policy` decides and executes, and `failing` is the stream's side.
 
+pub(super) mod advice;
 pub(super) mod ending;
 pub(super) mod failing;
 pub(super) mod known_failures;

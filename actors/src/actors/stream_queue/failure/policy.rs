@@ -7,8 +7,8 @@ use actix::{Addr, System};
 use kafka_troupe_proto::group::Decision;
 
 use super::letters::Destination;
-use crate::actors::stream_queue::telemetry::failure_log::log_failure;
 use crate::actors::stream_queue::{Failure, Handling, PartitionFailed, Skipped, StreamFailed, StreamQueue};
+use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, ErrorKind, HandlerError, Record};
 use crate::services::dead_letters::DeadLetters;
 
@@ -16,8 +16,7 @@ use crate::services::dead_letters::DeadLetters;
 pub(crate) const HANDLER_ENDED: &str = "the handler panicked or stopped without returning a result";
 
 /// The log message of a stopped partition.
-pub(crate) const PARTITION_STOPPED: &str =
-    "the partition is stopped: resume it to retry the record, or skip the record";
+pub(crate) const PARTITION_STOPPED: &str = "the partition is stopped";
 
 /// The time between attempts at a record that has stopped its partition, if the subscription has no policy.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
@@ -72,16 +71,25 @@ impl Executor {
         match (self.resolve(&failure, error, marks), &self.letters) {
             (Decision::RetryAfter(delay), _) => Verdict::RetryAfter(delay),
             (Decision::Skip, _) => {
-                for offset in records().iter().map(Record::offset) {
+                let records = records();
+                if let Err(limit) = self.handling.count_given_up(&failure.partition, &records) {
+                    return self.stop_at_limit(failure, &limit);
+                }
+                for offset in records.iter().map(Record::offset) {
                     failure.partition.give_up(offset);
                     self.queue.do_send(Skipped(Failure { offset, ..failure.clone() }));
                 }
                 Verdict::GivenUp
             }
             (Decision::DeadLetter(topic), Some(letters)) => {
-                let destination = Destination::new(&self.handling, letters, topic);
+                let (destination, records) = (Destination::new(&self.handling, letters, topic), records());
+                if !destination.is_retry_topic()
+                    && let Err(limit) = self.handling.count_given_up(&failure.partition, &records)
+                {
+                    return self.stop_at_limit(failure, &limit);
+                }
                 let sent =
-                    records().iter().try_for_each(|record| destination.send(record, &failure, &self.queue));
+                    records.iter().try_for_each(|record| destination.send(record, &failure, &self.queue));
                 sent.map_or_else(|failure| self.stop_partition(failure), |()| Verdict::GivenUp)
             }
             (Decision::StopStream, _) => {
@@ -91,6 +99,10 @@ impl Executor {
             // Includes a dead letter without a writer: continuing would acknowledge a record that is stored nowhere.
             _ => self.stop_partition(failure),
         }
+    }
+
+    fn stop_at_limit(&self, failure: Failure, limit: &str) -> Verdict {
+        self.stop_partition(Failure { why: format!("{}; {limit}", failure.why), ..failure })
     }
 
     fn stop_partition(&self, failure: Failure) -> Verdict {
@@ -120,7 +132,8 @@ impl Executor {
         // Between attempts the record is neither stuck nor halted, so nothing else shows it in the status.
         problems.set_retry(failure.offset, failure.attempts, &failure.why);
         if is_stopped && failure.partition.reported_stop().is_none() {
-            log_failure!(self.handling.log, error, PARTITION_STOPPED, &failure.why, %failure, retried_every = ?delay);
+            let advice = failure.advice(&self.handling.group);
+            log_failure!(self.handling.log, error, PARTITION_STOPPED, &failure.why, %failure, retried_every = ?delay, %advice);
         } else {
             let message = "the record could not be handled; retrying";
             log_failure!(self.handling.log, warn, message, &failure.why, %failure, ?delay);

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
+use super::advice::Advice;
 use crate::base::clock;
 use crate::base::retry::backoff;
 use crate::data::record::ConsumeError;
@@ -39,6 +40,7 @@ impl UnreadablePartitions {
         partition: &Arc<OwnedPartition>,
         error: ConsumeError,
         stream: &str,
+        group: &str,
     ) -> Unreadable {
         let known = self.0.get_mut(&partition.topic_partition);
         match known.filter(|(claim, known)| Arc::ptr_eq(claim, partition) && known.error == error) {
@@ -47,7 +49,9 @@ impl UnreadablePartitions {
                 known.clone()
             }
             None => {
-                tracing::error!(stream, %error, "fetched records are unreadable; refetching with backoff");
+                let offsets = error.offset..error.resume_at;
+                let advice = Advice { group, partition: &partition.topic_partition, offsets };
+                tracing::error!(stream, %error, %advice, "fetched records are unreadable; refetching with backoff");
                 let unreadable = Unreadable { error, since: clock::now(), attempts: 1 };
                 let known = (Arc::clone(partition), unreadable.clone());
                 self.0.insert(partition.topic_partition.clone(), known);

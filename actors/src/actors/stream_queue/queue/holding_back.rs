@@ -2,13 +2,12 @@
 //!
 //! A record in a retry topic is due at its timestamp plus the topic's delay. The batch headers show that, so a chunk is
 //! cut before the first batch that is not due, and the drivers know nothing of delays. Before a turn, the retries of
-//! other groups and the inputs of rejected output are given up, so that the drivers omit them.
+//! other groups and the records that a dead letter replaces are given up, so that the drivers omit them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::Then;
 use kafka_troupe_proto::kafka::records::first_later;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -39,12 +38,12 @@ impl StreamQueue {
             self.hold_back(&chunk, room_for_output(Arc::clone(&chunk.partition), i64::MAX), ctx);
             return None;
         }
+        if chunk.partition.is_transactional() {
+            chunk.partition.stage_replacements(chunk.fetch_offset..chunk.next_offset);
+        }
         let Some(handling) = self.parts.handler.as_ref().map(HandlerFactory::handling) else {
             return Some(chunk);
         };
-        if matches!(handling.on_failure.on_rejection(), Then::DeadLetter(_)) {
-            chunk.partition.stage_replacements(chunk.fetch_offset..chunk.next_offset);
-        }
         let Some(delay) = handling.delay() else { return Some(chunk) };
         let group = Arc::clone(&handling.group);
         let mut due = self.admit_due(chunk, delay, ctx)?;

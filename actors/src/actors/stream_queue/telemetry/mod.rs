@@ -1,6 +1,5 @@
 //! The status, metrics, logs and spans of a stream.
 
-pub(super) mod failure_log;
 pub(super) mod handler_span;
 mod messaging;
 pub(super) mod meter;

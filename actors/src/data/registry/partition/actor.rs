@@ -17,6 +17,8 @@ pub(crate) type AnyAddress = Arc<dyn Any + Send + Sync>;
 #[derive(Default)]
 pub(crate) struct PartitionActor {
     address: Mutex<Option<AnyAddress>>,
+    /// How many actors have run under this claim.
+    instances: AtomicUsize,
     /// The actor may hold results that it has not stored.
     is_unflushed: AtomicBool,
     failure: Mutex<Option<(ActorStep, Retried)>>,
@@ -120,8 +122,14 @@ impl PartitionActor {
     }
 
     pub(crate) fn set_address(&self, address: Option<AnyAddress>) {
+        self.instances.fetch_add(address.is_some().into(), Relaxed);
         *lock(&self.address) = address;
         self.changed.notify_waiters();
+    }
+
+    /// How often the actor was recreated under this claim.
+    pub(crate) fn restarts(&self) -> usize {
+        self.instances.load(Relaxed).saturating_sub(1)
     }
 
     pub(crate) fn is_unflushed(&self) -> bool {

@@ -27,6 +27,13 @@ pub(crate) struct Blocker {
     stage: Stage,
 }
 
+impl Blocker {
+    /// Whether a transaction has already committed the record, which is delivered only to rebuild an actor's state.
+    pub(crate) fn is_replayed(&self) -> bool {
+        self.stage == Stage::Replay
+    }
+}
+
 /// A record whose output a topic has rejected.
 pub(crate) struct Rejection {
     pub(crate) blocker: Blocker,
@@ -130,9 +137,10 @@ impl OwnedPartition {
         self.refused_output().is_some_and(|it| it.offsets == *offsets)
     }
 
-    /// Whether the record is given up, and has no dead letter that its topic refuses.
+    /// Whether the record is given up or replaced by a dead letter, and has no letter that its topic refuses.
     pub(crate) fn has_given_up(&self, Blocker { offsets, .. }: &Blocker) -> bool {
-        self.omits(offsets.start).is_some() && !self.has_refused_output(offsets)
+        let is_replaced = self.positions.with(|it| it.replacements.contains_key(&offsets.start));
+        (is_replaced || self.omits(offsets.start).is_some()) && !self.has_refused_output(offsets)
     }
 
     /// Whether all records before this one are settled, so that the offset after it can be committed now.
@@ -158,7 +166,7 @@ impl OwnedPartition {
 
     /// Makes a new copy of a transactional claim commit a dead letter instead of delivering a record.
     pub(crate) fn replacing(self, Blocker { offsets, .. }: &Blocker, letter: Replacement) -> Self {
-        self.gate.lift(&[HaltReason::Failed]);
+        self.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
         self.positions.with(|it| {
             it.forget_suspect();
             it.replacements.insert(offsets.start, letter);

@@ -14,6 +14,7 @@
 //! No part refers to another. The methods in this file, `blockers.rs` and `transacting.rs` span several parts.
 
 mod actor;
+mod allowance;
 mod blockers;
 mod commits;
 mod evidence;
@@ -46,6 +47,7 @@ use kafka_troupe_proto::progress::Progress;
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
 pub(crate) use actor::{ActorStep, PartitionActor};
+pub(crate) use allowance::Allowances;
 pub(crate) use blockers::{Blocker, Named, Rejection};
 pub(crate) use commits::{Commits, Unanswered};
 pub(crate) use evidence::CommitEvidence;
@@ -53,7 +55,7 @@ pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
 pub(crate) use log_state::LogState;
-pub(crate) use outbox::{Binding, LetterNote, Outbox};
+pub(crate) use outbox::{Binding, LetterNote, NO_RESPONSE, Outbox};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
@@ -109,6 +111,8 @@ pub struct OwnedPartition {
     pub(crate) transactional_writer: OnceLock<u32>,
     /// The member's memory of named records, set when the claim enters the registry.
     pub(super) named: OnceLock<Arc<Named>>,
+    /// The member's count of the records that its policies have given up, set when the claim enters the registry.
+    pub(crate) allowances: OnceLock<Arc<Allowances>>,
 }
 
 impl OwnedPartition {
@@ -138,6 +142,7 @@ impl OwnedPartition {
             tokens: AtomicUsize::new(0),
             transactional_writer: OnceLock::new(),
             named: OnceLock::new(),
+            allowances: OnceLock::new(),
         }
     }
 
@@ -201,6 +206,7 @@ impl OwnedPartition {
             tokens: AtomicUsize::new(0),
             transactional_writer: self.transactional_writer.clone(),
             named: self.named.clone(),
+            allowances: self.allowances.clone(),
             ..*self
         }
     }
@@ -319,12 +325,19 @@ impl OwnedPartition {
 
     /// Lifts `pause` and the halts of failures. Send `HaltsChanged` to the stream afterwards.
     pub(super) fn resume(&self, pause: HaltReason) {
+        self.retry();
+        self.gate.lift(&[pause]);
+    }
+
+    /// Lifts the halts of failures. Send `HaltsChanged` to the stream afterwards.
+    pub(crate) fn retry(&self) {
+        self.allowances.get().into_iter().for_each(|it| it.renew(&self.topic_partition));
         if let Some(halt) = self.reported_stop() {
             // Ends the round, and with it the backoff.
             self.gate.halt(HaltReason::Failed, halt);
             self.problems.restart_retries();
         }
-        self.gate.lift(&[pause, HaltReason::Failed, HaltReason::Unreadable]);
+        self.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
     }
 
     /// The first record that is being retried, unless the partition is halted.

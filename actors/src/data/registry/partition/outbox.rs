@@ -21,6 +21,9 @@ const ENOUGH: usize = 512 << 10;
 /// The first and the longest time for which a record that has aborted a transaction is kept out of the next ones.
 const SUSPECT_WAITS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
+/// The report on output that is late without a failure of its own.
+pub(crate) const NO_RESPONSE: &str = "its output is not stored: no response yet";
+
 /// The writer that an outbox is bound to.
 #[derive(Clone)]
 pub(crate) struct Binding {
@@ -388,7 +391,7 @@ impl Outbox {
             return Some((report.clone(), problem.is_lasting() || is_late));
         }
         let input = self.progress.released().input_of(first).filter(|_| is_late)?;
-        Some((Retried::waiting(input, since, "its output is not stored: no response yet"), true))
+        Some((Retried::waiting(input, since, NO_RESPONSE), true))
     }
 
     /// The first open record, and since when it has been the first.

@@ -78,6 +78,7 @@ pub(crate) struct Positions {
     /// Notified when the writer has reported, and when the outbox has room again.
     changed: Notify,
     resets: AtomicU64,
+    jumps: AtomicU64,
     /// Chunks in the stream's mailbox, which `fetched` does not include.
     in_transit: AtomicUsize,
     records: AtomicU64,
@@ -98,6 +99,7 @@ impl Positions {
             attempt: 0.into(),
             changed: Notify::new(),
             resets: 0.into(),
+            jumps: 0.into(),
             in_transit: 0.into(),
             records: 0.into(),
             bytes: 0.into(),
@@ -157,6 +159,7 @@ impl Positions {
 
     /// Moves all positions to the one that the machine has just chosen. No handler may hold a record.
     fn follow(&self, progress: &Progress) {
+        self.jumps.fetch_add(1, AcqRel);
         for position in [&self.fetched, &self.delivered, &self.acked] {
             position.store(progress.acked(), Release);
         }
@@ -201,6 +204,11 @@ impl Positions {
     /// The number of resets after which the same offset may hold another record.
     pub(crate) fn resets(&self) -> u64 {
         self.resets.load(Acquire)
+    }
+
+    /// How often the positions were set, by a reset, a replay or the end of an actor.
+    pub(crate) fn jumps(&self) -> u64 {
+        self.jumps.load(Acquire)
     }
 
     /// The next offset to fetch.

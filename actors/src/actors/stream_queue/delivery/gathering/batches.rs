@@ -18,7 +18,7 @@ use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
 use crate::actors::stream_queue::delivery::in_flight::{Awaited, Intake, Memory, Part, Run, Size};
 use crate::actors::stream_queue::failure::policy::{Marks, Verdict};
-use crate::actors::stream_queue::telemetry::failure_log::log_failure;
+use crate::base::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
 use crate::data::registry::Gate;
 

@@ -13,7 +13,7 @@ use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::hold::{Hold, while_fenced};
 use crate::actors::stream_queue::failure::ending;
-use crate::actors::stream_queue::telemetry::failure_log::{FailureLog, log_failure};
+use crate::base::failure_log::{FailureLog, log_failure};
 use crate::data::record::HandlerError;
 use crate::data::registry::{ActorStep, OwnedPartition};
 

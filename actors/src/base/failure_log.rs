@@ -23,7 +23,7 @@ macro_rules! log_failure {
 }
 pub(crate) use log_failure;
 
-/// What the streams of one subscription have logged lately. It outlives their handlers and claims.
+/// What has been logged lately. Clones share it, so that it outlives handlers and claims.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FailureLog(Arc<Mutex<Vec<Interval>>>);
 

@@ -1,0 +1,347 @@
+//! Reports partitions that have work and settle none, whatever the reason.
+//!
+//! Each other check knows one cause, and its timer ends with its claim, its actor or its transaction. This check compares
+//! positions, and keeps its time by partition. It also remembers the last cause that it has seen, which a restart may have
+//! cleared from the status.
+
+mod watch;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::group::Generation;
+use kafka_troupe_proto::health::{GRACE, Health, times};
+use kafka_troupe_proto::schemas::status::v1::{RetriedRecord, StatusSnapshot};
+use tokio::time::Instant;
+
+use super::stalls::Stalls;
+use super::stuck::is_with_handler;
+use super::{ConsumerSystem, Parts};
+use crate::actors::stream_queue::Mode;
+use crate::base::clock;
+use crate::base::sync::lock;
+use crate::clients::brokers::MEMORY;
+use crate::data::registry::{HaltReason, NO_RESPONSE, OwnedPartition};
+use watch::{Sample, Watch};
+
+/// The interval between checks.
+const CHECK: Duration = Duration::from_secs(1);
+/// The time that a call may take if `troupe.handler.stuck.ms` is 0, apart from the time in which it runs.
+const USUAL_CALL: Duration = Duration::from_secs(30);
+/// How long a partition is remembered after it was revoked or lost, in case the rebalance returns it.
+const ABSENCE: Duration = Duration::from_secs(60);
+
+/// The partitions that had work at the last check.
+#[derive(Default)]
+pub(super) struct Settling {
+    partitions: OrderedMap<TopicPartition, Followed>,
+    /// When any partition of each stream last moved.
+    moved: OrderedMap<String, Instant>,
+    /// The aborted transactions at the last check.
+    aborts: u64,
+}
+
+struct Followed {
+    watch: Watch,
+    claim: Seen,
+    /// When the partition was last owned.
+    checked: Instant,
+    /// When the partition last made progress, or was first seen with work.
+    since: SystemTime,
+    /// The last failure since then.
+    cause: Option<String>,
+    /// The report, while the partition is overdue.
+    report: Option<String>,
+}
+
+/// What shows that a claim has changed between two checks.
+struct Seen {
+    claim: Weak<OwnedPartition>,
+    generation: Generation,
+    actor_restarts: usize,
+    resets: u64,
+    jumps: u64,
+}
+
+impl Seen {
+    fn of(claim: &Arc<OwnedPartition>) -> Self {
+        let (actor_restarts, resets) = (claim.actor.restarts(), claim.positions.resets());
+        let (generation, jumps) = (claim.generation, claim.positions.jumps());
+        Self { claim: Arc::downgrade(claim), generation, actor_restarts, resets, jumps }
+    }
+
+    fn has_jumped(&self, claim: &Arc<OwnedPartition>) -> bool {
+        self.claim.as_ptr() != Arc::as_ptr(claim) || self.jumps != claim.positions.jumps()
+    }
+}
+
+/// What the partitions of one stream that have work are doing.
+#[derive(Default)]
+struct Stream {
+    partitions: u32,
+    /// A partition whose handler is running.
+    calling: Option<TopicPartition>,
+}
+
+/// The failures that concern all partitions with output.
+struct Writes {
+    /// The cause of an abort since the last check.
+    abort: Option<String>,
+    error: Option<String>,
+}
+
+fn settled(claim: &OwnedPartition) -> i64 {
+    match claim.is_transactional() {
+        true => claim.anchor().unwrap_or(-1).min(claim.positions.acked()),
+        false => claim.positions.settled(),
+    }
+}
+
+fn positions(claim: &OwnedPartition) -> Sample {
+    let (settled, acked, end) = (settled(claim), claim.positions.acked(), claim.log.high_watermark());
+    Sample { settled, acked, end, ..Sample::default() }
+}
+
+fn is_paused(claim: &OwnedPartition) -> bool {
+    claim.gate.is_halted_as(HaltReason::Paused) || claim.gate.is_halted_as(HaltReason::TopicPaused)
+}
+
+/// The failure that the claim reports now.
+fn failure(claim: &OwnedPartition) -> Option<String> {
+    let halt =
+        || claim.halts().into_iter().rfind(|(reason, _)| *reason >= HaltReason::Failed).map(|(_, it)| it.why);
+    let output = || claim.positions.with(|it| it.report()).map(|(it, _)| it).filter(|it| it.attempts > 0);
+    let retried = claim.retried().or_else(output).or_else(|| claim.problems.first_wait());
+    retried.map(|it| it.why).or_else(halt).or_else(|| Some(claim.problems.fetch_failure()?.1))
+}
+
+impl Parts {
+    /// How long a partition may have work without settling any: the longest that a calm record can take.
+    fn settling_limit(&self, claim: &OwnedPartition) -> Duration {
+        let config = &self.config;
+        let call = if config.handler_stuck.is_zero() { USUAL_CALL } else { config.handler_stuck };
+        let gathering = match self.handling_of(claim).map(|it| it.mode) {
+            Some(Mode::Gathered(gather)) => gather.longest_wait(),
+            _ => Duration::ZERO,
+        };
+        let transaction = if config.exactly_once { config.transaction_interval } else { Duration::ZERO };
+        (call + GRACE + config.output_linger + transaction).saturating_add(gathering)
+    }
+
+    fn stream_name(&self, claim: &OwnedPartition) -> &str {
+        self.streams.of(&claim.topic_partition.topic, claim.thread.index()).map_or("", |it| &it.name)
+    }
+}
+
+impl Followed {
+    fn new(claim: &Arc<OwnedPartition>) -> Self {
+        let (watch, claim) = (Watch::new(positions(claim)), Seen::of(claim));
+        Self { watch, claim, checked: Instant::now(), since: clock::now(), cause: None, report: None }
+    }
+
+    fn sample(&mut self, claim: &Arc<OwnedPartition>, stalls: &Stalls) -> Sample {
+        // in this order, a position that has jumped is seen with its jump
+        let (positions, now) = (positions(claim), Seen::of(claim));
+        let is_same = now.claim.ptr_eq(&self.claim.claim);
+        // after a truncation or in a recreated topic, the former positions mean nothing
+        if now.resets != self.claim.resets && (0..self.watch.last().settled).contains(&positions.end) {
+            *self = Self::new(claim);
+        }
+        let has_jumped = self.claim.has_jumped(claim);
+        let before = std::mem::replace(&mut self.claim, now);
+        let has_returned = self.claim.generation != before.generation;
+        let finished = claim.positions.finished();
+        Sample {
+            is_writing: positions.settled < finished,
+            is_deferring: finished < positions.acked,
+            is_resting: is_paused(claim) || claim.due_in().is_some() || !claim.gate.is_leased(),
+            is_fetching: stalls.excuses(&claim.topic_partition),
+            has_restarted: if is_same {
+                self.claim.actor_restarts != before.actor_restarts
+            } else {
+                !has_returned
+            },
+            has_returned,
+            has_jumped,
+            ..positions
+        }
+    }
+
+    fn explain(&self, parts: &Parts, claim: &OwnedPartition, stream: &Stream) -> String {
+        let (name, restarts) = (parts.stream_name(claim), self.watch.restarts());
+        let why = match (&self.cause, &stream.calling) {
+            (Some(cause), _) => format!("the last cause: {cause}"),
+            _ if self.watch.last().is_writing => "its output or its transaction is not complete".to_owned(),
+            _ if restarts > 1 => format!("its claim or its actor has restarted {}", times(restarts)),
+            (_, Some(other)) if *other != claim.topic_partition => {
+                format!("stream {name} is busy with {other}")
+            }
+            (_, None) if parts.handling_of(claim).is_none() => {
+                format!("the application does not pull stream {name}")
+            }
+            _ => "no cause is known".to_owned(),
+        };
+        format!("it has work and settles no record; {why}")
+    }
+}
+
+impl Settling {
+    /// Forgets a partition whose position the application or an operator has changed.
+    pub(super) fn forget(&mut self, partition: &TopicPartition) {
+        self.partitions.remove(partition);
+    }
+
+    fn check(&mut self, parts: &Parts, stalls: &Stalls) {
+        let is_followed = |it: &OwnedPartition| self.partitions.contains_key(&it.topic_partition);
+        let claims = parts.registry.matching(|it| is_followed(it) || positions(it).has_work());
+        let mut streams = OrderedMap::<&str, Stream>::new();
+        for claim in &claims {
+            let stream = streams.entry(parts.stream_name(claim)).or_default();
+            stream.partitions += 1;
+            if is_with_handler(claim) {
+                stream.calling = Some(claim.topic_partition.clone());
+            }
+        }
+        let writes = self.writes(parts);
+        for claim in &claims {
+            if let Some(stream) = streams.get(&parts.stream_name(claim)) {
+                self.check_one(parts, stalls, claim, stream, &writes);
+            }
+        }
+        self.partitions.retain(|_, it| it.watch.last().has_work() && it.checked.elapsed() < ABSENCE);
+    }
+
+    fn writes(&mut self, parts: &Parts) -> Writes {
+        let status = &lock(&parts.writing.setup.ledger).status;
+        let transactions = status.transactions.as_ref();
+        let has_aborted =
+            transactions.is_some_and(|it| std::mem::replace(&mut self.aborts, it.aborted) != it.aborted);
+        let abort = transactions.and_then(|it| it.last_abort.as_ref()).filter(|_| has_aborted);
+        Writes {
+            abort: abort.map(|why| format!("a transaction was aborted: {why}")),
+            error: status.last_error.clone(),
+        }
+    }
+
+    fn check_one(
+        &mut self,
+        parts: &Parts,
+        stalls: &Stalls,
+        claim: &Arc<OwnedPartition>,
+        stream: &Stream,
+        writes: &Writes,
+    ) {
+        let (partition, name, limit) =
+            (&claim.topic_partition, parts.stream_name(claim), parts.settling_limit(claim));
+        let Some(followed) = self.partitions.get_mut(partition) else {
+            self.partitions.insert(partition.clone(), Followed::new(claim));
+            return;
+        };
+        let mut sample = followed.sample(claim, stalls);
+        // the application has allowed calls to take any time
+        sample.is_resting |=
+            parts.config.handler_stuck.is_zero() && stream.calling.is_some() && !sample.is_writing;
+        let failure = failure(claim);
+        let is_silent = failure.is_none();
+        sample.stream_still_for = self.moved.get(name).map_or(limit, Instant::elapsed);
+        let is_queued = is_silent && sample.stream_still_for < limit;
+        let (turns, has_handled) =
+            (if is_queued { stream.partitions } else { 1 }, sample.acked > followed.watch.last().acked);
+        followed.checked = Instant::now();
+        let has_settled = followed.watch.note(sample, CHECK, turns, limit);
+        if has_settled || (has_handled && sample.is_deferring) {
+            self.moved.insert(name.to_owned(), Instant::now());
+        }
+        if has_settled {
+            (followed.since, followed.cause) = (clock::now(), None);
+        } else {
+            let of_writer = writes.error.clone().filter(|_| sample.is_writing && followed.cause.is_none());
+            followed.cause = failure.or_else(|| writes.abort.clone()).or(of_writer).or(followed.cause.take());
+        }
+        let report = followed.watch.is_overdue(limit).then(|| followed.explain(parts, claim, stream));
+        // a failure has its own line
+        if let (None, Some(why), true) = (&followed.report, &report, is_silent)
+            && parts.brokers.is_news("settling", why, MEMORY)
+        {
+            tracing::warn!(%partition, offset = sample.settled, lag = claim.lag(), why, "partition makes no progress");
+        }
+        followed.report = report;
+    }
+
+    /// The partitions without progress now.
+    pub(super) fn describe(&self, parts: &Parts) -> Unsettled {
+        let mut unsettled = Unsettled::default();
+        for (key, followed) in
+            self.partitions.iter().filter(|(_, it)| it.cause.is_some() || it.report.is_some())
+        {
+            let Some(claim) = parts.registry.get(key).filter(|it| !is_paused(it)) else { continue };
+            let offset = settled(&claim);
+            if !followed.claim.has_jumped(&claim) && followed.watch.is_passed_by(offset) {
+                continue;
+            }
+            unsettled.causes.extend(followed.cause.clone().map(|cause| (key.clone(), cause)));
+            unsettled.overdue.extend(followed.report.clone().map(|why| RetriedRecord {
+                topic: key.topic.to_string(),
+                partition: key.partition,
+                offset,
+                attempts: 0,
+                since_ms: clock::millis(followed.since),
+                why,
+                is_stuck: true,
+            }));
+        }
+        unsettled
+    }
+}
+
+/// What [`Settling`] adds to a status.
+#[derive(Default)]
+pub(super) struct Unsettled {
+    overdue: Vec<RetriedRecord>,
+    causes: OrderedMap<TopicPartition, String>,
+}
+
+impl Unsettled {
+    /// Completes a snapshot that has the reports of all other checks. A partition that one of those names gets no second.
+    pub(super) fn add_to(self, snapshot: &mut StatusSnapshot) {
+        for silent in snapshot.retried.iter_mut().filter(|it| it.why == NO_RESPONSE) {
+            if let Some(cause) =
+                self.causes.get(&TopicPartition::new(silent.topic.as_str(), silent.partition))
+            {
+                silent.why += &format!("; the last cause: {cause}");
+            }
+        }
+        if self.overdue.is_empty() {
+            return;
+        }
+        let faults = if let Health::Failing { why } = Health::of(snapshot) { why } else { Vec::new() };
+        let words: BTreeSet<_> = faults.iter().flat_map(|it| it.split([' ', ',', ':', ';'])).collect_tree();
+        for overdue in self.overdue {
+            if words.contains(&*format!("{}-{}", overdue.topic, overdue.partition)) {
+                continue;
+            }
+            let retried = &mut snapshot.retried;
+            match retried
+                .binary_search_by_key(&(&overdue.topic, overdue.partition), |it| (&it.topic, it.partition))
+            {
+                // the timer of this failure has begun again
+                Ok(at) => (retried[at].is_stuck, retried[at].since_ms) = (true, overdue.since_ms),
+                Err(at) => retried.insert(at, overdue),
+            }
+        }
+    }
+}
+
+impl ConsumerSystem {
+    pub(super) fn watch_settling(ctx: &mut Context<Self>) {
+        ctx.run_interval(CHECK, |this, _| {
+            if !this.stopping {
+                this.settling.check(&this.parts, &this.stalls);
+            }
+        });
+    }
+}
