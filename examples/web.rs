@@ -1,5 +1,6 @@
 //! An actix-web application that counts the records of the topic `clicks`. Next to its own route, it serves health
-//! checks, metrics and the dashboard at <http://127.0.0.1:8080/troupe/>. Set `PORT` to use another port.
+//! checks, metrics and the dashboard at <http://127.0.0.1:8080/troupe/>. Set `PORT` to use another port, and
+//! `ACTION_TOKEN` to let an operator pause partitions and clear records.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example web`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
 //! Dependencies: kafka-troupe (feature `web`), actix, actix-web, anyhow.
@@ -48,7 +49,10 @@ async fn main() -> anyhow::Result<()> {
     let make = clicks.clone();
     let consumer = ConsumerSystem::builder(config).handle("clicks", 2, move || make.clone()).spawn().await?;
 
-    let dashboard = Dashboard::new([consumer.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
+    let mut dashboard = Dashboard::new([consumer.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
+    if let Ok(token) = std::env::var("ACTION_TOKEN") {
+        dashboard = dashboard.with_actions(token)?;
+    }
     let app = move || {
         let scope = kafka_troupe::web::scope("/troupe", &dashboard);
         App::new().app_data(web::Data::new(clicks.clone())).route("/", web::get().to(count)).service(scope)

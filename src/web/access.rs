@@ -1,14 +1,14 @@
-//! Decides who may read the routes, by token and host name.
+//! Decides who may read the routes and who may act, by token, host name and origin.
 //!
-//! Browsers supply the token through Basic authentication. They repeat it for scripts and server-sent events, so it
-//! needs no cookie and appears in no URL.
+//! Browsers supply the reading token through Basic authentication. They repeat it for scripts and server-sent events, so it
+//! needs no cookie and appears in no URL. They would also repeat it for another site, so actions accept only a bearer token.
 
 use std::io;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
+use http::header::{AUTHORIZATION, HOST, ORIGIN, WWW_AUTHENTICATE};
 use http::uri::Authority;
-use http::{HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
 use kafka_troupe_proto::config::Secret;
 use subtle::ConstantTimeEq;
 
@@ -16,10 +16,14 @@ use super::Dashboard;
 use super::response::{Response, error};
 use super::routes::Request;
 
-/// The conditions for a request. The default admits everyone.
+/// How a browser relates the page that makes a request to its target.
+pub(super) const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// The conditions for a request. The default lets everyone read, and nobody act.
 #[derive(Clone, Default)]
 pub(super) struct Access {
     token: Option<Secret>,
+    action_token: Option<Secret>,
     hosts: Option<Vec<Authority>>,
 }
 
@@ -28,14 +32,22 @@ impl Dashboard {
     /// get 401, except that probes respond without details. White space around the token is ignored.
     ///
     /// # Errors
-    /// The token is empty or is not printable ASCII.
+    /// The token is empty, is not printable ASCII, or is that of [`with_actions`](Self::with_actions).
     pub fn with_token(mut self, token: impl Into<Secret>) -> io::Result<Self> {
-        let token = token.into();
-        let token = token.expose().trim();
-        if token.is_empty() || !token.chars().all(|c| matches!(c, ' '..='~')) {
-            return Err(invalid("the dashboard token must be printable ASCII and not empty".into()));
-        }
-        self.access.token = Some(token.into());
+        self.access.token = Some(checked(&token.into(), self.access.action_token.as_ref())?);
+        Ok(self)
+    }
+
+    /// Lets an operator who has `token` see the key and the value of a record that holds up its partition, and retry, skip
+    /// or dead-letter it. The operator can also pause and resume partitions. The page and the
+    /// [routes below `actions`](crate::observing#actions) offer this for the systems that are a `ConsumerHandle`.
+    ///
+    /// Without this call those routes do not exist. Call it before the routes are mounted.
+    ///
+    /// # Errors
+    /// The token is empty, is not printable ASCII, or is that of [`with_token`](Self::with_token).
+    pub fn with_actions(mut self, token: impl Into<Secret>) -> io::Result<Self> {
+        self.access.action_token = Some(checked(&token.into(), self.access.token.as_ref())?);
         Ok(self)
     }
 
@@ -59,6 +71,20 @@ impl Dashboard {
     }
 }
 
+/// Trims a token, and checks that a header can carry it and that it differs from the dashboard's `other` one.
+fn checked(token: &Secret, other: Option<&Secret>) -> io::Result<Secret> {
+    let token = token.expose().trim();
+    if token.is_empty() || !token.chars().all(|c| matches!(c, ' '..='~')) {
+        return Err(invalid("the dashboard token must be printable ASCII and not empty".into()));
+    }
+    if other.is_some_and(|other| other.expose() == token) {
+        return Err(invalid(
+            "with_actions needs another token than with_token, or every reader could act".into(),
+        ));
+    }
+    Ok(token.into())
+}
+
 fn invalid(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why)
 }
@@ -73,15 +99,52 @@ fn authority(text: &[u8]) -> Option<Authority> {
 impl Access {
     /// Admits no request.
     pub fn nobody() -> Self {
-        Self { token: None, hosts: Some(Vec::new()) }
+        Self { hosts: Some(Vec::new()), ..Self::default() }
+    }
+
+    pub fn has_actions(&self) -> bool {
+        self.action_token.is_some()
+    }
+
+    fn refusal_of_host(&self, request: &Request) -> Option<Response> {
+        let why = "the Host header is not one of the dashboard's allowed hosts";
+        self.hosts
+            .as_ref()
+            .filter(|it| !is_for_one_of(it, request))
+            .map(|_| error(StatusCode::FORBIDDEN, why))
+    }
+
+    /// Returns the response for an action or a preview that is not admitted.
+    pub fn refusal_of_action(&self, request: &Request) -> Option<Response> {
+        if let Some(refusal) = self.refusal_of_host(request) {
+            return Some(refusal);
+        }
+        if is_from_another_origin(request) {
+            let why = "the request comes from another origin; use the dashboard's own page, and let a proxy keep the \
+                       Host header";
+            return Some(error(StatusCode::FORBIDDEN, why));
+        }
+        let presented = authorization(request).filter(|(scheme, _)| scheme == "bearer");
+        let tokens = presented.zip(self.action_token.as_ref());
+        if let Some(((_, it), token)) = tokens {
+            // after a 401, a browser would forget the reader's login and ask for it again
+            let is_right = bool::from(it.as_bytes().ct_eq(token.expose().as_bytes()));
+            let why = "the token is not that of Dashboard::with_actions";
+            return (!is_right).then(|| error(StatusCode::FORBIDDEN, why));
+        }
+        let why = "send the token of Dashboard::with_actions as `Authorization: Bearer`";
+        let mut response = error(StatusCode::UNAUTHORIZED, why);
+        response
+            .headers_mut()
+            .insert(WWW_AUTHENTICATE, HeaderValue::from_static(r#"Bearer realm="Troupe actions""#));
+        Some(response)
     }
 
     /// Returns the response for a request that is not admitted.
     pub fn refusal(&self, request: &Request) -> Option<Response> {
         // The host comes first, so that a browser never asks for the token on behalf of another site.
-        if self.hosts.as_ref().is_some_and(|hosts| !is_for_one_of(hosts, request)) {
-            let why = "the Host header is not one of the dashboard's allowed hosts";
-            return Some(error(StatusCode::FORBIDDEN, why));
+        if let Some(refusal) = self.refusal_of_host(request) {
+            return Some(refusal);
         }
         let token = self.token.as_ref()?.expose().as_bytes();
         if presented_token(request).is_some_and(|presented| presented.ct_eq(token).into()) {
@@ -97,11 +160,25 @@ impl Access {
 }
 
 /// Ignores `Forwarded` and `X-Forwarded-Host`, which a script can set.
-fn is_for_one_of(hosts: &[Authority], request: &Request) -> bool {
+fn host(request: &Request) -> Option<Authority> {
     // HTTP/2 has the host in the URI
-    let host =
-        request.uri().authority().cloned().or_else(|| authority(request.headers().get(HOST)?.as_bytes()));
-    let Some(host) = host else { return false };
+    request.uri().authority().cloned().or_else(|| authority(request.headers().get(HOST)?.as_bytes()))
+}
+
+/// Browsers send `Sec-Fetch-Site` only over HTTPS and to the local host, and `Origin` with every POST. Other clients send
+/// neither.
+fn is_from_another_origin(request: &Request) -> bool {
+    if let Some(site) = request.headers().get(SEC_FETCH_SITE) {
+        return site != "same-origin";
+    }
+    request.headers().get(ORIGIN).is_some_and(|origin| {
+        let origin = origin.to_str().ok().and_then(|it| authority(it.split_once("://")?.1.as_bytes()));
+        origin.is_none() || origin != host(request)
+    })
+}
+
+fn is_for_one_of(hosts: &[Authority], request: &Request) -> bool {
+    let Some(host) = host(request) else { return false };
     hosts.iter().any(|allowed| {
         allowed.host().eq_ignore_ascii_case(host.host())
             // clients omit a default port
@@ -109,13 +186,17 @@ fn is_for_one_of(hosts: &[Authority], request: &Request) -> bool {
     })
 }
 
-fn presented_token(request: &Request) -> Option<Vec<u8>> {
+/// The scheme in lower case, and the credentials.
+fn authorization(request: &Request) -> Option<(String, &str)> {
     let (scheme, value) = request.headers().get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    match scheme.to_ascii_lowercase().as_str() {
-        "bearer" => Some(value.trim().into()),
-        "basic" => {
-            BASE64_STANDARD.decode(value.trim()).ok()?.splitn(2, |byte| *byte == b':').nth(1).map(Vec::from)
-        }
+    Some((scheme.to_ascii_lowercase(), value.trim()))
+}
+
+fn presented_token(request: &Request) -> Option<Vec<u8>> {
+    let (scheme, value) = authorization(request)?;
+    match scheme.as_str() {
+        "bearer" => Some(value.into()),
+        "basic" => BASE64_STANDARD.decode(value).ok()?.splitn(2, |byte| *byte == b':').nth(1).map(Vec::from),
         _ => None,
     }
 }

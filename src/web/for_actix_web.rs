@@ -6,9 +6,10 @@ use actix_web::http::StatusCode;
 use actix_web::middleware::{DefaultHeaders, Next, from_fn};
 use actix_web::{HttpRequest, HttpResponse, Scope, guard, web};
 use http::HeaderValue;
-use http::header::{ACCEPT, AUTHORIZATION, HOST};
+use http::header::{ACCEPT, AUTHORIZATION, HOST, ORIGIN};
 
 use super::Dashboard;
+use super::access::SEC_FETCH_SITE;
 use super::response::{Body, HEADERS, Response};
 use super::routes::{self, Request, Route};
 
@@ -27,7 +28,8 @@ pub fn scope(path: &str, dashboard: &Dashboard) -> Scope {
     };
     let headers =
         HEADERS.iter().fold(DefaultHeaders::new(), |all, (name, value)| all.add((name.as_str(), *value)));
-    mount(path, routes::all(path), dashboard).service(web::scope("").wrap(from_fn(admit)).wrap(headers))
+    mount(path, routes::all(path, dashboard), dashboard)
+        .service(web::scope("").wrap(from_fn(admit)).wrap(headers))
 }
 
 /// Builds only `/livez`, `/readyz` and `/healthz` for actix-web under `path`. They need no token and report no names
@@ -38,13 +40,15 @@ pub fn probe_scope(path: &str, dashboard: &Dashboard) -> Scope {
 
 fn mount(path: &str, routes: Vec<(String, Route)>, dashboard: &Dashboard) -> Scope {
     routes.into_iter().fold(web::scope(path.trim_end_matches('/')), |scope, (below, route)| {
-        let dashboard = dashboard.clone();
+        let (dashboard, is_post) = (dashboard.clone(), route.is_post());
         let respond = move |request: HttpRequest| {
             let response = route.clone().respond(dashboard.clone(), from_actix(&request));
             async { to_actix(response.await) }
         };
         // some probes use HEAD
-        scope.route(&below, web::route().guard(guard::Any(guard::Get()).or(guard::Head())).to(respond))
+        let methods =
+            if is_post { guard::Any(guard::Post()) } else { guard::Any(guard::Get()).or(guard::Head()) };
+        scope.route(&below, web::route().guard(methods).to(respond))
     })
 }
 
@@ -52,7 +56,7 @@ fn mount(path: &str, routes: Vec<(String, Route)>, dashboard: &Dashboard) -> Sco
 pub(super) fn from_actix(request: &HttpRequest) -> Request {
     let mut copy = Request::default();
     *copy.uri_mut() = request.uri().to_string().parse().unwrap_or_default();
-    for name in [ACCEPT, AUTHORIZATION, HOST] {
+    for name in [ACCEPT, AUTHORIZATION, HOST, ORIGIN, SEC_FETCH_SITE] {
         let values = request.headers().get_all(name.as_str());
         for value in values.filter_map(|value| HeaderValue::from_bytes(value.as_bytes()).ok()) {
             copy.headers_mut().append(&name, value);

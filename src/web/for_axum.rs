@@ -1,7 +1,7 @@
 //! Mounts the routes in axum.
 
 use axum::extract::OriginalUri;
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Router, body};
 use http::HeaderMap;
 
@@ -15,7 +15,7 @@ use super::routes::{self, Request, Route};
 /// The router also works under [`Router::nest`]. If `path` is then empty, axum does not route the prefix with a trailing
 /// slash, so the prefix redirects to `index.html` below it.
 pub fn router<S: Clone + Send + Sync + 'static>(path: &str, dashboard: &Dashboard) -> Router<S> {
-    mount(path, routes::all(path), dashboard)
+    mount(path, routes::all(path, dashboard), dashboard)
 }
 
 /// Builds only `/livez`, `/readyz` and `/healthz` for axum under `path`. They need no token and report no names or
@@ -30,7 +30,7 @@ where
 {
     let path = format!("/{}", path.trim_start_matches('/'));
     routes.into_iter().fold(Router::new(), |router, (below, route)| {
-        let dashboard = dashboard.clone();
+        let (dashboard, is_post) = (dashboard.clone(), route.is_post());
         let respond = move |OriginalUri(uri): OriginalUri, headers: HeaderMap| async move {
             let mut request = Request::default();
             (*request.uri_mut(), *request.headers_mut()) = (uri, headers);
@@ -39,6 +39,9 @@ where
                 Body::Stream(stream) => body::Body::from_stream(stream),
             })
         };
-        router.route(&format!("{}{below}", path.trim_end_matches('/')), get(respond))
+        router.route(
+            &format!("{}{below}", path.trim_end_matches('/')),
+            if is_post { post(respond) } else { get(respond) },
+        )
     })
 }

@@ -25,10 +25,11 @@
 //! ```
 //!
 //! The routes are open to everyone unless you use [`Dashboard::with_token`] or [`Dashboard::with_allowed_hosts`].
-//! The operations guide describes its [routes](crate::observing#routes) and the
+//! They change nothing unless you use [`Dashboard::with_actions`]. The operations guide describes its [routes](crate::observing#routes) and the
 //! [dashboard](crate::observing#dashboard).
 
 mod access;
+mod actions;
 mod events;
 #[cfg(feature = "web")]
 mod for_actix_web;

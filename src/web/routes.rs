@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::Dashboard;
+use super::actions::{OPERATIONS, Operation};
 use super::events::events;
 use super::history::Samples;
 use super::response::{Body, JSON, Response, error, json, ok, response};
@@ -25,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PROTOBUF: &str = "application/x-protobuf";
 
 /// The files of the page, by name and type.
-pub(super) const FILES: [(&str, &str, &str); 10] = [
+pub(super) const FILES: [(&str, &str, &str); 11] = [
     (PAGE, "text/html; charset=utf-8", include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("lists.css", "text/css; charset=utf-8", include_str!("page/lists.css")),
@@ -36,11 +37,12 @@ pub(super) const FILES: [(&str, &str, &str); 10] = [
     ("partitions.js", "text/javascript; charset=utf-8", include_str!("page/partitions.js")),
     ("plots.js", "text/javascript; charset=utf-8", include_str!("page/plots.js")),
     ("lists.js", "text/javascript; charset=utf-8", include_str!("page/lists.js")),
+    ("actions.js", "text/javascript; charset=utf-8", include_str!("page/actions.js")),
 ];
 
 pub(super) type Request = http::Request<()>;
 
-/// What a GET or HEAD request asks for.
+/// What a request asks for.
 #[derive(Clone)]
 pub(super) enum Route {
     /// A link to the page. It is relative, so that it also works behind a proxy that strips a prefix.
@@ -55,10 +57,11 @@ pub(super) enum Route {
     Group,
     History,
     Events,
+    Operation(Operation),
 }
 
 /// All routes that are mounted at `path`, each with its path below that.
-pub(super) fn all(path: &str) -> Vec<(String, Route)> {
+pub(super) fn all(path: &str, dashboard: &Dashboard) -> Vec<(String, Route)> {
     let fixed = [
         ("", Route::Root),
         ("metrics", Route::Metrics),
@@ -71,7 +74,9 @@ pub(super) fn all(path: &str) -> Vec<(String, Route)> {
     let below = fixed.into_iter().chain(files).map(|(name, route)| (format!("/{name}"), route));
     let last = path.rsplit('/').find(|segment| !segment.is_empty());
     let redirect = last.map(|last| (String::new(), Route::Redirect(format!("{last}/"))));
-    below.chain(probes()).chain(redirect).collect()
+    let operations = OPERATIONS.into_iter().filter(|_| dashboard.access.has_actions());
+    let operations = operations.map(|(name, it)| (format!("/actions/{name}"), Route::Operation(it)));
+    below.chain(probes()).chain(redirect).chain(operations).collect()
 }
 
 pub(super) fn probes() -> Vec<(String, Route)> {
@@ -80,12 +85,19 @@ pub(super) fn probes() -> Vec<(String, Route)> {
 }
 
 impl Route {
+    /// Whether the route answers POST. All others answer GET and HEAD.
+    pub(super) fn is_post(&self) -> bool {
+        matches!(self, Self::Operation(it) if it.is_action())
+    }
+
     pub(super) async fn respond(self, dashboard: Dashboard, request: Request) -> Response {
         let (sources, path) = (&*dashboard.sources, request.uri().path());
         match (self, dashboard.access.refusal(&request)) {
             // probes respond to everyone, because an orchestrator sends no token and uses an IP address as the host
             (Self::Probe(well), refusal) => health(&dashboard, well, refusal.is_none()).await,
             (Self::Redirect(to), _) => redirect(&to),
+            // these have a token of their own
+            (Self::Operation(operation), _) => operation.respond(&dashboard, &request).await,
             // axum's `nest` serves the root without its slash, where the page's relative links would break
             (Self::Root, _) if !path.ends_with('/') => {
                 redirect(&format!("./{}/{PAGE}", path.rsplit('/').next().unwrap_or_default()))
@@ -94,7 +106,7 @@ impl Route {
             (Self::Root | Self::File(0), None) if sources.is_empty() && !dashboard.producers.is_empty() => {
                 redirect("healthz")
             }
-            (Self::Root, None) => file(0),
+            (Self::Root | Self::File(0), None) => page(&dashboard),
             (Self::File(index), None) => file(index),
             (Self::Metrics, None) => metrics(&dashboard).await,
             (Self::Status, None) => system(sources, &request, false).await,
@@ -109,6 +121,15 @@ fn redirect(to: &str) -> Response {
     let mut moved = response(StatusCode::TEMPORARY_REDIRECT, "text/plain", Body::Whole("".into()));
     moved.headers_mut().extend(HeaderValue::try_from(to).ok().map(|to| (LOCATION, to)));
     moved
+}
+
+fn page(dashboard: &Dashboard) -> Response {
+    let (_, kind, text) = FILES[0];
+    if dashboard.access.has_actions() {
+        ok(kind, text.replace("<body>", "<body data-actions>"))
+    } else {
+        file(0)
+    }
 }
 
 fn file(index: usize) -> Response {

@@ -50,6 +50,8 @@ impl From<Status> for Observation {
 #[derive(Clone)]
 pub struct Source {
     pub(super) cluster: Arc<str>,
+    /// Receives operators' actions.
+    pub(super) member: Option<ConsumerHandle>,
     observe: Arc<dyn Fn(bool) -> Answer + Send + Sync>,
     has_ended: Arc<AtomicBool>,
 }
@@ -64,6 +66,7 @@ impl Source {
     {
         Self {
             cluster: cluster.into(),
+            member: None,
             observe: Arc::new(move |group| Box::pin(observe(group))),
             has_ended: Arc::default(),
         }
@@ -92,15 +95,16 @@ impl From<ConsumerHandle> for Source {
         let config = system.config();
         let cluster =
             config.zookeeper().map_or_else(|| config.bootstrap_servers.to_string(), ToString::to_string);
-        let view = Arc::new(LastView::default());
-        Self::from_fn(&cluster, move |group| {
+        let (view, member) = (Arc::new(LastView::default()), Some(system.clone()));
+        let source = Self::from_fn(&cluster, move |group| {
             let (system, view) = (system.clone(), Arc::clone(&view));
             async move {
                 let read = async { if group { view.read(&system).await } else { None } };
                 let (status, group) = tokio::join!(system.status(), read);
                 Some(Observation { group, ..status.ok()?.into() })
             }
-        })
+        });
+        Self { member, ..source }
     }
 }
 

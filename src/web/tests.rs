@@ -146,6 +146,7 @@ macro_rules! get {
 }
 
 mod access;
+mod actions;
 mod events;
 mod groups;
 mod probes;

@@ -14,9 +14,9 @@ pub(super) const TREND_MS: i64 = 60_000;
 pub(super) const TREND_LEAST_MS: i64 = 8_000;
 /// Reads that are further apart do not date a commit well enough for a rate.
 const MAX_READ_GAP_MS: i64 = 10_000;
-/// An owner that has lag and has not committed for this long counts as stopped: 1.5 times the default
-/// `auto.commit.interval.ms`.
-const OVERDUE_MS: i64 = 90_000;
+/// An owner that has lag counts as stopped once it has not committed for twice its usual interval, within these bounds. The
+/// upper one, 1.5 times the longest default of `auto.commit.interval.ms`, also applies until an interval is known.
+const OVERDUE_MS: (i64, i64) = (10_000, 90_000);
 
 /// The commits seen of each partition that another process owns.
 #[derive(Default)]
@@ -37,6 +37,10 @@ struct Followed {
     as_of: Option<i64>,
     /// Readings that directly followed a commit: the start of the measured span, its next start, and its end.
     span: Option<[Reading; 3]>,
+    /// When the last commit was seen.
+    committed_at: Option<i64>,
+    /// The last two intervals between commits.
+    intervals: [Option<i64>; 2],
 }
 
 impl Commits {
@@ -48,8 +52,7 @@ impl Commits {
             for (number, partition) in partitions.iter_mut().filter(|(_, it)| it.is_elsewhere()) {
                 let Some((committed, lag)) = partition.committed.zip(partition.lag) else { continue };
                 let (key, last) = ((topic.clone(), *number), Reading { at, committed, lag });
-                let mut followed =
-                    before.remove(&key).unwrap_or(Followed { first_read: at, last, as_of: None, span: None });
+                let mut followed = before.remove(&key).unwrap_or_else(|| Followed::new(last));
                 followed.read(last);
                 followed.describe(partition, group.at);
                 self.0.insert(key, followed);
@@ -59,9 +62,21 @@ impl Commits {
 }
 
 impl Followed {
+    fn new(last: Reading) -> Self {
+        Self { first_read: last.at, last, as_of: None, span: None, committed_at: None, intervals: [None; 2] }
+    }
+
+    fn patience(&self) -> i64 {
+        let (least, most) = OVERDUE_MS;
+        self.intervals[0].max(self.intervals[1]).map_or(most, |usual| (2 * usual).clamp(least, most))
+    }
+
     fn read(&mut self, now: Reading) {
         let before = std::mem::replace(&mut self.last, now);
         let is_current = now.committed != before.committed || now.lag == 0;
+        if now.committed != before.committed {
+            self.intervals = [self.committed_at.replace(now.at).map(|at| now.at - at), self.intervals[0]];
+        }
         if is_current {
             self.as_of = Some(if now.lag == 0 { now.at } else { before.at });
         }
@@ -76,7 +91,7 @@ impl Followed {
 
     fn describe(&self, partition: &mut Partition, now: i64) {
         partition.age = self.as_of.map(|at| (now - at).max(0) / 1000);
-        if self.last.at - self.as_of.unwrap_or(self.first_read) >= OVERDUE_MS {
+        if self.last.at - self.as_of.unwrap_or(self.first_read) >= self.patience() {
             // the trend of the plain samples is right for an owner that has stopped
             partition.rate = Some(0.0);
             return;

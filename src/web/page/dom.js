@@ -71,6 +71,9 @@ const ROUGH = new Intl.NumberFormat(undefined, { notation: 'compact', maximumFra
 export const count = number => number === undefined ? '–' : WHOLE.format(number);
 export const short = number => number === undefined ? '–' : Math.abs(number) < 10000 ? WHOLE.format(number) : SHORT.format(number);
 
+/** Like `short`, with a decimal for small numbers. */
+export const fine = number => number === null ? '–' : number < 10 ? number.toLocaleString(undefined, { maximumFractionDigits: 1 }) : short(number);
+
 /** One notation for all labels of an axis that ends at `most`. */
 export const scale = most => (most < 10000 ? WHOLE : SHORT).format;
 

@@ -4,7 +4,10 @@ import { joined } from './dom.js';
 
 /** Groups by key. Nested Maps make names such as `__proto__` safe. */
 export const groups = new Map();
-/** By group, rows of: time, the group's lag, records and bytes a second here, lag here, the group's records a second. */
+/**
+ * By group, rows of: time, the group's lag, records and bytes a second here, lag here, the group's records a second, and of this
+ * process the mean call in ms, and errors, dead letters and skipped records a second.
+ */
 export const samples = new Map();
 
 /** The connection: its state (`connecting`, `live`, `lost` or `ended`) and since when, the clock skew, and the last event's time. */
@@ -51,7 +54,8 @@ function listen() {
     merge(groups, patch);
     for (const [key, row] of Object.entries(rows)) {
       const totals = groups.get(key)?.get('totals');
-      add(key, withShares(row, [totals?.get('lag_here'), totals?.get('records_elsewhere') ?? null]));
+      const handlers = ['call', 'errors', 'dead_letters', 'skipped'].map(name => totals?.get(name) ?? null);
+      add(key, completed(row, [totals?.get('lag_here'), totals?.get('records_elsewhere') ?? null], handlers));
     }
     heard();
   });
@@ -101,12 +105,12 @@ async function remember() {
   for (const key of groups.keys()) {
     const before = await history({ group: key });
     if (!before) continue;
-    samples.set(key, joined(before.totals.map((row, index) => withShares(row, before.shares[index])), samples.get(key) ?? []));
+    samples.set(key, joined(before.totals.map((row, index) => completed(row, before.shares[index], before.handlers[index])), samples.get(key) ?? []));
   }
   tell();
 }
 
-const withShares = (row, [lagHere, elsewhere]) => [...row, lagHere, elsewhere === null ? null : row[2] + elsewhere];
+const completed = (row, [lagHere, elsewhere], handlers) => [...row, lagHere, elsewhere === null ? null : row[2] + elsewhere, ...handlers];
 
 function add(key, row) {
   const rows = samples.get(key) ?? [];
@@ -115,11 +119,13 @@ function add(key, row) {
   samples.set(key, rows.slice(-MOST_SAMPLES));
 }
 
+/** The URL of a route. fetch rejects a relative one if the page's own URL has credentials. */
+export const route = (name, query) => new URL(`${name}?${new URLSearchParams(query)}`, location.origin + location.pathname);
+
 /** Fetches history from the server; null on failure. */
 export async function history(query) {
   try {
-    // fetch rejects a relative URL if the page's own URL has credentials
-    const answer = await fetch(`${location.origin}${location.pathname}history?${new URLSearchParams(query)}`);
+    const answer = await fetch(route('history', query));
     return answer.ok ? await answer.json() : null;
   } catch {
     return null;

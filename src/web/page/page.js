@@ -1,6 +1,7 @@
 // The entry point: group selection, summary tiles, the attention list, the theme and the connection status.
 
-import { ageOf, byId, bytes, clock, count, el, isElsewhere, keep, linkTo, short, span, text, trend } from './dom.js';
+import { drawActions, startActions } from './actions.js';
+import { ageOf, byId, bytes, clock, count, el, fine, isElsewhere, keep, linkTo, short, span, text, trend } from './dom.js';
 import { follow, groups, link, now, samples } from './live.js';
 import { drawDetail, drawPartitions, select, startPartitions } from './partitions.js';
 import { drawPlots, startPlots } from './plots.js';
@@ -36,6 +37,7 @@ function draw(all = true) {
     return drawMembers(now);
   }
   drawTiles(now);
+  drawActions(now);
   drawPartitions(now);
   drawPlots(now);
   drawLists(now);
@@ -143,7 +145,7 @@ function drawTiles({ group, members, partitions }) {
 }
 
 /** Lists current problems, the worst first. */
-function drawAttention({ group, members, partitions }) {
+function drawAttention({ group, members, partitions, samples }) {
   const all = [];
   const add = (is, words, to) => all.push({ is, words, to });
   if (!group.has('ended')) {
@@ -166,6 +168,10 @@ function drawAttention({ group, members, partitions }) {
       if (writer?.has('error') && writer.get('unstored_records')) add('warn', `The writer of ${id} has unstored records: ${writer.get('error')}`, '#actors');
       if (member.get('error')) add('warn', `${id}: ${member.get('error')}`, '#members');
     }
+    for (const words of givenUp(group, samples)) add('warn', words, '#handlers');
+    for (const topic of group.get('missing')) {
+      if (!group.get('why').some(why => why.includes(topic))) add('warn', `The topic ${topic} does not exist, or an ACL hides it`);
+    }
     for (const unread of group.get('unread')) add('warn', `Part of the group could not be read: ${unread}`);
     if (group.get('at') - group.get('read') > 45000) add('warn', `Data on other members is from ${clock(group.get('read'))}: the group cannot be read`);
     for (const state of Object.keys(SAYS)) {
@@ -182,21 +188,32 @@ function drawAttention({ group, members, partitions }) {
     const words = group.has('ended') ? 'All consumers in this process have shut down.' : `No problems: all partitions are ${active}, no handler is stuck, and all local sessions are connected.`;
     all.push({ is: 'good', words });
   }
-  keep(byId('attention'), all, it => it.is + it.words.replace(/\d+ (s|min).*/, ''), it => el('li', { 'data-is': it.is }, it.to ? el('a', { href: it.to }) : el('span')), (child, it) => {
+  keep(byId('attention'), all, it => it.is + it.words.replace(/(\d+ (s|min)|in the last minute).*/, ''), it => el('li', { 'data-is': it.is }, it.to ? el('a', { href: it.to }) : el('span')), (child, it) => {
     text(child.firstElementChild, it.words);
     if (it.to) child.firstElementChild.setAttribute('href', it.to);
+  });
+}
+
+/** The rate and the last cause of the records that were dead-lettered or skipped in the last minute. */
+function givenUp(group, samples) {
+  const rows = samples.filter(row => row[0] > group.get('at') - 60000);
+  return [[8, 'dead-lettered'], [9, 'skipped']].flatMap(([index, verb]) => {
+    const rate = rows.reduce((sum, row) => sum + row[index], 0) / rows.length;
+    const amount = rate < 0.1 ? 'under 0.1' : fine(rate);
+    return rate > 0 ? [`Records were ${verb} in the last minute, ${amount} per second. The last cause: ${group.get('given_up')?.get('why')}`] : [];
   });
 }
 
 /** The message for each partition state, the worst first. */
 const SAYS = {
   stuck: name => `The handler of ${name} is stuck`, failed: name => `${name} has failed and is stopped`, unreadable: name => `${name} has an unreadable record`,
-  blocked: name => `${name} is waiting for a write`, suspended: name => `${name} is suspended: the lease has expired`,
+  blocked: name => `${name} is waiting for a write`, stalled: name => `${name} makes no progress`,
+  suspended: name => `${name} is suspended: the lease has expired`,
   unowned: name => `${name} has no owner`, waiting: name => `${name} is waiting to be fetched`, paused: name => `${name} is paused`,
   retrying: name => `${name} is retrying the record`, rebalancing: name => `${name} is rebalancing`,
 };
 /** The states that are errors; the others are warnings. */
-const BAD = ['stuck', 'failed', 'unreadable', 'blocked', 'suspended', 'unowned'];
+const BAD = ['stuck', 'failed', 'unreadable', 'blocked', 'stalled', 'suspended', 'unowned'];
 
 function describe({ topic, number, it }, state) {
   const at = it.get('stands_at') === undefined ? '' : ` at offset ${it.get('stands_at')}`;
@@ -246,6 +263,7 @@ function goTo() {
 startTheme();
 startPartitions();
 startPlots();
+startActions(drawAgain);
 startLists(() => draw());
 byId('group').addEventListener('change', event => {
   shown = event.target.value;

@@ -1,5 +1,6 @@
 // The partition map, coloured by owner or lag, and the details of the selected partition.
 
+import { drawPause } from './actions.js';
 import { ageOf, byId, chip, clock, count, el, joined, keep, lagOf, letter, linkTo, look, short, span, text, tiny, trend } from './dom.js';
 import { history, now } from './live.js';
 import { Plot } from './plots.js';
@@ -184,7 +185,7 @@ export function drawDetail() {
   const name = JSON.stringify([topic, number]);
   if (panel.dataset.of !== name) {
     panel.dataset.of = name;
-    panel.replaceChildren(el('h3', { id: 'detail-title' }, `${topic} ${number}`), el('dl', {}), el('div', { class: 'plot small' }));
+    panel.replaceChildren(el('h3', { id: 'detail-title' }, `${topic} ${number}`), el('dl', {}), el('div', { class: 'buttons' }), el('div', { class: 'plot small' }));
     plot.place(panel.lastElementChild);
   }
   const at = view.group.get('at');
@@ -196,6 +197,7 @@ export function drawDetail() {
     dd.like = value + mark;
     dd.replaceChildren(...[mark !== undefined && chip(mark, value), el('span', {}, value)].filter(Boolean));
   });
+  drawPause(panel.children[2], view.group, of);
   plot.draw([{ rows, index: 1, name: 'lag' }], short);
 }
 

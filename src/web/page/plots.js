@@ -1,6 +1,6 @@
 // Plots over time, as SVG: one or more lines, axes, a cursor by pointer or arrow keys, marks of rebalances.
 
-import { ageOf, byId, clock, el, isElsewhere, reasons, scale, short, span, svg, text } from './dom.js';
+import { ageOf, byId, clock, el, fine, isElsewhere, reasons, scale, short, span, svg, text } from './dom.js';
 
 const HEIGHT = 200;
 const HEIGHT_SHORT = 120;
@@ -33,7 +33,7 @@ export class Plot {
     parent.replaceChildren(this.root, this.read);
   }
 
-  /** Lines `{rows, index, name}` of rows that begin with a time (a value after the first line's may be null); `format` writes a value; `marks` are `{at, words}`. */
+  /** Lines `{rows, index, name}` of rows that begin with a time (a value may be null); `format` writes a value; `marks` are `{at, words}`. */
   draw(lines, format, marks = []) {
     Object.assign(this, { lines, format, marks });
     this.paint();
@@ -147,10 +147,16 @@ function nice(most) {
 
 const lag = new Plot({ name: 'Lag' });
 const rate = new Plot({ name: 'Throughput' });
+const calls = new Plot({ name: 'Handler time', short: true });
+const errors = new Plot({ name: 'Errors', short: true });
+const letters = new Plot({ name: 'Dead letters', short: true });
 
 export function startPlots() {
   lag.place(byId('plot-lag'));
   rate.place(byId('plot-rate'));
+  calls.place(byId('plot-calls'));
+  errors.place(byId('plot-errors'));
+  letters.place(byId('plot-letters'));
 }
 
 export function drawPlots({ group, partitions, samples }) {
@@ -159,7 +165,11 @@ export function drawPlots({ group, partitions, samples }) {
   const lines = (...both) => both.slice(0, isShared ? 2 : 1).map(([index, name]) => ({ rows: samples, index, name }));
   lag.draw(lines([4, 'lag here'], [1, 'group lag at most']), short, marks);
   rate.draw(lines([2, 'records per second here'], [5, 'in the group about']), short, marks);
-  for (const key of document.querySelectorAll('.key .n1')) key.hidden = !isShared;
+  const line = (index, name) => ({ rows: samples, index, name });
+  calls.draw([line(6, 'ms per call')], fine, marks);
+  errors.draw([line(7, 'errors per second')], fine, marks);
+  letters.draw([line(8, 'dead letters per second'), line(9, 'skipped per second')], fine, marks);
+  for (const key of document.querySelectorAll('#flow .key .n1')) key.hidden = !isShared;
   const known = partitions.map(of => of.it).filter(it => it.has('lag'));
   const age = all => (all.length ? `, ${ageOf(all)}` : '');
   text(byId('age-here'), age(known.filter(it => it.has('acked'))));

@@ -183,7 +183,33 @@ pub(in crate::web) struct Broker {
     bytes: u64,
 }
 
+/// What a member has done since it started.
+#[derive(Default, Clone, Copy)]
+pub(in crate::web) struct Counts {
+    pub(in crate::web) records: u64,
+    pub(in crate::web) bytes: u64,
+    pub(in crate::web) calls: u64,
+    /// The total duration of the calls in seconds.
+    pub(in crate::web) took: f64,
+    pub(in crate::web) errors: u64,
+    pub(in crate::web) dead_letters: u64,
+    pub(in crate::web) skipped: u64,
+}
+
 impl Member {
+    pub(in crate::web) fn counts(&self) -> Counts {
+        let (streams, handlers) = (self.streams.values(), self.streams.values().flat_map(|it| &it.handler));
+        Counts {
+            records: self.records,
+            bytes: self.bytes,
+            calls: handlers.clone().map(|it| it.calls).sum(),
+            took: handlers.clone().map(|it| it.took).sum(),
+            errors: handlers.map(|it| it.errors).sum(),
+            dead_letters: streams.clone().map(|it| it.dead_letters).sum(),
+            skipped: streams.map(|it| it.skipped).sum(),
+        }
+    }
+
     pub(super) fn of(status: &StatusSnapshot, handlers: &[HandlerStatus]) -> Self {
         let commits = status.commits.clone().unwrap_or_default();
         Self {

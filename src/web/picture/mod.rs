@@ -10,7 +10,7 @@ use kafka_troupe_proto::schemas::group::total_lag;
 use serde::Serialize;
 
 use super::source::Observation;
-pub(super) use member::Member;
+pub(super) use member::{Counts, Member};
 pub(super) use partition::Partition;
 pub(super) use problems::{Problems, Reported, problems};
 
@@ -63,6 +63,11 @@ pub(super) struct Group {
     pub(super) read: Option<i64>,
     /// The errors of the group view.
     pub(super) unread: Vec<String>,
+    /// The topics that members of this process name and do not find.
+    pub(super) missing: Vec<String>,
+    /// The last record that a member of this process has skipped or dead-lettered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) given_up: Option<GivenUp>,
     pub(super) members: BTreeMap<String, Member>,
     pub(super) topics: BTreeMap<String, BTreeMap<i32, Partition>>,
     /// Partitions that are not shown.
@@ -72,6 +77,13 @@ pub(super) struct Group {
     pub(super) changes: BTreeMap<String, Change>,
     pub(super) errors: BTreeMap<String, Problem>,
     pub(super) totals: Totals,
+}
+
+/// A record that was skipped or dead-lettered.
+#[derive(Serialize, Clone, PartialEq, Debug)]
+pub(super) struct GivenUp {
+    at: i64,
+    why: String,
 }
 
 /// Sums over the group.
@@ -88,6 +100,15 @@ pub(super) struct Totals {
     pub(super) records: f64,
     /// Bytes delivered by this process's members each second.
     pub(super) bytes: f64,
+    /// The mean duration in milliseconds of the handler calls that have ended in this process since the last sample.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) call: Option<f64>,
+    /// Failed attempts in this process each second.
+    pub(super) errors: f64,
+    /// Dead letters of this process each second.
+    pub(super) dead_letters: f64,
+    /// Records that this process skips each second.
+    pub(super) skipped: f64,
 }
 
 /// What one rebalance of a member of this process did.
@@ -185,6 +206,8 @@ impl Group {
             self.members.insert(status.consumer_id.clone(), Member { since, membership, writer, ..member });
             partition::add_own(&mut self.topics, status);
             self.note_rebalances(status);
+            self.note_given_up(status);
+            add_new(&mut self.missing, its.map_or(&[], |it| &it.missing_topics));
         }
         partition::add_delays(&mut self.topics, details, status.taken_ms);
         partition::add_ages(&mut self.topics, details, at - status.taken_ms);
@@ -219,6 +242,14 @@ impl Group {
             room -= partitions.len();
         }
         self.topics.retain(|_, partitions| !partitions.is_empty());
+    }
+
+    fn note_given_up(&mut self, status: &crate::StatusSnapshot) {
+        for last in status.streams.iter().flat_map(|it| it.last_skipped.iter().chain(&it.last_dead_letter)) {
+            if self.given_up.as_ref().is_none_or(|it| it.at < last.at_ms) {
+                self.given_up = Some(GivenUp { at: last.at_ms, why: last.why.clone() });
+            }
+        }
     }
 
     fn note_rebalances(&mut self, status: &crate::StatusSnapshot) {

@@ -46,9 +46,12 @@ pub(in crate::web) struct Partition {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) trend: Option<f64>,
     /// `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked` (by a write),
-    /// `rebalancing`, `suspended` or `delayed` (until a retry is due); empty if the partition is active.
+    /// `stalled` (for any other reason), `rebalancing`, `suspended` or `delayed` (until a retry is due); empty if the partition is active.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(in crate::web) state: &'static str,
+    /// Whether the partition itself is paused, whatever its state.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::web) paused: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(in crate::web) why: String,
     /// The offset at which progress has stopped, if it has.
@@ -155,9 +158,10 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
         note(&it.topic, it.partition, "stuck", "", Some((it.offset, it.since_ms)));
     }
     for it in &status.retried {
-        // the snapshot also reports unstored output and a wait for the decoder as retries
+        // the snapshot also reports unstored output and other waits as retries
         let state = match it.is_stuck {
-            true if it.attempts == 0 || it.why.starts_with("its output is not stored") => "blocked",
+            true if it.why.starts_with("its output is not stored") => "blocked",
+            true if it.attempts == 0 => "stalled",
             true => "stuck",
             false => "retrying",
         };
@@ -182,6 +186,7 @@ fn own(status: &StatusSnapshot, owned: &OwnedPartition, known: &Partition) -> Pa
         thread: owned.thread.clone(),
         since: Some(owned.owned_since_ms),
         acked: Some(owned.acked),
+        paused: owned.halted.iter().any(|reason| reason == "paused"),
         committed: owned.committed.or(known.committed),
         end: owned.high_watermark.or(known.end),
         lag: owned.lag.or(known.lag),

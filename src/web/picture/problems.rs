@@ -47,6 +47,10 @@ fn last_errors(status: &StatusSnapshot, note: &mut impl FnMut(String, &str, bool
     }
     for stream in &status.streams {
         note(format!("stream {}", stream.name), &stream.last_error, !stream.unreadable.is_empty());
+        for (what, last) in [("skipped", &stream.last_skipped), ("dead-lettered", &stream.last_dead_letter)] {
+            let why = last.as_ref().map_or("", |it| &it.why);
+            note(format!("stream {}, {what} records", stream.name), why, false);
+        }
     }
     if let Some(commits) = &status.commits {
         note("commits".into(), &commits.last_error, !commits.failing.is_empty());
@@ -69,7 +73,8 @@ fn partitions(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
         note(format!("{} {}, handler", it.topic, it.partition), &text);
     }
     for it in &status.retried {
-        let text = format!("retrying offset {}: {}", it.offset, it.why);
+        let verb = if it.attempts == 0 { "waiting at" } else { "retrying" };
+        let text = format!("{verb} offset {}: {}", it.offset, it.why);
         note(format!("{} {}, handler", it.topic, it.partition), &text);
     }
     for it in &status.stuck {

@@ -165,7 +165,8 @@ impl Browser {
             let message = &message["message"];
             if message["method"] == "Network.requestWillBeSent" {
                 let url = message["params"]["request"]["url"].as_str().unwrap_or_default();
-                assert!(url.starts_with("http://127.0.0.1:"), "a request to {url}");
+                let host = url::Url::parse(url).ok().and_then(|it| it.host_str().map(str::to_owned));
+                assert_eq!(host.as_deref(), Some("127.0.0.1"), "a request to {url}");
                 requests += 1;
             }
         }
@@ -178,11 +179,19 @@ impl Browser {
         }
     }
 
-    /// Closes the browser, and then stops its server.
-    pub async fn end(self, server: Server) {
+    /// Drops the console's messages so far, after a request that was meant to fail.
+    pub async fn forget_log(&self) {
+        self.log("browser").await;
+    }
+
+    pub async fn close(self) {
         // closing fails if the browser has already exited
         let _ = self.client.clone().close().await;
-        drop(self);
+    }
+
+    /// Closes the browser, and then stops its server.
+    pub async fn end(self, server: Server) {
+        self.close().await;
         server.stop().await;
     }
 }

@@ -3,10 +3,12 @@
 //! - [`walks`]: common tasks by keyboard, on large and small screens, with synthetic groups.
 //! - [`served`]: path prefixes, proxies, and servers and systems that stop.
 //! - [`rebalance`]: a member joins a group on a real cluster.
+//! - [`actions`]: an operator clears bad records on a real cluster, in the page and by the log's command.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
 //!
 //! Screenshots are saved in `target/dashboard`.
 
+mod actions;
 mod browser;
 mod fixture;
 mod rebalance;

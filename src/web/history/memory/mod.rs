@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde_json::{Value, json};
 
 use super::commits::{Commits, TREND_LEAST_MS, TREND_MS, round};
-use crate::web::picture::{Change, Group, Partition, Problem, Problems, Rebalance, Reported, Totals};
+use crate::web::picture::{Change, Counts, Group, Partition, Problem, Problems, Rebalance, Reported, Totals};
 
 /// Half an hour of totals.
 const TOTALS: usize = 900;
@@ -29,8 +29,8 @@ pub(super) struct Memory {
     /// Aligned with the end of `times`; shorter for a partition that appeared later.
     lags: BTreeMap<(String, i32), VecDeque<i64>>,
     commits: Commits,
-    /// Records and bytes by member, and when they were counted.
-    counted: BTreeMap<String, (u64, u64)>,
+    /// The counts of each member, and when they were taken.
+    counted: BTreeMap<String, Counts>,
     counted_at: Option<i64>,
     /// Includes former members, so that a member that rejoins keeps its letter and colour.
     marks: BTreeMap<String, usize>,
@@ -112,16 +112,23 @@ impl Memory {
     fn note_rates(&mut self, group: &mut Group) {
         let before = self.counted_at.replace(group.at);
         let seconds = before.map_or(0.0, |before| (group.at - before) as f64 / 1e3);
-        let mut counted = BTreeMap::new();
+        let (mut counted, mut calls, mut took, totals) = (BTreeMap::new(), 0, 0.0, &mut group.totals);
         for (id, member) in group.members.iter_mut().filter(|(_, member)| member.here) {
-            counted.insert(id.clone(), (member.records, member.bytes));
-            let Some((records, bytes)) = self.counted.get(id).filter(|_| seconds > 0.0) else { continue };
+            let now = member.counts();
+            counted.insert(id.clone(), now);
+            let Some(before) = self.counted.get(id).filter(|_| seconds > 0.0) else { continue };
             // a restarted member counts from 0
-            let each = |now: u64, before: u64| round(now.saturating_sub(before) as f64 / seconds);
-            member.rate = each(member.records, *records);
-            group.totals.records += member.rate;
-            group.totals.bytes += each(member.bytes, *bytes);
+            let each = |of: fn(&Counts) -> u64| round(of(&now).saturating_sub(of(before)) as f64 / seconds);
+            member.rate = each(|it| it.records);
+            totals.records += member.rate;
+            totals.bytes += each(|it| it.bytes);
+            totals.errors += each(|it| it.errors);
+            totals.dead_letters += each(|it| it.dead_letters);
+            totals.skipped += each(|it| it.skipped);
+            calls += now.calls.saturating_sub(before.calls);
+            took += (now.took - before.took).max(0.0);
         }
+        totals.call = (calls > 0).then(|| round(took * 1e3 / calls as f64));
         self.counted = counted;
     }
 
@@ -208,11 +215,13 @@ impl Memory {
     }
 
     /// `totals`: rows of time, the group's lag, and this process's records and bytes a second. `shares`: for each row,
-    /// this process's lag and the other processes' records a second.
+    /// this process's lag and the other processes' records a second. `handlers`: for each row, the mean call in
+    /// milliseconds, and the errors, dead letters and skipped records a second.
     pub(super) fn totals(&self) -> Value {
         let rows = self.totals.iter().map(|(at, it)| (row(*at, it), (it.lag_here, it.records_elsewhere)));
         let (totals, shares): (Vec<_>, Vec<_>) = rows.unzip();
-        json!({ "totals": totals, "shares": shares })
+        let handlers = self.totals.iter().map(|(_, it)| (it.call, it.errors, it.dead_letters, it.skipped));
+        json!({ "totals": totals, "shares": shares, "handlers": Vec::from_iter(handlers) })
     }
 
     /// Rows of time and lag.

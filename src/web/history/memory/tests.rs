@@ -176,4 +176,5 @@ fn a_member_elsewhere_that_stops_committing_is_shown_as_falling_behind() {
     let groups: Vec<_> = (0..=60).map(|turn| elsewhere(&mut memory, turn * 2, 320 * turn.min(10))).collect();
     let shown = |turn: usize| (groups[turn].topics["t"][&0].trend, groups[turn].totals.records_elsewhere);
     assert_eq!([shown(10), shown(60)], [(Some(-70.0), Some(160.0)), (Some(90.0), Some(0.0))]);
+    assert_eq!(shown(15).1, Some(0.0), "an owner that committed every 2 s has stopped after 10 s");
 }

@@ -1,0 +1,136 @@
+//! Who may act, and what the routes of actions answer.
+
+use super::*;
+use crate::testkit::{TestCluster, TestRecord};
+use crate::{ConsumerHandle, FailurePolicy, Record, Subscription};
+
+const ACT: (&str, &str) = ("authorization", "Bearer act");
+const PLACE: &str = "topic=orders&partition=0";
+
+/// Starts a member of `group` that stops at each record.
+async fn stopping(cluster: &TestCluster, group: &str) -> ConsumerHandle {
+    let config = cluster.config(group).property("heartbeat.interval.ms", "100").build().unwrap();
+    let orders = Subscription::topic("orders").on_failure(FailurePolicy::retry(0));
+    let fail = async |_: Record| Err("no such <b>customer</b>");
+    cluster.builder(config).subscription(orders.handle_async(fail)).start().await.unwrap()
+}
+
+async fn stopped_at(member: &ConsumerHandle, offset: i64) {
+    let is_stopped = async || member.status().await.unwrap().halted.iter().any(|it| it.offset == offset);
+    troupe_cluster::until_async("the partition is stopped", is_stopped).await;
+}
+
+async fn send(server: Server, dashboard: &Dashboard, line: &str, headers: &[(&str, &str)]) -> (u16, Value) {
+    let (method, path) = line.split_once(' ').unwrap();
+    let request = test::TestRequest::default().method(method.parse().unwrap()).uri(&format!("/t/{path}"));
+    let request = headers.iter().fold(request, |request, header| request.insert_header(*header));
+    let response = test::call_service(&app!(server, "/t", dashboard), request.to_request()).await;
+    assert!(!header(&response, "www-authenticate").contains("Basic") || !path.starts_with("actions"));
+    (response.status().as_u16(), serde_json::from_slice(&test::read_body(response).await).unwrap_or_default())
+}
+
+async fn only_the_action_token_from_the_same_origin_acts_or_sees_a_record(server: Server) {
+    let cluster = TestCluster::without_zookeeper(1).topic("orders", 1);
+    cluster.produce("orders", "secret");
+    let member = stopping(&cluster, "g").await;
+    stopped_at(&member, 0).await;
+    let (skip, preview) =
+        (format!("POST actions/skip?{PLACE}&offset=0"), format!("GET actions/record?{PLACE}&offset=0"));
+    let released = Dashboard::new([member.clone()]);
+    let dashboard = released.clone().with_token("read").unwrap().with_actions("act").unwrap();
+    let host = ("host", "ops.test:8080");
+    for line in [&skip, &preview] {
+        assert_eq!(send(server, &released, line, &[ACT]).await.0, 404, "actions are off by default");
+        // the last is the action token as a password, which a browser would repeat for other sites
+        for token in ["", "Basic dTpyZWFk", "Basic dTphY3Q="] {
+            assert_eq!(send(server, &dashboard, line, &[("authorization", token)]).await.0, 401, "{token}");
+        }
+        for token in ["Bearer read", "Bearer ac"] {
+            assert_eq!(send(server, &dashboard, line, &[("authorization", token)]).await.0, 403, "{token}");
+        }
+        for other in [
+            ("origin", "http://other.test:8080"),
+            ("origin", "http://ops.test:8081"),
+            ("origin", "null"),
+            ("sec-fetch-site", "same-site"),
+            ("sec-fetch-site", "cross-site"),
+        ] {
+            assert_eq!(send(server, &dashboard, line, &[ACT, host, other]).await.0, 403, "{other:?}");
+        }
+        let local = dashboard.clone().with_allowed_hosts(["localhost"]).unwrap();
+        assert_eq!(send(server, &local, line, &[ACT, host]).await.0, 403);
+    }
+    assert_ne!(
+        send(server, &dashboard, &skip.replace("POST", "GET"), &[("authorization", "Bearer read")]).await.0,
+        200
+    );
+    assert_eq!(send(server, &dashboard, "GET status", &[ACT]).await.0, 401, "each token has its own routes");
+    assert_eq!(member.status().await.unwrap().actions.len(), 0, "no request has reached the member");
+    let own = [ACT, host, ("origin", "http://ops.test:8080")];
+    assert_eq!(send(server, &dashboard, &preview, &own).await.1["value"]["text"], "secret");
+    assert_eq!(send(server, &dashboard, &skip, &own).await.0, 200);
+    assert!(dashboard.clone().with_token("act").is_err() && dashboard.with_actions(" read").is_err());
+    member.shutdown().await;
+}
+
+async fn a_preview_is_bounded_text_and_each_refusal_says_what_to_do(server: Server) {
+    let cluster = TestCluster::without_zookeeper(1).topic("orders", 1);
+    let value = [b"<i>\xff\x00\n", "\u{202e}ü".as_bytes(), &[b'x'; 5_000]].concat();
+    cluster.produce("orders", TestRecord::value(value).key("k"));
+    let (owner, other_group) = (stopping(&cluster, "g").await, stopping(&cluster, "h").await);
+    stopped_at(&owner, 0).await;
+    stopped_at(&other_group, 0).await;
+    let spare = stopping(&cluster, "g").await;
+    let of = |members: &[&ConsumerHandle]| {
+        Dashboard::new(members.iter().copied().cloned()).with_actions("act").unwrap()
+    };
+    let (both, elsewhere) = (of(&[&owner, &other_group, &spare]), of(&[&spare]));
+
+    let (_, shown) =
+        send(server, &both, &format!("GET actions/record?group=g&{PLACE}&offset=0"), &[ACT]).await;
+    let text = shown["value"]["text"].as_str().unwrap();
+    assert!(text.starts_with("<i>\\xff\\0\n\\u{202e}üxx") && text.len() < 2_100, "{text}");
+    assert_eq!((&shown["value"]["bytes"], &shown["value"]["cut"]), (&5_011.into(), &true.into()));
+    assert_eq!((&shown["key"]["text"], &shown["why"]), (&"k".into(), &"no such <b>customer</b>".into()));
+
+    let owner_id = owner.status().await.unwrap().membership.unwrap().member_id.unwrap();
+    for (dashboard, query, status, words) in [
+        (&both, format!("{PLACE}&offset=0"), 400, "add `group`"),
+        (&both, format!("group=g&{PLACE}"), 400, "`offset` must be"),
+        (&both, format!("group=g&{PLACE}&offset={}", i64::MAX), 400, "`offset` must be"),
+        (&both, format!("group=g&{PLACE}&ofset=0"), 400, "unknown field `ofset`"),
+        (&both, format!("group=x&{PLACE}&offset=0"), 404, "check `group`"),
+        (&both, "group=g&topic=odrers&partition=0&offset=0".to_owned(), 409, "does not read odrers-0"),
+        (&both, format!("group=g&{PLACE}&offset=1"), 409, "does not hold up"),
+        (&elsewhere, format!("{PLACE}&offset=0"), 409, &format!("orders-0 is owned by {owner_id}")),
+    ] {
+        let answer = async || {
+            let (found, body) = send(server, dashboard, &format!("POST actions/skip?{query}"), &[ACT]).await;
+            let is_expected = found == status && body["error"].as_str().is_some_and(|it| it.contains(words));
+            // the group names no owners until the spare member has joined
+            assert!(
+                is_expected || body["error"].as_str().is_some_and(|it| it.contains("between two")),
+                "{query}: {body}"
+            );
+            is_expected
+        };
+        troupe_cluster::until_async(words, answer).await;
+    }
+    assert_eq!(
+        send(server, &both, &format!("POST actions/skip?group=h&{PLACE}&offset=0"), &[ACT]).await.0,
+        200
+    );
+    let metrics = test::read_body(get!(app!(server, "", both), "/metrics")).await;
+    let metrics = String::from_utf8_lossy(&metrics);
+    let done = Vec::from_iter(metrics.lines().filter(|it| it.contains(r#"outcome="done""#)));
+    assert!(matches!(done[..], [line] if line.contains(r#"group="h""#) && line.ends_with(" 1")), "{done:?}");
+    assert_eq!(owner.status().await.unwrap().halted.len(), 1);
+    for member in [owner, other_group, spare] {
+        member.shutdown().await;
+    }
+}
+
+on_both_servers!(
+    only_the_action_token_from_the_same_origin_acts_or_sees_a_record,
+    a_preview_is_bounded_text_and_each_refusal_says_what_to_do,
+);
