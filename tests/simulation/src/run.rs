@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use kafka_troupe_actors::testkit::clock::on_paused_clock;
 use tokio::time::{Instant, sleep};
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::{Layer, Registry};
 
@@ -143,7 +143,10 @@ fn read_logs(
         let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false);
         lines.with_timer(trace.clone()).with_writer(move || trace.clone())
     });
-    tracing::subscriber::set_default(tracing_subscriber::registry().with(checks).with(lines).with(level))
+    // the checks need every abort, and a repeated one is logged at `debug`
+    let transactor = "kafka_troupe_actors::actors::offset_committer::transactor::offsets";
+    let levels = Targets::new().with_default(level).with_target(transactor, LevelFilter::DEBUG);
+    tracing::subscriber::set_default(tracing_subscriber::registry().with(checks).with(lines).with(levels))
 }
 
 /// Injects faults, waits for recovery and shuts all members down. Returns the first failure.

@@ -194,15 +194,24 @@ fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
     assert_eq!(unmet_pairs(&met), []);
 }
 
-/// If a change of timing loses a pair, `cargo sim --from 120000005000` prints the choices of further seeds.
+/// If a change of timing loses a pair, `cargo sim --from 120000020000` prints the choices of further seeds.
 #[test]
 fn fixed_combinations_pass_and_meet_every_supported_pair() {
     assert_all_pairs_meet([
         7069, 7071, 7076, 7077, 7162, 7176, 7186, 7255, 7266, 7331, 7355, 7357, 7379, 7501, 7567, 7591, 7608,
         7609, 7629, 7669, 7711, 7764, 7765, 7803, 7848, 7879, 7897, 7916, 7931, 9038, 9053, 9087, 9137, 9141,
         9164, 9166, 9268, 9286, 9310, 9371, 9408, 9412, 9444, 9466, 9469, 9474, 10028, 10431, 10743, 10840,
-        11537, 11569, 11598,
+        11537, 11569, 11598, 20165, 20193, 20390, 20394, 20420, 20599, 20639, 20669, 20683, 20691, 20714,
+        20752,
     ]);
+}
+
+/// Each restart of a failing actor chooses another start offset, or a loop stops pulling several partitions.
+#[test]
+fn neither_new_start_offsets_nor_the_turns_of_an_idle_stream_hide_a_stall() {
+    for seed in [20070, 20709, 20307] {
+        check(COMBINATION_SEEDS + seed);
+    }
 }
 
 /// An actor panics while its output is unstored, or retention has deleted its start offset.
@@ -276,7 +285,7 @@ fn many_more_seeds_pass() {
 #[test]
 #[ignore = "long run"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + 5_000;
+    let first = troupe_audit::seed(1_000) + 20_000;
     // one seed in about 70 allows reordering, which is too few to meet every other choice
     let reorders = |seed: &u64| choices_of(COMBINATION_SEEDS + seed).contains(&Choice::Reordering);
     assert_all_pairs_meet((first..).take(2_000).chain((first + 2_000..).filter(reorders).take(300)));

@@ -13,7 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
 use super::journal::Excuse;
-use super::{DEAD_LETTERS, INPUT, Id, MAX_MESSAGE_BYTES, OUTPUT, RECOVERY_TIMEOUT, RETRIES, Scene, summing};
+use super::standstill::Stall;
+use super::{
+    DEAD_LETTERS, INPUT, Id, LIMIT, MAX_MESSAGE_BYTES, OUTPUT, RECOVERY_TIMEOUT, RETRIES, Scene, summing,
+};
 use crate::worker::INJECTED_PANIC;
 
 /// The size of a usual output record's value.
@@ -97,6 +100,7 @@ impl Attempt {
             panic!("{INJECTED_PANIC}");
         }
         let error = match () {
+            () if scene.is_stalled_by(Stall::OutageWithRestarts) => HandlerError::transient("a long outage"),
             () if has(Id(0, 13), FailingCalls) => HandlerError::permanent("a bad record"),
             () if strikes(FailingCalls, 25) => HandlerError::transient("an outage"),
             () if strikes(FailingCalls, 25) => "an unmarked error".into(),
@@ -181,6 +185,9 @@ impl Application {
                 Then::DeadLetter(DEAD_LETTERS.into())
             });
         }
+        if self.scene.has(Limit) {
+            policy = policy.give_up_at_most(LIMIT.0, LIMIT.1);
+        }
         Some(match self.scene.has(RetryTopics) {
             true => policy.retry_topics([(RETRIES, Duration::from_secs(1))]).allow_reordering(),
             false => policy,
@@ -231,6 +238,12 @@ impl Application {
                 Ok(token) => drop(actix::spawn(async move { call.await.map(|()| token.ack()) })),
                 Err(_) if call.await.is_err() => return,
                 Err(_) => {}
+            }
+            if self.scene.is_stalled_by(Stall::IdleLoop) && !self.scene.has(ExplicitAcks) {
+                stream.ack();
+            }
+            while self.scene.is_stalled_by(Stall::IdleLoop) {
+                sleep(Duration::from_secs(1)).await;
             }
         }
     }

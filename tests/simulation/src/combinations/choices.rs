@@ -45,6 +45,12 @@ pub enum Choice {
     SeveralBatches,
     /// Those batches may share a partition.
     Reordering,
+    /// The policy limits the records that it gives up.
+    Limit,
+    /// The operator uses the dashboard's actions.
+    Actions,
+    /// After the faults, the run is calm for a while and then stalls, and health must tell the two apart.
+    Standstill,
 
     SlowCalls,
     HungCalls,
@@ -99,6 +105,8 @@ const DRAWN_APART: &[Choice] =
     &[SettledRejections, SecondCluster, NarrowLink, LetterOutages, SeveralBatches, Reordering];
 /// Features that are drawn after the faults, for the same reason.
 const DRAWN_LAST: &[Choice] = &[SeveralBatches, Reordering];
+/// Features that are drawn after all others, from a further source of chance.
+const OF_OPERATORS: &[Choice] = &[Limit, Actions, Standstill];
 
 impl Choice {
     /// The choice without which this one cannot be made.
@@ -125,6 +133,8 @@ impl Choice {
             )
             | (Pull | PartitionActor | NoPolicy, RetryTopics)
             | (Transactions, Reordering)
+            | (Seeks, Actions)
+            | (Pull | NoPolicy | StopPartition | StopStream, Limit)
             | (Pull | NoPolicy, SettledRejections) => true,
             _ => self != other && [WAYS, POLICIES].iter().any(|it| it.contains(&self) && it.contains(&other)),
         }
@@ -137,14 +147,17 @@ impl Choice {
 }
 
 /// Draws a way to consume, a policy, and any features and faults that go with them.
-pub fn draw(chance: &Chance, apart: Option<&Chance>) -> BTreeSet<Choice> {
+pub fn draw(chance: &Chance, apart: Option<&Chance>, of_operators: Option<&Chance>) -> BTreeSet<Choice> {
     // partition actors have the most features
     let way = chance.one_of(&[WAYS, &[PartitionActor; 3]].concat()).unwrap_or(Closure);
     let policy = chance.one_of(POLICIES).filter(|it| it.goes_with(way)).unwrap_or(NoPolicy);
     let mut chosen = BTreeSet::from([way, policy]);
-    for &choice in FEATURES.iter().chain(FAULTS).chain(DRAWN_LAST) {
+    for &choice in FEATURES.iter().chain(FAULTS).chain(DRAWN_LAST).chain(OF_OPERATORS) {
         let is_drawn = match choice {
             Emits | Deferral => !chance.once_in(4),
+            _ if OF_OPERATORS.contains(&choice) => {
+                of_operators.is_some_and(|it| it.once_in(if choice == Standstill { 4 } else { 2 }))
+            }
             _ if DRAWN_APART.contains(&choice) => apart.is_some_and(|it| {
                 it.once_in(if matches!(choice, SecondCluster | NarrowLink) { 6 } else { 2 })
             }),
@@ -160,7 +173,7 @@ pub fn draw(chance: &Chance, apart: Option<&Chance>) -> BTreeSet<Choice> {
 
 /// The supported pairs of choices that have met in none of these runs.
 pub fn unmet_pairs(runs: &[BTreeSet<Choice>]) -> Vec<(Choice, Choice)> {
-    let all = [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST].concat();
+    let all = [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS].concat();
     let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
     let supported = pairs.filter(|(one, other)| one < other && one.goes_with(*other));
     supported.filter(|(one, other)| !runs.iter().any(|it| it.contains(one) && it.contains(other))).collect()

@@ -13,7 +13,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 use super::Choice::{self, *};
-use super::{DEAD_LETTERS, INPUT, Id, OUTPUT, Scene};
+use super::{DEAD_LETTERS, INPUT, Id, LIMIT, OUTPUT, Scene};
 
 /// An event after which the manual allows records to repeat.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct Journal {
     pub stored: BTreeSet<Id>,
     /// The inputs that an offset reset has reported, or that the operator has given up.
     pub given_up: BTreeSet<Id>,
+    /// The inputs that the operator has tried to dead-letter.
+    pub lettered_by_operator: BTreeSet<Id>,
     /// The inputs that a seek has asked for again, because the record that the operator meant had finished meanwhile.
     rewound: BTreeSet<Id>,
     /// How often the policy has skipped each input.
@@ -89,7 +91,7 @@ pub fn check(scene: &Scene) -> Result<(), String> {
         if !is_handled && settled == 0 && !journal.given_up.contains(&id) {
             return Err(format!("lost: {id} is neither handled nor reported"));
         }
-        if settled > 0 && !journal.failed.contains(&id) {
+        if settled > 0 && !journal.failed.contains(&id) && !journal.lettered_by_operator.contains(&id) {
             return Err(format!("innocent: the policy has settled {id}, which has never failed"));
         }
         if scene.has(Transactions) && outputs + letters > 1 && !journal.rewound.contains(&id) {
@@ -100,7 +102,14 @@ pub fn check(scene: &Scene) -> Result<(), String> {
         }
         journal.check_repeats(id)?;
     }
-    Ok(())
+    // each member has its own count, which an operator's retry begins again
+    let has_one_count = [HandOvers, Kills, Actions].into_iter().all(|it| !scene.has(it));
+    let settled = Vec::from_iter(BTreeSet::from_iter(letters.iter().chain(journal.skipped.keys())));
+    let is_close = |run: &&[&Id]| matches!(run, [first, .., last] if first.0 == last.0 && last.1 - first.1 < LIMIT.1.into());
+    match settled.windows(LIMIT.0 as usize + 1).find(is_close) {
+        Some(run) if scene.has(Limit) && has_one_count => Err(format!("over the limit: from {} on", run[0])),
+        _ => Ok(()),
+    }
 }
 
 /// The layer that journals what the members report in their logs.

@@ -8,6 +8,7 @@ mod choices;
 mod journal;
 mod mirror;
 mod operator;
+mod standstill;
 mod summing;
 
 use std::collections::BTreeSet;
@@ -33,11 +34,14 @@ pub use choices::{Choice, unmet_pairs};
 pub use journal::Reports;
 use journal::{Excuse, Journal};
 use mirror::Mirror;
+use standstill::Stall;
 
 /// The first seed that combines a way to consume with policies, features and faults.
 pub const COMBINATION_SEEDS: u64 = 120_000_000_000;
 /// Earlier seeds lack the choices that are drawn apart, so that they reproduce the faults for which tests name them.
-const ALL_CHOICES: u64 = COMBINATION_SEEDS + 5_000;
+const CHOICES_APART: u64 = COMBINATION_SEEDS + 5_000;
+/// Earlier seeds lack the choices of operators, for the same reason.
+const ALL_CHOICES: u64 = COMBINATION_SEEDS + 20_000;
 
 const INPUT: &str = "orders";
 const OUTPUT: &str = "invoices";
@@ -48,6 +52,8 @@ const PARTITIONS: usize = 3;
 const MAX_MESSAGE_BYTES: usize = 8_000;
 /// `troupe.output.max.bytes`.
 const MAX_OUTPUT_BYTES: usize = 12_000;
+/// The arguments of `give_up_at_most`.
+const LIMIT: (u32, u32) = (2, 12);
 /// How long records arrive and faults are injected.
 const TROUBLED: Duration = Duration::from_secs(12);
 /// The time allowed after that. Without a policy, each record of a failing batch takes 30 s to be reported.
@@ -86,6 +92,7 @@ pub struct Scene {
     calm_at: Instant,
     journal: Mutex<Journal>,
     mirror: OnceLock<Mirror>,
+    stall: Mutex<Option<Stall>>,
 }
 
 struct Member {
@@ -95,7 +102,12 @@ struct Member {
 }
 
 fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
-    choices::draw(chance, (seed >= ALL_CHOICES).then_some(&Chance::new(seed, 2)))
+    let (apart, of_operators) = (Chance::new(seed, 2), Chance::new(seed, 4));
+    choices::draw(
+        chance,
+        (seed >= CHOICES_APART).then_some(&apart),
+        (seed >= ALL_CHOICES).then_some(&of_operators),
+    )
 }
 
 /// The choices of a seed that combines features, without running it. Other seeds have none.
@@ -128,6 +140,7 @@ impl Scene {
             calm_at,
             journal: journal.into(),
             mirror: OnceLock::new(),
+            stall: Mutex::default(),
         })
     }
 
@@ -198,8 +211,13 @@ impl Scene {
              auto.offset.reset={reset}\nfetch.wait.max.ms=1000\nauto.commit.interval.ms=2000\n\
              troupe.drain.timeout.ms=5000\ntroupe.exactly.once={is_transactional}\n\
              troupe.transaction.interval.ms=400\ntroupe.output.max.bytes={MAX_OUTPUT_BYTES}\n\
-             enable.auto.offset.store={}\ntroupe.pull.max.open.records={WIDTH}\n",
-            !self.has(ExplicitAcks)
+             enable.auto.offset.store={}\ntroupe.pull.max.open.records={WIDTH}\n{}",
+            !self.has(ExplicitAcks),
+            if self.has(Actions) {
+                format!("troupe.actions.dead.letter.topic={DEAD_LETTERS}")
+            } else {
+                String::new()
+            }
         );
         ConsumerConfig::from_properties(&properties).map(|it| it.config).map_err(|it| format!("{it:?}"))
     }
@@ -275,6 +293,12 @@ impl Scene {
     fn delay_writes(self: &Arc<Self>) {
         let scene = Arc::downgrade(self);
         self.brokers.set_script(move |request| match scene.upgrade() {
+            Some(it) if request.api == ApiKey::Produce.code() && it.is_stalled_by(Stall::LateWrites) => {
+                if it.has(Transactions) { Fate::RespondLate(Duration::from_secs(12)) } else { Fate::Ignore }
+            }
+            Some(it) if request.api == ApiKey::Fetch.code() && it.is_stalled_by(Stall::LostFetches) => {
+                Fate::Ignore
+            }
             Some(it) if request.api == ApiKey::Produce.code() && it.is_troubled() && it.meets(SlowWrites) => {
                 Fate::ApplyLate(it.chance.millis(100, 1_500))
             }
@@ -309,6 +333,18 @@ impl Scene {
         .collect()
     }
 
+    /// Waits until everything is committed.
+    async fn finish(&self) -> Result<(), String> {
+        let began = Instant::now();
+        while !self.unfinished().is_empty() {
+            if began.elapsed() >= RECOVERY_TIMEOUT {
+                return Err(format!("stalled: {}", self.unfinished().join("; ")));
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
     /// Injects faults, waits until everything is committed, and checks the results.
     pub async fn run(self: &Arc<Self>) -> Result<(), String> {
         let keys: Vec<_> = partitions().collect();
@@ -341,11 +377,15 @@ impl Scene {
             }
         }
         self.refuse_letters(false);
-        while !self.unfinished().is_empty() {
-            if self.calm_at.elapsed() >= RECOVERY_TIMEOUT {
-                return Err(format!("stalled: {}", self.unfinished().join("; ")));
-            }
-            sleep(Duration::from_secs(1)).await;
+        if self.has(Standstill) {
+            // the records that always fail must come before the calm
+            keys.iter().for_each(|key| self.produce(key, (20 - self.end(key)).max(1) as usize));
+        }
+        self.finish().await?;
+        if self.has(Standstill) {
+            standstill::be_calm(self, &members).await?;
+            standstill::stall(self, &members).await?;
+            self.finish().await?;
         }
         for member in members {
             member.handle.shutdown().await;

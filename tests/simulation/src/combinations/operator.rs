@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kafka_troupe_actors::ConsumerHandle;
 use kafka_troupe_actors::consumer_system::Status;
+use kafka_troupe_actors::consumer_system::actions::Action;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::Health;
 use tokio::time::{Instant, sleep};
@@ -34,6 +36,10 @@ pub async fn watch(app: Arc<Application>, member: ConsumerHandle) {
 async fn follow(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
     scene.trace.log(format_args!("the operator reads: {line}"));
     let excuse = || scene.journal().excuse(Excuse::LostProgress, Instant::now(), Duration::from_secs(10));
+    if scene.has(Actions) {
+        excuse();
+        return act(scene, member, line).await;
+    }
     if line.ends_with("resume the partition") {
         excuse();
         let outcome = member.resume([partition_named(line.split(' ').next()?)?]).await;
@@ -48,6 +54,36 @@ async fn follow(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()
             false => format!("{:?}", member.skip(&key.topic, key.partition, offset).await),
         };
         scene.trace.log(format_args!("the operator has given up {key}@{offset}: {outcome}"));
+    }
+    Some(())
+}
+
+/// Clicks a button for the record that a line names, sometimes twice at once, and sometimes in a paused partition.
+async fn act(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
+    let (key, action) = match advised_skip(line) {
+        Some((key, offset)) => {
+            let actions =
+                [Action::Retry(offset), Action::Skip(offset, offset + 1), Action::DeadLetter(offset)];
+            let (action, id) = (scene.chance.one_of(&actions)?, scene.id_at(&key, offset));
+            match action {
+                Action::Skip(..) => scene.journal().given_up.extend(id),
+                Action::DeadLetter(_) => scene.journal().lettered_by_operator.extend(id),
+                _ => {}
+            }
+            (key, action)
+        }
+        None => {
+            let (key, rest) = line.split_once(" is stopped at offset ")?;
+            (partition_named(key)?, Action::Retry(rest.split(':').next()?.parse().ok()?))
+        }
+    };
+    let pauses = scene.chance.once_in(4) && member.act(key.clone(), Action::Pause).await.is_ok();
+    let clicks = (0..scene.chance.draw(|rng| rng.u32(1..=2))).map(|_| member.act(key.clone(), action));
+    let outcomes = join_all(clicks).await;
+    scene.trace.log(format_args!("the operator's {action:?} on {key}: {outcomes:?}"));
+    if pauses {
+        // a partition that has moved meanwhile is no longer paused
+        let _ = member.act(key, Action::Resume).await;
     }
     Some(())
 }

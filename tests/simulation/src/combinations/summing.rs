@@ -13,6 +13,7 @@ use super::Choice::*;
 use super::Id;
 use super::application::{Application, Attempt, result};
 use super::journal::Excuse;
+use super::standstill::Stall;
 
 pub struct Summing {
     app: Arc<Application>,
@@ -134,8 +135,11 @@ impl Handler<Record> for Summing {
             emitted?;
             attempt.work(true).await.map(|()| attempt)
         };
-        Box::pin(call.into_actor(self).map(move |attempt, this, _| {
+        Box::pin(call.into_actor(self).map(move |attempt, this, ctx| {
             attempt?.succeed();
+            if this.app.scene.is_stalled_by(Stall::StoppingActors) {
+                ctx.run_later(Duration::from_millis(200), |_, ctx| ctx.stop());
+            }
             if closing.is_some() {
                 this.clear();
             }

@@ -1,0 +1,107 @@
+//! Health in both directions: no calm run is failing, and no stall is healthy.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use kafka_troupe_actors::chaos::CrashChild;
+use kafka_troupe_proto::health::Health;
+use tokio::time::{Instant, sleep};
+
+use super::Choice::*;
+use super::journal::Excuse;
+use super::{INPUT, Member, Scene, partitions};
+use crate::history::GROUP;
+
+/// The time between two looks at the members' health.
+const LOOK: Duration = Duration::from_secs(2);
+/// Longer than any limit after which health reports a wait.
+const CALM: Duration = Duration::from_secs(60);
+/// When a stall must be reported, and when it ends.
+const STALL: (Duration, Duration) = (Duration::from_secs(70), Duration::from_secs(100));
+
+/// What keeps partitions from advancing. Each cause outlasts or restarts the timer of the check that knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stall {
+    /// The brokers answer no write within a transaction's time.
+    LateWrites,
+    LostFetches,
+    /// Each call fails with a transient error, and the stream keeps being restarted.
+    OutageWithRestarts,
+    /// Each partition's actor stops before its flush.
+    StoppingActors,
+    /// The application's loop pulls no further record.
+    IdleLoop,
+}
+
+impl Scene {
+    pub(super) fn is_stalled_by(&self, stall: Stall) -> bool {
+        *self.stall.lock().unwrap_or_else(PoisonError::into_inner) == Some(stall)
+    }
+
+    fn set_stall(&self, stall: Option<Stall>) {
+        self.trace.log(format_args!("the stall is {stall:?}"));
+        *self.stall.lock().unwrap_or_else(PoisonError::into_inner) = stall;
+    }
+
+    fn trickle(&self) {
+        self.chance.one_of(&Vec::from_iter(partitions())).inspect(|key| self.produce(key, 1));
+    }
+}
+
+pub async fn be_calm(scene: &Scene, members: &[Member]) -> Result<(), String> {
+    let began = Instant::now();
+    while began.elapsed() < CALM {
+        scene.trickle();
+        sleep(LOOK).await;
+        for Member { name, handle, .. } in members {
+            if let Health::Failing { why } = handle.health().await {
+                return Err(format!("false alarm: {name} is failing in a calm run: {why:?}"));
+            }
+        }
+    }
+    scene.finish().await
+}
+
+pub async fn stall(scene: &Scene, members: &[Member]) -> Result<(), String> {
+    let stalls = [
+        (Stall::LateWrites, scene.has(Emits)),
+        (Stall::LostFetches, true),
+        (Stall::OutageWithRestarts, !scene.has(Pull)),
+        (Stall::StoppingActors, scene.has(Deferral)),
+        (Stall::IdleLoop, scene.has(Pull)),
+    ];
+    let stall = scene.chance.one_of(&Vec::from_iter(stalls.into_iter().filter(|it| it.1).map(|it| it.0)));
+    scene.set_stall(stall);
+    let began = Instant::now();
+    scene.journal().excuse(Excuse::LostProgress, began, STALL.1 * 2);
+    // a fetch that was waiting still delivers these
+    partitions().for_each(|key| scene.produce(&key, 2));
+    sleep(LOOK * 4).await;
+    partitions().for_each(|key| scene.produce(&key, 2));
+    let mut before = Vec::from_iter(partitions().map(|key| (scene.brokers.stored_offset(GROUP, &key), key)));
+    for turn in 1.. {
+        scene.trickle();
+        sleep(LOOK).await;
+        if began.elapsed() >= STALL.1 {
+            break;
+        }
+        // an actor's timer can still store its state
+        before.retain(|(at, key)| scene.brokers.stored_offset(GROUP, key) <= *at);
+        for Member { name, handle, .. } in members {
+            if stall == Some(Stall::OutageWithRestarts) && turn % 10 == 0 {
+                handle.address().do_send(CrashChild(format!("stream-queue/{INPUT}-0")));
+            }
+            let status = handle.status().await.map_err(|_| format!("{name} has ended"))?;
+            let is_owned =
+                |number| status.partitions.iter().any(|it| it.topic == INPUT && it.partition == number);
+            let stalled = before.iter().find(|(_, key)| is_owned(key.partition));
+            if let Some((_, key)) =
+                stalled.filter(|_| began.elapsed() >= STALL.0 && Health::of(&status).is_ready())
+            {
+                return Err(format!("hidden stall: {name} is ready, but {stall:?} has stalled {key}"));
+            }
+        }
+    }
+    scene.set_stall(None);
+    Ok(())
+}
