@@ -15,6 +15,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The member has no session or no lease, and delivers nothing.
+      - alert: TroupeTopicMissing
+        expr: max by (group, topic) (troupe_topic_missing) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A topic that the member reads, or needs for its dead letters, does not exist.
       - alert: TroupeRecordsLate
         expr: max by (group, topic) (troupe_partition_lag_seconds) > 300
         for: 1m

@@ -152,3 +152,15 @@ tests:
           - exp_labels: {severity: warning, group: g}
             exp_annotations:
               summary: The failure policy has written dead letters.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_topic_missing{group="g",consumer_id="a",topic="t"}'
+        values: _x40 1x20
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeTopicMissing}
+      - eval_time: 60m
+        alertname: TroupeTopicMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t}
+            exp_annotations:
+              summary: A topic that the member reads, or needs for its dead letters, does not exist.
