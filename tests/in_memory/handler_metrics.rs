@@ -79,6 +79,28 @@ fn synchronous_calls_are_counted_exactly_and_a_slow_one_has_its_own_duration() {
 }
 
 #[test]
+fn calls_that_wait_briefly_are_counted_exactly_and_a_slow_one_has_its_own_duration() {
+    run(async |cluster| {
+        // 1 to 20 brief calls precede a slow one
+        let values =
+            Vec::from_iter((1..=20).flat_map(|brief| std::iter::repeat_n("brief", brief).chain(["slow"])));
+        produce_batch(cluster, &values);
+        let waiting = topic().handle_async(async |record: Record| {
+            tokio::task::yield_now().await;
+            if record.text() == "slow" {
+                sleep(millis(30)).await;
+            }
+            anyhow::Ok(())
+        });
+        let handle = start(cluster, &[], waiting).await;
+        group(cluster).until_handled("orders").await;
+        let it = calls(&handle).await;
+        assert_eq!((it.calls, it.duration), (230, millis(600)));
+        assert_eq!(it.buckets[4..6], [(millis(25), 210), (millis(50), 230)]);
+    });
+}
+
+#[test]
 fn the_idle_time_between_concurrent_calls_belongs_to_neither() {
     run(async |cluster| {
         let script = Script::on("bad", Action::Fail);

@@ -15,6 +15,11 @@ const BOUNDS: [u64; 15] = [
     10_000_000, 30_000_000, 60_000_000,
 ];
 
+/// A call that waits for less than this many nanoseconds costs little more than reading the precise clock.
+const BRIEF: u64 = 10_000;
+/// The polls after such a call in which waiting calls stay on the coarse clock.
+const COARSE_POLLS: u8 = 15;
+
 /// The calls of one stream's handler since the member started. A call handles one record or one batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -132,6 +137,7 @@ impl CallTimer {
 /// A call lasts from the coarse time of its gate check to that of the next call, or to the end of the poll. Most short
 /// calls therefore count as zero, and a few as a whole tick, which leaves the sum unbiased. A call that outlasts its
 /// poll continues on the precise clock, and begins where the previous call has ended if it directly follows another such call.
+/// While such calls are [brief](BRIEF), only a sample of them reads the precise clock.
 pub(crate) struct Stopwatch {
     meter: Meter,
     tick: Tick,
@@ -141,11 +147,20 @@ pub(crate) struct Stopwatch {
     pending: Option<u64>,
     /// The precise time at which a call has answered in this poll, unless another has been reported since.
     answered: Option<u64>,
+    /// The remaining [`COARSE_POLLS`].
+    coarse_polls: u8,
 }
 
 impl Stopwatch {
     pub(crate) fn new(meter: &Meter) -> Self {
-        Self { meter: meter.clone(), tick: Tick::default(), calls: 0, pending: None, answered: None }
+        Self {
+            meter: meter.clone(),
+            tick: Tick::default(),
+            calls: 0,
+            pending: None,
+            answered: None,
+            coarse_polls: 0,
+        }
     }
 
     /// Notes a call whose gate was checked at `began`.
@@ -166,7 +181,11 @@ impl Stopwatch {
     /// Notes that a call has answered in a later poll.
     #[inline]
     pub(crate) fn answered(&mut self) {
-        self.answered = self.pending.take().map(|began| self.meter.ended(began));
+        self.answered = self.pending.take().map(|began| {
+            let now = self.meter.ended(began);
+            self.coarse_polls = if now.saturating_sub(began) < BRIEF { COARSE_POLLS } else { 0 };
+            now
+        });
     }
 
     /// Ends a poll. `is_pending` tells whether the last call is still running.
@@ -177,6 +196,7 @@ impl Stopwatch {
         }
         match (self.calls, self.answered.take()) {
             (0, _) => {}
+            _ if is_pending && self.coarse_polls > 0 => self.coarse_polls -= 1,
             (1, began @ Some(_)) if is_pending => (self.calls, self.pending) = (0, began),
             _ => self.report(clock::tick(), is_pending),
         }
