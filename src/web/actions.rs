@@ -105,7 +105,7 @@ impl Operation {
             Ok(body) => Ok(body),
             Err(ActionError::NotOwned) => Err((StatusCode::CONFLICT, elsewhere(&member, &partition).await)),
             Err(ActionError::Refused(why)) => Err((StatusCode::CONFLICT, why)),
-            Err(ActionError::Failed(why)) => Err((StatusCode::SERVICE_UNAVAILABLE, why)),
+            Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
         }
     }
 }
@@ -165,7 +165,7 @@ async fn elsewhere(member: &ConsumerHandle, partition: &TopicPartition) -> Strin
 }
 
 fn describe(blocking: BlockingRecord) -> Value {
-    let BlockingRecord { why, attempts, next, is_stopped, dead_letter_topic, record } = blocking;
+    let BlockingRecord { why, attempts, next, is_stopped, dead_letter_topic, record, .. } = blocking;
     let why = kafka_troupe_proto::letters::shortened(&why, ERROR);
     let mut body = json!({ "why": why, "attempts": attempts, "next": next, "stopped": is_stopped });
     match record {

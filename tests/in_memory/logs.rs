@@ -91,7 +91,7 @@ fn an_outage_of_the_brokers_or_of_writes_logs_fewer_than_20_lines_a_minute() {
                 match outage {
                     "brokers" => cluster.brokers().stop(0),
                     "replicas" => {
-                        cluster.brokers().refuse_produce("invoices", Some(ErrorCode::NotEnoughReplicas))
+                        cluster.brokers().refuse_produce("invoices", Some(ErrorCode::NotEnoughReplicas));
                     }
                     "acl" => cluster
                         .brokers()

@@ -19,6 +19,7 @@ use crate::data::registry::{Blocker, HaltReason, OwnedPartition};
 
 /// An operator's request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Action {
     /// Delivers the record at this offset again, at which the partition is stopped.
     Retry(i64),
@@ -54,6 +55,7 @@ impl Action {
 
 /// Why an [`Action`] has not taken effect.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ActionError {
     /// The member does not own the partition.
     #[error("this member does not own the partition")]
@@ -68,6 +70,7 @@ pub enum ActionError {
 
 /// A record that holds up its partition, and what an operator can do about it.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct BlockingRecord {
     /// The last error.
     pub why: String,
