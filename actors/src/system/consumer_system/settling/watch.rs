@@ -111,7 +111,7 @@ impl Watch {
         if sample.acked != last.acked || sample.acked >= sample.end {
             self.unhandled = Duration::ZERO;
         }
-        if sample.stream_still_for < last.stream_still_for + elapsed / 2 {
+        if sample.stream_still_for < last.stream_still_for.saturating_add(elapsed / 2) {
             self.excused = Duration::ZERO;
         } else if sample.stream_still_for >= limit {
             // no other partition has had a turn
