@@ -108,8 +108,13 @@ async fn unlock(browser: &Browser, token: &str) {
 async fn clear_the_records(service: &Service, browser: &Browser, base: &str, page: &str) {
     let Service { name, cluster, member, .. } = service;
     let card = async |offset: i64| {
-        let parts =
-            [&format!("{name} 0 at offset {offset}"), &format!("order-{offset}"), MARKUP, "Dead-letter to"];
+        // the card of a record that is still being retried is replaced when its partition stops
+        let parts = [
+            &format!("{name} 0 at offset {offset} failed"),
+            &format!("order-{offset}"),
+            MARKUP,
+            "Dead-letter to",
+        ];
         browser.until_text("#held", &parts).await;
     };
     // credentials in the URL answer the login dialog
