@@ -47,7 +47,7 @@ fn a_bad_release_stops_its_partition_at_the_limit_and_a_resume_begins_the_count_
                     }
                 };
                 let member = start(cluster, &[("troupe.exactly.once", once)], subscribed).await;
-                for (offset, given_up) in [(63, 6), (66, 9)] {
+                for (offset, given_up) in [(63, 6), (66, 9), (69, 12)] {
                     sleep(secs(10)).await;
                     let (halt, stream) = (halted(&member).await, status(&member).await.streams.remove(0));
                     assert_eq!(
@@ -56,7 +56,12 @@ fn a_bad_release_stops_its_partition_at_the_limit_and_a_resume_begins_the_count_
                         "{mode} {once}"
                     );
                     assert_mentions(&halt.why, &["is bad", "at most 3 of 20 records"]);
-                    member.resume([orders(0)]).await.unwrap();
+                    // the message advises a retry, which an operator or the application can make
+                    match offset {
+                        63 => member.act(orders(0), Click::Retry(offset)).await.unwrap(),
+                        66 => member.resume([orders(0)]).await.unwrap(),
+                        _ => {}
+                    }
                 }
             });
         }

@@ -11,8 +11,10 @@
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
 //!   group reader starts from scratch. So does the `GroupSession`, which loses all partitions.
-//! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched).
-//!   It also applies the failure policy to rejected output, whose input it reads again (`rejections.rs`).
+//! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched,
+//!   and the metadata and settings of retry and dead-letter topics). It also applies the failure policy to rejected output
+//!   (`rejections.rs`), and reads a record again for that or for an operator's preview or dead letter. It warns of the
+//!   rate of skipped and dead-lettered records (`given_up.rs`).
 //!
 //! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
 //! and group reader. The fetch thread runs the fetchers and the writer. Each has its own actix `System`, so

@@ -207,7 +207,7 @@ impl Parts {
         }
         let Blocker { offsets, why, attempts, .. } = blocker.clone();
         let failure = Failure { partition: Arc::clone(claim), offset: offsets.start, why, attempts };
-        tracing::warn!(%failure, next = offsets.end, "the record is skipped by the application");
+        tracing::warn!(%failure, next = offsets.end, "the record is skipped by the application or an operator");
         if let Some(stream) = self.streams.of(&claim.topic_partition.topic, claim.thread.index()) {
             self.streams.report_of(&stream.name).count_skipped(offsets.end.abs_diff(offsets.start), failure);
         }
