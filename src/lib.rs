@@ -50,6 +50,7 @@
 //! | Produce records, and use retry topics | [`Producer`], [`Output`], and `docs/producing.md` in the package |
 //! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
+//! | Read without a group, look up keys in a topic, or run a job | [`Table`], [`ConsumerHandle::run_to_end`], and `docs/tables.md` in the package |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, skip, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
 //! | Monitor health, metrics and traces | [`observing`] |
@@ -109,7 +110,7 @@ macro_rules! test_pages {
 }
 
 mod manual {
-    test_pages!(avro deployment handlers producing rdkafka security state tutorial);
+    test_pages!(avro deployment handlers producing rdkafka security state tables tutorial);
 }
 
 pub use kafka_troupe_actors as actors;
@@ -119,8 +120,9 @@ pub use kafka_troupe_actors::admin;
 #[cfg(feature = "avro")]
 pub use kafka_troupe_actors::avro;
 pub use kafka_troupe_actors::consumer_system::{
-    Ask, AskError, Builder, Commit, Group, GroupMembership, HandlerStatus, Offsets, Pause, PauseError,
-    PauseTopic, Resume, ResumeTopic, Seek, SeekError, Shutdown, SkipError, Status, Subscribed,
+    Ask, AskError, Builder, CatchUpError, Commit, Group, GroupMembership, HandlerStatus, Offsets, Pause,
+    PauseError, PauseTopic, Resume, ResumeTopic, Seek, SeekError, Shutdown, SkipError, Status, Subscribed,
+    TableStatus,
 };
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};
@@ -136,7 +138,8 @@ pub use kafka_troupe_actors::{
     DecodedStream, Delivery, Flush, Gathered, GroupViewError, HandlerError, HandlerResult, Header,
     KafkaStream, MarkError, MarkedError, Output, OutputError, OutputStatus, PartitionClaim, Producer,
     ProducerStatus, PullError, Receipt, Record, RecordBatch, ShutdownOutcome, StartError, Subscription,
-    TimestampType, ToCommit, TransactionStatus, Undelivered, Written, on_runtime,
+    Table, TableBuilder, TableError, TableProblem, TimestampType, ToCommit, TransactionStatus, Undelivered,
+    Written, on_runtime,
 };
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,

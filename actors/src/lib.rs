@@ -62,6 +62,7 @@ pub use stream_queue::{
 };
 pub use subscription::{Subscription, on_runtime};
 pub use system::producer::{Producer, ProducerStatus};
+pub use system::table::{Table, TableBuilder, TableError, TableProblem};
 pub use topic_metadata::KnownTopic;
 
 #[doc(hidden)]

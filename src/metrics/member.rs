@@ -7,7 +7,7 @@ use crate::proto::schemas::status::v1::{
     ActorStatus, Broker, Commits, DeadLetters, HealthState, OwnedPartition, RebalanceListener, Rebalances,
     Session, SessionState, Stream, TopicMetadata,
 };
-use crate::{GroupMembership, OutputStatus, Status, StatusSnapshot};
+use crate::{GroupMembership, OutputStatus, Status, StatusSnapshot, TableStatus};
 
 const HEALTH: [HealthState; 4] =
     [HealthState::Healthy, HealthState::Rebalancing, HealthState::Suspended, HealthState::Failing];
@@ -65,8 +65,20 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
     for ((action, outcome), count) in &details.actions {
         to.counter("troupe_operator_actions_total", &[("action", action), ("outcome", outcome)], *count);
     }
+    details.table.iter().for_each(|table| emit_table(table, to));
     details.output.iter().for_each(|output| emit_output(output, to));
     details.membership.iter().for_each(|membership| emit_membership(membership, to));
+}
+
+fn emit_table(table: &TableStatus, to: &Emitter) {
+    let labels = [("topic", &*table.topic)];
+    to.gauge("troupe_table_keys", &labels, table.keys as f64);
+    to.gauge("troupe_table_bytes", &labels, table.bytes as f64);
+    to.gauge("troupe_table_max_bytes", &labels, table.max_bytes as f64);
+    to.counter("troupe_table_loads_total", &labels, table.loads);
+    if let Some(staleness) = table.staleness {
+        to.gauge("troupe_table_staleness_seconds", &labels, staleness.as_secs_f64());
+    }
 }
 
 pub(super) fn emit_output(output: &OutputStatus, to: &Emitter) {
@@ -204,7 +216,9 @@ fn emit_commits(commits: &Commits, member: &StatusSnapshot, to: &Emitter) {
     if member.uses_zookeeper() {
         to.counter("troupe_commits_total", &[("store", "zookeeper")], commits.to_zookeeper);
     }
-    to.counter("troupe_commits_total", &[("store", "kafka")], commits.to_kafka);
+    if member.has_group() {
+        to.counter("troupe_commits_total", &[("store", "kafka")], commits.to_kafka);
+    }
     to.counter("troupe_commit_failures_total", &[], commits.failures);
 }
 

@@ -1,5 +1,6 @@
 //! The in-memory cluster.
 
+use std::hash::Hash;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
@@ -17,7 +18,7 @@ use kafka_troupe_proto::{Partitioner, TopicPartition};
 use super::TestGroup;
 use super::record::TestRecord;
 use crate::admin::KafkaAdmin;
-use crate::{Builder, ConsumerHandle, ConsumerSystem, Producer, StartError};
+use crate::{Builder, ConsumerHandle, ConsumerSystem, Producer, StartError, TableBuilder};
 
 const ZOOKEEPER: &str = "zookeeper:2181";
 const BOOTSTRAP_SERVER: &str = "broker-0:9092";
@@ -115,10 +116,21 @@ impl TestCluster {
         replace_servers(&mut config);
         let number = self.servers.members.fetch_add(1, Relaxed) + 1;
         let id = config.consumer_id.get_or_insert_with(|| format!("member-{number}")).clone();
-        let brokers = self.brokers().for_process(&format!("{}_{id}", config.group_id));
+        let group = if config.has_group() { &config.group_id } else { "none" };
+        let brokers = self.brokers().for_process(&format!("{group}_{id}"));
         ConsumerSystem::builder(config)
             .connector(Arc::new(self.servers.zookeeper.connector(&id)))
             .in_memory(brokers)
+    }
+
+    /// Makes a table read from this cluster instead of the servers in its configuration.
+    pub fn table<K, V>(&self, table: TableBuilder<K, V>) -> TableBuilder<K, V>
+    where
+        K: Eq + Hash + Send + Sync + 'static,
+        V: Send + Sync + 'static,
+    {
+        let cluster = self.clone();
+        table.with_member(move |config| cluster.builder(config))
     }
 
     /// Starts a producer that writes to this cluster, with the settings from [`property`](Self::property).
@@ -200,6 +212,12 @@ impl TestCluster {
     /// Returns a live view of a consumer group.
     pub fn group(&self, group: &str) -> TestGroup {
         TestGroup::new(self.clone(), group)
+    }
+
+    /// Returns a live view of a member's group. For a member with `troupe.coordination=none`, the view has the progress of
+    /// that member alone, and no members, owners or committed offsets.
+    pub fn group_of(&self, member: &ConsumerHandle) -> TestGroup {
+        self.group(member.progress_name())
     }
 
     /// Stops a broker. Its partitions move to running brokers, or have no leader if none is left.

@@ -1,7 +1,8 @@
-//! Assembles the actors into a member or a producer, supervises them and serves the application.
+//! Assembles the actors into a member, a table or a producer, supervises them and serves the application.
 
 pub mod consumer_system;
 pub mod group_view;
 pub(crate) mod producer;
 pub mod subscription;
+pub(crate) mod table;
 mod threads;

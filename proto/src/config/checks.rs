@@ -12,6 +12,7 @@ type Check = Result<(), String>;
 /// name, so only the syntax of another file format is refused: it would silently name another group.
 pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check {
     move |name| match (name.as_str(), coordination == Coordination::Kafka) {
+        _ if coordination == Coordination::None => Ok(()),
         ("", _) => Err("the name must not be empty".into()),
         ("." | "..", false) => Err(format!("{name:?} is not a valid ZooKeeper node name")),
         (_, true) if name.starts_with(['"', '\'']) || name.contains(" #") => {
@@ -24,10 +25,10 @@ pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check 
 /// A client id may be empty.
 pub(super) fn client_id(coordination: Coordination) -> impl Fn(&String) -> Check {
     move |name| match coordination {
-        Coordination::Kafka if name.contains(char::is_control) => {
+        Coordination::Kafka | Coordination::None if name.contains(char::is_control) => {
             Err(unless_secret(name, format!("{name:?} contains a control character")))
         }
-        Coordination::Kafka => wire_string(name),
+        Coordination::Kafka | Coordination::None => wire_string(name),
         Coordination::Zookeeper | Coordination::Bridge => plain_name(name),
     }
 }
@@ -132,7 +133,7 @@ pub(super) fn default_drain(
         Coordination::Zookeeper => beside_scala,
         Coordination::Bridge => beside_scala.min(max_poll_interval / 2),
         // leaves time for the final commit within the default shutdown timeout
-        Coordination::Kafka => Duration::from_secs(20).min(max_poll_interval / 2),
+        Coordination::Kafka | Coordination::None => Duration::from_secs(20).min(max_poll_interval / 2),
     }
 }
 
@@ -164,11 +165,7 @@ pub(super) fn across(config: &ConsumerConfig) -> Vec<ConfigError> {
         drain.as_millis(),
         limit.as_millis()
     );
-    refuse(
-        config.coordination != Coordination::Zookeeper && drain > limit,
-        "troupe.drain.timeout.ms",
-        reason,
-    );
+    refuse(config.coordination.uses_group_coordinator() && drain > limit, "troupe.drain.timeout.ms", reason);
 
     if let Some((property, reason)) = config.refuses_transactions() {
         refuse(true, property, reason.to_owned());
@@ -196,6 +193,11 @@ impl ConsumerConfig {
     pub fn refuses_transactions(&self) -> Option<(&'static str, &'static str)> {
         Some(match () {
             () if !self.exactly_once => return None,
+            () if self.coordination == Coordination::None => (
+                "troupe.exactly.once",
+                "a transaction commits the offsets of a group, and troupe.coordination=none has no group; remove this \
+                 property, or set group.id and troupe.coordination=kafka",
+            ),
             () if self.coordination != Coordination::Kafka => (
                 "troupe.exactly.once",
                 "only the generation of a broker-coordinated group can fence a former owner's transaction, and a \

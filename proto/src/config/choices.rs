@@ -39,6 +39,21 @@ choice! {
         Kafka = "kafka",
         /// `bridge`: the member uses both, so that a running group can move between ZooKeeper and the brokers.
         Bridge = "bridge",
+        /// `none`: the member has no group. It reads every partition itself, and keeps its positions in memory.
+        None = "none",
+    }
+}
+
+impl Coordination {
+    /// Whether a member has a session with ZooKeeper.
+    pub(super) fn uses_zookeeper(self) -> bool {
+        matches!(self, Self::Zookeeper | Self::Bridge)
+    }
+
+    /// Whether a member has a session with a group coordinator.
+    #[doc(hidden)]
+    pub fn uses_group_coordinator(self) -> bool {
+        matches!(self, Self::Kafka | Self::Bridge)
     }
 }
 

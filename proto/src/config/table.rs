@@ -23,8 +23,8 @@ use crate::zk::connect_string::ConnectString;
 declare! {
     acted_on {
         coordination: Coordination {
-            "troupe.coordination", "zookeeper, kafka or bridge", default "zookeeper if zookeeper.connect is set, else kafka" => Coordination::Zookeeper;
-            "What coordinates the group. `zookeeper` needs `zookeeper.connect`. `kafka` needs `bootstrap.servers` and brokers 0.9 or later; it must be explicit if any `zookeeper.*` key is set. `bridge` needs both addresses, implies dual commit, and lets a running group move between the two."
+            "troupe.coordination", "zookeeper, kafka, bridge or none", default "zookeeper if zookeeper.connect is set, else kafka" => Coordination::Zookeeper;
+            "What coordinates the group. `zookeeper` needs `zookeeper.connect`. `kafka` needs `bootstrap.servers` and brokers 0.9 or later; it must be explicit if any `zookeeper.*` key is set. `bridge` needs both addresses, implies dual commit, and lets a running group move between the two. `none` needs only `bootstrap.servers`: the member reads every partition without a group, and stores nothing in Kafka."
         }
         zookeeper_connect: ConnectString {
             "zookeeper.connect", "host:port,host:port/chroot", default "required" => parse_default("localhost");
@@ -32,7 +32,7 @@ declare! {
         }
         group_id: String {
             "group.id", "name", default "required" => String::new(), check checks::group_id(coordination);
-            "The consumer group. Its members share the partitions of the topics that they subscribe to."
+            "The consumer group. Its members share the partitions of the topics that they subscribe to. With `troupe.coordination=none` the property is ignored, and the field is empty."
         }
         consumer_id: Option<String>, set by String {
             "consumer.id", "name", default "none" => None, check checks::consumer_id;
@@ -40,7 +40,7 @@ declare! {
         }
         client_id: String {
             "client.id", "name", default "group.id" => group_id.clone(), check checks::client_id(coordination);
-            "The client name sent to brokers, for their logs, metrics and quotas. May be empty."
+            "The client name sent to brokers, for their logs, metrics and quotas. May be empty. Without a group the default is `troupe`."
         }
         zookeeper_session_timeout: Duration {
             "zookeeper.session.timeout.ms", "milliseconds", default "6000", check checks::session_timeout;

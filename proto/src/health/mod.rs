@@ -15,12 +15,13 @@ pub const GRACE: Duration = Duration::from_secs(15);
 
 const ZK_SESSION: &str = "zk-session";
 const GROUP_SESSION: &str = "group-session";
+const METADATA: &str = "topic-metadata";
 
 /// Actors without which a member can do nothing.
 const NEEDED: [&str; 8] = [
     ZK_SESSION,
     GROUP_SESSION,
-    "topic-metadata",
+    METADATA,
     "rebalance-coordinator",
     "fetcher-manager",
     "offset-committer",
@@ -39,6 +40,7 @@ pub enum Health {
     /// Partitions are being reassigned. Those that stay are still delivered.
     Rebalancing,
     /// The member has not joined its group yet, or its session may have expired. Delivery stops when the lease ends.
+    /// The member of a table is also suspended until the table has loaded.
     Suspended,
     /// The member has a permanent fault, or a transient one that has lasted too long.
     Failing {
@@ -127,14 +129,22 @@ impl From<Health> for HealthStatus {
 impl StatusSnapshot {
     /// Whether the member has a ZooKeeper session. If not, `session` describes its session with the group coordinator.
     pub fn uses_zookeeper(&self) -> bool {
-        let has = |name| self.actors.iter().any(|actor| actor.name == name);
-        has(ZK_SESSION) || !has(GROUP_SESSION)
+        self.has_actor(ZK_SESSION) || (self.has_group() && !self.has_actor(GROUP_SESSION))
+    }
+
+    /// Whether the member belongs to a group. With `troupe.coordination=none` it does not, and has no `session`.
+    pub fn has_group(&self) -> bool {
+        !self.group.is_empty() || !self.has_actor(METADATA) || self.session.is_some()
+    }
+
+    fn has_actor(&self, name: &str) -> bool {
+        self.actors.iter().any(|actor| actor.name == name)
     }
 
     /// Whether an expired lease is a problem. Without ZooKeeper, renewing the lease takes commits, which a member
     /// without partitions cannot make.
     pub fn needs_lease(&self) -> bool {
-        self.uses_zookeeper() || !self.partitions.is_empty()
+        self.uses_zookeeper() || (self.has_group() && !self.partitions.is_empty())
     }
 }
 
@@ -147,7 +157,8 @@ fn is_suspended(member: &StatusSnapshot) -> bool {
         session.state() == SessionState::Connected
             && (session.lease_remaining_ms > 0 || !member.needs_lease())
     };
-    member.phase == "starting" || !member.session.as_ref().is_some_and(is_well)
+    matches!(&*member.phase, "starting" | "loading")
+        || (member.has_group() && !member.session.as_ref().is_some_and(is_well))
 }
 
 /// The faults of one member, in the order of the table in the operations guide.

@@ -10,6 +10,7 @@ use kafka_troupe_proto::group::{Input, Machine, PeerCheck};
 
 use super::bridge::BridgeGroup;
 use super::brokers::{self, BrokerGroup};
+use super::groupless::NoGroup;
 use super::starting::Start;
 use super::zookeeper::{self, ZooKeeperGroup};
 use super::{CoordinatorParts, Core, Ctx, Source, settings, spawn};
@@ -18,11 +19,11 @@ use crate::actors::group_session::MembershipEvent;
 /// Creates the back end, the machine and the source of topics for the member's kind of group.
 pub(super) fn choose(parts: &CoordinatorParts) -> (Box<dyn Backend>, Machine, Source) {
     let with_nodes = |backend| (backend, Machine::new(settings(parts)), zookeeper::source(parts));
+    let with_grants = |backend| (backend, Machine::for_grants(settings(parts)), brokers::source(parts));
     match parts.config.coordination {
         Coordination::Bridge => with_nodes(Box::new(BridgeGroup::new(parts)) as _),
-        Coordination::Kafka => {
-            (Box::<BrokerGroup>::default(), Machine::for_grants(settings(parts)), brokers::source(parts))
-        }
+        Coordination::Kafka => with_grants(Box::<BrokerGroup>::default() as _),
+        Coordination::None => with_grants(Box::<NoGroup>::default()),
         _ => with_nodes(Box::new(ZooKeeperGroup::new(parts, false))),
     }
 }
@@ -45,7 +46,7 @@ pub(super) trait Backend: Any + Send + Sync {
     fn partitions_changed(&mut self, _: &mut Core, _: &mut Ctx) {}
 
     /// Corrects what the stores have returned for a starting partition.
-    fn correct(&self, _: &Start, _: &mut Evidence) {}
+    fn correct(&self, _: &Core, _: &Start, _: &mut Evidence) {}
 
     /// Called when a partition has entered the registry.
     fn partition_started(&mut self, _: &Core, _: &TopicPartition) {}

@@ -64,7 +64,7 @@ fn allowed(topics: &Topics) -> BTreeSet<Arc<str>> {
 }
 
 /// Reads the brokers and this member's topics. The group coordinator knows the other members.
-fn read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
+pub(super) fn read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
     let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
     let before = core.topics.clone();
     async move {
@@ -80,6 +80,22 @@ fn read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
         let own = own_member(&parts, &names)?;
         let topics = reading.topics(own.topics.keys().cloned().collect_tree(), &before).await?;
         Ok(Read { members: vec![own], brokers: reading.brokers().await?, topics, filtered })
+    }
+}
+
+/// Like [`read`], but first waits for a bootstrap server and checks the security settings.
+pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
+    let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
+    let (read, until) = (read(core), Instant::now() + BOOTSTRAP.min(parts.client.options.socket_timeout));
+    async move {
+        loop {
+            let has_metadata = source.open(session).await.is_ok();
+            security::check(&parts, &source, has_metadata).await?;
+            if has_metadata || Instant::now() >= until {
+                return read.await;
+            }
+            sleep(BOOTSTRAP_RETRY).await;
+        }
     }
 }
 
@@ -174,7 +190,7 @@ impl Backend for BrokerGroup {
         }
     }
 
-    fn correct(&self, start: &Start, evidence: &mut Evidence) {
+    fn correct(&self, _: &Core, start: &Start, evidence: &mut Evidence) {
         if let Some(own) = self.adopted.get(&start.partition).filter(|it| it.session == start.session) {
             own.correct_stale(&mut evidence.in_kafka);
         }
@@ -195,19 +211,7 @@ impl Backend for BrokerGroup {
 impl BrokerGroup {
     /// Expands the subscription and passes it to the group session.
     fn join(core: &Core, generation: Generation, ctx: &mut Ctx) {
-        let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
-        let (read, until) = (read(core), Instant::now() + BOOTSTRAP.min(parts.client.options.socket_timeout));
-        let io = async move {
-            loop {
-                let has_metadata = source.open(session).await.is_ok();
-                security::check(&parts, &source, has_metadata).await?;
-                if has_metadata || Instant::now() >= until {
-                    return read.await;
-                }
-                sleep(BOOTSTRAP_RETRY).await;
-            }
-        };
-        Self::after(io, ctx, move |this, core, read, ctx| match read {
+        Self::after(first_read(core), ctx, move |this, core, read, ctx| match read {
             _ if generation != core.machine.generation() => {}
             Ok(read) => {
                 core.set_brokers(read.brokers);

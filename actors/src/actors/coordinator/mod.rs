@@ -13,10 +13,11 @@
 //! | `zookeeper/` | A lock per owner node, the check of other members | Register; read the group; write owner nodes |
 //! | `brokers.rs` | The subscription, claims from before a restart | Join; read the topics; report a revocation |
 //! | `bridge/` | Both back ends above, the stage of the move | Those of ZooKeeper, and the actions of `Bridge` |
+//! | `groupless.rs` | A chosen partition that is missing | Read the topics, and grant their partitions |
 //!
 //! A further kind of group is one more module that implements `Backend`, and one more arm in `backend::choose`.
 //!
-//! - *Mailbox*: requests [`DescribeGroup`], [`WaitRegistered`], [`Shutdown`]; events
+//! - *Mailbox*: requests [`DescribeGroup`], `DescribeShare`, [`WaitRegistered`], [`Shutdown`]; events
 //!   [`SessionEvent`](crate::zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants and
 //!   losses), [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
 //!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal: `AskListener`,
@@ -34,6 +35,7 @@ mod backend;
 mod bridge;
 mod brokers;
 mod effects;
+mod groupless;
 mod rebalance_span;
 mod recreated;
 mod report;
@@ -44,12 +46,13 @@ mod survey;
 mod topics;
 mod zookeeper;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::group::{
@@ -78,6 +81,7 @@ use crate::services::topic_metadata::TopicMetadata;
 
 use backend::Backend;
 pub(crate) use brokers::MemberRefused;
+pub(crate) use groupless::Selection;
 use report::Traces;
 use starting::Ready;
 use survey::{GroupOffsets, Reads};
@@ -87,6 +91,19 @@ use topics::{Incarnation, Source, Topics};
 #[derive(Message)]
 #[rtype(result = "GroupStatus")]
 pub struct DescribeGroup;
+
+/// Requests what this member reads. The reply is `None` until the member has read its topics.
+#[derive(Message)]
+#[rtype(result = "Option<Share>")]
+pub(crate) struct DescribeShare;
+
+/// The reply to [`DescribeShare`].
+pub(crate) struct Share {
+    /// The subscribed topics, with those that a filter matches.
+    pub(crate) topics: BTreeSet<Arc<str>>,
+    /// The assigned partitions; `None` during a rebalance.
+    pub(crate) partitions: Option<BTreeSet<TopicPartition>>,
+}
 
 /// Waits until this member is registered. Returns the session id, or the reason why registration failed.
 #[derive(Message)]
@@ -134,6 +151,8 @@ pub(crate) struct CoordinatorParts {
     /// The name of this member's node under `ids`.
     pub(crate) consumer_id: ConsumerId,
     pub(crate) subscription: Subscription,
+    /// Empty in a group.
+    pub(crate) selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) streams: Arc<Streams>,
@@ -186,6 +205,8 @@ struct Core {
     offsets_in_kafka: Reads<(), GroupOffsets>,
     /// The relevant topics as of the last group read.
     topics: Topics,
+    /// Those of `topics` that this member subscribes to; `None` before the first group read.
+    subscribed: Option<BTreeSet<Arc<str>>>,
     /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
     incarnations: OrderedMap<TopicPartition, Option<Incarnation>>,
     /// Whether any member subscribed with a filter at the last group read.
@@ -215,6 +236,7 @@ impl RebalanceCoordinator {
             asked_next: Vec::new(),
             offsets_in_kafka: Reads::default(),
             topics: Topics::new(),
+            subscribed: None,
             incarnations: OrderedMap::new(),
             filtered: false,
             operations: JoinSet::new(),
@@ -350,6 +372,21 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
             peers: backend.peers().map(|peers| peers.faults().to_vec()).unwrap_or_default(),
             messages: *messages,
         })
+    }
+}
+
+impl Handler<DescribeShare> for RebalanceCoordinator {
+    type Result = Option<Share>;
+
+    fn handle(&mut self, _: DescribeShare, _: &mut Self::Context) -> Self::Result {
+        self.messages += 1;
+        let machine = &self.core.machine;
+        let partitions = (machine.phase() == Phase::Stable).then(|| match machine.grant() {
+            // a grant can be ahead of the metadata, and so of the plan
+            Some(grant) => grant.partitions.clone(),
+            None => machine.plan().keys().cloned().collect_tree(),
+        });
+        Some(Share { topics: self.core.subscribed.clone()?, partitions })
     }
 }
 

@@ -24,6 +24,9 @@ impl Core {
         let partitions = topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone()));
         let snapshot =
             GroupSnapshot { members, partitions: partitions.collect_tree(), brokers: brokers.len() };
+        if let Some(own) = snapshot.member(self.parts.consumer_id.as_str()) {
+            self.subscribed = Some(own.topics.keys().cloned().collect_tree());
+        }
         self.set_brokers(brokers);
         self.apply_topics(topics, filtered);
         snapshot

@@ -252,7 +252,7 @@ impl Handler<PositionRead> for RebalanceCoordinator {
                 Ok(found) => found,
                 Err(why) => return core.start_failed(start, why, ctx),
             };
-        self.backend.correct(&start, &mut found.evidence);
+        self.backend.correct(core, &start, &mut found.evidence);
         let ready = core.decide(start, found, incarnation);
         if core.parts.listener.is_none() {
             return self.finish_start(ready, ctx);

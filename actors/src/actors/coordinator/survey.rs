@@ -77,7 +77,8 @@ impl Core {
 async fn group_offsets(parts: Arc<CoordinatorParts>) -> Result<GroupOffsets, String> {
     let (config, mut found) = (&parts.config, GroupOffsets::new());
     let resets = [config.auto_offset_reset, config.new_partitions_reset];
-    if config.offsets_storage == OffsetsStorage::Zookeeper || resets == [OffsetReset::Smallest; 2] {
+    let is_in_kafka = config.has_group() && config.offsets_storage == OffsetsStorage::Kafka;
+    if !is_in_kafka || resets == [OffsetReset::Smallest; 2] {
         return Ok(found);
     }
     let kafka = KafkaAdmin::with(parts.client.clone()).asking_once().of_groups_in_kafka();

@@ -5,20 +5,22 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
+use super::MemoryStore;
 use crate::base::sync::lock;
 use crate::clients::brokers::Cluster;
 
 /// The state shared by successive instances of a member's committer: the commit lock, because writes in progress
-/// outlive a panic, and what the member knows about its brokers.
+/// outlive a panic, what the member knows about its brokers, and its offsets if it has no group.
 #[derive(Debug, Default)]
 pub struct Inherited {
     pub(super) commit_lock: CommitLock,
     pub(super) cluster: Arc<Cluster>,
+    pub(super) memory: Option<Arc<MemoryStore>>,
 }
 
 impl Inherited {
-    pub(crate) fn new(cluster: &Arc<Cluster>) -> Self {
-        Self { commit_lock: CommitLock::default(), cluster: Arc::clone(cluster) }
+    pub(crate) fn new(cluster: &Arc<Cluster>, memory: Option<Arc<MemoryStore>>) -> Self {
+        Self { commit_lock: CommitLock::default(), cluster: Arc::clone(cluster), memory }
     }
 }
 

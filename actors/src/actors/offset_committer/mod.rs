@@ -21,6 +21,7 @@
 //! Commits run one at a time, and reply once the stores have responded. A commit that is queued behind a seek or a
 //! reset writes the resulting position. Every offset is written through a sink (`sink.rs`), of which each store is one.
 //! With `troupe.exactly.once`, the transactor (`transactor/`) is the only sink, and replaces the periodic commit.
+//! Without a group, the only sink is in memory (`memory_store.rs`).
 
 mod commit_lock;
 mod commit_queue;
@@ -29,6 +30,7 @@ mod error;
 mod kafka_sink;
 mod kafka_store;
 mod member;
+mod memory_store;
 mod offsets_channel;
 mod outcome;
 mod reading;
@@ -52,6 +54,7 @@ use tokio::time::Instant;
 pub use commit_lock::Inherited;
 pub use error::CommitError;
 pub(crate) use member::GroupMember;
+pub(crate) use memory_store::MemoryStore;
 pub use offsets_channel::ChannelSettings;
 pub use outcome::{CommitOutcome, CommittedOffset, ToCommit};
 pub(crate) use reading::{Found, ReadStores};
@@ -170,7 +173,7 @@ pub(crate) struct CommitterSetup {
     pub(crate) registry: Arc<TopicRegistry>,
     /// The ZooKeeper session actor.
     pub(crate) session: Slot<ZkSession>,
-    /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`.
+    /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`, and without a group.
     pub(crate) kafka: Option<ChannelSettings>,
     /// The membership in a broker-coordinated group; `None` with ZooKeeper coordination.
     pub(crate) member: Option<GroupMember>,
@@ -213,7 +216,10 @@ impl OffsetCommitter {
         let open = |settings| OffsetsChannel::new(settings, &parts.inherited.cluster, parts.member.clone());
         let (channel, task) = parts.kafka.clone().map(open).unzip();
         let (transactions, requests) = parts.transactions.as_ref().map(Transactions::new).unzip();
-        let stores = Stores::new(zookeeper, channel.clone(), transactions, dual);
+        let stores = match &parts.inherited.memory {
+            Some(memory) => Stores::in_memory(memory),
+            None => Stores::new(zookeeper, channel.clone(), transactions, dual),
+        };
         let mut tasks = Vec::from_iter(task.map(FutureExt::boxed_local));
         let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));
         let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&parts.registry)));

@@ -1,4 +1,5 @@
-//! Where offsets are stored: in ZooKeeper, in Kafka, or in both (`offsets.storage`, `dual.commit.enabled`).
+//! Where offsets are stored: in ZooKeeper, in Kafka, or in both (`offsets.storage`, `dual.commit.enabled`). Without
+//! a group, memory takes the place of Kafka.
 //!
 //! A dual commit writes ZooKeeper first, because it is the fence: a member that has lost the partition then writes
 //! nothing to Kafka. (The old consumer writes Kafka first. Readers use the larger offset, so the order is invisible.)
@@ -19,6 +20,7 @@ use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Sta
 
 use super::kafka_sink::KafkaSink;
 use super::kafka_store::KafkaStore;
+use super::memory_store::MemoryStore;
 use super::offsets_channel::OffsetsChannel;
 use super::sink::Sink;
 use super::transactor::Transactions;
@@ -53,6 +55,8 @@ pub(super) struct Stores {
     pub(super) zookeeper: Option<Arc<ZookeeperStore>>,
     /// None with `offsets.storage=zookeeper`.
     pub(super) kafka: Option<Arc<KafkaStore>>,
+    /// Set without a group.
+    memory: Option<Arc<MemoryStore>>,
     /// Whether offsets are stored in ZooKeeper. Topic nodes are read from it in either case.
     in_zookeeper: bool,
     /// Where offsets are written, in this order. An offset that one sink refuses does not reach the next.
@@ -80,7 +84,18 @@ impl Stores {
             (None, Some(carrier)) => sinks.push(Arc::new(KafkaSink { carrier, is_only_store })),
             (None, None) => {}
         }
-        Self { zookeeper, kafka, in_zookeeper, sinks }
+        Self { zookeeper, kafka, memory: None, in_zookeeper, sinks }
+    }
+
+    pub(super) fn in_memory(store: &Arc<MemoryStore>) -> Self {
+        let sink = Arc::new(KafkaSink { carrier: Arc::clone(store), is_only_store: true });
+        Self {
+            zookeeper: None,
+            kafka: None,
+            memory: Some(Arc::clone(store)),
+            in_zookeeper: false,
+            sinks: vec![sink],
+        }
     }
 
     /// Reads the stores. ZooKeeper's offset is read even where it is no longer written, if Kafka has none.
@@ -96,14 +111,14 @@ impl Stores {
         // read Kafka second, so that a topic recreated between the reads is detected as newer
         let in_kafka = match &self.kafka {
             Some(kafka) => kafka.channel.read(partition).await?,
-            None => InKafka::default(),
+            None => self.memory.as_ref().map(|memory| memory.read(partition)).unwrap_or_default(),
         };
         if !self.in_zookeeper && in_kafka.offset.is_none() {
             position = self.read_zookeeper(partition, topics, true).await?.position;
         }
         let stores = match (&self.kafka, self.in_zookeeper) {
-            (None, _) => start::Stores::Zookeeper,
-            (Some(_), false) => start::Stores::Kafka,
+            (_, false) => start::Stores::Kafka,
+            (None, true) => start::Stores::Zookeeper,
             (Some(_), true) if is_granted => start::Stores::Granted,
             (Some(_), true) => start::Stores::Both,
         };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
-use kafka_troupe_proto::kafka::metadata::MetadataResponse;
+use kafka_troupe_proto::kafka::metadata::{MetadataResponse, TopicId};
 
 use super::{Acl, BrokerAddress, Topics};
 
@@ -18,6 +18,7 @@ pub(crate) struct Leaders {
     pub(crate) brokers: Vec<BrokerAddress>,
     /// Topic-level errors.
     refused: OrderedMap<Arc<str>, ErrorCode>,
+    ids: OrderedMap<Arc<str>, TopicId>,
     leaders: OrderedMap<TopicPartition, Result<Led, ErrorCode>>,
     /// The in-sync replicas of the partitions that have a leader.
     in_sync: OrderedMap<TopicPartition, Vec<i32>>,
@@ -63,6 +64,11 @@ impl Leaders {
         self.in_sync.get(key).is_some_and(|replicas| !replicas.contains(&replica))
     }
 
+    /// The topic's id, which brokers report from Kafka 2.8.
+    pub(crate) fn topic_id(&self, topic: &str) -> Option<TopicId> {
+        self.ids.get(topic).copied()
+    }
+
     /// The topic-level error, if any.
     pub(crate) fn refusal(&self, topic: &str) -> Option<ErrorCode> {
         self.refused.get(topic).copied()
@@ -70,8 +76,8 @@ impl Leaders {
 
     /// The answer of a broker that knows no topics.
     pub(super) fn none(source: BrokerAddress) -> Self {
-        let (brokers, refused, leaders, in_sync) = Default::default();
-        Self { source, brokers, refused, leaders, in_sync }
+        let (brokers, refused, ids, leaders, in_sync) = Default::default();
+        Self { source, brokers, refused, ids, leaders, in_sync }
     }
 
     pub(super) fn new(source: BrokerAddress, response: MetadataResponse) -> Self {
@@ -80,6 +86,7 @@ impl Leaders {
             if !topic.error.is_ok() {
                 leaders.refused.insert(Arc::clone(&topic.name), topic.error);
             }
+            leaders.ids.extend(topic.id.map(|id| (Arc::clone(&topic.name), id)));
             for partition in topic.partitions {
                 let key = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
                 let led = |broker| Led { broker, epoch: partition.leader_epoch };

@@ -5,6 +5,7 @@ pub mod decoder;
 pub(crate) mod findings;
 mod gathered;
 mod handler_result;
+mod key;
 mod marks;
 mod read_options;
 

@@ -29,7 +29,7 @@ pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::{
-    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, NO_RESPONSE, Outbox,
+    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, NO_RESPONSE, Outbox, Pass,
     Rejection, Unanswered,
 };
 use partition::{Allowances, Named, Retried, SkippedByReset};

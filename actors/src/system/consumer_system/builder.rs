@@ -16,8 +16,9 @@ use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
 use super::writing::Writing;
-use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts};
-use crate::actors::offset_committer::Inherited;
+use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, selecting};
+use crate::actors::coordinator::Selection;
+use crate::actors::offset_committer::{Inherited, MemoryStore};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
 use crate::base::platform;
@@ -73,6 +74,7 @@ pub enum StartError {
 pub struct Builder {
     config: ConsumerConfig,
     subscribed: Vec<Subscribed>,
+    pub(super) selection: Selection,
     ports: Ports,
     listener: Option<RebalanceListener>,
     listener_start_limit: Duration,
@@ -95,6 +97,7 @@ impl Builder {
         Self {
             config,
             subscribed: Vec::new(),
+            selection: Selection::default(),
             ports: Ports::default(),
             listener: None,
             listener_start_limit: RebalanceListener::START_LIMIT,
@@ -272,6 +275,7 @@ impl Builder {
                     Ok(())
                 }
             })
+            .and_then(|()| selecting::check(&self.config, &self.selection, &self.subscribed))
             .and_then(|()| retry_topics::subscribe(&mut self.subscribed))
             .map_err(StartError::Subscription)?;
         if !self.ports.threads.are_own() && !System::is_registered() {
@@ -302,11 +306,13 @@ impl Builder {
         }
         let consumer_id = consumer_id(&config);
         #[cfg(feature = "testkit")]
-        self.ports.introduce(&config.group_id, &registry);
+        self.ports.introduce(super::ports::progress_name(&config, &consumer_id), &registry);
+        let memory = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
         let parts = Parts {
             consumer_id: consumer_id.clone(),
             config: Arc::clone(&config),
             subscription: subscribed::registered(&self.subscribed),
+            selection: Arc::new(self.selection),
             registry: Arc::clone(&registry),
             holder: ClientHolder::new(Arc::clone(&lease)),
             lease,
@@ -329,7 +335,7 @@ impl Builder {
             group_reader: Slot::default(),
             writer: writing.setup.slot.clone(),
             writing,
-            inherited: Arc::new(Inherited::new(&brokers)),
+            inherited: Arc::new(Inherited::new(&brokers, memory)),
             brokers,
             connect,
             security_check: Arc::default(),
@@ -393,15 +399,16 @@ impl Builder {
 /// The streams, with their handler factories and arbiters by stream name.
 type LaidOut = (Arc<Streams>, OrderedMap<String, HandlerFactory>, OrderedMap<String, ArbiterHandle>);
 
-/// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`.
+/// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`. Without a group, the first part is `none`.
 fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
+    let group = if config.has_group() { &config.group_id } else { "none" };
     if let Some(id) = &config.consumer_id {
-        return ConsumerId::configured(&config.group_id, id);
+        return ConsumerId::configured(group, id);
     }
     let host = platform::host_name();
     // the real clock, even in tests that pause time, so that ids stay unique
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     // `RandomState` is seeded by the operating system
     let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), millis);
-    ConsumerId::generate(&config.group_id, &host, u64::try_from(millis).unwrap_or_default(), random)
+    ConsumerId::generate(group, &host, u64::try_from(millis).unwrap_or_default(), random)
 }

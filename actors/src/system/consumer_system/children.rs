@@ -104,7 +104,7 @@ impl ConsumerSystem {
     }
 
     fn start_group_session(&mut self, ctx: &mut Context<Self>) {
-        if self.parts.config.coordination == Coordination::Zookeeper {
+        if !self.parts.config.coordination.uses_group_coordinator() {
             return;
         }
         let guard = self.guard(GROUP_SESSION, ctx);
@@ -155,6 +155,7 @@ impl ConsumerSystem {
             config: Arc::clone(&parts.config),
             consumer_id: parts.consumer_id.clone(),
             subscription: parts.subscription.clone(),
+            selection: Arc::clone(&parts.selection),
             registry: Arc::clone(&parts.registry),
             lease: Arc::clone(&parts.lease),
             streams: Arc::clone(&parts.streams),
@@ -200,7 +201,7 @@ impl ConsumerSystem {
                 rewind: parts.offsets.system().inbox(),
             }),
             automatic: parts.commits_automatically(),
-            member: (parts.config.coordination != Coordination::Zookeeper).then(|| GroupMember {
+            member: parts.config.coordination.uses_group_coordinator().then(|| GroupMember {
                 membership: Arc::clone(&parts.membership),
                 session: parts.group_session.clone(),
                 bridge: parts.config.coordination == Coordination::Bridge,
@@ -240,6 +241,9 @@ impl ConsumerSystem {
     }
 
     fn start_group_reader(&mut self, ctx: &mut Context<Self>) {
+        if !self.parts.config.has_group() {
+            return;
+        }
         let guard = self.guard(GROUP_READER, ctx);
         let parts = &self.parts;
         let reader = ReaderParts {

@@ -31,7 +31,7 @@ type Claims = Vec<Arc<OwnedPartition>>;
 
 /// The refreshes in progress.
 pub(super) struct LagRefresh {
-    client: ClusterClient,
+    pub(super) client: ClusterClient,
     is_looking_up: bool,
     /// Brokers with a request in flight, and whether that asks for stable offsets.
     busy: BTreeSet<(i32, bool)>,

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::application::Application;
 use super::first_join::JoinError;
+use super::status::Addition;
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::stream_queue::{Stop, Streams};
 use crate::base::deadline::Deadline;
@@ -41,6 +42,8 @@ pub(super) struct Life {
     over: watch::Sender<Option<ShutdownOutcome>>,
     /// The result of the first join; `None` while it lasts, and if a shutdown interrupted it.
     pub(super) joined: watch::Sender<Option<Result<(), JoinError>>>,
+    /// What a job or a table adds to the status.
+    pub(super) additions: Mutex<Vec<Addition>>,
     /// The deadline for committing offsets and releasing partitions.
     pub(super) released: Deadline,
     /// The deadline for closing the session.
@@ -72,6 +75,7 @@ impl Life {
             state: Mutex::default(),
             over: watch::Sender::new(None),
             joined: watch::Sender::new(None),
+            additions: Mutex::default(),
             released: Deadline::new(),
             closed: Deadline::new(),
             stopped: Deadline::new(),

@@ -30,6 +30,7 @@ use crate::actors::stream_queue::{PassedOver, StreamStatus, Unreadable};
 use crate::actors::zk_session;
 use crate::actors::zk_session::SessionStatus;
 use crate::base::clock::{self, millis};
+use crate::base::sync::lock;
 use crate::services::dead_letters;
 use crate::services::topic_metadata;
 use crate::services::topic_metadata::TopicMetadataStatus;
@@ -69,6 +70,7 @@ impl Handler<GetStatus> for ConsumerSystem {
         let (is_leaving, is_starting) = (self.stopping, self.alive.life().joined.borrow().is_none());
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
+        let life = Arc::clone(self.alive.life());
         Box::pin(async move {
             let all = join!(session, member, topics, group, committer, fetchers, letters, reader, added);
             let (session, member, topics, group, committer, fetchers, mut letters, reader, added) = all;
@@ -95,10 +97,12 @@ impl Handler<GetStatus> for ConsumerSystem {
             } else if is_starting {
                 snapshot.phase = "starting".to_owned();
             }
-            snapshot.health = Some(Health::of(&snapshot).into());
             let membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
             let output = asked.letters.map(|(writer, _)| writer.output);
-            Status { snapshot, membership, output, added, missing_topics, actions, ..own }
+            let mut status = Status { snapshot, membership, output, added, missing_topics, actions, ..own };
+            lock(&life.additions).iter().for_each(|add| add(&mut status));
+            status.snapshot.health = Some(Health::of(&status).into());
+            status
         })
     }
 }

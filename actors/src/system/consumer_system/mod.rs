@@ -1,8 +1,8 @@
 //! # ConsumerSystem: starts, supervises and monitors one member of a group
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
-//!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`; events `ChildExited`,
-//!   `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
+//!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`; events
+//!   `ChildExited`, `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing topics
 //!   (`named_topics.rs`), operators' actions (`actions.rs`), the lag refreshes in progress (`lag.rs`), and a guard
@@ -11,8 +11,8 @@
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
 //!   group reader starts from scratch. So does the `GroupSession`, which loses all partitions.
-//! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched,
-//!   and the metadata and settings of retry and dead-letter topics). It also applies the failure policy to rejected output
+//! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched
+//!   or that must catch up, and the metadata and settings of retry and dead-letter topics). It also applies the failure policy to rejected output
 //!   (`rejections.rs`), and reads a record again for that or for an operator's preview or dead letter. It warns of the
 //!   rate of skipped and dead-lettered records (`given_up.rs`).
 //!
@@ -27,6 +27,7 @@ mod added;
 mod application;
 mod asking;
 mod builder;
+pub(crate) mod catching_up;
 pub(crate) mod children;
 mod first_join;
 mod given_up;
@@ -43,6 +44,7 @@ mod ports;
 mod rejections;
 mod rewinding;
 mod seeking;
+mod selecting;
 mod sessions;
 mod settling;
 mod shutdown;
@@ -67,6 +69,7 @@ pub use crate::actors::stream_queue::HandlerStatus;
 pub use crate::system::subscription::Subscribed;
 pub use asking::{Ask, AskError};
 pub use builder::{Builder, StartError};
+pub use catching_up::CatchUpError;
 pub use group::Group;
 pub use handle::ConsumerHandle;
 pub use life::ShutdownOutcome;
@@ -76,11 +79,11 @@ pub use seeking::{Seek, SeekError};
 pub use sessions::GroupMembership;
 pub use shutdown::Shutdown;
 pub use skipping::SkipError;
-pub use status::Status;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use status::Status as StatusDetails;
+pub use status::{Status, TableStatus};
 
-use crate::actors::coordinator::RebalanceCoordinator;
+use crate::actors::coordinator::{RebalanceCoordinator, Selection};
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
@@ -128,6 +131,8 @@ pub(crate) struct Parts {
     config: Arc<ConsumerConfig>,
     consumer_id: ConsumerId,
     subscription: Subscription,
+    /// Empty in a group.
+    selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
     lease: Arc<Lease>,
     pub(crate) streams: Arc<Streams>,
@@ -154,6 +159,7 @@ pub(crate) struct Parts {
     pub(crate) coordinator: Slot<RebalanceCoordinator>,
     pub(crate) fetchers: Slot<FetcherManager>,
     pub(crate) committer: Slot<OffsetCommitter>,
+    /// Empty without a group.
     pub(crate) group_reader: Slot<GroupReader>,
     /// Empty if the member writes nothing.
     pub(crate) writer: Slot<Writer>,
@@ -192,8 +198,10 @@ impl Parts {
     /// A stream's handle for dead letters, if a failure policy needs one.
     fn dead_letters(&self, handling: &Handling) -> Option<DeadLetters> {
         // An offset that the application stores itself would pass an unstored letter. With transactions, none skips records.
-        let may_store_offsets =
-            handling.mode.is_per_partition() || self.listener.is_some() || !self.commits_automatically();
+        let may_store_offsets = handling.mode.is_per_partition()
+            || self.listener.is_some()
+            || !self.commits_automatically()
+            || !self.config.has_group();
         let waits = may_store_offsets && self.writing.transactions.is_none();
         let (group, id) = (&self.config.group_id, self.consumer_id.as_str());
         self.writing.has_letters.then(|| DeadLetters::of_member(&self.writing.output, waits, group, id))

@@ -7,6 +7,8 @@ use std::sync::mpsc::Receiver;
 #[cfg(feature = "testkit")]
 use actix::Arbiter;
 use actix::{ArbiterHandle, System};
+#[cfg(feature = "testkit")]
+use kafka_troupe_proto::{config::ConsumerConfig, zk::ConsumerId};
 
 use super::life::Life;
 use crate::clients::broker_connection::Transport;
@@ -37,6 +39,21 @@ impl Ports {
         if let Transport::Memory { brokers, .. } = &self.transport {
             brokers.0.clone().introduce(group, registry);
         }
+    }
+}
+
+/// The name under which in-memory brokers know a member's positions.
+#[cfg(feature = "testkit")]
+pub(super) fn progress_name<'a>(config: &'a ConsumerConfig, id: &'a ConsumerId) -> &'a str {
+    if config.has_group() { &config.group_id } else { id.as_str() }
+}
+
+#[cfg(feature = "testkit")]
+impl super::ConsumerHandle {
+    /// The name under which in-memory brokers know the member's positions.
+    #[doc(hidden)]
+    pub fn progress_name(&self) -> &str {
+        progress_name(&self.config, &self.consumer_id)
     }
 }
 

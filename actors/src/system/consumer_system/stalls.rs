@@ -11,12 +11,13 @@
 //!   broker that cannot read its log, so it is accepted only if the topic's configuration says that it is compacted.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::schemas::status::v1 as status;
 use kafka_troupe_proto::zk::{paths, topic};
@@ -72,17 +73,24 @@ impl Waiting {
         waits_at(&self.claim) == Some(self.position) && self.claim.queue.moves() == self.moves
     }
 
+    fn is_fetched(&self, limit: Duration) -> bool {
+        self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit)
+    }
+
+    fn is_compacted_tail(&self, limit: Duration) -> bool {
+        self.is_fetched(limit)
+            && self.claim.log.high_watermark() == self.end
+            && self.is_compacted == Some(true)
+    }
+
     /// Why the wait is a stall, if it is one.
     fn diagnose(&self, limit: Duration) -> Option<String> {
-        let end = self.claim.log.high_watermark();
-        let is_fetched = self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit);
-        let is_compacted_tail = is_fetched && end == self.end && self.is_compacted == Some(true);
-        if self.began.elapsed() < limit || is_compacted_tail {
+        if self.began.elapsed() < limit || self.is_compacted_tail(limit) {
             return None;
         }
         Some(match self.claim.problems.fetch_failure() {
             Some((_, error)) => error,
-            None if is_fetched => {
+            None if self.is_fetched(limit) => {
                 "stalled with lag and an empty queue: the broker returns no records below the end \
                                    of the log; check the broker's log and its storage"
                     .to_owned()
@@ -136,14 +144,29 @@ impl ConsumerSystem {
         ctx.run_interval(CHECK, Self::check_for_stalls);
     }
 
+    /// A broker may hold a fetch for the whole wait while it has less than `fetch.min.bytes`.
+    fn stall_limit(&self) -> Duration {
+        GRACE + self.parts.config.fetch_wait_max
+    }
+
+    /// The offsets at the ends of logs from which the cleaner has removed all batches.
+    pub(super) fn compacted_tails(&self) -> OrderedMap<TopicPartition, Range<i64>> {
+        let limit = self.stall_limit();
+        let is_tail = |it: &Waiting| {
+            let is_answered = it.claim.log.last_fetch().is_some_and(|at| at >= it.began + limit);
+            is_answered && it.continues() && it.is_compacted_tail(limit)
+        };
+        let tails = self.stalls.0.iter().filter(|(_, waiting)| is_tail(waiting));
+        tails.map(|(key, waiting)| (key.clone(), waiting.position..waiting.end)).collect_tree()
+    }
+
     fn check_for_stalls(&mut self, ctx: &mut Context<Self>) {
         for stream in self.parts.streams.all() {
             if let Some(puller) = stream.credit.puller.get() {
                 puller.warn_if_silent(stream.credit.open_records());
             }
         }
-        // a broker may hold a fetch for the whole wait while it has less than fetch.min.bytes
-        let limit = GRACE + self.parts.config.fetch_wait_max;
+        let limit = self.stall_limit();
         self.stalls.0.retain(|_, waiting| {
             let continues = waiting.continues();
             waiting.report(waiting.diagnose(limit).filter(|_| continues));

@@ -7,8 +7,9 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
-use super::GroupMembership;
+use super::{ConsumerHandle, GroupMembership};
 use crate::actors::stream_queue::HandlerStatus;
+use crate::base::sync::lock;
 use crate::services::writer::OutputStatus;
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
@@ -46,17 +47,54 @@ pub struct Status {
     /// The number of operators' actions, by action and outcome.
     #[doc(hidden)]
     pub actions: BTreeMap<(&'static str, &'static str), u64>,
-    /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper`, or while the actor that
-    /// keeps the membership is not responding.
+    /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper` or `none`, or while the actor
+    /// that keeps the membership is not responding.
     pub membership: Option<GroupMembership>,
+    /// The state of the [`Table`](crate::Table) that this member loads, if it has one.
+    pub table: Option<TableStatus>,
     /// The status of each member that was [added](super::ConsumerHandle::subscribe) to this one and responded in time.
     pub added: Vec<Status>,
+}
+
+/// The size and the age of a [`Table`](crate::Table).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TableStatus {
+    /// The topic that the table follows.
+    pub topic: String,
+    /// The number of keys that lookups see.
+    pub keys: usize,
+    /// The bytes that count towards the table's limit. During a load, they are those of the new map.
+    pub bytes: usize,
+    /// The table's limit of bytes.
+    pub max_bytes: usize,
+    /// The time since the table last had every record of its topic; `None` until it has loaded.
+    pub staleness: Option<Duration>,
+    /// How often the table has loaded its topic whole.
+    pub loads: u64,
+    /// What the table waits for, while it loads or has been behind for more than 5 s.
+    pub waiting_for: Option<String>,
+}
+
+/// Completes a status before its health is derived.
+pub(super) type Addition = Box<dyn Fn(&mut Status) + Send + Sync>;
+
+impl ConsumerHandle {
+    pub(crate) fn add_to_status(&self, addition: impl Fn(&mut Status) + Send + Sync + 'static) {
+        lock(&self.life.additions).push(Box::new(addition));
+    }
 }
 
 // the snapshot has no floating-point field
 impl Eq for Status {}
 
 impl Status {
+    /// Makes the member fail for a further reason.
+    pub(crate) fn add_fault(&mut self, why: String) {
+        let failing = &mut self.snapshot.failing;
+        *failing = if failing.is_empty() { why } else { format!("{failing}; {why}") };
+    }
+
     /// Returns this status, followed by those of all added members.
     pub fn members(&self) -> Vec<&Self> {
         std::iter::once(self).chain(self.added.iter().flat_map(Self::members)).collect()

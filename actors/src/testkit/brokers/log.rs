@@ -166,6 +166,11 @@ impl Log {
         }
     }
 
+    /// Removes the batch that ends with `offset`, and keeps the log's bounds.
+    pub(super) fn clean(&mut self, offset: i64) {
+        self.batches.retain(|(end, _)| *end != offset + 1);
+    }
+
     pub(super) fn delete_before(&mut self, offset: i64) {
         while let Some((end, _)) = self.batches.front().filter(|(end, _)| *end <= offset) {
             self.start = *end;

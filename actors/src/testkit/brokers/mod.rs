@@ -17,6 +17,7 @@ mod log;
 mod offsets;
 mod produce;
 mod quota;
+mod scenes;
 mod script;
 mod sessions;
 mod stale;

@@ -21,6 +21,19 @@ pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
 pub const MEMBERSHIP: &[&str] =
     &[PROTOCOL, SESSION_TIMEOUT, HEARTBEAT_INTERVAL, MAX_POLL_INTERVAL, INSTANCE_ID, REMOTE_ASSIGNOR];
 
+/// The further properties that mean nothing without a group.
+pub const OF_GROUPS: &[&str] = &[
+    "group.id",
+    STRATEGY,
+    STORAGE,
+    DUAL_COMMIT,
+    AUTO_COMMIT,
+    JAVA_AUTO_COMMIT,
+    "offsets.commit.max.retries",
+    "offsets.channel.backoff.ms",
+    "offsets.channel.socket.timeout.ms",
+];
+
 /// The keys of the Java consumer and librdkafka that Kafka coordination applies, each with the property that it sets.
 pub const ALIASES: &[(&str, &str)] = &[
     (JAVA_AUTO_COMMIT, AUTO_COMMIT),

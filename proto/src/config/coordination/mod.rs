@@ -21,9 +21,29 @@ const NO_ZOOKEEPER: &str = "zookeeper.invalid";
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl ConsumerConfig {
-    /// The ZooKeeper ensemble of the group, or `None` with [`Coordination::Kafka`].
+    /// The ZooKeeper ensemble of the group, or `None` with [`Coordination::Kafka`] and [`Coordination::None`].
     pub fn zookeeper(&self) -> Option<&ConnectString> {
-        (self.coordination != Coordination::Kafka).then_some(&self.zookeeper_connect)
+        self.coordination.uses_zookeeper().then_some(&self.zookeeper_connect)
+    }
+
+    /// Whether a member with this configuration joins a group.
+    #[doc(hidden)]
+    pub fn has_group(&self) -> bool {
+        self.coordination != Coordination::None
+    }
+
+    /// The same brokers, security and fetch settings, for a member without a group.
+    #[doc(hidden)]
+    pub fn without_group(self) -> Self {
+        Self {
+            coordination: Coordination::None,
+            group_id: String::new(),
+            offsets_storage: OffsetsStorage::Kafka,
+            dual_commit_enabled: false,
+            auto_commit_enable: true,
+            exactly_once: false,
+            ..self
+        }
     }
 
     /// What a member offers after its group has refused the default assignor; empty if a strategy is set. The default
@@ -60,13 +80,19 @@ impl ConsumerConfigBuilder {
                 self.by_brokers();
                 return self.apply_java_keys();
             }
+            Coordination::None => {
+                let applied = self.apply_java_keys();
+                self.by_nobody();
+                return applied;
+            }
         }
         Vec::new()
     }
 
     /// Whether the settings name ZooKeeper and do not rule it out.
     pub(super) fn may_use_zookeeper(&self) -> bool {
-        self.given.contains_key(ZOOKEEPER_CONNECT) && self.coordination != Some(Coordination::Kafka)
+        self.given.contains_key(ZOOKEEPER_CONNECT)
+            && self.coordination.is_none_or(Coordination::uses_zookeeper)
     }
 
     /// Applies librdkafka's name for `bootstrap.servers`, before the brokers decide the coordination. Beside
@@ -108,7 +134,7 @@ impl ConsumerConfigBuilder {
     fn require_addresses(&mut self) {
         let Some(coordination) = self.coordination else { return };
         let why = format!("required with {COORDINATION}={coordination}");
-        if coordination != Coordination::Kafka && !self.given.contains_key(ZOOKEEPER_CONNECT) {
+        if coordination.uses_zookeeper() && !self.given.contains_key(ZOOKEEPER_CONNECT) {
             self.record(ZOOKEEPER_CONNECT, Err(why.clone()));
         }
         if coordination != Coordination::Zookeeper && !self.has_brokers() {
@@ -155,10 +181,27 @@ impl ConsumerConfigBuilder {
         if self.dual_commit_enabled.replace(false) == Some(true) {
             self.record(DUAL_COMMIT, Err(conflict.into()));
         }
+        self.omit_zookeeper("troupe.coordination=kafka does not use ZooKeeper");
+    }
+
+    fn by_nobody(&mut self) {
+        for key in MEMBERSHIP.iter().chain(OF_GROUPS) {
+            self.ignore(key, "troupe.coordination=none joins no group and stores no offsets");
+        }
+        self.group_id = Some(String::new());
+        self.client_id.get_or_insert_with(|| "troupe".to_owned());
+        self.offsets_storage = Some(OffsetsStorage::Kafka);
+        self.dual_commit_enabled = Some(false);
+        // a restarted actor resumes at the position that was committed to memory
+        self.auto_commit_enable = Some(true);
+        self.omit_zookeeper("troupe.coordination=none does not use ZooKeeper");
+    }
+
+    fn omit_zookeeper(&mut self, about: &'static str) {
         self.auto_commit_interval.get_or_insert(Duration::from_secs(5));
         let keys = super::properties().map(|property| property.key);
         for key in keys.filter(|key| key.starts_with("zookeeper.") || *key == "troupe.roundrobin.peers") {
-            self.ignore(key, "troupe.coordination=kafka does not use ZooKeeper");
+            self.ignore(key, about);
         }
         self.zookeeper_connect = Some(parse_default(NO_ZOOKEEPER));
         self.zookeeper_session_timeout = None;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::coordination::keys::{ALIASES, DEFAULTS, MEMBERSHIP, lookup};
+use super::coordination::keys::{ALIASES, DEFAULTS, MEMBERSHIP, OF_GROUPS, lookup};
 use super::errors::{BACKSLASH, alternative, of_0_7};
 use super::java_properties;
 use super::old_consumer::{DIFFERENT, is_old};
@@ -139,7 +139,8 @@ fn with_defaults(property: CheckedProperty, coordination: Coordination) -> Check
         known.find(|it| it.key == key && it.effect == Effect::Full).map(|it| it.default)
     };
     let (default, old_default) = match coordination {
-        Coordination::Kafka => {
+        Coordination::None if MEMBERSHIP.contains(&key) || OF_GROUPS.contains(&key) => (None, None),
+        Coordination::Kafka | Coordination::None => {
             (lookup(DEFAULTS, key).or_else(|| ours(lookup(ALIASES, key).unwrap_or(key))), None)
         }
         Coordination::Zookeeper if MEMBERSHIP.contains(&key) => (None, None),
@@ -181,9 +182,9 @@ fn treated(key: &str, coordination: Coordination) -> (Treatment, String) {
     if coordination != Coordination::Zookeeper && MEMBERSHIP.contains(&key) {
         return (Treatment::ActedOn, String::new());
     }
-    match (coordination, lookup(ALIASES, key), Known::of(key)) {
-        (Coordination::Kafka, Some(property), _) => (Treatment::ActedOn, format!("applied as {property}")),
-        (Coordination::Kafka, _, Known::Property(_) | Known::Security | Known::Provider) => {
+    match (coordination.uses_zookeeper(), lookup(ALIASES, key), Known::of(key)) {
+        (false, Some(property), _) => (Treatment::ActedOn, format!("applied as {property}")),
+        (false, _, Known::Property(_) | Known::Security | Known::Provider) => {
             (Treatment::ActedOn, String::new())
         }
         _ => compared_with_old_consumer(key),

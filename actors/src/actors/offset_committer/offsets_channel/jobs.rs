@@ -92,6 +92,16 @@ impl Commit {
         matches!(self.purpose, Purpose::Reset { .. } | Purpose::Seek)
     }
 
+    /// What a group coordinator would store, unless the commit must not be sent.
+    pub(in crate::actors::offset_committer) fn stored_form(
+        &mut self,
+        role: &Role,
+    ) -> Result<InKafka, CommitError> {
+        self.prepare(role)?;
+        let metadata = self.stamp.map(|stamp| stamp.to_string()).unwrap_or_default().into();
+        Ok(InKafka { offset: (self.offset >= 0).then_some(self.offset), epoch: self.epoch(), metadata })
+    }
+
     /// Returns an error if the commit must not be sent, and chooses the offset of a proof. Called before every attempt,
     /// because the partition can be lost or its topic recreated between retries.
     pub(super) fn prepare(&mut self, role: &Role) -> Result<(), CommitError> {

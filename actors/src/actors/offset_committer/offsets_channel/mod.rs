@@ -79,7 +79,7 @@ pub struct ChannelSettings {
 impl ChannelSettings {
     /// Reads the settings from `config`. Returns `None` with `offsets.storage=zookeeper`.
     pub fn of(config: &ConsumerConfig) -> Option<Self> {
-        (config.offsets_storage == OffsetsStorage::Kafka).then(|| Self {
+        (config.has_group() && config.offsets_storage == OffsetsStorage::Kafka).then(|| Self {
             group: config.group_id.as_str().into(),
             connect: ConnectOptions::from(config).with_timeout(config.offsets_channel_socket_timeout),
             max_retries: config.offsets_commit_max_retries,

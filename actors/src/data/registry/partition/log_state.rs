@@ -1,7 +1,7 @@
 //! What brokers have reported about a partition's log.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::*};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::*};
 use std::time::Duration;
 
 use kafka_troupe_proto::kafka::records::RecordTimes;
@@ -17,6 +17,23 @@ pub(crate) struct LogState {
     last_epoch: AtomicI32,
     appeared: AtomicBool,
     times: Mutex<RecordTimes>,
+    pass: Mutex<Pass>,
+}
+
+/// One read of a log in order. A new claim, a seek and an offset reset each begin another; a skip does not.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pass {
+    /// A later pass has a higher number.
+    pub(crate) number: u64,
+    /// The first offset, or [`NO_OFFSET`] while the claim has no position.
+    pub(crate) from: i64,
+}
+
+impl Pass {
+    pub(super) fn at(from: i64) -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self { number: NEXT.fetch_add(1, Relaxed), from }
+    }
 }
 
 struct LogEnd {
@@ -34,20 +51,29 @@ impl LogEnd {
 }
 
 impl LogState {
-    pub(super) fn new(appeared: bool) -> Self {
+    pub(super) fn new(appeared: bool, pass: Pass) -> Self {
         Self {
             end: Mutex::new(LogEnd { offset: NO_OFFSET, as_of: Instant::now(), last_fetch: None }),
             leader_epoch: NO_EPOCH.into(),
             last_epoch: NO_EPOCH.into(),
             appeared: appeared.into(),
             times: Mutex::default(),
+            pass: pass.into(),
         }
     }
 
     /// A copy without the end offset.
     pub(super) fn renewed(&self) -> Self {
-        let new = Self::new(self.has_appeared());
+        let new = Self::new(self.has_appeared(), self.pass());
         Self { leader_epoch: self.leader_epoch().into(), last_epoch: self.last_epoch().into(), ..new }
+    }
+
+    pub(super) fn pass(&self) -> Pass {
+        *lock(&self.pass)
+    }
+
+    pub(super) fn set_pass(&self, pass: Pass) {
+        *lock(&self.pass) = pass;
     }
 
     /// Forgets the epochs, which a recreated topic counts from 0.

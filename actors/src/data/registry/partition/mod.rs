@@ -54,7 +54,7 @@ pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
-pub(crate) use log_state::LogState;
+pub(crate) use log_state::{LogState, Pass};
 pub(crate) use outbox::{Binding, LetterNote, NO_RESPONSE, Outbox};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
@@ -131,7 +131,7 @@ impl OwnedPartition {
             queue: QueueLoad::default(),
             gate: DeliveryGate::new(lease, claim.epoch),
             positions: Positions::new(outbox),
-            log: LogState::new(claim.appeared),
+            log: LogState::new(claim.appeared, Pass::at(claim.position.offset.unwrap_or(NO_OFFSET))),
             commits: Commits::new(&claim.position),
             evidence: CommitEvidence::default(),
             has_history: false,
@@ -230,6 +230,7 @@ impl OwnedPartition {
         moved.actor.set_sought(was_sought.then_some(offset));
         if !self.commits.incarnation.is_outdated() {
             moved.positions.progress(|it| it.inherit(&given_up));
+            moved.log.set_pass(self.pass());
         }
         moved
     }
@@ -262,6 +263,8 @@ impl OwnedPartition {
     }
 
     fn move_to(&self, incarnation: u64, offset: i64, keeps_failures: bool) {
+        // first, so that nobody sees the new position in the old pass
+        self.log.set_pass(Pass::at(offset));
         self.commits.forget_above(offset);
         self.gate.next_round();
         self.positions.reset(offset, keeps_failures);
@@ -301,6 +304,11 @@ impl OwnedPartition {
         self.gate.reopen(|| {
             self.positions.rewind();
         })
+    }
+
+    /// The read of the log that the positions belong to.
+    pub(crate) fn pass(&self) -> Pass {
+        self.log.pass()
     }
 
     /// The offsets between the acknowledged position and the end of the log; `None` until both are known.

@@ -1,0 +1,43 @@
+//! Keeps the offsets of a member without a group, so that a restarted actor resumes where its predecessor ended.
+
+use std::sync::{Arc, Mutex};
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::group::start::InKafka;
+
+use super::CommitError;
+use super::kafka_sink::Carrier;
+use super::member::Role;
+use super::offsets_channel::Commit;
+use super::stores::Purpose;
+use crate::base::sync::lock;
+
+/// What a group coordinator would store for each partition, including the stamp and the leader epoch.
+#[derive(Debug)]
+pub(crate) struct MemoryStore(Mutex<OrderedMap<TopicPartition, InKafka>>);
+
+impl MemoryStore {
+    /// A store that holds the application's start offsets.
+    pub(crate) fn new(offsets: &OrderedMap<TopicPartition, i64>) -> Arc<Self> {
+        let stored = |offset| InKafka { offset: Some(offset), ..InKafka::default() };
+        Arc::new(Self(Mutex::new(
+            offsets.iter().map(|(key, offset)| (key.clone(), stored(*offset))).collect_tree(),
+        )))
+    }
+
+    pub(super) fn read(&self, partition: &TopicPartition) -> InKafka {
+        lock(&self.0).get(partition).cloned().unwrap_or_default()
+    }
+}
+
+impl Carrier for Arc<MemoryStore> {
+    async fn carry(&self, mut commit: Commit) -> Result<bool, CommitError> {
+        let stored = commit.stored_form(&Role::of(None))?;
+        lock(&self.0).insert(commit.claim.topic_partition.clone(), stored);
+        if commit.purpose == Purpose::Commit {
+            commit.claim.commits.set_in_kafka(commit.offset);
+        }
+        Ok(true)
+    }
+}

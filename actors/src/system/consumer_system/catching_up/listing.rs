@@ -1,0 +1,173 @@
+//! Asks the leaders where the logs of a member's subscriptions start and end.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use actix::prelude::*;
+use futures_util::future::join_all;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::group::start::TopicIdentity;
+
+use crate::actors::coordinator::{DescribeShare, Share};
+use crate::actors::group_session::{DescribeMembership, MembershipState};
+use crate::clients::brokers::{Acl, BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed};
+use crate::services::admin::KafkaAdmin;
+use crate::services::topic_metadata::PollNow;
+use crate::system::consumer_system::{ConsumerSystem, Parts};
+
+/// Which logs to list.
+#[derive(Clone)]
+pub(crate) enum Scope {
+    /// The subscribed topics (0), or the retry topics of this stage.
+    Stage(usize),
+    Partition(TopicPartition),
+}
+
+/// A log's start and high watermark, or why they are unknown.
+type Bounds = Result<Range<i64>, String>;
+
+#[derive(Message)]
+#[rtype(result = "Result<Listing, String>")]
+pub(super) struct ListLogs(pub(super) Scope);
+
+#[derive(Default)]
+pub(super) struct Listing {
+    pub(super) logs: OrderedMap<TopicPartition, Bounds>,
+    /// The offsets at the ends of logs that have no records, and that no position will pass.
+    pub(super) tails: OrderedMap<TopicPartition, Range<i64>>,
+    /// A topic or a partition that the application has named, and that does not exist.
+    pub(super) missing: Option<String>,
+    /// The member's partitions; `None` during a rebalance.
+    pub(super) assigned: Option<BTreeSet<TopicPartition>>,
+    /// Whether the member has retry topics after those of the scope.
+    pub(super) has_later_stage: bool,
+}
+
+impl Handler<ListLogs> for ConsumerSystem {
+    type Result = ResponseFuture<Result<Listing, String>>;
+
+    fn handle(&mut self, ListLogs(scope): ListLogs, _: &mut Self::Context) -> Self::Result {
+        let (parts, tails) = (Arc::clone(&self.parts), self.compacted_tails());
+        let client = self.lag.client.clone();
+        Box::pin(async move { Ok(Listing { tails, ..list(&parts, &client, &scope).await? }) })
+    }
+}
+
+async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Listing, String> {
+    let Share { mut topics, partitions } =
+        share(parts).await.ok_or("the member has not read its topics yet")?;
+    let mut listing = Listing { assigned: partitions, ..Listing::default() };
+    match scope {
+        Scope::Stage(stage) => {
+            listing.has_later_stage = topics.iter().any(|topic| stage_of(parts, topic) > *stage);
+            topics.retain(|topic| stage_of(parts, topic) == *stage);
+        }
+        Scope::Partition(key) => topics.retain(|topic| *topic == key.topic),
+    }
+    if topics.is_empty() {
+        return Ok(listing);
+    }
+    let leaders = client.clone().leaders(topics.clone(), BTreeSet::new()).await?;
+    let mut keys = Vec::new();
+    for topic in &topics {
+        // either count can be stale
+        let known = parts.registry.partition_count(topic).map_or(0, |count| count.get() as usize);
+        let count = known.max(leaders.partitions_of(topic)) as i32;
+        listing.missing = listing.missing.or_else(|| missing(parts, topic, count));
+        keys.extend((0..count).map(|number| TopicPartition::new(Arc::clone(topic), number)));
+    }
+    keys.retain(|key| {
+        parts.selection.includes(key) && !matches!(scope, Scope::Partition(only) if only != key)
+    });
+    if !parts.config.has_group() {
+        listing.assigned = Some(keys.iter().cloned().collect_tree());
+    }
+    let mut by_leader = OrderedMap::new();
+    for key in keys {
+        match check_topic_id(parts, &leaders, &key).and_then(|()| leaders.broker_of(&key)) {
+            Ok((_, broker)) => by_leader.entry(broker.id).or_insert((broker, Vec::new())).1.push(key),
+            Err(why) => _ = listing.logs.insert(key, Err(why)),
+        }
+    }
+    let asked = by_leader.into_values().map(|(broker, keys)| ask(client, broker, keys));
+    listing.logs.extend(join_all(asked).await.into_iter().flatten());
+    Ok(listing)
+}
+
+async fn share(parts: &Parts) -> Option<Share> {
+    // the rebalance machine has nothing to do while the member waits for its assignment
+    let state = parts.group_session.send(DescribeMembership).await.map(|it| it.state);
+    let mut share = parts.coordinator.send(DescribeShare).await.ok()??;
+    if matches!(state, Ok(MembershipState::Joining | MembershipState::Rebalancing)) {
+        share.partitions = None;
+    }
+    Some(share)
+}
+
+fn stage_of(parts: &Parts, topic: &str) -> usize {
+    let handler = parts.streams.of(topic, 0).and_then(|stream| parts.handlers.get(&stream.name));
+    handler.map_or(0, |it| it.handling().stage)
+}
+
+fn missing(parts: &Parts, topic: &str, count: i32) -> Option<String> {
+    // a filter may match a topic that an ACL hides
+    let is_named = parts.streams.get(Some(topic), 0).is_some();
+    match parts.selection.partitions.get(topic).and_then(BTreeSet::last) {
+        _ if parts.config.allow_missing_topics => None,
+        _ if count == 0 => is_named.then(|| format!("topic {topic}")),
+        last => last.filter(|last| **last >= count).map(|last| format!("partition {last} of {topic}")),
+    }
+}
+
+/// Fails if the claim's position is one of another topic with the same name.
+fn check_topic_id(parts: &Parts, leaders: &Leaders, key: &TopicPartition) -> Result<(), String> {
+    let claimed = parts.registry.get(key).and_then(|claim| claim.evidence.stamp()?.topic);
+    match (claimed, leaders.topic_id(&key.topic)) {
+        (Some(TopicIdentity::Id(claimed)), Some(now)) if claimed != now => {
+            parts.metadata.do_send(PollNow);
+            Err("the topic was recreated".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn ask(
+    client: &ClusterClient,
+    leader: &BrokerAddress,
+    keys: Vec<TopicPartition>,
+) -> Vec<(TopicPartition, Bounds)> {
+    let requests =
+        |connection| async { LeaderConnection { connection, read_committed: false }.bounds(&keys).await };
+    let listed = client.ask(leader, requests).await;
+    let bounds = |key: &TopicPartition| {
+        let [starts, ends] = listed.as_ref().map_err(ToString::to_string)?;
+        Ok(offset(starts, key)?..offset(ends, key)?)
+    };
+    keys.iter().map(|key| (key.clone(), bounds(key))).collect()
+}
+
+fn offset(listed: &Listed, key: &TopicPartition) -> Result<i64, String> {
+    let listed = listed.get(key).ok_or("ListOffsets omitted the partition")?;
+    listed.error.ok().map_err(|error| Acl::Describe.explain(error, &key.topic))?;
+    listed.offset.ok_or_else(|| "ListOffsets returned no offset".to_owned())
+}
+
+/// Requests a setting of a topic. The reply is `None` if the brokers do not report it.
+#[derive(Message)]
+#[rtype(result = "Option<String>")]
+pub(crate) struct ReadTopicSetting(pub(crate) Arc<str>, pub(crate) &'static str);
+
+impl Handler<ReadTopicSetting> for ConsumerSystem {
+    type Result = ResponseFuture<Option<String>>;
+
+    fn handle(
+        &mut self,
+        ReadTopicSetting(topic, key): ReadTopicSetting,
+        _: &mut Self::Context,
+    ) -> Self::Result {
+        let admin = KafkaAdmin::with(self.parts.client()).asking_once();
+        Box::pin(async move { admin.topic_setting(&topic, key).await.ok()? })
+    }
+}

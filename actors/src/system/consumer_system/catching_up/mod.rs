@@ -1,0 +1,154 @@
+//! Waits until a member has handled the records that exist now.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `listing` | asks the leaders for the ends of the logs |
+//! | `goal` | compares the member's positions with those ends |
+//! | `job` | also waits for commits, retries and other members, and then ends the member |
+
+mod goal;
+mod job;
+mod listing;
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use kafka_troupe_proto::TopicPartition;
+use tokio::time::{Instant, sleep};
+
+use super::ConsumerHandle;
+use super::added::ListAdded;
+pub(crate) use goal::{Goal, POLL, Wait};
+pub(crate) use listing::{ReadTopicSetting, Scope};
+
+/// The interval between the log lines of a long wait.
+const REMIND: Duration = Duration::from_secs(30);
+
+/// Why a member has not caught up, or a job has not reached its end.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CatchUpError {
+    /// A failure has stopped a partition before its end.
+    #[error("{partition} is stopped at offset {offset}: {why}")]
+    #[non_exhaustive]
+    Stopped {
+        /// The stopped partition.
+        partition: TopicPartition,
+        /// The offset of the record that failed or cannot be read.
+        offset: i64,
+        /// The failure.
+        why: String,
+    },
+    /// A subscribed topic or a chosen partition has been missing for 15 s.
+    #[error(
+        "{0} does not exist, or an ACL hides it; correct the name, create it, or grant Describe and Read on it"
+    )]
+    Missing(String),
+    /// The partition is not assigned to this member.
+    #[error("{0} is not assigned to this member; wait for it on its owner")]
+    NotOwned(TopicPartition),
+    /// The member failed to start, or a signal or a shutdown ended it first. The text gives the cause.
+    #[error("the member ended before it had caught up: {0}")]
+    Ended(String),
+    /// A job has handled its records, but the last flush or commit did not finish. The next run repeats those records.
+    #[error("the job's last records are not committed: {0}")]
+    NotCommitted(String),
+    /// A job cannot run, because the application commits its offsets itself. The member keeps running.
+    #[error(
+        "run_to_end needs automatic commits; set auto.commit.enable=true, or call caught_up, commit and shutdown"
+    )]
+    ManualCommits,
+}
+
+impl ConsumerHandle {
+    /// Waits until this member and its [added](Self::subscribe) members have handled every record that their partitions
+    /// hold now, and have stored its output. A record that was skipped, dead-lettered or moved to a retry topic counts as
+    /// handled.
+    ///
+    /// The wait outlasts the first join, rebalances, pauses and outages, so wrap it in a timeout if you need a limit. With
+    /// `read_committed` it also outlasts the transactions that are open now. Other members' partitions do not count.
+    ///
+    /// # Errors
+    /// [`CatchUpError::Stopped`] or [`CatchUpError::Missing`], once all other partitions have caught up;
+    /// [`CatchUpError::Ended`].
+    pub async fn caught_up(&self) -> Result<(), CatchUpError> {
+        let members = self.with_added().await;
+        try_join_all(members.iter().map(|member| member.reach(Scope::Stage(0)))).await.map(drop)
+    }
+
+    /// Waits until one partition has [caught up](Self::caught_up): all records that it holds now are handled.
+    ///
+    /// # Errors
+    /// [`CatchUpError::NotOwned`] if the partition is not assigned to this member, or is revoked during the wait;
+    /// [`CatchUpError::Stopped`]; [`CatchUpError::Ended`].
+    pub async fn partition_caught_up(&self, topic: &str, partition: i32) -> Result<(), CatchUpError> {
+        let partition = TopicPartition::new(topic, partition);
+        for member in self.with_added().await {
+            match member.reach(Scope::Partition(partition.clone())).await {
+                Err(CatchUpError::NotOwned(_)) => {}
+                outcome => return outcome,
+            }
+        }
+        Err(CatchUpError::NotOwned(partition))
+    }
+
+    async fn reach(&self, scope: Scope) -> Result<(), CatchUpError> {
+        let (mut goal, mut reminder) = (Goal::new(self, scope), Reminder::new());
+        while let Some(wait) = outcome(&goal.check().await?)? {
+            reminder.note(wait);
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// The number of partitions that the member has last seen in a topic.
+    pub(crate) fn partition_count(&self, topic: &str) -> usize {
+        self.registry.partition_count(topic).map_or(0, |count| count.get() as usize)
+    }
+
+    /// This member, followed by all that were added to it.
+    async fn with_added(&self) -> Vec<Self> {
+        let (mut found, mut open) = (Vec::new(), vec![self.clone()]);
+        while let Some(member) = open.pop() {
+            open.extend(member.system.send(ListAdded).await.unwrap_or_default());
+            found.push(member);
+        }
+        found
+    }
+
+    /// Waits for the end of a member whose actor has stopped.
+    pub(crate) async fn why_ended(&self) -> CatchUpError {
+        let cause = self.life.over().await.cut_off.into_iter().next();
+        CatchUpError::Ended(cause.unwrap_or_else(|| "it was shut down".to_owned()))
+    }
+}
+
+/// What to wait for, if anything. A failure ends the wait only once the other partitions have finished.
+fn outcome(waits: &[Wait]) -> Result<Option<&Wait>, CatchUpError> {
+    match Wait::chief(waits) {
+        Some(Wait::Failed(error)) if waits.iter().all(|it| matches!(it, Wait::Failed(_))) => {
+            Err(error.clone())
+        }
+        wait => Ok(wait),
+    }
+}
+
+/// Logs what a long wait is for.
+pub(crate) struct Reminder(Instant);
+
+impl Reminder {
+    pub(crate) fn new() -> Self {
+        Self(Instant::now())
+    }
+
+    pub(crate) fn note(&mut self, why: &Wait) {
+        if self.0.elapsed() < REMIND {
+            return;
+        }
+        self.0 = Instant::now();
+        match why {
+            Wait::Behind { .. } => tracing::info!(%why, "the member has not caught up yet"),
+            _ => tracing::warn!(%why, "the member has not caught up yet"),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Configures and starts a table.
+
+use std::fmt;
+use std::hash::Hash;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel, OffsetReset};
+use tokio::sync::watch;
+
+use super::following::{Follower, Shared};
+use super::loading::{Changes, Load};
+use super::served::{Served, Settings};
+use super::{Running, Table, TableError, TableProblem};
+use crate::data::record::decoder::Decoder;
+use crate::system::consumer_system::{Builder, ConsumerSystem};
+use crate::system::subscription::{Subscribed, Subscription};
+
+const DEFAULT_MAX_BYTES: usize = 256 << 20;
+/// The records that are applied between two turns of the follower's task.
+const BATCH: usize = 4_096;
+/// A table that keeps up is as stale as the pause between its checks, plus their requests.
+const LEAST_STALENESS: Duration = Duration::from_secs(5);
+
+type Subscribe<K, V> = Box<dyn FnOnce(Arc<Shared<K, V>>) -> Subscribed + Send>;
+
+/// Configures and starts a [`Table`]. Created by [`Table::builder`].
+#[must_use = "call `start` or `spawn`"]
+pub struct TableBuilder<K, V> {
+    config: ConsumerConfig,
+    settings: Settings,
+    subscribe: Subscribe<K, V>,
+    member: Box<dyn FnOnce(ConsumerConfig) -> Builder + Send>,
+}
+
+impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilder<K, V> {
+    pub(super) fn new(
+        config: ConsumerConfig,
+        topic: &str,
+        (keys, values): (impl Decoder<Output = K>, impl Decoder<Output = V>),
+    ) -> Self {
+        let mut config = config.without_group();
+        config.auto_offset_reset = OffsetReset::Smallest;
+        config.new_partitions_reset = OffsetReset::Smallest;
+        config.isolation_level = IsolationLevel::ReadCommitted;
+        // the id tells the members of one process apart in metrics
+        config.consumer_id = config.consumer_id.map(|id| format!("{id}.{topic}"));
+        let subscription = Subscription::topic(topic).decoder(Changes(keys, values));
+        Self {
+            config,
+            settings: Settings {
+                topic: topic.into(),
+                max_bytes: DEFAULT_MAX_BYTES,
+                max_staleness: None,
+                delete_retention: None,
+            },
+            subscribe: Box::new(|shared| {
+                subscription.handle_batches(BATCH, move || Follower(Arc::clone(&shared)))
+            }),
+            member: Box::new(ConsumerSystem::builder),
+        }
+    }
+
+    /// Limits the table's size (default 256 MiB). A key counts with its record's key and value bytes, plus its entry in the
+    /// map. At the limit the table stops, and lookups fail with [`TableProblem::Full`].
+    ///
+    /// The count omits the map's spare capacity and what decoding adds, and a table that loads again has two maps.
+    pub fn max_bytes(mut self, bytes: usize) -> Self {
+        self.settings.max_bytes = bytes;
+        self
+    }
+
+    /// Makes lookups and readiness fail while the table's [staleness](Table::staleness) exceeds `limit`, which must be at
+    /// least 5 s. By default, a table answers throughout an outage.
+    pub fn max_staleness(mut self, limit: Duration) -> Self {
+        self.settings.max_staleness = Some(limit);
+        self
+    }
+
+    /// States the topic's `delete.retention.ms`, for brokers that do not report it: that needs Kafka 1.1 and the ACL
+    /// DescribeConfigs. Otherwise the table assumes Kafka's default of one day, with a warning.
+    pub fn delete_retention(mut self, retention: Duration) -> Self {
+        self.settings.delete_retention = Some(retention);
+        self
+    }
+
+    /// Replaces [`ConsumerSystem::builder`], for the testkit.
+    #[doc(hidden)]
+    pub fn with_member(self, member: impl FnOnce(ConsumerConfig) -> Builder + Send + 'static) -> Self {
+        Self { member: Box::new(member), ..self }
+    }
+
+    /// Starts the table, and waits until it has every record that the topic holds now. A failure or a dropped future
+    /// leaves nothing running.
+    ///
+    /// # Errors
+    /// The errors of [`Table::caught_up`], and [`TableProblem::Ended`] for those of [`Builder::start`].
+    pub async fn start(self) -> Result<Table<K, V>, TableError> {
+        let table = self.begin(true).await?;
+        table.until(|served| served.loaded.is_some()).await?;
+        Ok(table)
+    }
+
+    /// Starts the table without waiting for any broker, so that the application can serve its probes meanwhile. Until the
+    /// table has loaded, its [member](Table::member) is not ready, and lookups fail with [`TableProblem::Loading`].
+    ///
+    /// # Errors
+    /// [`TableProblem::Ended`] for the errors of [`Builder::spawn`], and if `bootstrap.servers` is not set.
+    pub async fn spawn(self) -> Result<Table<K, V>, TableError> {
+        self.begin(false).await
+    }
+
+    async fn begin(self, needs_broker: bool) -> Result<Table<K, V>, TableError> {
+        let Self { config, settings, subscribe, member } = self;
+        if let Some(limit) = settings.max_staleness.filter(|limit| *limit < LEAST_STALENESS) {
+            let why = format!(
+                "a max_staleness of {limit:?} would expire between two checks; set at least {LEAST_STALENESS:?}"
+            );
+            return Err(settings.error(TableProblem::Ended, why));
+        }
+        let (publisher, served) = watch::channel(Served::new(settings.clone()));
+        let (spawned, awaited) = watch::channel(None);
+        let (load, hurry) = (Mutex::new(Load::new(&publisher)), Arc::default());
+        let shared = Shared {
+            settings: settings.clone(),
+            load,
+            served: publisher,
+            member: awaited,
+            hurry: Arc::clone(&hurry),
+        };
+        let builder = member(config).subscription(subscribe(Arc::new(shared)));
+        let member = if needs_broker { builder.start().await } else { builder.spawn().await };
+        let member = member.map_err(|error| settings.error(TableProblem::Ended, error))?;
+        spawned.send_replace(Some(member.clone()));
+        let running = Arc::new(Running { member, served, hurry });
+        let weak = Arc::downgrade(&running);
+        running.member.add_to_status(move |status| {
+            weak.upgrade().iter().for_each(|it| it.served.borrow().add_to(status))
+        });
+        Ok(Table(running))
+    }
+}
+
+impl<K, V> fmt::Debug for TableBuilder<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TableBuilder").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,196 @@
+//! A compacted topic as a map in memory: a member without a group, whose handler fills a `DashMap`.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `rows` | which record of a key a map keeps, and its bytes |
+//! | `coverage` | whether a map has seen every record |
+//! | `retention` | how long a map may be behind |
+//! | `loading` | applies records, and replaces a void map |
+//! | `following` | the handler, which finds out when the map has caught up |
+//! | `served` | what lookups and the status see |
+
+mod builder;
+mod coverage;
+mod error;
+mod following;
+mod loading;
+mod retention;
+mod rows;
+mod served;
+
+use std::borrow::Borrow;
+use std::fmt;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::config::ConsumerConfig;
+use tokio::sync::{Notify, watch};
+
+use crate::data::lease::BootInstant;
+use crate::data::record::decoder::Decoder;
+use crate::system::consumer_system::{ConsumerHandle, Shutdown, TableStatus};
+pub use builder::TableBuilder;
+pub use error::{TableError, TableProblem};
+use rows::Map;
+use served::Served;
+
+/// The latest value of each key of a compacted topic, in memory. The table follows its topic, and answers lookups from any
+/// thread. Clones share the table, which stops when the last of them is dropped.
+///
+/// ```no_run
+/// # use kafka_troupe_actors::{Table, decoder::Utf8};
+/// # async fn run(config: kafka_troupe_proto::config::ConsumerConfig) -> anyhow::Result<()> {
+/// let prices = Table::follow(config, "prices", (Utf8, Utf8)).await?;
+/// println!("{:?}", prices.get("apple")?);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// A tombstone deletes its key. After a recreation, a truncation, or an outage that may have outlasted tombstones, the
+/// table loads a new map, and answers from the old one until the new one has caught up.
+pub struct Table<K, V>(Arc<Running<K, V>>);
+
+struct Running<K, V> {
+    member: ConsumerHandle,
+    served: watch::Receiver<Served<K, V>>,
+    hurry: Arc<Notify>,
+}
+
+impl<K, V> Drop for Running<K, V> {
+    fn drop(&mut self) {
+        self.member.address().do_send(Shutdown { within: None, why: "the table was dropped" });
+    }
+}
+
+impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V> {
+    /// Loads a topic with the defaults of [`builder`](Self::builder), and returns once the table has caught up.
+    ///
+    /// # Errors
+    /// See [`TableBuilder::start`].
+    pub async fn follow(
+        config: ConsumerConfig,
+        topic: &str,
+        decoders: (impl Decoder<Output = K>, impl Decoder<Output = V>),
+    ) -> Result<Self, TableError> {
+        Self::builder(config, topic, decoders).start().await
+    }
+
+    /// Returns a builder for a table with these decoders of keys and values. The first one sees the key as the record's
+    /// value too, so every decoder works for keys. The second one never sees a tombstone.
+    ///
+    /// `config` needs `bootstrap.servers`, and may be that of a group's member. Whatever it says, the table joins no group,
+    /// starts at the beginning, and omits the records of aborted transactions.
+    pub fn builder(
+        config: ConsumerConfig,
+        topic: &str,
+        decoders: (impl Decoder<Output = K>, impl Decoder<Output = V>),
+    ) -> TableBuilder<K, V> {
+        TableBuilder::new(config, topic, decoders)
+    }
+
+    /// Returns a clone of a key's value, or `None` if the topic has no such key.
+    ///
+    /// # Errors
+    /// Fails while the answer could be wrong; [`TableProblem`] lists the causes. A handler that passes the error on is
+    /// retried until the table answers.
+    pub fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Result<Option<V>, TableError>
+    where
+        K: Borrow<Q>,
+        V: Clone,
+    {
+        self.read(key, V::clone)
+    }
+
+    /// Calls `read` with a key's value, without cloning it. The call delays updates of the table, so keep it brief.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn read<Q: Eq + Hash + ?Sized, T>(
+        &self,
+        key: &Q,
+        read: impl FnOnce(&V) -> T,
+    ) -> Result<Option<T>, TableError>
+    where
+        K: Borrow<Q>,
+    {
+        Ok(self.map()?.get(key).map(|row| read(&row.value)))
+    }
+
+    /// Calls `each` with every key and its value, in no order. The calls delay updates of the table, and can see some of
+    /// those that arrive meanwhile.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn for_each(&self, mut each: impl FnMut(&K, &V)) -> Result<(), TableError> {
+        self.map()?.iter().for_each(|row| each(row.key(), &row.value));
+        Ok(())
+    }
+
+    fn map(&self) -> Result<Arc<Map<K, V>>, TableError> {
+        let served = self.served();
+        if !self.0.member.address().connected() {
+            return Err(served
+                .settings
+                .error(TableProblem::Ended, "its member has ended; start the table again"));
+        }
+        served.map().cloned()
+    }
+
+    fn served(&self) -> watch::Ref<'_, Served<K, V>> {
+        self.0.served.borrow()
+    }
+
+    /// The time since the table last had every record of its topic; `None` until it has loaded. This is an upper bound:
+    /// records are applied as they arrive, but the table checks the topic's end only once a second.
+    pub fn staleness(&self) -> Option<Duration> {
+        self.served().staleness()
+    }
+
+    /// The table's size and staleness, and what it waits for.
+    pub fn status(&self) -> TableStatus {
+        self.served().status()
+    }
+
+    /// Waits until the table has every record that its topic holds now, for example to read a write that was just
+    /// acknowledged. The wait outlasts outages and open transactions.
+    ///
+    /// # Errors
+    /// [`TableProblem::Blocked`], [`TableProblem::Full`] or [`TableProblem::Ended`].
+    pub async fn caught_up(&self) -> Result<(), TableError> {
+        let now = BootInstant::now();
+        self.0.hurry.notify_one();
+        self.until(|served| served.loaded.as_ref().is_some_and(|(_, as_of)| *as_of > now)).await
+    }
+
+    async fn until(&self, holds: impl Fn(&Served<K, V>) -> bool) -> Result<(), TableError> {
+        let mut served = self.0.served.clone();
+        let decided = async {
+            served.wait_for(|it| it.failure.is_some() || holds(it)).await.map(|it| it.failure.clone())
+        };
+        let why = tokio::select! {
+            biased;
+            ended = self.0.member.why_ended() => ended,
+            Ok(failure) = decided => return failure.map_or(Ok(()), Err),
+        };
+        Err(self.served().settings.error(TableProblem::Ended, why))
+    }
+
+    /// The member that reads the topic. Add it to the application's probes, metrics and dashboard: it is ready only while
+    /// lookups succeed.
+    pub fn member(&self) -> &ConsumerHandle {
+        &self.0.member
+    }
+}
+
+impl<K, V> Clone for Table<K, V> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<K, V> fmt::Debug for Table<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Table").field("topic", &self.0.served.borrow().settings.topic).finish_non_exhaustive()
+    }
+}

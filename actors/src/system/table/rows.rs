@@ -1,0 +1,96 @@
+//! One map of a table, and the rule for which record of a key it keeps. No I/O.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+
+use dashmap::{DashMap, Entry};
+
+pub(super) type Map<K, V> = DashMap<K, Row<V>>;
+
+pub(super) struct Row<V> {
+    pub(super) value: V,
+    source: Source,
+}
+
+/// The record that has set or deleted a key.
+#[derive(Clone, Copy)]
+pub(super) struct Source {
+    pub(super) timestamp: i64,
+    pub(super) partition: i32,
+    /// The size of the key and the value in the topic.
+    pub(super) bytes: u32,
+}
+
+impl Source {
+    /// Within a partition the later offset wins, and between partitions the later timestamp. A load reads partitions in
+    /// any order, so it breaks a tie by their numbers: keys mostly move to added partitions.
+    fn replaces(self, old: Self, is_loaded: bool) -> bool {
+        self.partition == old.partition
+            || self.timestamp > old.timestamp
+            || (self.timestamp == old.timestamp && (is_loaded || self.partition > old.partition))
+    }
+}
+
+/// The writing side of a map.
+pub(super) struct Rows<K, V> {
+    map: Arc<Map<K, V>>,
+    /// The deleted keys of which another partition may still deliver an older value, each with the value of `rounds`.
+    tombstones: HashMap<K, (Source, u64)>,
+    /// How often all partitions have caught up.
+    rounds: u64,
+    bytes: usize,
+}
+
+impl<K: Eq + Hash, V> Rows<K, V> {
+    pub(super) fn new() -> Self {
+        Self { map: Arc::default(), tombstones: HashMap::new(), rounds: 0, bytes: 0 }
+    }
+
+    pub(super) fn map(&self) -> &Arc<Map<K, V>> {
+        &self.map
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn cost(source: Source) -> usize {
+        source.bytes as usize + size_of::<(K, Row<V>)>()
+    }
+
+    /// Applies a record, which is a tombstone if it has no value.
+    #[inline]
+    pub(super) fn apply(&mut self, key: K, value: Option<V>, source: Source) {
+        let is_loaded = self.rounds > 0;
+        if let Some(&(deleted, _)) = self.tombstones.get(&key) {
+            if !source.replaces(deleted, is_loaded) {
+                return;
+            }
+            self.tombstones.remove(&key);
+            self.bytes -= Self::cost(deleted);
+        }
+        let entry = self.map.entry(key);
+        if let Entry::Occupied(old) = &entry {
+            if !source.replaces(old.get().source, is_loaded) {
+                return;
+            }
+            self.bytes -= Self::cost(old.get().source);
+        }
+        self.bytes += Self::cost(source);
+        let deleted = match (entry, value) {
+            (entry, Some(value)) => return drop(entry.insert(Row { value, source })),
+            (Entry::Occupied(old), None) => old.remove_entry().0,
+            (Entry::Vacant(absent), None) => absent.into_key(),
+        };
+        self.tombstones.insert(deleted, (source, self.rounds));
+    }
+
+    /// Notes that all partitions have caught up, and forgets the tombstones that were read before that wait began.
+    pub(super) fn caught_up(&mut self) {
+        let expired = self.tombstones.extract_if(|_, (_, round)| *round < self.rounds);
+        self.bytes -= expired.map(|(_, (source, _))| Self::cost(source)).sum::<usize>();
+        self.tombstones.shrink_to_fit();
+        self.rounds += 1;
+    }
+}

@@ -1,0 +1,140 @@
+//! Tables that cannot answer, and the advice of their errors.
+
+use kafka_troupe::Decoder;
+
+use super::*;
+
+#[test]
+fn a_table_fails_at_its_limit_and_deleted_keys_do_not_count() {
+    with_topic(async |cluster| {
+        let running = table(cluster).max_bytes(1_000).start().await.unwrap();
+        for key in 0..30 {
+            write(cluster, &format!("{key}=1 {key}=22 {key}"));
+            assert_eq!(current(&running).await, "");
+        }
+        sleep(secs(10)).await;
+        assert_eq!(running.status().bytes, 0);
+        write(cluster, &format!("a=1 large={} b=2", "x".repeat(1_000)));
+        let error = running.caught_up().await.unwrap_err().to_string();
+        assert_mentions(
+            &error,
+            &["table orders", "1000 bytes", "offset 91", "raise TableBuilder::max_bytes"],
+        );
+        sleep(secs(60)).await;
+        assert_eq!(running.get("a").unwrap_err().problem(), TableProblem::Full);
+        assert_eq!(faults(running.member()).await, error);
+        assert_eq!(table(cluster).max_bytes(1_000).start().await.unwrap_err().problem(), TableProblem::Full);
+        assert_eq!(table(cluster).max_bytes(10_000).start().await.unwrap().status().keys, 3);
+    });
+}
+
+#[test]
+fn lookups_fail_while_the_table_is_staler_than_its_limit() {
+    with_topic(async |cluster| {
+        assert_mentions(
+            &table(cluster).max_staleness(secs(1)).spawn().await.unwrap_err().to_string(),
+            &["at least 5s"],
+        );
+        let table = table(cluster).max_staleness(secs(5)).start().await.unwrap();
+        for _ in 0..300 {
+            sleep(millis(100)).await;
+            assert_eq!(table.get("a").unwrap(), None);
+        }
+        cluster.stop_broker(0);
+        sleep(secs(6)).await;
+        assert_eq!(table.get("a").unwrap_err().problem(), TableProblem::Stale);
+        assert_mentions(&faults(table.member()).await, &["max_staleness of 5s"]);
+        write(cluster, "a=1");
+        cluster.start_broker(0);
+        assert_eq!(current(&table).await, "a=1");
+    });
+}
+
+#[test]
+fn an_undecodable_record_blocks_the_table_until_it_is_skipped() {
+    with_topic(async |cluster| {
+        let running = table(cluster).start().await.unwrap();
+        write(cluster, "a=1");
+        cluster.produce("orders", TestRecord::value([0xff]).key("bad"));
+        write(cluster, "b=2");
+        let error = running.caught_up().await.unwrap_err().to_string();
+        assert_mentions(&error, &["orders-0 is stopped at offset 1", "utf-8"]);
+        assert_eq!(running.get("a").unwrap_err().problem(), TableProblem::Blocked);
+        assert_mentions(&faults(running.member()).await, &[r#"skip("orders", 0, 1)"#]);
+        running.member().skip("orders", 0, 1).await.unwrap();
+        until("the table answers", || running.get("b").is_ok()).await;
+        assert_eq!((&*current(&running).await, running.status().loads), ("a=1 b=2", 1));
+
+        assert_eq!(table(cluster).start().await.unwrap_err().problem(), TableProblem::Blocked);
+        let lenient = Table::builder(cluster.config("g").build().unwrap(), "orders", (Utf8, Utf8.as_value()));
+        let lenient = cluster.table(lenient).start().await.unwrap();
+        assert_eq!(lenient.get("bad").unwrap().unwrap().unwrap_err().offset, 1);
+    });
+}
+
+#[test]
+fn a_decoder_that_panics_once_loses_nothing() {
+    with_topic(async |cluster| {
+        write(cluster, "a=1 b=2 a=3");
+        let has_panicked = AtomicBool::new(false);
+        let values = move |record: &Record| {
+            assert!(record.offset() != 1 || has_panicked.swap(true, SeqCst), "an injected panic");
+            Utf8.decode(record)
+        };
+        let table =
+            cluster.table(Table::builder(cluster.config("g").build().unwrap(), "orders", (Utf8, values)));
+        assert_eq!(rows(&timeout(PATIENCE, table.start()).await.unwrap().unwrap()), "a=3 b=2");
+    });
+}
+
+#[test]
+fn a_missing_topic_is_an_error_unless_it_is_allowed() {
+    with_topic(async |cluster| {
+        write(cluster, "a=1");
+        let strict = table(cluster).start().await.unwrap();
+        let lenient =
+            table(&cluster.clone().property("troupe.allow.missing.topics", "true")).start().await.unwrap();
+        cluster.create_topic("other", 1);
+        cluster.delete_topic("orders");
+        assert_mentions(
+            &table(cluster).start().await.unwrap_err().to_string(),
+            &["topic orders does not exist"],
+        );
+        sleep(secs(60)).await;
+        assert_eq!((strict.get("a").unwrap_err().problem(), &*rows(&lenient)), (TableProblem::Blocked, ""));
+        cluster.create_topic("orders", 1);
+        write(cluster, "b=2");
+        until("the table answers", || strict.get("b").is_ok()).await;
+        assert_eq!([rows(&strict), current(&lenient).await], ["b=2"; 2]);
+    });
+}
+
+#[test]
+fn a_table_needs_bootstrap_servers() {
+    run(async |cluster| {
+        assert_mentions(&table(cluster).start().await.unwrap_err().to_string(), &["set bootstrap.servers"]);
+        write(cluster, "a=1");
+        let cluster = cluster.clone().property("bootstrap.servers", "broker-0:9092");
+        assert_eq!(rows(&table(&cluster).start().await.unwrap()), "a=1");
+    });
+}
+
+#[test]
+fn loads_that_outlast_the_tombstones_fail_until_the_retention_is_raised() {
+    with_topic(async |cluster| {
+        write(cluster, "a=1 b=2 b=3");
+        cluster.brokers().clean(&orders(0), [1]);
+        let slow = |record: &Record| {
+            kafka_troupe::actors::testkit::clock::suspend(RETENTION);
+            Utf8.decode(record)
+        };
+        let table =
+            cluster.table(Table::builder(cluster.config("g").build().unwrap(), "orders", (Utf8, slow)));
+        let table = table.spawn().await.unwrap();
+        let error = timeout(PATIENCE, table.caught_up()).await.unwrap().unwrap_err();
+        assert_mentions(&error.to_string(), &["raise the topic's delete.retention.ms"]);
+        cluster.brokers().set_topic_config("orders", "delete.retention.ms", "86400000");
+        until("the table answers", || table.get("b").is_ok()).await;
+        assert_eq!(rows(&table), "a=1 b=3");
+    });
+}
