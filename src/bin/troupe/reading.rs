@@ -1,7 +1,5 @@
 //! Reads partitions without a group, with a progress bar.
 
-use std::collections::BTreeMap;
-
 use kafka_troupe::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadUntil, StartAt,
 };
@@ -42,19 +40,10 @@ impl Reading {
         let mut options = PartitionReadOptions::default();
         options.until = if follow { ReadUntil::Forever } else { ReadUntil::LogEnd };
         options.retry_in_background = prints;
-        let mut reader = admin.read_partitions(wanted.clone(), options.clone()).await;
-        if committed {
-            // the high watermarks are read first, so that later records are not mistaken for hidden ones
-            let ends: BTreeMap<_, _> = reader.progress().map(|(key, it)| (key.clone(), it.log_end)).collect();
-            options.read.read_committed = true;
-            reader = admin.read_partitions(wanted, options).await;
-            for (key, stable) in reader.progress().map(|(key, it)| (key, it.log_end)) {
-                if ends.get(key).is_some_and(|end| stable < *end) {
-                    say!(
-                        "{key} has an open transaction at offset {stable}; all records from there on are left out"
-                    );
-                }
-            }
+        options.read.read_committed = committed;
+        let reader = admin.read_partitions(wanted, options).await;
+        if !follow {
+            say_open_transactions(&reader);
         }
         let is_known = !follow && reader.unavailable().next().is_none();
         let bar = if prints { Progress::beside_results } else { Progress::of };
@@ -109,6 +98,16 @@ impl Reading {
         (self.unread > 0).then(|| {
             Failure::work(format!("the output is incomplete: {} read errors, see above", self.unread))
         })
+    }
+}
+
+/// Names the partitions in which a reader that has just started will end before an open transaction.
+pub fn say_open_transactions(reader: &PartitionReader) {
+    for (key, progress) in reader.progress().filter(|(_, it)| it.log_end < it.high_watermark) {
+        say!(
+            "{key} has an open transaction at offset {}; all records from there on are left out",
+            progress.log_end
+        );
     }
 }
 

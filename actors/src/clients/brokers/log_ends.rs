@@ -1,4 +1,4 @@
-//! Asks a leader for the start or end offsets of its logs, or for offsets by timestamp.
+//! Asks a leader for the start or end offsets of its logs, for offsets by timestamp, or for the ends of epochs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,9 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::list_offsets::{
     EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsTopic, ListedOffset,
+};
+use kafka_troupe_proto::kafka::offset_for_leader_epoch::{
+    EpochEnd, EpochPartition, EpochTopic, OffsetForLeaderEpochRequest,
 };
 use tokio::time::timeout;
 
@@ -71,6 +74,23 @@ impl LeaderConnection {
     pub(crate) async fn bounds(&mut self, keys: &[TopicPartition]) -> Result<[Listed; 2], ConnectionError> {
         let at = |time| keys.iter().map(|key| (key.clone(), time)).collect();
         Ok([self.list_as(at(EARLIEST), false).await?, self.list_as(at(LATEST), false).await?])
+    }
+
+    /// Asks where leader epochs end (KIP-320). The result is empty if the broker lacks the API.
+    pub(crate) async fn epoch_ends(
+        &mut self,
+        asked: &[(TopicPartition, EpochPartition)],
+    ) -> Result<OrderedMap<TopicPartition, EpochEnd>, ConnectionError> {
+        if asked.is_empty() || self.connection.version_of::<OffsetForLeaderEpochRequest>().is_err() {
+            return Ok(OrderedMap::new());
+        }
+        let mut topics: OrderedMap<Arc<str>, Vec<EpochPartition>> = OrderedMap::new();
+        for (key, partition) in asked {
+            topics.entry(Arc::clone(&key.topic)).or_default().push(*partition);
+        }
+        let topics = topics.into_iter().map(|(topic, partitions)| EpochTopic { topic, partitions }).collect();
+        let topics = self.connection.call(&OffsetForLeaderEpochRequest { topics }).await?.topics.into_iter();
+        Ok(by_partition(topics.map(|it| (it.topic, it.partitions)), |end| end.partition))
     }
 
     /// Sends one ListOffsets request for the given partitions and timestamps.

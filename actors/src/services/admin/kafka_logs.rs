@@ -73,8 +73,7 @@ impl KafkaAdmin {
         topic: &str,
         key: &'static str,
     ) -> Result<Option<String>, AdminError> {
-        let keys = Some(vec![key.into()]);
-        let request = DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys };
+        let request = describe(topic, key);
         self.retry(key, async || {
             let request = &request;
             let request = |mut connection: Connection| async move { connection.call(request).await };
@@ -161,6 +160,16 @@ impl KafkaAdmin {
             }
         }))
     }
+}
+
+fn describe(topic: &str, key: &str) -> DescribeConfigsRequest {
+    DescribeConfigsRequest { resource_type: TOPIC, name: topic.into(), keys: Some(vec![key.into()]) }
+}
+
+/// Whether this broker reports the topic as compacted.
+pub(super) async fn is_compacted_at(connection: &mut Connection, topic: &str) -> bool {
+    let response = connection.call(&describe(topic, CLEANUP_POLICY)).await;
+    response.is_ok_and(|it| it.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")))
 }
 
 /// An error message, and whether a retry may help.

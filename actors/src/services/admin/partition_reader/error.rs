@@ -83,6 +83,29 @@ pub enum PartitionReadError {
         /// Why the last attempt failed.
         why: String,
     },
+    /// The topic was deleted and created again, so the records that were read are not those of the new log.
+    #[error(
+        "{partition}: the topic was deleted and recreated during the read; the new log begins at offset 0"
+    )]
+    #[non_exhaustive]
+    Recreated {
+        /// The affected partition.
+        partition: TopicPartition,
+    },
+    /// An unclean leader election has removed records that were already read.
+    #[error(
+        "{partition}: an unclean leader election has truncated the log below position {position}; the new leader's records \
+         begin at offset {offset}"
+    )]
+    #[non_exhaustive]
+    Truncated {
+        /// The affected partition.
+        partition: TopicPartition,
+        /// The first offset that the log has lost.
+        offset: i64,
+        /// The offset that the reader had reached.
+        position: i64,
+    },
 }
 
 impl PartitionReadError {
@@ -90,6 +113,8 @@ impl PartitionReadError {
     pub fn partition(&self) -> TopicPartition {
         match self {
             Self::OutOfRange { partition, .. }
+            | Self::Recreated { partition }
+            | Self::Truncated { partition, .. }
             | Self::TooLarge { partition, .. }
             | Self::Unavailable { partition, .. }
             | Self::Retrying { partition, .. }
@@ -103,6 +128,8 @@ impl PartitionReadError {
     pub fn resume_at(&self) -> Option<i64> {
         match self {
             Self::OutOfRange { offset, log_start, log_end, .. } => Some(*offset.clamp(log_start, log_end)),
+            Self::Recreated { .. } => Some(0),
+            Self::Truncated { offset, .. } => Some(*offset),
             Self::Unreadable(error) => Some(error.resume_at),
             Self::TooLarge { offset, .. } => Some(offset + 1),
             Self::Unavailable { .. }

@@ -1,14 +1,19 @@
 //! Reads partitions without a group.
 //!
+//! The reader has a fetch loop of its own, because it runs in its caller's task, on brokers that may come from ZooKeeper,
+//! and returns each change of a log as an error. A member without a group needs threads, and resets its positions.
+//!
 //! | Module | Job |
 //! |---|---|
 //! | `state` | the state of one partition (no I/O) |
+//! | `lineage` | whether its log was recreated or truncated (no I/O) |
 //! | `retry` | when a failing partition is retried and reported |
-//! | `requests` | ListOffsets and Fetch requests |
+//! | `requests` | the requests to a leader |
 //! | `polling` | schedules requests, one at a time per broker, and applies the responses |
 //! | `walk` | decodes fetched records with the same code as streams |
 
 mod error;
+mod lineage;
 mod options;
 mod polling;
 mod requests;
@@ -16,6 +21,8 @@ mod retry;
 mod state;
 mod walk;
 
+#[cfg(test)]
+mod change_tests;
 #[cfg(test)]
 mod recovery_tests;
 #[cfg(test)]
@@ -72,6 +79,10 @@ pub struct PartitionReader {
     asked: OrderedMap<i32, Duration>,
     /// A leader lookup is in flight.
     is_finding: bool,
+    /// A topic with an id was fetched after the last lookup began, and may have been recreated before that fetch.
+    is_unverified: bool,
+    /// The lookup in flight follows such a fetch.
+    is_verifying: bool,
     /// When the last leader lookup ended.
     found_at: Instant,
     under_way: FuturesUnordered<BoxFuture<'static, Event>>,
@@ -84,7 +95,8 @@ pub struct PartitionReader {
 }
 
 impl KafkaAdmin {
-    /// Reads all partitions of a topic, from their start to where they end now, for example to load a compacted topic.
+    /// Reads all partitions of a topic, from their start to their current [high watermarks](ReadUntil::HighWatermark). To
+    /// look up the keys of a compacted topic, use a [`Table`](crate::Table).
     ///
     /// # Errors
     /// [`AdminError::Refused`] if the topic does not exist or is denied; [`AdminError::TimedOut`] if no broker responds.
@@ -96,17 +108,32 @@ impl KafkaAdmin {
         let known = self.topics_including([topic]).await?.remove(topic).ok_or_else(missing)?;
         let partitions =
             known.partitions.iter().map(|it| (TopicPartition::new(topic, *it), StartAt::Earliest));
-        let read = ReadOptions { read_committed: self.read_committed, ..self.read };
-        let options = PartitionReadOptions { until: ReadUntil::LogEnd, read, ..Default::default() };
+        let options = PartitionReadOptions { until: ReadUntil::HighWatermark, ..Default::default() };
         Ok(self.read_partitions(partitions, options).await)
     }
 
     /// Calls [`PartitionReader::start`] with this client's brokers and connections.
+    ///
+    /// Each of the [`read`](PartitionReadOptions::read) options that has its default follows the client's configuration. If
+    /// that selects `read_committed`, [`ReadUntil::LogEnd`] becomes [`ReadUntil::HighWatermark`].
     pub async fn read_partitions(
         &self,
         partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
-        options: PartitionReadOptions,
+        mut options: PartitionReadOptions,
     ) -> PartitionReader {
+        let (read, default) = (&mut options.read, ReadOptions::default());
+        if self.read_committed
+            && !std::mem::replace(&mut read.read_committed, true)
+            && options.until == ReadUntil::LogEnd
+        {
+            options.until = ReadUntil::HighWatermark;
+        }
+        if read.decode == default.decode {
+            read.decode = self.read.decode;
+        }
+        if read.decompressed_batch_max_bytes == default.decompressed_batch_max_bytes {
+            read.decompressed_batch_max_bytes = self.read.decompressed_batch_max_bytes;
+        }
         PartitionReader::with(self.client.clone(), partitions, options).await
     }
 }
@@ -144,6 +171,8 @@ impl PartitionReader {
             asked: OrderedMap::new(),
             found_at: Instant::now(),
             is_finding: false,
+            is_unverified: false,
+            is_verifying: false,
             under_way: FuturesUnordered::new(),
             chunks: VecDeque::new(),
             walk: None,
@@ -166,7 +195,7 @@ impl PartitionReader {
             if let Some(read) = self.step() {
                 return Some(read);
             }
-            if self.readings.values().all(|reading| reading.is_over(self.options.until)) {
+            if self.is_over() && !self.is_unverified && !self.is_verifying {
                 return None;
             }
             self.poll_once(true).await;
@@ -199,6 +228,10 @@ impl PartitionReader {
     pub fn unavailable(&self) -> impl Iterator<Item = (&TopicPartition, &str)> {
         let open = self.readings.iter().filter(|(_, reading)| !reading.is_over(self.options.until));
         open.filter_map(|(key, reading)| Some((key, reading.retry.cause.as_deref()?)))
+    }
+
+    fn is_over(&self) -> bool {
+        self.readings.values().all(|reading| reading.is_over(self.options.until))
     }
 
     /// Decodes the next buffered record.

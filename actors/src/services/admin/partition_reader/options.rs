@@ -31,9 +31,13 @@ pub enum ReadUntil {
     #[default]
     Forever,
     /// At the log end offset from when reading began, or earlier if an unclean leader election truncates the log.
+    /// Under `read_committed` that is the last stable offset, which omits all records behind an open transaction.
     LogEnd,
     /// Before this offset. The reader waits until the log reaches it.
     Offset(i64),
+    /// Like [`LogEnd`](Self::LogEnd), but after every record that the log held when reading began. Under `read_committed`
+    /// the reader waits for the transactions that were open, and logs a warning after 5 s.
+    HighWatermark,
 }
 
 /// The options of a [`PartitionReader`](super::PartitionReader). Defaults are in parentheses.

@@ -11,7 +11,7 @@ use super::tests::{brokers, connect, next, orders};
 use super::*;
 use crate::testkit::{Generation, MemoryBrokers};
 
-async fn admin(brokers: &MemoryBrokers, bootstrap: &str) -> KafkaAdmin {
+pub(super) async fn admin(brokers: &MemoryBrokers, bootstrap: &str) -> KafkaAdmin {
     KafkaAdmin::connect(vec![ServerAddress::new(bootstrap, 9092)], connect(brokers)).await.unwrap()
 }
 
@@ -21,7 +21,7 @@ async fn read(admin: &KafkaAdmin) -> PartitionReader {
 }
 
 /// Collects records and errors for `seconds`.
-async fn during(seconds: u64, reader: &mut PartitionReader) -> Vec<String> {
+pub(super) async fn during(seconds: u64, reader: &mut PartitionReader) -> Vec<String> {
     let mut all = Vec::new();
     let reading = async {
         while let Some(read) = next(reader).await {

@@ -1,20 +1,24 @@
-//! The reader's ListOffsets and Fetch requests.
+//! The reader's ListOffsets, OffsetForLeaderEpoch and Fetch requests.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::{
     FetchPartition, FetchRequest, FetchTopic, FetchedPartition, NO_SESSION_EPOCH,
 };
-use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
+use kafka_troupe_proto::kafka::list_offsets::LATEST;
+use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
 use tokio::time::Instant;
 
 use super::PartitionReadOptions;
-use super::state::Bounds;
+use super::state::{Bounds, Question};
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection, Leaders};
+use crate::services::admin::kafka_logs::is_compacted_at;
 
 /// The size limit of a whole response (Fetch v3 and later).
 const MOST_BYTES: i32 = 16 << 20;
@@ -30,12 +34,15 @@ pub(super) enum Event {
     Found(Result<Arc<Leaders>, String>),
     /// A leader, and the ends of its logs.
     Listed(i32, Vec<(TopicPartition, Result<Bounds, BoundsError>)>),
+    /// A leader, the questions about its epochs, and its answers.
+    Validated(i32, Vec<(TopicPartition, EpochPartition)>, Result<EpochEnds, String>),
     /// A leader, the partitions that it was asked for, and its response.
     Fetched(i32, Vec<Wanted>, Result<Vec<(TopicPartition, FetchedPartition)>, String>),
 }
 
-/// A partition to fetch, with its offset and fetch size.
-pub(super) type Wanted = (TopicPartition, i64, i32);
+pub(super) type Wanted = (TopicPartition, FetchPartition);
+
+pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
 
 /// Why the log bounds are unknown.
 pub(super) enum BoundsError {
@@ -43,38 +50,62 @@ pub(super) enum BoundsError {
     Unanswered(String),
 }
 
-/// Asks `leader` for the ends of logs. Each partition comes with the timestamp to look up, if any.
+/// Asks `leader` for the ends of logs.
 pub(super) async fn list(
     client: ClusterClient,
     leader: BrokerAddress,
     read_committed: bool,
-    wanted: Vec<(TopicPartition, Option<i64>)>,
+    wanted: Vec<(TopicPartition, Question)>,
 ) -> Event {
-    let all = |at: i64| wanted.iter().map(|(key, _)| (key.clone(), at)).collect::<Vec<_>>();
-    let times = wanted.iter().filter_map(|(key, time)| Some((key.clone(), (*time)?))).collect::<Vec<_>>();
+    let keys = Vec::from_iter(wanted.iter().map(|(key, _)| key.clone()));
+    let times = Vec::from_iter(wanted.iter().filter_map(|(key, asked)| Some((key.clone(), asked.time?))));
+    let stable = Vec::from_iter(keys.iter().filter(|_| read_committed).map(|key| (key.clone(), LATEST)));
+    let in_doubt = wanted.iter().filter(|(_, asked)| asked.asks_for_policy);
+    let in_doubt: BTreeSet<_> = in_doubt.map(|(key, _)| Arc::clone(&key.topic)).collect_tree();
     let requests = |connection| async {
         let mut leader = LeaderConnection { connection, read_committed };
         let times = leader.list_ends(&times).await?.asked;
-        // read the start first: it only grows, so a later read could exceed the end
-        Ok([leader.list(all(EARLIEST)).await?, leader.list(all(LATEST)).await?, times])
+        // each offset only grows, so in this order a later record is not mistaken for one behind a transaction
+        let [starts, ends] = leader.bounds(&keys).await?;
+        let listed = [starts, ends, leader.list(stable.clone()).await?, times];
+        let mut compacted = Vec::new();
+        for topic in &in_doubt {
+            compacted.extend(is_compacted_at(&mut leader.connection, topic).await.then(|| Arc::clone(topic)));
+        }
+        Ok((listed, compacted))
     };
     let listed = client.ask(&leader, requests).await;
     let bounds = |key: &TopicPartition| {
-        let listed = listed.as_ref().map_err(|error| BoundsError::Unanswered(error.to_string()))?;
+        let (listed, compacted) =
+            listed.as_ref().map_err(|error| BoundsError::Unanswered(error.to_string()))?;
         let listed = listed.each_ref().map(|listed| listed.get(key));
         listed
             .into_iter()
             .flatten()
             .try_for_each(|listed| listed.error.ok())
             .map_err(BoundsError::Refused)?;
-        let [Some(log_start), Some(log_end), at_time] = listed.map(|listed| listed?.offset) else {
+        let [Some(log_start), Some(end), stable, at_time] = listed.map(|listed| listed?.offset) else {
             return Err(BoundsError::Unanswered(
                 "its leader did not report the log start and end offsets".to_owned(),
             ));
         };
-        Ok(Bounds { log_start, log_end, at_time })
+        let (log_end, is_compacted) = (stable.unwrap_or(end), compacted.contains(&key.topic));
+        Ok(Bounds { log_start, log_end, high_watermark: end.max(log_end), is_compacted, at_time })
     };
-    Event::Listed(leader.id, wanted.iter().map(|(key, _)| (key.clone(), bounds(key))).collect())
+    Event::Listed(leader.id, keys.iter().map(|key| (key.clone(), bounds(key))).collect())
+}
+
+/// Asks a new `leader` where the epochs of the last fetched records end.
+pub(super) async fn validate(
+    client: ClusterClient,
+    leader: BrokerAddress,
+    asked: Vec<(TopicPartition, EpochPartition)>,
+) -> Event {
+    let requests = |connection| async {
+        LeaderConnection { connection, read_committed: false }.epoch_ends(&asked).await
+    };
+    let ends = client.ask(&leader, requests).await.map_err(|error| error.to_string());
+    Event::Validated(leader.id, asked, ends)
 }
 
 /// Fetches from `leader`, which fills its response in the order of `wanted`.
@@ -103,16 +134,10 @@ pub(super) async fn fetch(
 }
 
 fn request(wanted: &[Wanted], options: &PartitionReadOptions) -> FetchRequest {
-    let partition = |&(ref key, offset, max_bytes): &Wanted| FetchPartition {
-        partition: key.partition,
-        leader_epoch: -1,
-        offset,
-        max_bytes,
-    };
     // group only adjacent partitions by topic, to keep the order
     let topics = wanted.chunk_by(|one, next| one.0.topic == next.0.topic).map(|run| FetchTopic {
         topic: Arc::clone(&run[0].0.topic),
-        partitions: run.iter().map(partition).collect(),
+        partitions: run.iter().map(|(_, partition)| *partition).collect(),
     });
     FetchRequest {
         max_wait_ms: i32::try_from(options.max_wait.as_millis()).unwrap_or(i32::MAX),

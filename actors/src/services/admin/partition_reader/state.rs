@@ -7,9 +7,11 @@ use bytes::Bytes;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
+use kafka_troupe_proto::kafka::offset_for_leader_epoch::EpochPartition;
 use kafka_troupe_proto::kafka::records::extent;
 use tokio::time::Instant;
 
+use super::lineage::{Change, Lineage};
 use super::retry::Retry;
 use super::walk::Chunk;
 use super::{PartitionReadError, PartitionReadOptions, ReadUntil, StartAt};
@@ -23,18 +25,33 @@ pub struct ReadProgress {
     pub start: i64,
     /// The next offset to read.
     pub position: i64,
-    /// The log end offset when reading began (the last stable offset under `read_committed`). The reader lowers it if
-    /// it finds that an unclean leader election has truncated the log.
+    /// The log end offset when reading began. Under `read_committed` it is the last stable offset, except with
+    /// [`ReadUntil::HighWatermark`]. The reader lowers it if the log was truncated, or ends in a compacted gap.
     pub log_end: i64,
+    /// The high watermark when reading began. If it exceeds `log_end` from the start, a transaction was open.
+    pub high_watermark: i64,
 }
 
 /// The log offsets that the leader reported.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) log_start: i64,
+    /// The last stable offset under `read_committed`.
     pub(super) log_end: i64,
+    pub(super) high_watermark: i64,
+    /// Asked only if [`Question::asks_for_policy`].
+    pub(super) is_compacted: bool,
     /// The offset for the requested timestamp.
     pub(super) at_time: Option<i64>,
+}
+
+/// What a partition needs to know beside the ends of its log.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Question {
+    /// A timestamp to look up.
+    pub(super) time: Option<i64>,
+    /// Whether to ask for the topic's `cleanup.policy`.
+    pub(super) asks_for_policy: bool,
 }
 
 /// How many consecutive metadata responses must lack a partition before it counts as missing: a broker may be behind.
@@ -46,6 +63,9 @@ const TRUNCATION_CHECKS: u32 = 3;
 /// How long fetches must stay empty before the log end is checked again. The high watermark of a newly elected leader
 /// lags until its followers have fetched.
 const QUIET: Duration = Duration::from_secs(5);
+
+/// After this many such periods below the end of a compacted log, the cleaner has removed the last batches whole.
+const TAIL_CHECKS: u32 = 3;
 
 /// What the partition needs next from its leader.
 #[derive(Clone, Copy, Debug)]
@@ -64,8 +84,9 @@ pub(super) struct PartitionState {
     pub(super) key: Arc<TopicPartition>,
     /// The presumed leader.
     pub(super) leader: Option<BrokerAddress>,
-    /// The epoch of that leader, if brokers report one.
-    pub(super) epoch: Option<i32>,
+    pub(super) lineage: Lineage,
+    /// The progress is that of a deleted topic.
+    is_outdated: bool,
     place: Place,
     /// The last progress, kept while `place` has none.
     known: Option<ReadProgress>,
@@ -79,6 +100,10 @@ pub(super) struct PartitionState {
     truncated: u32,
     /// Since when fetches have been empty.
     quiet_since: Option<Instant>,
+    /// How often in a row the leader has returned no record of any partition for [`QUIET`], although this one has lag.
+    pub(super) quiet_periods: u32,
+    /// The offset of the last open transaction that was logged.
+    reported_transaction: Option<i64>,
     /// How many consecutive metadata responses lacked the partition.
     unknown: u32,
 }
@@ -93,7 +118,10 @@ impl PartitionState {
             fetch_bytes,
             stopped: false,
             is_queued: false,
-            epoch: None,
+            lineage: Lineage::default(),
+            is_outdated: false,
+            quiet_periods: 0,
+            reported_transaction: None,
             retry: Retry::default(),
             truncated: 0,
             quiet_since: None,
@@ -108,13 +136,23 @@ impl PartitionState {
         }
     }
 
-    /// `Some` if the log bounds are needed, with the timestamp to look up, if any.
-    pub(super) fn wants_bounds(&self) -> Option<Option<i64>> {
+    /// `Some` if the log bounds are needed.
+    pub(super) fn wants_bounds(&self) -> Option<Question> {
         match self.place {
-            Place::Begin(StartAt::Time(time)) => Some(Some(time)),
-            Place::Begin(_) | Place::Outside(_) | Place::End(_) => Some(None),
             Place::At(_) => None,
+            // the point of a truncation is more exact than the end of the log
+            _ if self.wants_validation().is_some() => None,
+            Place::Begin(StartAt::Time(time)) => Some(Question { time: Some(time), ..Question::default() }),
+            Place::Begin(_) | Place::Outside(_) => Some(Question::default()),
+            Place::End(_) => {
+                Some(Question { time: None, asks_for_policy: self.quiet_periods + 1 >= TAIL_CHECKS })
+            }
         }
+    }
+
+    /// `Some` if a new leader must confirm the position.
+    pub(super) fn wants_validation(&self) -> Option<EpochPartition> {
+        self.lineage.question(self.key.partition)
     }
 
     pub(super) fn leader_id(&self) -> Option<i32> {
@@ -133,7 +171,7 @@ impl PartitionState {
     pub(super) fn until(&self, until: ReadUntil) -> Option<i64> {
         match until {
             ReadUntil::Forever => None,
-            ReadUntil::LogEnd => self.progress().map(|progress| progress.log_end),
+            ReadUntil::LogEnd | ReadUntil::HighWatermark => self.progress().map(|progress| progress.log_end),
             ReadUntil::Offset(offset) => Some(offset),
         }
     }
@@ -147,6 +185,7 @@ impl PartitionState {
     /// The offset to fetch from, if it is to be fetched.
     pub(super) fn due(&self, until: ReadUntil) -> Option<i64> {
         match self.place {
+            _ if self.wants_validation().is_some() => None,
             Place::At(progress) if !self.is_queued && !self.is_over(until) => Some(progress.position),
             _ => None,
         }
@@ -161,8 +200,12 @@ impl PartitionState {
 
     pub(super) fn seek(&mut self, offset: i64) {
         (self.stopped, self.is_queued) = (false, false);
-        self.quiet_since = None;
+        (self.quiet_since, self.quiet_periods) = (None, 0);
         self.retry.reset();
+        self.lineage.forget_position();
+        if std::mem::take(&mut self.is_outdated) {
+            (self.place, self.known) = (Place::Begin(StartAt::Offset(offset)), None);
+        }
         self.place = match self.progress() {
             Some(progress) => Place::At(ReadProgress { position: offset, ..progress }),
             None => Place::Begin(StartAt::Offset(offset)),
@@ -173,16 +216,29 @@ impl PartitionState {
         self.stopped = true;
     }
 
+    /// Stops the partition, because its log has changed. Returns the error, unless nothing depends on the old log.
+    pub(super) fn changed(&mut self, change: Change) -> Option<PartitionReadError> {
+        let (partition, position) = (TopicPartition::clone(&self.key), self.progress()?.position);
+        self.leader = None;
+        self.is_outdated |= matches!(change, Change::Recreated);
+        let was_stopped = std::mem::replace(&mut self.stopped, true);
+        (!was_stopped).then_some(match change {
+            Change::Recreated => PartitionReadError::Recreated { partition },
+            Change::Truncated(offset) => PartitionReadError::Truncated { partition, offset, position },
+        })
+    }
+
     /// Applies the log bounds. Under `read_committed` the end is the last stable offset, so a later offset is out of
     /// range only if a fetch was rejected too.
-    pub(super) fn bounded(&mut self, bounds: Bounds, read_committed: bool) -> Result<(), Failed> {
-        let is_reported = matches!(self.place, Place::Outside(_)) || !read_committed;
+    pub(super) fn bounded(&mut self, bounds: Bounds, options: &PartitionReadOptions) -> Result<(), Failed> {
+        let is_reported = matches!(self.place, Place::Outside(_)) || !options.read.read_committed;
         self.unknown = 0;
         self.retry.reset();
-        let Bounds { log_start, log_end, at_time } = bounds;
+        let Bounds { log_start, log_end, high_watermark, at_time, .. } = bounds;
+        let end = if options.until == ReadUntil::HighWatermark { high_watermark } else { log_end };
         let is_truncated = match self.place {
             Place::Outside(position) => position > log_end,
-            Place::End(progress) => progress.position >= log_end,
+            Place::End(progress) => progress.position >= end,
             Place::Begin(_) | Place::At(_) => false,
         };
         if is_truncated && self.truncated < TRUNCATION_CHECKS {
@@ -201,12 +257,17 @@ impl PartitionState {
             Place::At(progress) => progress.position,
             Place::End(progress) => {
                 // a truncated log will not reach its former end
-                let log_end = if is_truncated { progress.position } else { progress.log_end };
+                let log_end = if is_truncated || self.is_at_tail(progress.position, bounds) {
+                    progress.position
+                } else {
+                    progress.log_end
+                };
                 self.place = Place::At(ReadProgress { log_end, ..progress });
                 return Ok(());
             }
         };
-        let progress = self.known.unwrap_or(ReadProgress { start: position, position, log_end });
+        let progress =
+            self.known.unwrap_or(ReadProgress { start: position, position, log_end: end, high_watermark });
         let progress = ReadProgress { position, ..progress };
         (self.place, self.known) = (Place::At(progress), Some(progress));
         if position >= log_start && (position <= log_end || !is_reported) {
@@ -215,6 +276,20 @@ impl PartitionState {
         self.stopped = true;
         let partition = TopicPartition::clone(&self.key);
         Err(Failed::Now(PartitionReadError::OutOfRange { partition, offset: position, log_start, log_end }))
+    }
+
+    /// Whether a partition whose fetches are empty before its end has no further record.
+    fn is_at_tail(&mut self, position: i64, bounds: Bounds) -> bool {
+        if position < bounds.log_end {
+            self.quiet_periods += 1;
+            return self.quiet_periods >= TAIL_CHECKS
+                && bounds.is_compacted
+                && bounds.log_end == bounds.high_watermark;
+        }
+        if self.reported_transaction.replace(position) != Some(position) {
+            tracing::warn!(partition = %self.key, offset = position, "the reader waits for an open transaction, which hides the later records");
+        }
+        false
     }
 
     /// Classifies an error code that a broker returned for the partition.
@@ -292,18 +367,22 @@ impl PartitionState {
         options: &PartitionReadOptions,
     ) -> Result<Option<Chunk>, PartitionReadError> {
         self.retry.reset();
-        let FetchedPartition { records, aborted, .. } = answer;
+        let FetchedPartition { records, aborted, high_watermark, .. } = answer;
         let extent = extent(&records);
         if extent.is_oversize() {
             let size = extent.partial.and_then(|it| it.size);
             return self.grow(&records, size, options.most_fetch_bytes).map(|()| None);
         }
         if extent.entries == 0 && extent.error.is_none() {
+            if from == high_watermark {
+                self.lineage.found_log_end();
+            }
             self.nothing_came(options.until);
             return Ok(None);
         }
         self.quiet_since = None;
         self.is_queued = true;
+        self.lineage.fetched(extent.leader_epoch);
         let next = extent.next_offset.unwrap_or(from);
         Ok(Some(Chunk { partition: Arc::clone(&self.key), from, next, records, aborted }))
     }
@@ -311,7 +390,7 @@ impl PartitionState {
     fn nothing_came(&mut self, until: ReadUntil) {
         let now = Instant::now();
         let since = *self.quiet_since.get_or_insert(now);
-        if let (Place::At(progress), ReadUntil::LogEnd) = (self.place, until)
+        if let (Place::At(progress), ReadUntil::LogEnd | ReadUntil::HighWatermark) = (self.place, until)
             && now.duration_since(since) >= QUIET
         {
             (self.place, self.quiet_since, self.leader) = (Place::End(progress), None, None);

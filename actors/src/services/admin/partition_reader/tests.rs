@@ -47,7 +47,7 @@ pub(super) async fn next(reader: &mut PartitionReader) -> Option<String> {
     })
 }
 
-async fn rest(reader: &mut PartitionReader) -> Vec<String> {
+pub(super) async fn rest(reader: &mut PartitionReader) -> Vec<String> {
     let mut all = Vec::new();
     while let Some(read) = next(reader).await {
         all.push(read);
@@ -84,9 +84,7 @@ async fn reads_from_the_start_position_to_the_initial_log_end() {
 async fn a_truncated_log_is_read_to_its_new_end() {
     let brokers = brokers();
     let mut reader = read(&brokers, [(orders(0), StartAt::Earliest)], ReadUntil::LogEnd).await;
-    brokers.delete_topic("orders");
-    brokers.create_topic("orders", 2);
-    brokers.append(&orders(0), &["a", "b", "c"]);
+    brokers.truncate(&orders(0), 3);
     let begun = Instant::now();
     let all = tokio::time::timeout(Duration::from_secs(60), rest(&mut reader)).await.expect("an end");
     assert_eq!(all, ["a@0", "b@1", "c@2"]);
