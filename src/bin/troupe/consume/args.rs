@@ -12,7 +12,7 @@ use crate::servers::Servers;
 const HELP: &str = "\
 With --zookeeper, the consumer joins a group in ZooKeeper and commits offsets. With --bootstrap-server and --group, it
 joins a group that brokers coordinate. With --bootstrap-server alone, or with --partition, it reads without a group and
-commits nothing.";
+commits nothing. With --consumer-property troupe.coordination=none, it also picks up added partitions and topics.";
 
 #[derive(clap::Args)]
 #[command(after_help = HELP)]

@@ -1,4 +1,4 @@
-//! Consumes as a member of a group.
+//! Consumes as a member, in a group or with `troupe.coordination=none`.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -32,8 +32,8 @@ pub async fn run(
         args.servers.require_one()?;
     }
     let named = settings.group()?.map(str::to_owned);
-    let temporary = named.is_none();
-    let mut config = settings.config(&named.unwrap_or_else(group::temporary_name))?;
+    let temporary = named.is_none() && !settings.has_no_coordination();
+    let mut config = settings.config(named.or_else(|| temporary.then(group::temporary_name)).as_deref())?;
     let filter = args.topics.filter().map_err(Failure::usage)?;
     let refusal = tokio::select! {
         refusal = group::prepare(&mut config, temporary, args) => refusal?,
@@ -142,6 +142,9 @@ impl Source for Membership {
 
     fn advice(&self, unread: &ConsumeError) -> Option<String> {
         let ConsumeError { topic, partition, resume_at, .. } = unread;
+        if !self.system.config().has_group() {
+            return None;
+        }
         if self.system.config().offsets_storage == OffsetsStorage::Kafka {
             return Some(format!(
                 "stop the group and run troupe groups reset with --topic {topic}:{partition} --to-offset {resume_at}"

@@ -4,10 +4,10 @@
 //! |---|---|
 //! | [`args`] | The command line |
 //! | [`settings`] | Merges consumer properties from files and flags |
-//! | [`grouped`] | Consumes as a member of a group |
+//! | [`grouped`] | Consumes as a member, in a group or with `troupe.coordination=none` |
 //! | [`group`] | Prepares and deletes the group |
 //! | [`kafka_offsets`] | Checks and deletes the group's offsets in Kafka |
-//! | [`simple`] | Consumes without a group |
+//! | [`simple`] | Consumes fixed partitions without a member |
 //! | [`decoder`] | Decodes keys and values |
 //! | [`printing`] | Prints records with a [`formatter`] until a limit is reached |
 
@@ -40,9 +40,18 @@ pub async fn run(mut args: Args, output: Output) -> Outcome {
     let settings = Settings::gather(&args, rest)?;
     formatter.connect(&settings)?;
     let printing = Printing::new(formatter, &args, output);
-    if args.simple.partition.is_some() || (args.group.is_none() && settings.is_groupless()) {
-        simple::run(&args, &settings, printing, signals).await
+    let is_simple = match settings.has_no_coordination() {
+        true if args.group.is_some() || args.delete_consumer_offsets => {
+            return Err(Failure::usage(
+                "troupe.coordination=none has no group; remove it, or remove --group and --delete-consumer-offsets",
+            ));
+        }
+        true => args.simple.no_wait_at_logend,
+        false => args.group.is_none() && settings.is_groupless(),
+    };
+    if is_simple || args.simple.partition.is_some() {
+        Box::pin(simple::run(&args, &settings, printing, signals)).await
     } else {
-        grouped::run(&args, &settings, printing, signals).await
+        Box::pin(grouped::run(&args, &settings, printing, signals)).await
     }
 }

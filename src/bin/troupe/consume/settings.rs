@@ -74,6 +74,11 @@ impl Settings {
         self.get("zookeeper.connect").is_none() && self.get("bootstrap.servers").is_some() && !joins
     }
 
+    /// Whether the properties ask for a member without a group.
+    pub fn has_no_coordination(&self) -> bool {
+        self.get(COORDINATION).is_some_and(|it| it.eq_ignore_ascii_case("none"))
+    }
+
     /// The group id, on which all sources must agree.
     pub fn group(&self) -> Result<Option<&str>, Failure> {
         let mut groups: Vec<&str> = Vec::new();
@@ -94,12 +99,12 @@ impl Settings {
     }
 
     /// Builds the member's configuration, and prints warnings about properties to stderr.
-    pub fn config(&self, group: &str) -> Result<ConsumerConfig, Failure> {
+    pub fn config(&self, group: Option<&str>) -> Result<ConsumerConfig, Failure> {
         let builder = self
             .0
             .iter()
             .fold(ConsumerConfig::builder(), |builder, (key, value)| builder.property(key, value));
-        let builder = builder.property("group.id", group);
+        let builder = group.iter().fold(builder, |builder, group| builder.property("group.id", group));
         let parsed = builder.build_with_report().map_err(|errors: ConfigErrors| Failure::usage(errors))?;
         Ok(print_warnings(parsed))
     }

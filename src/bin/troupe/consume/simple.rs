@@ -3,6 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use kafka_troupe::admin::{
     KafkaAdmin, PartitionReadError, PartitionReadOptions, PartitionReader, ReadUntil, StartAt,
@@ -14,6 +15,7 @@ use super::args::Args;
 use super::printing::{Printing, Source, remark};
 use super::settings::Settings;
 use crate::exit::{Answer, Failure, Outcome};
+use crate::reading::say_open_transactions;
 use crate::servers::Servers;
 use crate::shutdown_signals::ShutdownSignals;
 
@@ -93,7 +95,7 @@ fn options(args: &Args, settings: &Settings, config: &ConsumerConfig) -> Partiti
     }
     options.most_fetch_bytes = options.most_fetch_bytes.max(options.fetch_bytes);
     options.backoff = config.refresh_leader_backoff;
-    if settings.get("fetch.wait.max.ms").is_some() {
+    if settings.get("fetch.wait.max.ms").or(settings.get("fetch.max.wait.ms")).is_some() {
         options.max_wait = config.fetch_wait_max;
     }
     options
@@ -114,6 +116,9 @@ async fn open(
         _ => (all_of(args, config, &admin).await?, false),
     };
     let reader = admin.read_partitions(partitions, options).await;
+    if args.simple.no_wait_at_logend {
+        say_open_transactions(&reader);
+    }
     Ok(Partitions {
         reader,
         is_single: single,
@@ -130,8 +135,14 @@ async fn all_of(
     config: &ConsumerConfig,
     admin: &KafkaAdmin,
 ) -> Result<Vec<(TopicPartition, StartAt)>, Failure> {
-    let from_beginning = config.auto_offset_reset == OffsetReset::Smallest;
-    let start = if from_beginning { StartAt::Earliest } else { StartAt::Latest };
+    let start = match config.auto_offset_reset {
+        OffsetReset::Smallest => StartAt::Earliest,
+        OffsetReset::ToTime(time) => StartAt::Time(time),
+        OffsetReset::ByDuration(age) => {
+            StartAt::Time(UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(age).as_millis() as i64)
+        }
+        _ => StartAt::Latest,
+    };
     let filter = args.topics.filter().map_err(Failure::usage)?;
     let shows_internal = !config.exclude_internal_topics;
     let kept_out = if shows_internal { &[] } else { INTERNAL };
@@ -150,7 +161,8 @@ async fn all_of(
     if partitions.is_empty() {
         return Err(Failure::work(match &args.topics.topic {
             Some(topic) => format!("the topic {topic} does not exist"),
-            None => "no topic matches; with --bootstrap-server alone, topics created later are not read"
+            None => "no topic matches; with --bootstrap-server alone, topics created later are not read, unless you add \
+                     --consumer-property troupe.coordination=none"
                 .to_owned(),
         }));
     }
@@ -197,6 +209,13 @@ impl Source for Partitions {
                         self.reader.leave(&error.partition());
                         self.unread.push(error.partition().to_string());
                     }
+                }
+                Some(Err(
+                    error @ (PartitionReadError::Recreated { .. } | PartitionReadError::Truncated { .. }),
+                )) if !self.ends => {
+                    say!("{error}; resuming there");
+                    let TopicPartition { topic, partition, .. } = error.partition();
+                    self.reader.seek(&topic, partition, error.resume_at().unwrap_or_default());
                 }
                 Some(Err(error)) => {
                     self.failed = Some(failure(&error));

@@ -226,3 +226,26 @@ fn a_lost_broker_stops_only_its_own_partition_which_is_named() {
         ended.assert(code, &format!("could not read {lost}"));
     }
 }
+
+#[test]
+fn without_coordination_added_topics_are_read_and_a_group_is_ignored() {
+    let (cluster, name) = (on_4_1_1(), "uncoordinated");
+    let line = format!(
+        "--bootstrap-server {} --include {name}.* --consumer-property group.id={name}",
+        cluster.bootstrap()
+    );
+    let none = "--consumer-property troupe.coordination=none";
+    start(&words(&line)).end().assert(3, none);
+    start(&words(&format!("{line} {none} --group {name}"))).end().assert(2, "has no group");
+    let consumer = start(&words(&format!("{line} {none} --from-beginning")));
+    for (number, topic) in [name, "uncoordinated-later"].into_iter().enumerate() {
+        topic_with(cluster, topic, 1, &numbered(number, number + 1));
+        assert_eq!(consumer.next_lines(1), numbered(number, number + 1));
+    }
+    consumer.leave();
+    assert_eq!(committed_in_kafka(cluster, name), 0);
+    let by_time = format!(
+        "{line} --consumer-property auto.offset.reset=to_time:0 --max-messages 2 --no-wait-at-logend"
+    );
+    assert_eq!(set(start(&words(&by_time)).end().printed()), set(numbered(0, 2)));
+}
