@@ -23,3 +23,16 @@ fn each_mode_has_the_features_that_the_manual_lists() {
         });
     }
 }
+
+#[test]
+fn each_mode_runs_to_the_end_without_a_group() {
+    for cell in table::cells().into_iter().filter(|it| !it.has_retry_topic() && !it.has_transactions()) {
+        groupless::without_group(async |cluster| {
+            cluster.create_topic(INPUT, 1);
+            (0..RECORDS).for_each(|_| _ = cluster.produce(INPUT, "order"));
+            let Some(member) = cell.start(builder(cluster, "a", &[])).await else { return };
+            timeout(PATIENCE, member.run_to_end()).await.unwrap().unwrap();
+            assert!(cell.has_handled_all(), "{cell}");
+        });
+    }
+}

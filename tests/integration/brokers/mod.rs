@@ -11,4 +11,5 @@ mod outages;
 mod oversize;
 mod producing;
 mod registrations;
+mod tables;
 mod transactions;

@@ -21,6 +21,8 @@ const DEFAULT_MAX_BYTES: usize = 256 << 20;
 const BATCH: usize = 4_096;
 /// A table that keeps up is as stale as the pause between its checks, plus their requests.
 const LEAST_STALENESS: Duration = Duration::from_secs(5);
+/// Each check waits for a fetch.
+const LONGEST_FETCH_WAIT: Duration = Duration::from_secs(1);
 
 type Subscribe<K, V> = Box<dyn FnOnce(Arc<Shared<K, V>>) -> Subscribed + Send>;
 
@@ -43,6 +45,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         config.auto_offset_reset = OffsetReset::Smallest;
         config.new_partitions_reset = OffsetReset::Smallest;
         config.isolation_level = IsolationLevel::ReadCommitted;
+        config.fetch_wait_max = config.fetch_wait_max.min(LONGEST_FETCH_WAIT);
         // the id tells the members of one process apart in metrics
         config.consumer_id = config.consumer_id.map(|id| format!("{id}.{topic}"));
         let subscription = Subscription::topic(topic).decoder(Changes(keys, values));
@@ -96,7 +99,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     /// # Errors
     /// The errors of [`Table::caught_up`], and [`TableProblem::Ended`] for those of [`Builder::start`].
     pub async fn start(self) -> Result<Table<K, V>, TableError> {
-        let table = self.begin(true).await?;
+        let table = Box::pin(self.begin(true)).await?;
         table.until(|served| served.loaded.is_some()).await?;
         Ok(table)
     }
@@ -107,7 +110,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     /// # Errors
     /// [`TableProblem::Ended`] for the errors of [`Builder::spawn`], and if `bootstrap.servers` is not set.
     pub async fn spawn(self) -> Result<Table<K, V>, TableError> {
-        self.begin(false).await
+        Box::pin(self.begin(false)).await
     }
 
     async fn begin(self, needs_broker: bool) -> Result<Table<K, V>, TableError> {
@@ -135,7 +138,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         let running = Arc::new(Running { member, served, hurry });
         let weak = Arc::downgrade(&running);
         running.member.add_to_status(move |status| {
-            weak.upgrade().iter().for_each(|it| it.served.borrow().add_to(status))
+            weak.upgrade().iter().for_each(|it| it.served.borrow().add_to(status));
         });
         Ok(Table(running))
     }

@@ -122,7 +122,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
                 Some((key, value)) => self.rows.apply(key, value, source),
                 None if std::mem::replace(&mut self.has_warned_of_keys, true) => {}
                 None => {
-                    tracing::warn!(topic = %self.settings.topic, partition, offset, "the table ignores records without a key")
+                    tracing::warn!(topic = %self.settings.topic, partition, offset, "the table ignores records without a key");
                 }
             }
             if self.rows.bytes() > self.settings.max_bytes {

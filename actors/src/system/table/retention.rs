@@ -41,10 +41,10 @@ impl Retention {
         }
         match retention {
             None => {
-                tracing::warn!(%topic, "the table assumes that its topic keeps tombstones for a day; grant DescribeConfigs on the topic, or set TableBuilder::delete_retention")
+                tracing::warn!(%topic, "the table assumes that its topic keeps tombstones for a day; grant DescribeConfigs on the topic, or set TableBuilder::delete_retention");
             }
             Some(retention) if retention < LEAST_LOAD => {
-                tracing::warn!(%topic, ?retention, "the topic can remove a tombstone before the table has read it; raise its delete.retention.ms to 60000 or more")
+                tracing::warn!(%topic, ?retention, "the topic can remove a tombstone before the table has read it; raise its delete.retention.ms to 60000 or more");
             }
             Some(_) => {}
         }

@@ -94,7 +94,7 @@ impl<K: Eq + Hash, V> Served<K, V> {
         status.table = Some(self.status());
         match self.map() {
             Err(error) if error.problem() != TableProblem::Loading || self.is_held_up => {
-                status.add_fault(error.to_string())
+                status.add_fault(error.to_string());
             }
             Err(_) if status.phase != "leaving" => status.snapshot.phase = "loading".to_owned(),
             _ => {}

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::config::IsolationLevel;
 use kafka_troupe_proto::health::GRACE;
 use tokio::time::Instant;
 
@@ -212,7 +213,9 @@ impl Goal {
             }
             None => {}
         }
-        let is_at_stable_end = is_confirmed && position == claim.log.high_watermark();
+        let is_at_stable_end = self.member.config.isolation_level == IsolationLevel::ReadCommitted
+            && is_confirmed
+            && position == claim.log.high_watermark();
         Some(match claim.problems.fetch_failure() {
             Some((_, why)) => Wait::Other(format!("{partition} cannot be fetched: {why}")),
             None if is_at_stable_end && self.began.elapsed() > RELIST => {
