@@ -119,9 +119,8 @@ async fn member_for(
     let sources =
         dashboard.sources.iter().filter(|it| query.cluster.as_ref().is_none_or(|name| **name == *it.cluster));
     let members = sources.filter_map(|it| it.member.as_ref()).filter(|it| it.address().connected());
-    let members: Vec<_> = members
-        .filter(|it| query.group.as_ref().is_none_or(|group| *group == it.config().group_id))
-        .collect();
+    let members: Vec<_> =
+        members.filter(|it| query.group.as_ref().is_none_or(|group| group == it.progress_name())).collect();
     let mut owners = Vec::new();
     for member in &members {
         owners.extend(member.local_owner(partition).await);
@@ -152,7 +151,7 @@ async fn elsewhere(member: &ConsumerHandle, partition: &TopicPartition) -> Strin
     let Some(shown) = shown else {
         return format!(
             "group {} does not read {partition}; check the topic, the partition and `group`",
-            view.group
+            member.progress_name()
         );
     };
     match view.members.iter().find(|it| it.id == shown.owner_member && !it.is_own) {

@@ -114,7 +114,7 @@ export function drawMembers(now) {
   const left = of => of.member.get('session')?.get('lease') ?? Infinity;
   const rows = [...view.members].sort((a, b) => Number(isWell(a)) - Number(isWell(b)) || left(a) - left(b) || a.mark - b.mark);
   table(byId('member-table'), 'Members', [['Member'], ['Session'], ['Partitions', 'number'], ['Lag', 'number'], ['Records/s', 'number'], ['Details']], rows, of => of.id,
-    of => [owner(of.id), session(of), count(owned.get(of.id)?.length ?? 0), lag(of, owned.get(of.id) ?? []), rate(of), about(of)],
+    of => [owner(of.id), view.group.has('groupless') ? 'without a group' : session(of), count(owned.get(of.id)?.length ?? 0), lag(of, owned.get(of.id) ?? []), rate(of), about(of)],
     'No members are known.');
 }
 

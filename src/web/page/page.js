@@ -63,7 +63,7 @@ function drawLink() {
 
 function drawSwitch() {
   const all = [...groups].sort(([a], [b]) => a - b);
-  const name = group => group.get('group');
+  const name = group => (group.has('table') ? `table ${group.get('table').get('topic')}` : group.get('group'));
   const twice = group => all.filter(([, other]) => name(other) === name(group)).length > 1;
   byId('pick').hidden = all.length < 2;
   byId('group-name').hidden = all.length !== 1;
@@ -95,7 +95,7 @@ function lagTile(group, partitions) {
   const whole = sum(known.filter(isDue), 'trend');
   const { is, sign, words } = trend(whole ?? sum(here.filter(isDue), 'trend'));
   const more = words ? `${sign} ${words}${whole === undefined ? ' here' : ''}`.trim() : 'records';
-  return tile(`Lag of ${group.has('read') ? 'the group' : 'this process'}`, bound + short(sum(known, 'lag')), more, is, [
+  return tile(`Lag of ${group.has('read') && !group.has('groupless') ? 'the group' : 'this process'}`, bound + short(sum(known, 'lag')), more, is, [
     here.length && `${short(sum(here, 'lag'))} here, ${ageOf(here)}`,
     elsewhere.length && `${bound}${short(sum(elsewhere, 'lag'))} elsewhere, ${ageOf(elsewhere)}`,
     behind > 0 && `oldest record here: ${span(behind * 1000)}`,
@@ -106,10 +106,10 @@ function lagTile(group, partitions) {
 }
 
 /** The group's throughput once the commits of other processes show theirs; until then this process's. */
-function throughputTile(totals, isShared) {
+function throughputTile(totals, isShared, isGroupless) {
   const [here, elsewhere] = [totals.get('records'), totals.get('records_elsewhere')];
   const more = `${short(here)}/s here, ${bytes(totals.get('bytes'))}/s`;
-  if (elsewhere === undefined) return tile('Throughput of this process', `${short(here)}/s`, more, '', [isShared && 'elsewhere: known after two commits']);
+  if (elsewhere === undefined || isGroupless) return tile('Throughput of this process', `${short(here)}/s`, more, '', [isShared && 'elsewhere: known after two commits']);
   return tile('Throughput of the group', `${isShared ? '≈ ' : ''}${short(here + elsewhere)}/s`, more, '', [isShared && `≈ ${short(elsewhere)}/s elsewhere, from commits`]);
 }
 
@@ -124,15 +124,21 @@ function partitionsTile(group, partitions) {
   return tile('Partitions', owned, states.length ? 'owned' : 'owned, all active', '', [parts]);
 }
 
+function tableTile(table) {
+  const more = table.has('staleness') ? `at most ${span(Math.max(1000, table.get('staleness')))} behind` : 'not loaded';
+  return tile('Keys of the table', short(table.get('keys')), more, '', [`${bytes(table.get('bytes'))} of ${bytes(table.get('max_bytes'))}`, table.get('waiting_for')]);
+}
+
 function drawTiles({ group, members, partitions }) {
   const here = members.filter(of => of.member.get('here')).length;
   const why = group.get('why');
+  const caption = group.has('groupless') && group.get('health') === 'suspended' ? 'starting or loading' : HEALTH[group.get('health')];
   const all = [
-    tile('Health', group.get('health'), why.length ? `${count(why.length)} fault${why.length === 1 ? '' : 's'}` : HEALTH[group.get('health')] ?? '', group.get('health')),
+    tile('Health', group.get('health'), why.length ? `${count(why.length)} fault${why.length === 1 ? '' : 's'}` : caption ?? '', group.get('health')),
     partitionsTile(group, partitions),
     lagTile(group, partitions),
-    throughputTile(group.get('totals'), here < members.length),
-    tile('Members', count(members.length), group.has('read') ? `${count(here)} in this process` : 'other processes unknown', '', [group.has('read') && `read ${span(Math.max(1000, group.get('at') - group.get('read')))} ago`]),
+    throughputTile(group.get('totals'), here < members.length, group.has('groupless')),
+    group.has('table') ? tableTile(group.get('table')) : tile('Members', count(members.length), group.has('read') ? `${count(here)} in this process` : 'other processes unknown', '', [group.has('read') && `read ${span(Math.max(1000, group.get('at') - group.get('read')))} ago`]),
   ];
   // a reason can be long, so it gets a row of its own
   if (why.length) all.push(tile(why.length === 1 ? 'Fault' : 'First fault', '', why[0], 'reason'));

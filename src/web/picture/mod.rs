@@ -10,6 +10,7 @@ use kafka_troupe_proto::schemas::group::total_lag;
 use serde::Serialize;
 
 use super::source::Observation;
+use crate::TableStatus;
 pub(super) use member::{Counts, Member};
 pub(super) use partition::Partition;
 pub(super) use problems::{Problems, Reported, problems};
@@ -28,8 +29,10 @@ pub(super) struct Observed<'a> {
 }
 
 impl Observed<'_> {
+    /// A member without a group shares no partitions, so it is shown by itself.
     fn named(&self) -> (&str, &str) {
-        (self.cluster, &self.observation.status.group)
+        let status = &self.observation.status;
+        (self.cluster, if status.has_group() { &status.group } else { &status.consumer_id })
     }
 
     pub(super) fn is_in(&self, group: &Group) -> bool {
@@ -52,6 +55,11 @@ pub(super) struct Group {
     pub(super) at: i64,
     pub(super) group: String,
     pub(super) cluster: String,
+    /// `group` is the id of a member without a group.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) groupless: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) table: Option<Table>,
     /// When the group's last system shut down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ended: Option<i64>,
@@ -77,6 +85,33 @@ pub(super) struct Group {
     pub(super) changes: BTreeMap<String, Change>,
     pub(super) errors: BTreeMap<String, Problem>,
     pub(super) totals: Totals,
+}
+
+/// The figures of a [`TableStatus`].
+#[derive(Serialize, Clone, PartialEq, Debug)]
+pub(super) struct Table {
+    topic: String,
+    keys: usize,
+    bytes: usize,
+    max_bytes: usize,
+    /// In milliseconds; absent until the table has loaded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    staleness: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_for: Option<String>,
+}
+
+impl From<TableStatus> for Table {
+    fn from(TableStatus { topic, keys, bytes, max_bytes, staleness, waiting_for, .. }: TableStatus) -> Self {
+        Self {
+            topic,
+            keys,
+            bytes,
+            max_bytes,
+            staleness: staleness.map(|it| it.as_millis() as u64),
+            waiting_for,
+        }
+    }
 }
 
 /// A record that was skipped or dead-lettered.
@@ -187,7 +222,9 @@ impl Group {
         let Observation { status, group, details } = system.observation;
         let first = self.members.is_empty();
         self.at = at;
-        (self.group, self.cluster) = (status.group.clone(), system.cluster.to_owned());
+        (self.group, self.cluster) = (system.named().1.to_owned(), system.cluster.to_owned());
+        self.groupless = !status.has_group();
+        self.table = details.iter().find_map(|it| it.table.clone()).map(Into::into);
         // a group has ended once all its systems have
         self.ended = if first { system.ended } else { self.ended.zip(system.ended).map(|(a, b)| a.max(b)) };
         if let Some(view) = group {

@@ -134,3 +134,21 @@ on_both_servers!(
     only_the_action_token_from_the_same_origin_acts_or_sees_a_record,
     a_preview_is_bounded_text_and_each_refusal_says_what_to_do,
 );
+
+#[actix::test]
+async fn members_without_a_group_are_shown_and_addressed_by_their_ids() {
+    let cluster =
+        TestCluster::without_zookeeper(1).property("troupe.coordination", "none").topic("orders", 1);
+    cluster.produce("orders", TestRecord::value("1").key("a"));
+    let member = stopping(&cluster, "g").await;
+    stopped_at(&member, 0).await;
+    let table = crate::Table::builder(member.config().clone(), "orders", (crate::Utf8, crate::Utf8));
+    let table = cluster.table(table).start().await.unwrap();
+    let dashboard = Dashboard::new([member.clone(), table.member().clone()]).with_actions("act").unwrap();
+    let app = app!(Server::ActixWeb, "", &dashboard);
+    let groups = first_groups(get!(app, "/events").into_body()).await;
+    assert_eq!((&groups["0"]["health"], &groups["1"]["table"]["keys"]), (&"failing".into(), &1.into()));
+    let skip = format!("POST actions/skip?{PLACE}&offset=0&group={}", groups["0"]["group"].as_str().unwrap());
+    assert_eq!(send(Server::ActixWeb, &dashboard, &skip, &[ACT]).await.0, 200);
+    assert_eq!(send(Server::ActixWeb, &dashboard, "GET readyz", &[]).await.0, 200);
+}

@@ -6,3 +6,4 @@ mod metrics;
 mod metrics_text;
 mod output;
 mod producer;
+mod tables;

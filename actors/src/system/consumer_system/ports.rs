@@ -7,8 +7,8 @@ use std::sync::mpsc::Receiver;
 #[cfg(feature = "testkit")]
 use actix::Arbiter;
 use actix::{ArbiterHandle, System};
-#[cfg(feature = "testkit")]
-use kafka_troupe_proto::{config::ConsumerConfig, zk::ConsumerId};
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::zk::ConsumerId;
 
 use super::life::Life;
 use crate::clients::broker_connection::Transport;
@@ -42,15 +42,13 @@ impl Ports {
     }
 }
 
-/// The name under which in-memory brokers know a member's positions.
-#[cfg(feature = "testkit")]
+/// The name under which the dashboard and in-memory brokers know a member's positions.
 pub(super) fn progress_name<'a>(config: &'a ConsumerConfig, id: &'a ConsumerId) -> &'a str {
     if config.has_group() { &config.group_id } else { id.as_str() }
 }
 
-#[cfg(feature = "testkit")]
 impl super::ConsumerHandle {
-    /// The name under which in-memory brokers know the member's positions.
+    /// The member's group, or its id if it has no group.
     #[doc(hidden)]
     pub fn progress_name(&self) -> &str {
         progress_name(&self.config, &self.consumer_id)
