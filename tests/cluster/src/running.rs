@@ -86,9 +86,20 @@ impl Running {
         partitions: i32,
         records: impl IntoIterator<Item = R>,
     ) -> Result<(), ClusterError> {
+        self.fill_with(topic, partitions, &[], records)
+    }
+
+    /// Like [`Self::fill`], for a topic with these settings.
+    pub(crate) fn fill_with<R: Into<ProduceRecord>>(
+        &self,
+        topic: &str,
+        partitions: i32,
+        configs: &[(&str, &str)],
+        records: impl IntoIterator<Item = R>,
+    ) -> Result<(), ClusterError> {
         let client = self.client()?;
         if client.partitions(topic)?.is_empty() {
-            client.create_topic(topic, partitions, 1)?;
+            client.create_topic_with(topic, partitions, 1, configs)?;
             let count = client.produce(topic, records.into_iter().map(Into::into))?;
             println!("created topic {topic} with {count} records");
         }

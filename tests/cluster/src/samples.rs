@@ -21,6 +21,10 @@ impl Running {
         self.fill("greetings", 4, std::iter::empty::<String>())?;
         self.fill("signups", 2, (0..20).map(signup))?;
         self.fill("signups.dead", 2, std::iter::empty::<String>())?;
+        let prices = [("apple", 30), ("pear", 50), ("apple", 35)].map(keyed);
+        self.fill_with("prices", 2, &[("cleanup.policy", "compact")], prices)?;
+        self.fill("purchases", 4, [("apple", 2), ("pear", 3), ("plum", 1)].map(keyed))?;
+        self.fill("receipts", 1, std::iter::empty::<String>())?;
         let invalid = ProduceRecord::value("not Protobuf");
         self.fill("readings", 1, std::iter::once(invalid).chain((0..1_000).map(reading)))
     }
@@ -28,8 +32,11 @@ impl Running {
 
 /// The key is a customer and the value an amount in cents.
 fn payment(number: usize) -> ProduceRecord {
-    let customer = ["alice", "bob", "carol"][number % 3];
-    ProduceRecord { key: Some(customer.into()), ..ProduceRecord::value((number % 1_000).to_string()) }
+    keyed((["alice", "bob", "carol"][number % 3], number % 1_000))
+}
+
+fn keyed((key, number): (&str, usize)) -> ProduceRecord {
+    ProduceRecord { key: Some(key.into()), ..ProduceRecord::value(number.to_string()) }
 }
 
 /// Every fourth address lacks its domain.

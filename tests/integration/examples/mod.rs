@@ -4,6 +4,7 @@
 
 mod databases;
 mod debezium;
+mod enrich;
 mod manual;
 mod msk_iam;
 mod pipeline;

@@ -44,12 +44,18 @@ impl Example {
 
     /// Sends SIGTERM once the example handles it, and asserts a successful exit.
     pub fn terminate(mut self) {
+        self.interrupt();
+        self.succeeds();
+    }
+
+    /// Sends SIGTERM once the example handles it, and returns the exit code.
+    pub fn interrupt(&mut self) -> Option<i32> {
         self.0.until("a handler of SIGTERM", |it| {
             let caught = it.status_field("SigCgt").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
             caught.is_some_and(|mask| mask & 1 << (Signal::TERM.as_raw() - 1) != 0)
         });
         self.0.terminate().unwrap();
-        self.succeeds();
+        self.0.wait().unwrap().code()
     }
 
     /// Waits for a successful exit and returns the output.
