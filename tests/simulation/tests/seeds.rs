@@ -194,7 +194,7 @@ fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
     assert_eq!(unmet_pairs(&met), []);
 }
 
-/// If a change of timing loses a pair, `cargo sim --from 120000020000` prints the choices of further seeds.
+/// If a change of timing loses a pair, `cargo sim --from 120000030000` prints the choices of further seeds.
 #[test]
 fn fixed_combinations_pass_and_meet_every_supported_pair() {
     assert_all_pairs_meet([
@@ -202,8 +202,15 @@ fn fixed_combinations_pass_and_meet_every_supported_pair() {
         7609, 7629, 7669, 7711, 7764, 7765, 7803, 7848, 7879, 7897, 7916, 7931, 9038, 9053, 9087, 9137, 9141,
         9164, 9166, 9268, 9286, 9310, 9371, 9408, 9412, 9444, 9466, 9469, 9474, 10028, 10431, 10743, 10840,
         11537, 11569, 11598, 20165, 20193, 20390, 20394, 20420, 20599, 20639, 20669, 20683, 20691, 20714,
-        20752,
+        20752, 30049, 30212, 30278, 30470, 30691, 30782, 30843, 31429, 31599, 31686, 32137, 32295, 32859,
     ]);
+}
+
+/// The output of deferred records is rejected at the last flush, or a stopped stream has no records left.
+#[test]
+fn a_job_reports_a_failed_last_flush_and_a_stop_is_no_false_alarm() {
+    check(COMBINATION_SEEDS + 31213);
+    check(COMBINATION_SEEDS + 31159);
 }
 
 /// Each restart of a failing actor chooses another start offset, or a loop stops pulling several partitions.
@@ -285,7 +292,7 @@ fn many_more_seeds_pass() {
 #[test]
 #[ignore = "long run"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + 20_000;
+    let first = troupe_audit::seed(1_000) + 30_000;
     // one seed in about 70 allows reordering, which is too few to meet every other choice
     let reorders = |seed: &u64| choices_of(COMBINATION_SEEDS + seed).contains(&Choice::Reordering);
     assert_all_pairs_meet((first..).take(2_000).chain((first + 2_000..).filter(reorders).take(300)));

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
 use super::journal::Excuse;
+use super::lookups::Prices;
 use super::standstill::Stall;
 use super::{
     DEAD_LETTERS, INPUT, Id, LIMIT, MAX_MESSAGE_BYTES, OUTPUT, RECOVERY_TIMEOUT, RETRIES, Scene, summing,
@@ -30,6 +31,7 @@ const HANG: Duration = Duration::from_secs(7);
 pub struct Application {
     pub scene: Arc<Scene>,
     pub output: Output,
+    pub prices: Option<Prices>,
     pub is_killed: AtomicBool,
     /// How many records the process has emitted for inputs that are still deferred.
     pub waiting_outputs: AtomicUsize,
@@ -93,6 +95,7 @@ impl Attempt {
             mirror.send(self.number).await?;
         }
         self.app.alive().await;
+        self.app.prices.iter().try_for_each(|prices| prices.look_up(scene))?;
         if has(Id(1, 11), PanickingCalls) || strikes(PanickingCalls, 50) {
             if is_actor {
                 scene.journal().excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);

@@ -51,6 +51,12 @@ pub enum Choice {
     Actions,
     /// After the faults, the run is calm for a while and then stalls, and health must tell the two apart.
     Standstill,
+    /// The only member has `troupe.coordination=none`.
+    NoGroup,
+    /// After the faults, the members run to the end.
+    Job,
+    /// Each call looks up a key in a table, whose topic is sometimes recreated.
+    Lookups,
 
     SlowCalls,
     HungCalls,
@@ -107,6 +113,8 @@ const DRAWN_APART: &[Choice] =
 const DRAWN_LAST: &[Choice] = &[SeveralBatches, Reordering];
 /// Features that are drawn after all others, from a further source of chance.
 const OF_OPERATORS: &[Choice] = &[Limit, Actions, Standstill];
+/// Features that are drawn after those, likewise.
+const OF_READERS: &[Choice] = &[NoGroup, Job, Lookups];
 
 impl Choice {
     /// The choice without which this one cannot be made.
@@ -133,6 +141,8 @@ impl Choice {
             )
             | (Pull | PartitionActor | NoPolicy, RetryTopics)
             | (Transactions, Reordering)
+            | (RetryTopics | Transactions, NoGroup)
+            | (NoGroup, HandOvers)
             | (Seeks, Actions)
             | (Pull | NoPolicy | StopPartition | StopStream, Limit)
             | (Pull | NoPolicy, SettledRejections) => true,
@@ -171,9 +181,17 @@ pub fn draw(chance: &Chance, apart: Option<&Chance>, of_operators: Option<&Chanc
     chosen
 }
 
+/// Adds the features of readers, in place of the choices that they exclude.
+pub fn add_readers(chosen: &mut BTreeSet<Choice>, chance: &Chance) {
+    for &choice in OF_READERS.iter().filter(|it| chance.once_in(if **it == NoGroup { 4 } else { 3 })) {
+        chosen.retain(|it| it.goes_with(choice));
+        chosen.insert(choice);
+    }
+}
+
 /// The supported pairs of choices that have met in none of these runs.
 pub fn unmet_pairs(runs: &[BTreeSet<Choice>]) -> Vec<(Choice, Choice)> {
-    let all = [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS].concat();
+    let all = [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS, OF_READERS].concat();
     let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
     let supported = pairs.filter(|(one, other)| one < other && one.goes_with(*other));
     supported.filter(|(one, other)| !runs.iter().any(|it| it.contains(one) && it.contains(other))).collect()

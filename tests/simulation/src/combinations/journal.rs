@@ -103,7 +103,7 @@ pub fn check(scene: &Scene) -> Result<(), String> {
         journal.check_repeats(id)?;
     }
     // each member has its own count, which an operator's retry begins again
-    let has_one_count = [HandOvers, Kills, Actions].into_iter().all(|it| !scene.has(it));
+    let has_one_count = [HandOvers, Kills, Actions, Job].into_iter().all(|it| !scene.has(it));
     let settled = Vec::from_iter(BTreeSet::from_iter(letters.iter().chain(journal.skipped.keys())));
     let is_close = |run: &&[&Id]| matches!(run, [first, .., last] if first.0 == last.0 && last.1 - first.1 < LIMIT.1.into());
     match settled.windows(LIMIT.0 as usize + 1).find(is_close) {

@@ -5,7 +5,9 @@
 
 mod application;
 mod choices;
+mod job;
 mod journal;
+mod lookups;
 mod mirror;
 mod operator;
 mod standstill;
@@ -33,6 +35,7 @@ use application::{Application, WIDTH};
 pub use choices::{Choice, unmet_pairs};
 pub use journal::Reports;
 use journal::{Excuse, Journal};
+use lookups::Prices;
 use mirror::Mirror;
 use standstill::Stall;
 
@@ -41,7 +44,9 @@ pub const COMBINATION_SEEDS: u64 = 120_000_000_000;
 /// Earlier seeds lack the choices that are drawn apart, so that they reproduce the faults for which tests name them.
 const CHOICES_APART: u64 = COMBINATION_SEEDS + 5_000;
 /// Earlier seeds lack the choices of operators, for the same reason.
-const ALL_CHOICES: u64 = COMBINATION_SEEDS + 20_000;
+const CHOICES_OF_OPERATORS: u64 = COMBINATION_SEEDS + 20_000;
+/// Earlier seeds lack the choices of readers.
+const ALL_CHOICES: u64 = COMBINATION_SEEDS + 30_000;
 
 const INPUT: &str = "orders";
 const OUTPUT: &str = "invoices";
@@ -103,11 +108,15 @@ struct Member {
 
 fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
     let (apart, of_operators) = (Chance::new(seed, 2), Chance::new(seed, 4));
-    choices::draw(
+    let mut chosen = choices::draw(
         chance,
         (seed >= CHOICES_APART).then_some(&apart),
-        (seed >= ALL_CHOICES).then_some(&of_operators),
-    )
+        (seed >= CHOICES_OF_OPERATORS).then_some(&of_operators),
+    );
+    if seed >= ALL_CHOICES {
+        choices::add_readers(&mut chosen, &Chance::new(seed, 5));
+    }
+    chosen
 }
 
 /// The choices of a seed that combines features, without running it. Other seeds have none.
@@ -176,6 +185,19 @@ impl Scene {
         self.brokers.range(partition).map_or(0, |(_, end)| end)
     }
 
+    /// The group's offset, or the one that the member without a group has in memory.
+    fn committed(&self, key: &TopicPartition) -> Option<i64> {
+        if !self.has(NoGroup) {
+            return self.brokers.stored_offset(GROUP, key);
+        }
+        let claims = self.brokers.owned(&format!("none_{GROUP}"));
+        claims
+            .iter()
+            .rfind(|it| it.topic_partition == *key)
+            .map(|it| it.committed())
+            .filter(|offset| *offset >= 0)
+    }
+
     fn inputs(&self) -> impl Iterator<Item = Id> {
         partitions().flat_map(|key| (0..self.end(&key)).map(move |offset| Id(key.partition, offset)))
     }
@@ -198,6 +220,7 @@ impl Scene {
     fn config(&self, name: &str) -> Result<ConsumerConfig, String> {
         let classic = "session.timeout.ms=10000\nheartbeat.interval.ms=2000\npartition.assignment.strategy";
         let protocol = match self.seed % 3 {
+            _ if self.has(NoGroup) => format!("troupe.coordination=none\nconsumer.id={GROUP}"),
             0 => format!("{classic}=range"),
             1 => format!("{classic}=cooperative-sticky"),
             _ => "group.protocol=consumer".to_owned(),
@@ -229,6 +252,7 @@ impl Scene {
         let app = Arc::new(Application {
             scene: Arc::clone(self),
             output: builder.output(),
+            prices: if self.has(Lookups) { Some(Box::pin(Prices::spawn(self, &name)).await?) } else { None },
             is_killed: false.into(),
             waiting_outputs: 0.into(),
         });
@@ -280,10 +304,12 @@ impl Scene {
 
     /// Deletes old records of a partition that the group reads, most often only committed ones.
     fn expire(&self, key: &TopicPartition) {
-        if let Some(committed @ 1..) = self.brokers.stored_offset(GROUP, key)
+        if let Some(committed @ 1..) = self.committed(key)
             && self.meets(Retention)
         {
-            let most = if self.chance.once_in(3) { self.end(key) } else { committed };
+            // without a group, the next process cannot know of records that were deleted unread
+            let may_overtake = !(self.has(NoGroup) && (self.has(Kills) || self.has(Job)));
+            let most = if self.chance.once_in(3) && may_overtake { self.end(key) } else { committed };
             let start = self.chance.draw(|rng| rng.i64(1..=most));
             self.trace.log(format_args!("{key} has nothing before {start} any more"));
             self.brokers.delete_before(key, start);
@@ -327,7 +353,7 @@ impl Scene {
         let ends =
             partitions().map(|key| (self.end(&key), key)).chain([(retried, TopicPartition::new(RETRIES, 0))]);
         ends.filter_map(|(end, key)| {
-            let committed = self.brokers.stored_offset(GROUP, &key).unwrap_or(0);
+            let committed = self.committed(&key).unwrap_or(0);
             (committed < end).then(|| format!("{key} is at {committed} of {end}"))
         })
         .collect()
@@ -356,11 +382,17 @@ impl Scene {
             let mirror = Mirror::start(Chance::new(self.seed, 3)).await?;
             self.mirror.get_or_init(|| mirror);
         }
+        if self.has(Lookups) {
+            Prices::recreate(self);
+        }
         let mut members = vec![self.join().await?];
         while self.is_troubled() {
             sleep(self.chance.millis(20, 1_000)).await;
             let key = &keys[self.chance.draw(|rng| rng.usize(..PARTITIONS))];
             self.produce(key, self.chance.draw(|rng| rng.usize(1..=6)));
+            if self.has(Lookups) && self.chance.once_in(8) {
+                Prices::recreate(self);
+            }
             match self.chance.draw(|rng| rng.u32(..20)) {
                 0..3 if self.meets(HandOvers) => self.hand_over(&mut members).await?,
                 3 if self.meets(Kills) => {
@@ -380,15 +412,17 @@ impl Scene {
         if self.has(Standstill) {
             // the records that always fail must come before the calm
             keys.iter().for_each(|key| self.produce(key, (20 - self.end(key)).max(1) as usize));
-        }
-        self.finish().await?;
-        if self.has(Standstill) {
+            self.finish().await?;
             standstill::be_calm(self, &members).await?;
             standstill::stall(self, &members).await?;
-            self.finish().await?;
         }
-        for member in members {
-            member.handle.shutdown().await;
+        if self.has(Job) {
+            job::run(self, members).await?;
+        } else {
+            self.finish().await?;
+            for member in members {
+                member.handle.shutdown().await;
+            }
         }
         self.mirror.get().map_or(Ok(()), Mirror::check)?;
         journal::check(self)

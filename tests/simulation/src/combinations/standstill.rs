@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep};
 use super::Choice::*;
 use super::journal::Excuse;
 use super::{INPUT, Member, Scene, partitions};
-use crate::history::GROUP;
 
 /// The time between two looks at the members' health.
 const LOOK: Duration = Duration::from_secs(2);
@@ -49,6 +48,13 @@ impl Scene {
 }
 
 pub async fn be_calm(scene: &Scene, members: &[Member]) -> Result<(), String> {
+    // a stopped stream also stops partitions that have nothing left, and the operator may not have resumed those yet
+    let resumed_by = Instant::now() + CALM;
+    for Member { handle, .. } in members {
+        while handle.status().await.is_ok_and(|it| !it.halted.is_empty()) && Instant::now() < resumed_by {
+            sleep(LOOK).await;
+        }
+    }
     let began = Instant::now();
     while began.elapsed() < CALM {
         scene.trickle();
@@ -78,7 +84,7 @@ pub async fn stall(scene: &Scene, members: &[Member]) -> Result<(), String> {
     partitions().for_each(|key| scene.produce(&key, 2));
     sleep(LOOK * 4).await;
     partitions().for_each(|key| scene.produce(&key, 2));
-    let mut before = Vec::from_iter(partitions().map(|key| (scene.brokers.stored_offset(GROUP, &key), key)));
+    let mut before = Vec::from_iter(partitions().map(|key| (scene.committed(&key), key)));
     for turn in 1.. {
         scene.trickle();
         sleep(LOOK).await;
@@ -86,7 +92,7 @@ pub async fn stall(scene: &Scene, members: &[Member]) -> Result<(), String> {
             break;
         }
         // an actor's timer can still store its state
-        before.retain(|(at, key)| scene.brokers.stored_offset(GROUP, key) <= *at);
+        before.retain(|(at, key)| scene.committed(key) <= *at);
         for Member { name, handle, .. } in members {
             if stall == Some(Stall::OutageWithRestarts) && turn % 10 == 0 {
                 handle.address().do_send(CrashChild(format!("stream-queue/{INPUT}-0")));
