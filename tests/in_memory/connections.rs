@@ -246,3 +246,17 @@ fn an_outage_logs_as_many_warnings_for_many_partitions_as_for_few() {
         assert!(warnings[1].len() <= (warnings[0].len() + 2).min(15), "{warnings:#?}");
     });
 }
+
+#[test]
+fn spare_bytes_at_the_end_of_every_response_are_ignored() {
+    in_each_group(async |cluster| {
+        cluster.brokers().set_script(|_| Fate::Pad(1));
+        let ((member, mut stream), producer) = (pull(cluster, &[]).await, cluster.producer().await);
+        for value in ["first", "second"] {
+            producer.send(kafka_troupe::Outgoing::to("orders").value(value)).await.unwrap();
+            assert_eq!(next(&mut stream).await, value);
+        }
+        stream.ack();
+        assert_eq!(shut_down(cluster, &member).await, Some(2));
+    });
+}

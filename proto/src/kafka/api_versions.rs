@@ -106,7 +106,6 @@ impl Response for ApiVersionsResponse {
             let max = r.i16("ApiVersionsResponse.api_keys.max_version")?;
             Ok((api, VersionRange::new(min, max)))
         })?;
-        r.finish("ApiVersionsResponse")?;
         Ok(Self { error, versions: ranges.into_iter().collect() })
     }
 }

@@ -89,7 +89,6 @@ impl Response for ConsumerGroupDescribeResponse {
             groups: r.array("ConsumerGroupDescribeResponse.groups", 20, |r| group(version, r))?,
         };
         r.tagged_fields("ConsumerGroupDescribeResponse")?;
-        r.finish("ConsumerGroupDescribeResponse")?;
         Ok(response)
     }
 

@@ -106,7 +106,6 @@ impl Response for ConsumerGroupHeartbeatResponse {
             },
         };
         r.tagged_fields("ConsumerGroupHeartbeatResponse")?;
-        r.finish("ConsumerGroupHeartbeatResponse")?;
         Ok(response)
     }
 

@@ -78,7 +78,6 @@ impl Response for CreateTopicsResponse {
             };
             Ok((error, message))
         })?;
-        r.finish("CreateTopicsResponse")?;
         Ok(Self { throttle_ms, results })
     }
 

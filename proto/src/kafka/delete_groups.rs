@@ -45,7 +45,6 @@ impl Response for DeleteGroupsResponse {
             let group = r.string("DeleteGroupsResponse.results.group_id")?;
             Ok((group, r.i16("DeleteGroupsResponse.results.error_code")?.into()))
         })?;
-        r.finish("DeleteGroupsResponse")?;
         Ok(Self { throttle_ms, results })
     }
 

@@ -75,7 +75,6 @@ impl Response for DescribeConfigsResponse {
             throttle_ms: r.i32("DescribeConfigsResponse.throttle_time_ms")?,
             results: r.array("DescribeConfigsResponse.results", 11, result)?,
         };
-        r.finish("DescribeConfigsResponse")?;
         Ok(response)
     }
 

@@ -91,7 +91,6 @@ impl Response for DescribeGroupsResponse {
             throttle_ms: if version >= 1 { r.i32("DescribeGroupsResponse.throttle_time_ms")? } else { 0 },
             groups: r.array("DescribeGroupsResponse.groups", 14, |r| group(version, r))?,
         };
-        r.finish("DescribeGroupsResponse")?;
         Ok(response)
     }
 

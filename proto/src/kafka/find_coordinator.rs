@@ -80,7 +80,6 @@ impl Response for FindCoordinatorResponse {
             host: r.string("FindCoordinatorResponse.host")?,
             port: r.i32("FindCoordinatorResponse.port")?,
         };
-        r.finish("FindCoordinatorResponse")?;
         Ok(response)
     }
 }

@@ -52,7 +52,6 @@ impl Response for HeartbeatResponse {
             throttle_ms: if version >= 1 { r.i32("HeartbeatResponse.throttle_time_ms")? } else { 0 },
             error: r.i16("HeartbeatResponse.error_code")?.into(),
         };
-        r.finish("HeartbeatResponse")?;
         Ok(response)
     }
 

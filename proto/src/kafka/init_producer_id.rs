@@ -41,7 +41,6 @@ impl Response for InitProducerIdResponse {
             producer_id: r.i64("InitProducerIdResponse.producer_id")?,
             epoch: r.i16("InitProducerIdResponse.producer_epoch")?,
         };
-        r.finish("InitProducerIdResponse")?;
         Ok(response)
     }
 

@@ -128,7 +128,6 @@ impl Response for JoinGroupResponse {
             members: r.array("JoinGroupResponse.members", 4, |r| member(version, r))?,
         };
         r.tagged_fields("JoinGroupResponse")?;
-        r.finish("JoinGroupResponse")?;
         Ok(response)
     }
 

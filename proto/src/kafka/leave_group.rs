@@ -44,7 +44,6 @@ impl Response for LeaveGroupResponse {
             throttle_ms: if version >= 1 { r.i32("LeaveGroupResponse.throttle_time_ms")? } else { 0 },
             error: r.i16("LeaveGroupResponse.error_code")?.into(),
         };
-        r.finish("LeaveGroupResponse")?;
         Ok(response)
     }
 

@@ -72,7 +72,6 @@ impl Response for ListGroupsResponse {
             groups: groups(version, &mut r)?,
         };
         r.tagged_fields("ListGroupsResponse")?;
-        r.finish("ListGroupsResponse")?;
         Ok(response)
     }
 

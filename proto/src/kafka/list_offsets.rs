@@ -98,7 +98,6 @@ impl Response for ListOffsetsResponse {
                 partitions: r.array("ListOffsetsResponse.topics.partitions", 10, |r| listed(version, r))?,
             })
         })?;
-        r.finish("ListOffsetsResponse")?;
         Ok(Self { throttle_ms, topics })
     }
 

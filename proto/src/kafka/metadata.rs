@@ -141,7 +141,6 @@ impl Response for MetadataResponse {
             r.i32("MetadataResponse.cluster_authorized_operations")?;
         }
         r.tagged_fields("MetadataResponse")?;
-        r.finish("MetadataResponse")?;
         Ok(response)
     }
 

@@ -158,7 +158,6 @@ impl Response for OffsetCommitResponse {
             Ok(topic)
         })?;
         r.tagged_fields("OffsetCommitResponse")?;
-        r.finish("OffsetCommitResponse")?;
         Ok(Self { topics, throttle_ms })
     }
 

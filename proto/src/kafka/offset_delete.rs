@@ -69,7 +69,6 @@ impl Response for OffsetDeleteResponse {
                 })?,
             })
         })?;
-        r.finish("OffsetDeleteResponse")?;
         Ok(Self { error, throttle_ms, topics })
     }
 

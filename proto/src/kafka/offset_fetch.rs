@@ -111,7 +111,6 @@ impl Response for OffsetFetchResponse {
         })?;
         let error = if version >= 2 { r.i16("OffsetFetchResponse.error_code")? } else { 0 };
         r.tagged_fields("OffsetFetchResponse")?;
-        r.finish("OffsetFetchResponse")?;
         Ok(Self { topics, error: error.into(), throttle_ms })
     }
 

@@ -100,7 +100,6 @@ impl Response for OffsetForLeaderEpochResponse {
                 partitions: r.array("OffsetForLeaderEpochResponse.topics.partitions", 18, end)?,
             })
         })?;
-        r.finish("OffsetForLeaderEpochResponse")?;
         Ok(Self { throttle_ms, topics })
     }
 

@@ -160,7 +160,6 @@ impl Response for ProduceResponse {
             Ok(ProducedTopic { topic, partitions, messages })
         })?;
         let throttle_ms = if version >= 1 { r.i32("ProduceResponse.throttle_time_ms")? } else { 0 };
-        r.finish("ProduceResponse")?;
         Ok(Self { topics, throttle_ms })
     }
 

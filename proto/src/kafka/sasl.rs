@@ -82,7 +82,6 @@ impl Response for SaslHandshakeResponse {
         let error = r.i16("SaslHandshakeResponse.error_code")?.into();
         let what = "SaslHandshakeResponse.mechanisms";
         let mechanisms = r.array(what, 2, |r| r.string(what))?;
-        r.finish("SaslHandshakeResponse")?;
         Ok(Self { error, mechanisms })
     }
 }
@@ -111,7 +110,6 @@ impl Response for SaslAuthenticateResponse {
                 _ => 0,
             },
         };
-        r.finish("SaslAuthenticateResponse")?;
         Ok(response)
     }
 }

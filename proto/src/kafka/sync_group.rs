@@ -61,7 +61,6 @@ impl Response for SyncGroupResponse {
             error: r.i16("SyncGroupResponse.error_code")?.into(),
             assignment: r.nullable_bytes("SyncGroupResponse.assignment")?.unwrap_or_default(),
         };
-        r.finish("SyncGroupResponse")?;
         Ok(response)
     }
 

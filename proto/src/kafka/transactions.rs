@@ -117,7 +117,6 @@ impl Response for TxnResponse {
         let mut r = Reader::new(body);
         let throttle_ms = r.i32("TxnResponse.throttle_time_ms")?;
         let error = r.i16("TxnResponse.error_code")?.into();
-        r.finish("TxnResponse")?;
         Ok(Self { throttle_ms, error })
     }
 

@@ -102,8 +102,10 @@ async fn serve(
         let arrival = brokers.state().arrival();
         pause_until(arrival).await;
         let mut answer = BytesMut::new();
-        answer.put_u32(u32::try_from(body.len()).map_err(io::Error::other)?);
+        let spare = if let Fate::Pad(bytes) = fate { bytes } else { 0 };
+        answer.put_u32(u32::try_from(body.len() + spare).map_err(io::Error::other)?);
         answer.put_slice(&body);
+        answer.put_bytes(0, spare);
         if let Fate::RespondSlowly(rate) = fate {
             for piece in answer.split().chunks(rate.max(1) * 100) {
                 stream.write_all(piece).await?;

@@ -63,6 +63,8 @@ pub enum Fate {
     Throttle(Duration),
     /// Fails each partition of a Produce request with this error code and message.
     RefuseProduce(i16, &'static str),
+    /// Responds with this many spare bytes at the end of the frame.
+    Pad(usize),
 }
 
 impl Fate {

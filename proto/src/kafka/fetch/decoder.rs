@@ -18,6 +18,9 @@ pub struct FetchDecoder {
     expects: Expects,
 }
 
+/// The most bytes that may follow the last partition. The caller has to buffer them.
+const MAX_SPARE_BYTES: usize = 4096;
+
 #[derive(Debug, Clone, Copy)]
 enum Expects {
     Head,
@@ -91,7 +94,7 @@ impl FetchDecoder {
                 let topics = r.array_len("FetchResponse.topics", 0)?.unwrap_or(0);
                 Ok((FetchPart::Head(head), Expects::Topic { topics }))
             }
-            Expects::Topic { topics: 0 } | Expects::Partition { topics: 0, partitions: 0 } => self.end(),
+            Expects::Topic { topics: 0 } | Expects::Partition { topics: 0, partitions: 0 } => self.end(r),
             Expects::Topic { topics } | Expects::Partition { topics, partitions: 0 } => {
                 let topic = r.string("FetchResponse.topics.topic")?;
                 let partitions = r.array_len("FetchResponse.topics.partitions", 0)?.unwrap_or(0);
@@ -106,9 +109,13 @@ impl FetchDecoder {
         }
     }
 
-    fn end(&self) -> Result<(FetchPart, Expects), WireError> {
+    /// Skips any spare bytes, so that the next response begins at its frame.
+    fn end(&self, r: &mut Reader<&[u8]>) -> Result<(FetchPart, Expects), WireError> {
         match self.left {
-            0 => Ok((FetchPart::End, self.expects)),
+            0..=MAX_SPARE_BYTES => {
+                (0..self.left).try_for_each(|_| r.i8("FetchResponse").map(drop))?;
+                Ok((FetchPart::End, self.expects))
+            }
             left => {
                 let problem = WireProblem::TrailingBytes(left);
                 Err(WireError { what: "FetchResponse", at: 0, problem })

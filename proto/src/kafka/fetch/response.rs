@@ -92,7 +92,6 @@ impl Response for FetchResponse {
                 })?,
             })
         })?;
-        r.finish("FetchResponse")?;
         Ok(Self { head, topics })
     }
 

@@ -58,11 +58,15 @@ fn a_count_of_aborted_transactions_is_bounded_by_the_body() {
 }
 
 #[test]
-fn bytes_after_the_last_partition_are_an_error() {
+fn a_limited_number_of_bytes_after_the_last_partition_is_skipped() {
     let body = response(-1, 2, 4);
+    let mut decoder = FetchDecoder::new(4, body.len()).unwrap();
+    drive(&mut decoder, &body).unwrap();
+    assert_eq!(decoder.left(), 0);
+    assert!(FetchResponse::decode(4, body).is_ok());
+    let body = response(-1, 2, 5002);
     let error = drive(&mut FetchDecoder::new(4, body.len()).unwrap(), &body).unwrap_err();
-    assert_eq!(error.problem, WireProblem::TrailingBytes(2));
-    assert!(FetchResponse::decode(4, body).is_err());
+    assert_eq!(error.problem, WireProblem::TrailingBytes(5000));
 }
 
 #[test]

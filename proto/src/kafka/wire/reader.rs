@@ -168,7 +168,8 @@ impl<B: AsRef<[u8]>> Reader<B> {
         self.variable(what, varint::varlong)
     }
 
-    /// Ends the message. Unread bytes are an error, because they indicate a different layout.
+    /// Ends the message. Unread bytes are an error, because they indicate a different layout. Responses are not
+    /// checked in this way: some compatible brokers and proxies append bytes, which the Java client ignores.
     pub fn finish(self, what: &'static str) -> Read<()> {
         match self.remaining() {
             0 => Ok(()),
