@@ -138,3 +138,25 @@ fn a_reset_whose_response_is_lost_is_reported_all_the_same() {
         assert!(has_warned(&log, &["orders-0", "skipped=8"]));
     });
 }
+
+#[test]
+fn an_offset_that_was_copied_with_the_epoch_of_another_cluster_is_used() {
+    for (setup, changes_owner) in Setup::stamping().flat_map(|it| [(it, false), (it, true)]) {
+        setup.run(async |cluster| {
+            let ((log, _logged), seen) = (Log::begin(), Recorder::default());
+            cluster.brokers().set_leader_epoch(&orders(0), 0);
+            let values = write(cluster, 0, "mirrored", 10);
+            cluster.brokers().store_offset_with_epoch("g", &orders(0), 6, 9);
+            if changes_owner {
+                // this owner commits before it has judged the epoch
+                let first = member(cluster, "first", &[], &seen).await;
+                group(cluster).until_owned("orders").await;
+                first.shutdown().await;
+            }
+            let handle = member(cluster, "a", &[], &seen).await;
+            assert_eq!(seen.settled().await, values[6..]);
+            assert!(has_warned(&log, &["a copy between clusters", "offset=6"]));
+            assert_eq!(shut_down(cluster, &handle).await, Some(10));
+        });
+    }
+}

@@ -78,12 +78,18 @@ async fn ask(
 }
 
 /// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
-/// latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier.
+/// latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier. The epoch of
+/// an offset that may have been copied between clusters proves nothing, and is dropped instead.
 fn note_if_recreated(it: &InDoubt, end: Option<&EpochEnd>) {
     let is_earlier = it.epoch.is_some_and(|epoch| epoch < it.partition.log.last_epoch());
     let is_unknown = end.is_some_and(|end| end.error.is_ok() && end.end_offset.is_none());
     if is_earlier && is_unknown {
         let (partition, epoch) = (&it.partition.topic_partition, it.partition.log.last_epoch());
+        if it.partition.log.last_fetch().is_none() && it.partition.evidence.forget_copied_epoch() {
+            let offset = it.partition.positions.fetched();
+            tracing::warn!(%partition, offset, epoch, "the committed offset has a later leader epoch than the log, as after a copy between clusters, and is used as it is; if the topic was recreated instead, reset the offset");
+            return it.partition.log.set_last_epoch(NO_EPOCH);
+        }
         tracing::warn!(%partition, epoch, "the leader does not know the last fetched epoch; the topic was deleted and recreated");
         it.partition.topic_recreated();
     }

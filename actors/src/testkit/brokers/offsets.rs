@@ -125,6 +125,18 @@ impl MemoryBrokers {
 
     /// Stores an offset, as another member or a tool does.
     pub fn store_offset(&self, group: &str, partition: &TopicPartition, offset: i64) {
+        self.store_offset_with_epoch(group, partition, offset, -1);
+    }
+
+    /// Stores an offset with a leader epoch and without metadata, as the Java consumer does.
+    #[doc(hidden)]
+    pub fn store_offset_with_epoch(
+        &self,
+        group: &str,
+        partition: &TopicPartition,
+        offset: i64,
+        leader_epoch: i32,
+    ) {
         let (group, partition) = (group.into(), partition.clone());
         self.store_offsets(vec![OffsetStored {
             group,
@@ -132,7 +144,7 @@ impl MemoryBrokers {
             offset,
             late: false,
             metadata: String::new(),
-            leader_epoch: -1,
+            leader_epoch,
         }]);
     }
 

@@ -98,6 +98,9 @@ pub struct Start {
     /// A leader epoch, and the offset up to which a newer leader must confirm it before the first fetch (KIP-320). That
     /// offset is Kafka's, so it is below `offset` if ZooKeeper is ahead.
     pub epoch: Option<(i32, i64)>,
+    /// Whether a log that has not reached `epoch` suggests a copy from another cluster, and not a recreation: another
+    /// client has stored the offset, or its stamp names the current topic.
+    pub may_be_copied: bool,
     /// The stamp of the claim's commits.
     pub stamp: Stamp,
 }
@@ -123,7 +126,13 @@ pub fn decide(evidence: &Evidence) -> Start {
         let offset = in_kafka.offset.max(in_zookeeper.map(|it| it.offset));
         // offset 0 skips nothing, and operators store it before they create a topic
         let origin = if offset == Some(0) { Origin::Stored } else { Origin::Recreated };
-        return Start { origin, offset, epoch: None, stamp: Stamp { partitions: 0, ..*now } };
+        return Start {
+            origin,
+            offset,
+            epoch: None,
+            may_be_copied: false,
+            stamp: Stamp { partitions: 0, ..*now },
+        };
     }
 
     let others = survey.stamps.iter().filter(|stamp| !stamp.is_foreign(now));
@@ -150,7 +159,8 @@ pub fn decide(evidence: &Evidence) -> Start {
     };
     // the epochs of another cluster are unrelated to those of this one
     let epoch = in_kafka.epoch.zip(in_kafka.offset).filter(|_| written == own);
-    Start { origin, offset, epoch, stamp }
+    let may_be_copied = own.map_or(!is_tagged, |stamp| stamp.is_of_other_topic(now) == Some(false));
+    Start { origin, offset, epoch, may_be_copied, stamp }
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ fn an_offset_counts_unless_evidence_attributes_it_to_another_topic() {
         (Granted, Some(12), Some(9), current, (Stored, Some(9), Some(7), 3)),
     ] {
         let evidence = evidence(stores, in_zookeeper, in_kafka, metadata);
-        let Start { origin, offset, epoch, stamp: next } = decide(&evidence);
+        let Start { origin, offset, epoch, stamp: next, .. } = decide(&evidence);
         assert!(epoch.is_none_or(|(_, until)| Some(until) == in_kafka));
         assert_eq!(
             (origin, offset, epoch.map(|(epoch, _)| epoch), next.partitions),

@@ -18,6 +18,8 @@ struct State {
     /// The member's grant does not cover the topic of the stamp.
     lacks_grant: bool,
     epochs: LeaderEpochs,
+    /// The epoch of the start may be that of another cluster.
+    may_be_copied: bool,
     /// The target of the reset in progress, and its leader epoch.
     reset: Option<(i64, i32)>,
 }
@@ -27,12 +29,20 @@ impl CommitEvidence {
         Self(lock(&self.0).clone().into())
     }
 
-    pub(super) fn start(&self, stamp: Stamp, epochs: LeaderEpochs) {
-        *lock(&self.0) = State { stamp: Some(stamp), epochs, ..State::default() };
+    pub(super) fn start(&self, stamp: Stamp, epochs: LeaderEpochs, may_be_copied: bool) {
+        *lock(&self.0) = State { stamp: Some(stamp), epochs, may_be_copied, ..State::default() };
     }
 
     pub(super) fn start_epochs(&self, epochs: LeaderEpochs) {
         lock(&self.0).epochs = epochs;
+    }
+
+    /// Forgets the epoch of the start if it may be that of another cluster, and no record has confirmed it.
+    pub(crate) fn forget_copied_epoch(&self) -> bool {
+        let state = &mut *lock(&self.0);
+        let Some(offset) = state.epochs.start().filter(|_| state.may_be_copied) else { return false };
+        (state.epochs, state.may_be_copied) = (LeaderEpochs::at(offset, None), false);
+        true
     }
 
     pub(crate) fn stamp(&self) -> Option<Stamp> {
@@ -94,6 +104,7 @@ impl CommitEvidence {
         let epoch = self.epoch_of_reset(offset);
         let state = &mut *lock(&self.0);
         (state.epochs, state.reset, state.names_successor) = (LeaderEpochs::at(offset, epoch), None, false);
+        state.may_be_copied = false;
         epoch
     }
 }

@@ -150,7 +150,11 @@ impl OwnedPartition {
     /// validated before the first fetch.
     pub(crate) fn starting_as(self, start: &Start) -> Self {
         let (epoch, until) = start.epoch.unzip();
-        self.evidence.start(start.stamp, LeaderEpochs::at(until.unwrap_or(NO_OFFSET), epoch));
+        self.evidence.start(
+            start.stamp,
+            LeaderEpochs::at(until.unwrap_or(NO_OFFSET), epoch),
+            start.may_be_copied,
+        );
         self.log.set_leader_epoch(epoch.unwrap_or(NO_EPOCH));
         self.log.set_last_epoch(epoch.unwrap_or(NO_EPOCH));
         Self {
