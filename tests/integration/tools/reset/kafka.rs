@@ -272,3 +272,27 @@ fn missing_or_conflicting_flags_are_refused() {
         troupe_line(&format!("groups reset --bootstrap-server {} {flags}", closed_port())).assert(2, message);
     }
 }
+
+/// Kafka Streams decodes only metadata that is not empty.
+#[test]
+fn the_manuals_way_back_to_kafka_streams_removes_the_stamps_and_keeps_the_offsets() {
+    let (cluster, name) = (on_4_1_1(), "back-to-streams");
+    let servers = cluster.bootstrap();
+    topic(cluster, name, 1, 10);
+    let flags = format!("--bootstrap-server {servers} --group {name}");
+    troupe_line(&format!("consume {flags} --topic {name} --from-beginning --max-messages 4")).printed();
+    let stored = || {
+        actix::System::new().block_on(async {
+            let config = kafka_troupe::ConsumerConfig::builder().bootstrap_servers(&*servers);
+            let admin = kafka_troupe::admin::KafkaAdmin::from_config(config).await.unwrap();
+            let committed = admin.committed(name, None).await.unwrap().into_values();
+            Vec::from_iter(committed.map(|it| (it.offset, it.metadata.is_empty())))
+        })
+    };
+    assert_eq!(stored(), [(4, false)]);
+    let (_, section) =
+        include_str!("../../../../docs/migration.md").split_once("## Back to Kafka Streams").unwrap();
+    let command = section.lines().find_map(|line| line.strip_prefix("troupe ")).unwrap();
+    troupe_line(&command.replace("--bootstrap-server B --group G", &flags)).printed();
+    assert_eq!(stored(), [(4, true)]);
+}
