@@ -60,9 +60,9 @@ impl From<&Then> for Decision {
 
 /// How a failed record is retried, and what happens when the retries run out.
 ///
-/// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s, and then stops the partition. No
-/// record is skipped unless the policy says so. A subscription on which no policy is set differs in one way: it keeps
-/// retrying every 10 s while it reports the partition as stopped.
+/// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s, and then stops the partition
+/// **until an operator acts**. No record is skipped unless the policy says so. A subscription on which no policy is set
+/// has `FailurePolicy::default().keep_retrying()`, and so [recovers](Self::keep_retrying) from a longer outage.
 ///
 /// A handler can mark an error as permanent, which is not retried, or as transient, which is retried without a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -72,6 +72,7 @@ pub struct FailurePolicy {
     first: Duration,
     most: Duration,
     then: Then,
+    keeps_retrying: bool,
     undecodable: Option<Then>,
     rejected: Then,
     /// The most records that are given up, and among how many consecutive offsets.
@@ -96,6 +97,7 @@ impl FailurePolicy {
             first: FIRST,
             most: MOST,
             then,
+            keeps_retrying: false,
             undecodable,
             rejected: Then::StopPartition,
             limit: None,
@@ -121,6 +123,14 @@ impl FailurePolicy {
     /// Sets the action after the last retry or a permanent error. The default stops the partition.
     pub fn then(mut self, then: Then) -> Self {
         self.then = then;
+        self
+    }
+
+    /// Retries a record every 10 s after its last retry has led to [`Then::StopPartition`], so that the partition recovers
+    /// when the cause is gone. The partition is reported as stopped meanwhile. Permanent errors and decode errors are not
+    /// retried.
+    pub fn keep_retrying(mut self) -> Self {
+        self.keeps_retrying = true;
         self
     }
 
@@ -228,6 +238,10 @@ impl FailurePolicy {
     /// The arguments of [`give_up_at_most`](Self::give_up_at_most).
     pub fn limit(&self) -> Option<(u32, u32)> {
         self.limit
+    }
+
+    pub fn keeps_retrying(&self) -> bool {
+        self.keeps_retrying
     }
 
     pub fn allows_reordering(&self) -> bool {

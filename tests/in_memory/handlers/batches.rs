@@ -223,3 +223,25 @@ fn the_policy_applies_to_a_batch_that_always_panics() {
         assert_eq!(shut_down(cluster, &handle).await, Some(4));
     });
 }
+
+#[test]
+fn an_anyhow_closure_names_the_failed_record_and_keeps_its_mark() {
+    use anyhow::Context as _;
+    use kafka_troupe::{MarkError as _, MarkedError};
+
+    run(async |cluster| {
+        produce_batch(cluster, &["1", "bad", "3"]);
+        let (seen, sink) = Recorder::<u8>::pair();
+        let subscribed =
+            topic().on_failure(retry(5).then(Then::Skip)).handle_batches_async(10, async move |batch| {
+                for record in batch.records() {
+                    let amount = record.text().parse().permanent();
+                    sink.push(amount.map_err(|error| MarkedError::at(&record, error)).context("billing")?);
+                }
+                anyhow::Ok(())
+            });
+        let member = start(cluster, &[], subscribed).await;
+        assert_eq!(seen.settled().await, [1, 3]);
+        assert_eq!(skipped(&member).await, (1, 1, 1));
+    });
+}

@@ -165,3 +165,16 @@ fn framed_protobuf_gives_its_schema_id_and_message_indexes() {
     let plain = decoded(Protobuf::<Header>::new(), |it| it.key.clone(), &values[..1]);
     assert!(plain[0].contains("schema id 9"), "{plain:?}");
 }
+
+#[test]
+fn a_decoded_record_has_its_headers_by_name_and_can_be_committed() {
+    run(async |cluster| {
+        let record = kafka_troupe::testkit::TestRecord::value("x");
+        cluster.produce("orders", record.header("hop", "1").header("hop", "2").header("other", "3"));
+        let (member, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
+        let record = next_record(&mut stream).await.decode_with(&Utf8).unwrap();
+        assert_eq!((record.header("hop"), record.header("ho")), (Some(&b"2"[..]), None));
+        member.offsets().commit_record(&record).await.unwrap();
+        assert_eq!(committed(cluster, 0), Some(1));
+    });
+}

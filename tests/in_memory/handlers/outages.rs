@@ -245,3 +245,27 @@ fn a_set_policy_a_permanent_error_and_a_decode_error_leave_the_partition_stopped
         }
     });
 }
+
+#[test]
+fn only_a_policy_that_keeps_retrying_recovers_from_an_outage_that_outlasts_its_retries() {
+    let keeping = FailurePolicy::default().keep_retrying();
+    let staged = keeping.clone().retry_topics([("retries", secs(1))]);
+    for (policy, handled) in
+        [(FailurePolicy::default(), &[][..]), (keeping, &["orders"]), (staged, &["retries"])]
+    {
+        run(async |cluster| {
+            cluster.create_topic("retries", 1);
+            produce(cluster, &["x"]);
+            let ((seen, sink), began) = (Recorder::pair(), Instant::now());
+            let subscribed = topic().on_failure(policy).handle_async(async move |record| {
+                anyhow::ensure!(began.elapsed() > secs(120), "the database is down");
+                sink.push(record.topic().to_owned());
+                Ok(())
+            });
+            let member = start(cluster, &[LONG_POLL], subscribed).await;
+            sleep(secs(119)).await;
+            assert!(!member.health().await.is_ready());
+            assert_eq!(seen.settled().await, handled);
+        });
+    }
+}

@@ -53,6 +53,7 @@ impl HandlerError {
     ///
     /// Use it only if the earlier records are stored. If the error rolls back a transaction that holds them, return an
     /// error that names no record. A [`Gathered`](crate::Gathered) batch differs: none of its records is acknowledged.
+    /// In a handler that returns another error type, use [`MarkedError::at`].
     ///
     /// ```
     /// # use kafka_troupe_actors::{HandlerError, HandlerResult, RecordBatch};
@@ -120,7 +121,7 @@ impl HandlerError {
     }
 
     fn named(&self) -> Option<&At> {
-        self.layers().find_map(|layer| layer.downcast_ref())
+        self.layers().chain(MarkedError::attributed(&*self.0)).find_map(|layer| layer.downcast_ref())
     }
 
     /// The underlying error, without the record's location and the mark.

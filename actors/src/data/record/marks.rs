@@ -3,8 +3,8 @@
 use std::error::Error;
 use std::fmt;
 
-use super::HandlerError;
 use super::decoder::causes;
+use super::{HandlerError, Record};
 
 /// How a handler has classified its error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,11 +18,12 @@ pub(crate) enum ErrorKind {
 impl ErrorKind {
     /// The outermost mark in an error's chain of causes.
     pub(super) fn of(error: &dyn Error) -> Option<Self> {
-        causes(error).find_map(|cause| cause.downcast_ref::<Mark>()).map(|mark| mark.kind)
+        causes(error).find_map(|cause| cause.downcast_ref::<Mark>()?.kind)
     }
 }
 
-/// An error that is marked as permanent or transient, for handlers that return `anyhow::Error` or their own error type.
+/// An error that is marked as permanent or transient, or that names its record, for handlers that return
+/// `anyhow::Error` or their own error type.
 ///
 /// The failure policy finds the mark anywhere in an error's chain of causes, so the mark survives `.context(..)` and
 /// `#[from]`. It does not survive a conversion to text. If the chain has several marks, the outermost applies.
@@ -33,19 +34,32 @@ pub struct MarkedError(Mark);
 /// not that of its source.
 #[derive(Debug)]
 struct Mark {
-    kind: ErrorKind,
+    /// `None` if the mark only names a record, which `error` then holds.
+    kind: Option<ErrorKind>,
     error: Box<dyn Error + Send + Sync>,
 }
 
 impl MarkedError {
     /// Marks an error that must not be retried, as [`HandlerError::permanent`] does.
     pub fn permanent(error: impl Into<HandlerError>) -> Self {
-        Self(Mark { kind: ErrorKind::Permanent, error: error.into().into_inner() })
+        Self(Mark { kind: Some(ErrorKind::Permanent), error: error.into().into_inner() })
     }
 
     /// Marks an error that must be retried until it passes, as [`HandlerError::transient`] does.
     pub fn transient(error: impl Into<HandlerError>) -> Self {
-        Self(Mark { kind: ErrorKind::Transient, error: error.into().into_inner() })
+        Self(Mark { kind: Some(ErrorKind::Transient), error: error.into().into_inner() })
+    }
+
+    /// Attributes an error to one record of a batch, as [`HandlerError::at`] does. In a
+    /// [`RecordBatch`](crate::RecordBatch) this acknowledges the earlier records, so use it only if they are stored.
+    pub fn at<T>(record: &Record<T>, error: impl Into<HandlerError>) -> Self {
+        Self(Mark { kind: None, error: HandlerError::at(record, error).into_inner() })
+    }
+
+    /// What the outermost [`at`](Self::at) in an error's chain of causes holds.
+    pub(super) fn attributed(error: &dyn Error) -> Option<&(dyn Error + Send + Sync + 'static)> {
+        let mut marks = causes(error).filter_map(|cause| cause.downcast_ref::<Mark>());
+        marks.find(|mark| mark.kind.is_none()).map(|mark| &*mark.error)
     }
 
     /// Returns the error without its mark.

@@ -224,6 +224,12 @@ impl<T> Record<T> {
         self.raw.headers(&self.batch.batch.payload)
     }
 
+    /// The value of the last header called `name`, like Java's `lastHeader`. Returns `None` if there is none, or if its
+    /// value is null.
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        self.headers().filter(|header| header.key == name.as_bytes()).last()?.value
+    }
+
     /// Where the record was first consumed, if it has come through a retry topic or has the headers of a Spring dead
     /// letter. Any other record is its own origin. Use the origin instead of the offset to recognise a repeated record.
     pub fn origin(&self) -> Origin {

@@ -83,7 +83,10 @@ impl Offsets {
     ///
     /// # Errors
     /// Returns [`CommitError`] if the commit failed. The record may then be redelivered, here or to the next owner.
-    pub fn commit_record(&self, record: &Record) -> BoxFuture<'static, Result<CommittedOffset, CommitError>> {
+    pub fn commit_record(
+        &self,
+        record: &Record<impl Sized>,
+    ) -> BoxFuture<'static, Result<CommittedOffset, CommitError>> {
         let partition = TopicPartition::new(record.topic(), record.partition());
         let committing = self.commit_offsets([(partition.clone(), record.offset() + 1)]);
         Box::pin(async move {

@@ -18,7 +18,7 @@ pub(crate) const HANDLER_ENDED: &str = "the handler panicked or stopped without 
 /// The log message of a stopped partition.
 pub(crate) const PARTITION_STOPPED: &str = "the partition is stopped";
 
-/// The time between attempts at a record that has stopped its partition, if the subscription has no policy.
+/// The time between attempts at a record that has stopped its partition, without a policy or with `keep_retrying`.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the marks of a record's errors have said so far. It is kept wherever the number of failures is, because the
@@ -162,15 +162,13 @@ impl Executor {
             Some(ErrorKind::Transient) => (Decision::RetryAfter(policy.pause_after(failure.attempts)), false),
             _ if is_undecodable => (policy.decide(counted, true), false),
             _ if marks.is_permanent => (policy.give_up(), false),
-            _ => match policy.decide(counted, false) {
-                Decision::StopPartition if !self.handling.has_policy => {
+            _ => match (policy.decide(counted, false), policy.stages().get(self.handling.stage)) {
+                (decision @ Decision::RetryAfter(_), _) => (decision, false),
+                (_, Some((topic, _))) => (Decision::DeadLetter(Arc::clone(topic)), false),
+                (Decision::StopPartition, None) if !self.handling.has_policy || policy.keeps_retrying() => {
                     (Decision::RetryAfter(RECOVERY_INTERVAL), true)
                 }
-                decision @ Decision::RetryAfter(_) => (decision, false),
-                last => {
-                    let next = policy.stages().get(self.handling.stage);
-                    (next.map_or(last, |(topic, _)| Decision::DeadLetter(Arc::clone(topic))), false)
-                }
+                (last, None) => (last, false),
             },
         }
     }
