@@ -128,3 +128,48 @@ fn a_question_that_waits_for_a_stopped_partition_names_the_stop() {
         assert_mentions(&format!("{:?}", member.health().await), &["which failed once: poison is bad"]);
     });
 }
+
+#[test]
+fn a_key_is_mapped_by_the_partitioner_of_the_configuration() {
+    run_on(
+        || TestCluster::new().property("partitioner", "consistent_random"),
+        async |cluster| {
+            cluster.create_topic("orders", 7);
+            let (member, producer) = (counting(cluster, &Store::default()).await, cluster.producer().await);
+            group(cluster).until_owned("orders").await;
+            for key in (0..20).map(|number| format!("key {number}")) {
+                let written = producer.send(kafka_troupe::Outgoing::to("orders").key(&key)).await.unwrap();
+                let answer = member.ask_key::<Counter>("orders", &key).send(Count).await;
+                assert_eq!(answer.unwrap().0, written.partition);
+            }
+        },
+    );
+    run_on(
+        || TestCluster::new().property("partitioner", "fnv1a"),
+        async |cluster| {
+            let member = counting(cluster, &Store::default()).await;
+            let ask = || member.ask_key::<Counter>("orders", "key");
+            assert_eq!(ask().send(Count).await, Err(AskError::UnknownPartitioner("fnv1a".to_owned())));
+            assert_eq!(ask().partitioner(Partitioner::Crc32).send(Count).await, Ok((0, 0)));
+        },
+    );
+}
+
+#[test]
+fn an_answer_that_has_caught_up_with_the_leader_covers_every_acknowledged_write() {
+    in_each_group(async |cluster| {
+        let member = counting(cluster, &Store::default()).await;
+        let late = Fate::RespondLate(millis(300));
+        cluster
+            .brokers()
+            .set_script(move |it| if it.api == ApiKey::Fetch.code() { late } else { Fate::Respond });
+        for count in 1..=20 {
+            produce(cluster, &["slow"]);
+            assert_eq!(ask(&member, 0).caught_up_with_leader().send(Count).await, Ok((0, count)));
+        }
+        cluster.brokers().set_leader(&orders(0), None);
+        let answer = ask(&member, 0).caught_up_with_leader().within(secs(2)).send(Count);
+        let error = timeout(secs(3), answer).await.unwrap().unwrap_err();
+        assert_mentions(&error.to_string(), &["orders-0", "the end of the log is unknown"]);
+    });
+}

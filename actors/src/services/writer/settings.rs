@@ -29,7 +29,11 @@ impl Settings {
 
     /// For a member without an `Output`, which must start whatever those properties say.
     pub(crate) fn for_letters(config: &ConsumerConfig) -> Self {
-        Self::new(codec(config).unwrap_or(Compression::None), config.refresh_leader_backoff)
+        Self {
+            partitioner: partitioner(config).unwrap_or_default(),
+            codec: codec(config).unwrap_or(Compression::None),
+            backoff: config.refresh_leader_backoff,
+        }
     }
 }
 

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::{Partitioner, TopicPartition};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::ConsumerHandle;
 use super::added::ListAdded;
+use super::{ConsumerHandle, ConsumerSystem};
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
 
 /// How often a waiting question looks for changes that its partition's actor does not announce.
@@ -26,9 +27,11 @@ pub struct Ask<A> {
     member: ConsumerHandle,
     topic: Arc<str>,
     target: Target,
-    partitioner: Partitioner,
+    /// `None` if the property names a mapping that Troupe lacks.
+    partitioner: Option<Partitioner>,
     after: Option<i64>,
     caught_up: bool,
+    asks_leader: bool,
     within: Duration,
     actor: PhantomData<fn() -> A>,
 }
@@ -38,7 +41,8 @@ enum Target {
     Key(Vec<u8>),
 }
 
-/// Why a partition's actor gave no answer. Except after [`WrongActor`](Self::WrongActor), a later question may succeed.
+/// Why a partition's actor gave no answer. Except after [`WrongActor`](Self::WrongActor) and
+/// [`UnknownPartitioner`](Self::UnknownPartitioner), a later question may succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
@@ -73,6 +77,11 @@ pub enum AskError {
         /// What the question was waiting for.
         why: String,
     },
+    /// A key cannot be mapped to a partition, because Troupe lacks the mapping that the property `partitioner` names.
+    #[error(
+        "ask_key: partitioner={0} is not supported; call Ask::partitioner, or compute the partition for ask_partition"
+    )]
+    UnknownPartitioner(String),
 }
 
 fn owner_text(owner: &Option<String>, client_id: &Option<String>) -> String {
@@ -87,8 +96,8 @@ impl ConsumerHandle {
         self.ask(topic, Target::Partition(partition))
     }
 
-    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Set
-    /// [`Ask::partitioner`] unless they hash keys as Java does. Adding partitions to a topic moves its keys.
+    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. The property
+    /// `partitioner` or [`Ask::partitioner`] says how they hash keys. Adding partitions to a topic moves its keys.
     pub fn ask_key<A>(&self, topic: &str, key: impl AsRef<[u8]>) -> Ask<A> {
         self.ask(topic, Target::Key(key.as_ref().to_vec()))
     }
@@ -98,9 +107,15 @@ impl ConsumerHandle {
             member: self.clone(),
             topic: topic.into(),
             target,
-            partitioner: Partitioner::default(),
+            // librdkafka's variants without `_random` differ only for records without a key
+            partitioner: match self.config.partitioner.trim() {
+                "murmur2_random" | "murmur2" => Some(Partitioner::Murmur2),
+                "consistent_random" | "consistent" => Some(Partitioner::Crc32),
+                _ => None,
+            },
             after: None,
             caught_up: false,
+            asks_leader: false,
             within: Duration::from_secs(10),
             actor: PhantomData,
         }
@@ -129,8 +144,17 @@ impl<A> Ask<A> {
 
     /// Waits until the actor has handled all records that the member knows of when it is asked. Without this, a new or
     /// recreated actor answers from older state than its predecessor did, until it has caught up.
+    /// A record that was written a moment ago may be missing; see [`caught_up_with_leader`](Self::caught_up_with_leader).
     pub fn caught_up(mut self) -> Self {
         self.caught_up = true;
+        self
+    }
+
+    /// Requests the end of the log from the partition's leader, and waits until the actor has handled all records before
+    /// it. The answer then covers every write that was acknowledged with `acks=all` before the question. Under
+    /// `read_committed`, the log ends at its first open transaction.
+    pub fn caught_up_with_leader(mut self) -> Self {
+        (self.caught_up, self.asks_leader) = (true, true);
         self
     }
 
@@ -140,9 +164,9 @@ impl<A> Ask<A> {
         self
     }
 
-    /// Sets how a key is mapped to its partition (default [`Partitioner::Murmur2`]).
+    /// Sets how a key is mapped to its partition (default: by the property `partitioner`).
     pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
-        self.partitioner = partitioner;
+        self.partitioner = Some(partitioner);
         self
     }
 
@@ -185,7 +209,8 @@ impl<A> Ask<A> {
             Target::Key(key) => {
                 let count = self.member.find(|it| it.registry.partition_count(&self.topic)).await;
                 let count = count.ok_or_else(|| AskError::UnknownTopic(self.topic.to_string()))?;
-                self.partitioner.partition_of(key, count)
+                let unknown = || AskError::UnknownPartitioner(self.member.config.partitioner.clone());
+                self.partitioner.ok_or_else(unknown)?.partition_of(key, count)
             }
         };
         Ok(TopicPartition::new(&*self.topic, number))
@@ -205,9 +230,19 @@ impl<A> Ask<A> {
             let Some(claim) = self.member.find(|it| it.registry.get(partition)).await else {
                 return Ok(None);
             };
+            if log_end == NO_OFFSET && self.asks_leader && claim.gate.is_leased() {
+                match self.member.system.send(LogEnd(partition.clone(), deadline)).await {
+                    Ok(Ok(end)) => log_end = end,
+                    Ok(Err(why)) => {
+                        let why = format!("the end of the log is unknown: {why}");
+                        return Err(AskError::TimedOut { partition: partition.clone(), why });
+                    }
+                    Err(_) => return Ok(None),
+                }
+            }
             let mut changed = std::pin::pin!(claim.actor.changed.notified());
             changed.as_mut().enable();
-            if log_end == NO_OFFSET {
+            if log_end == NO_OFFSET && !self.asks_leader {
                 log_end = claim.log.high_watermark();
             }
             // in this order: if the actor ends in between, the position is not credited to its successor
@@ -237,6 +272,23 @@ impl<A> Ask<A> {
             }
             let _ = timeout_at(deadline.min(Instant::now() + RECHECK), changed).await;
         }
+    }
+}
+
+/// Requests the end of a partition's log from its leader, with retries until the deadline.
+#[derive(Message)]
+#[rtype(result = "Result<i64, String>")]
+struct LogEnd(TopicPartition, Instant);
+
+impl Handler<LogEnd> for ConsumerSystem {
+    type Result = ResponseFuture<Result<i64, String>>;
+
+    fn handle(&mut self, LogEnd(partition, deadline): LogEnd, _: &mut Self::Context) -> Self::Result {
+        let admin = self.parts.admin_for(&partition.topic).with_timeout(deadline - Instant::now());
+        Box::pin(async move {
+            let found = admin.log_offsets(std::slice::from_ref(&partition), LATEST).await.remove(&partition);
+            found.transpose()?.flatten().ok_or_else(|| "the leader returned no offset".to_owned())
+        })
     }
 }
 

@@ -90,6 +90,15 @@ pub enum SeekError {
     },
 }
 
+impl Parts {
+    /// A client for which the logs of `topic` end where they do for the member's streams.
+    pub(super) fn admin_for(&self, topic: &str) -> KafkaAdmin {
+        let read_committed = self.config.isolation_level == IsolationLevel::ReadCommitted
+            || self.writing.delays.contains_key(topic);
+        KafkaAdmin::with(self.client()).with_read_committed(read_committed)
+    }
+}
+
 /// Looks up the offset for a time in epoch milliseconds.
 #[derive(Message)]
 #[rtype(result = "Result<i64, String>")]
@@ -99,8 +108,7 @@ impl Handler<OffsetAt> for ConsumerSystem {
     type Result = ResponseFuture<Result<i64, String>>;
 
     fn handle(&mut self, OffsetAt(partition, time): OffsetAt, _: &mut Self::Context) -> Self::Result {
-        let read_committed = self.parts.config.isolation_level == IsolationLevel::ReadCommitted;
-        let admin = KafkaAdmin::with(self.parts.client()).with_read_committed(read_committed);
+        let admin = self.parts.admin_for(&partition.topic);
         Box::pin(async move { admin.offset_at(&partition, time).await })
     }
 }

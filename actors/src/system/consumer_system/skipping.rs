@@ -154,8 +154,15 @@ impl Parts {
     /// Fetches a record that the stream may no longer have.
     pub(super) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
         let read = ReadOptions::from(&*self.config);
-        let options =
-            PartitionReadOptions { until: ReadUntil::Offset(offset + 1), read, ..Default::default() };
+        let mut options = PartitionReadOptions {
+            backoff: self.config.refresh_leader_backoff,
+            until: ReadUntil::Offset(offset + 1),
+            read,
+            ..Default::default()
+        };
+        // the reader must manage every record that the fetchers do
+        options.most_fetch_bytes =
+            options.most_fetch_bytes.max(self.config.fetch_message_max_bytes_limit.cast_signed());
         let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];
         let first =
             async { KafkaAdmin::with(self.client()).read_partitions(start, options).await.next().await };
