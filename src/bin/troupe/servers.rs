@@ -37,7 +37,7 @@ pub struct Servers {
     #[arg(long, alias = "broker-list", value_name = "HOSTS")]
     pub bootstrap_server: Option<String>,
     /// A properties file with connection settings, such as a Java client.properties: TLS, SASL, ZooKeeper
-    /// credentials, client.id, socket.timeout.ms, zookeeper.connection.timeout.ms
+    /// credentials, client.id, request.timeout.ms or socket.timeout.ms, zookeeper.connection.timeout.ms
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
     /// The file is read only once. A pipe would be empty the second time, which would turn TLS and SASL off.
@@ -157,8 +157,15 @@ impl Servers {
         let Some(file) = &self.command_config else {
             return Ok(Settings::from(&consumer_config(&[], true)?.config));
         };
-        let properties =
+        let mut properties =
             input_file::properties(file).map_err(|why| Failure::usage(format!("--command-config {why}")))?;
+        // the name of current clients, which a later socket.timeout.ms overrides
+        let is_timeout = |(key, value): &&(String, String)| {
+            key == "request.timeout.ms" && matches!(value.trim().parse::<i32>(), Ok(100..))
+        };
+        if let Some((_, value)) = properties.iter().rfind(is_timeout) {
+            properties.insert(0, ("socket.timeout.ms".to_owned(), value.clone()));
+        }
         // the file may belong to a Java consumer, whose other settings Troupe need not support
         let zookeeper = self.zookeeper.is_some();
         let parsed =
@@ -213,6 +220,20 @@ mod tests {
     use std::fs;
 
     use super::Servers;
+
+    #[test]
+    fn the_request_timeout_of_a_java_clients_file_applies() {
+        for (text, seconds) in [
+            ("request.timeout.ms=60000", 60),
+            ("socket.timeout.ms=2000\nrequest.timeout.ms=60000", 2),
+            ("request.timeout.ms=soon", 10),
+        ] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            fs::write(&file, text).unwrap();
+            let servers = Servers { command_config: Some(file.path().to_owned()), ..Servers::default() };
+            assert_eq!(servers.settings().unwrap().connect.socket_timeout.as_secs(), seconds, "{text}");
+        }
+    }
 
     #[test]
     fn a_missing_file_is_reported_with_flag_and_path() {
