@@ -137,9 +137,9 @@ pub use kafka_troupe_actors::{
     ConsumeError, ConsumerHandle, ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError,
     DecodedStream, Delivery, Flush, Gathered, GroupViewError, HandlerError, HandlerResult, Header,
     KafkaStream, MarkError, MarkedError, Output, OutputError, OutputStatus, PartitionClaim, Producer,
-    ProducerStatus, PullError, Receipt, Record, RecordBatch, ShutdownOutcome, StartError, Subscription,
-    Table, TableBuilder, TableError, TableProblem, TimestampType, ToCommit, TransactionStatus, Undelivered,
-    Written, on_runtime,
+    ProducerStatus, PullError, Receipt, Record, RecordBatch, Reply, ReplyStream, ShutdownOutcome, StartError,
+    Subscription, Table, TableBuilder, TableError, TableProblem, TimestampType, ToCommit, TransactionStatus,
+    Undelivered, Written, on_runtime, on_runtime_cloned,
 };
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,

@@ -60,7 +60,7 @@ pub use stream_queue::{
     AckToken, AckTokenError, Attach, BlockingStream, DecodedStream, Flush, KafkaStream, PartitionClaim,
     PullError, ReadOptions, Receipt,
 };
-pub use subscription::{Subscription, on_runtime};
+pub use subscription::{Reply, ReplyStream, Subscription, on_runtime, on_runtime_cloned};
 pub use system::producer::{Producer, ProducerStatus};
 pub use system::table::{Table, TableBuilder, TableError, TableProblem};
 pub use topic_metadata::KnownTopic;

@@ -36,6 +36,7 @@ mod producer;
 mod producing;
 mod pulling;
 mod recreated_topics;
+mod replying;
 mod restarts;
 mod scale;
 mod seeking;

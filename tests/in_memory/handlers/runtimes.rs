@@ -63,3 +63,18 @@ fn a_call_that_is_running_on_another_thread_has_ended_when_its_future_is_dropped
     drop(call);
     assert_eq!(Arc::strong_count(&held), 1);
 }
+
+#[test]
+fn an_async_closure_keeps_its_captured_handle_on_another_runtime() {
+    run(async |cluster| {
+        produce(cluster, &["0", "1"]);
+        let (seen, pool) = Recorder::pair();
+        let handler = kafka_troupe::on_runtime_cloned(Handle::current(), async move |record: Record| {
+            sleep(secs(1)).await;
+            pool.push(record.offset());
+            anyhow::Ok(())
+        });
+        start(cluster, &[], topic().handle_async(handler)).await;
+        assert_eq!(seen.settled().await, [0, 1]);
+    });
+}

@@ -35,6 +35,7 @@
 mod forward;
 mod function;
 mod per_partition;
+mod replies;
 pub(crate) mod retry_topics;
 mod runtime;
 pub(crate) mod subscribed;
@@ -53,7 +54,8 @@ use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Gathered, HandlerError, Record};
 use forward::Forward;
 use function::Function;
-pub use runtime::on_runtime;
+pub use replies::{Reply, ReplyStream};
+pub use runtime::{on_runtime, on_runtime_cloned};
 pub use subscribed::Subscribed;
 use subscribed::Topics;
 
@@ -122,7 +124,7 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// Without a policy, a failed record is retried 10 times. Its partition is then reported as stopped, and the record is
     /// retried every 10 s until it succeeds. A policy that is set here, even [`FailurePolicy::default`], makes no further
-    /// attempt after it has stopped a partition.
+    /// attempt after it has stopped a partition, unless it has [`FailurePolicy::keep_retrying`].
     pub fn on_failure(mut self, policy: FailurePolicy) -> Self {
         (self.handling.on_failure, self.handling.has_policy) = (policy, true);
         self
@@ -149,10 +151,11 @@ impl<D: Decoder> Subscription<D> {
     /// Lets the application pull the records: as bytes from [`ConsumerHandle::streams`](crate::ConsumerHandle::streams),
     /// or decoded from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,
     /// the timeout and the in-flight limit do not apply, and setting one logs a warning.
+    /// [`pull_with_replies`](Self::pull_with_replies) applies a policy.
     pub fn pull(self) -> Subscribed {
         let Self { topics, streams, decoder, handling, in_flight, .. } = self;
         if handling.has_policy || handling.timeout.is_some() || !in_flight.is_one() {
-            tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use handle_async");
+            tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use pull_with_replies (without a timeout) or handle_async");
         }
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
         let decoder = Some((Box::new(decoder) as _, std::any::type_name::<D::Output>()));

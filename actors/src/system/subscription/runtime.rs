@@ -18,6 +18,7 @@ use crate::data::record::{HandlerError, HandlerResult};
 ///
 /// A task or connection that a handler creates belongs to the runtime on which the handler runs, and a stream's own
 /// runtime ends with the member. Use this function if the handler shares a connection pool with the application.
+/// For an `async move` closure that captures the pool, use [`on_runtime_cloned`].
 ///
 /// Ordering, panics, spans and the failure policy work as on the stream's thread. A timeout or the stream's end drops
 /// the call before any other attempt begins. If `runtime` has shut down, calls fail with a
@@ -55,6 +56,33 @@ where
             _ => Err(HandlerError::transient("the runtime of the handler has shut down")),
         }
     }
+}
+
+/// Like [`on_runtime`], for a closure whose future uses what the closure has captured. Each call gets a clone of the
+/// closure, so capture handles such as a pool or an `Arc`: a change to any other captured value is lost after the call.
+///
+/// ```
+/// # use std::sync::{Arc, Mutex};
+/// # use kafka_troupe_actors::{Record, Subscription, on_runtime_cloned};
+/// # actix::System::new().block_on(async {
+/// let offsets = Arc::new(Mutex::new(Vec::new()));
+/// let store = on_runtime_cloned(tokio::runtime::Handle::current(), async move |record: Record| {
+///     offsets.lock().unwrap().push(record.offset());
+///     anyhow::Ok(())
+/// });
+/// let orders = Subscription::topic("orders").handle_async(store);
+/// # });
+/// ```
+pub fn on_runtime_cloned<M, F, E>(
+    runtime: Handle,
+    handler: impl FnOnce(M) -> F + Clone + Send + Sync + 'static,
+) -> impl AsyncFn(M) -> HandlerResult + Send + Sync + 'static
+where
+    M: Send + 'static,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: Into<HandlerError>,
+{
+    on_runtime(runtime, move |message| handler.clone()(message))
 }
 
 type CallFuture = Pin<Box<dyn Future<Output = HandlerResult> + Send>>;
