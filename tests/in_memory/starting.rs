@@ -137,3 +137,32 @@ fn an_added_subscription_is_a_second_member_that_can_be_shut_down_alone() {
         assert!(late.to_string().starts_with("could not join the group: "), "{late}");
     });
 }
+
+#[test]
+fn a_handler_reaches_its_member_and_an_output_that_nobody_asked_for_before_the_start() {
+    in_each_group(async |cluster| {
+        cluster.create_topic("invoices", 1);
+        produce(cluster, &["0", "1"]);
+        let builder = builder(cluster, "a", &[]);
+        let pending = builder.pending_handle();
+        assert_mentions(&pending.get().unwrap_err().to_string(), &["start or spawn"]);
+        let subscribed = topic().handle_async(async move |record| {
+            let member = pending.get()?;
+            member.output().await?.emit(&record, kafka_troupe::Outgoing::to("invoices"))?;
+            member.pause([orders(0)]).await?;
+            anyhow::Ok(())
+        });
+        let member = builder.subscription(subscribed).start().await.unwrap();
+        sleep(secs(10)).await;
+        assert_eq!((shut_down(cluster, &member).await, cluster.records("invoices").len()), (Some(1), 1));
+        assert_mentions(&member.output().await.unwrap_err().to_string(), &["shut down"]);
+    });
+}
+
+#[test]
+fn the_output_of_a_running_member_checks_its_properties() {
+    run(async |cluster| {
+        let (member, _stream) = pull(cluster, &[("partitioner", "fnv1a")]).await;
+        assert_mentions(&member.output().await.unwrap_err().to_string(), &["partitioner"]);
+    });
+}

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
-use actix::dev::ToEnvelope;
+use actix::dev::{ToEnvelope, channel};
 use actix::prelude::*;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ConsumerConfig;
@@ -16,7 +16,7 @@ use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
 use super::writing::Writing;
-use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, selecting};
+use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle, selecting};
 use crate::actors::coordinator::Selection;
 use crate::actors::offset_committer::{Inherited, MemoryStore};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
@@ -35,6 +35,9 @@ use crate::services::rebalance_listener::{
 use crate::services::writer::Output;
 use crate::system::subscription::subscribed::{self, Subscribed};
 use crate::system::subscription::{Subscription, retry_topics};
+
+/// The default of actix.
+const MAILBOX_CAPACITY: usize = 16;
 
 /// Why a member or a producer could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
@@ -65,6 +68,9 @@ pub enum StartError {
     /// no broker. The text names the remedy.
     #[error("{0}")]
     Output(String),
+    /// A [`PendingHandle`] was used before its member existed.
+    #[error("the member has not been started; call start or spawn on its builder first")]
+    NotStarted,
 }
 
 /// Configures and starts a [`ConsumerSystem`].
@@ -80,6 +86,7 @@ pub struct Builder {
     listener_start_limit: Duration,
     offsets: Offsets,
     output: OnceLock<Output>,
+    pending: PendingHandle,
     /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
     /// The running system that the new member is added to.
@@ -103,6 +110,7 @@ impl Builder {
             listener_start_limit: RebalanceListener::START_LIMIT,
             offsets: Offsets::default(),
             output: OnceLock::new(),
+            pending: PendingHandle(Arc::default()),
             commit_after: 0,
             to: None,
         }
@@ -198,6 +206,12 @@ impl Builder {
     /// now; it works from the member's start until its shutdown.
     pub fn output(&self) -> Output {
         self.output.get_or_init(|| Writing::output(&self.config)).clone()
+    }
+
+    /// Returns a handle through which handlers and listeners reach their own member, for example to pause a partition or
+    /// to ask another partition's actor.
+    pub fn pending_handle(&self) -> PendingHandle {
+        self.pending.clone()
     }
 
     /// Commits after every `records` acknowledged records, counted over all streams of the member. The default, 0,
@@ -342,7 +356,9 @@ impl Builder {
         };
         let (control, ended) = places.thread.unzip();
         let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);
-        let system = ConsumerSystem::start_in_arbiter(&places.control, |_| ConsumerSystem::new(parts, alive));
+        // the address precedes the actor, so that the pending handle is set before any handler runs
+        let (sender, mailbox) = channel::channel(MAILBOX_CAPACITY);
+        let system = Addr::new(sender);
         if let Some(alive) = ended {
             let (system, life, limit) = (system.clone(), Arc::clone(&life), config.shutdown_timeout);
             let host = application.tokio.is_some().then(|| application.system.clone());
@@ -362,6 +378,10 @@ impl Builder {
             registry,
             added: Arc::default(),
         };
+        self.pending.0.get_or_init(|| handle.clone());
+        places
+            .control
+            .spawn_fn(|| _ = Context::with_receiver(mailbox).run(ConsumerSystem::new(parts, alive)));
         StartGuard::begin(handle, self.to).await
     }
 

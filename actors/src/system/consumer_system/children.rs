@@ -45,7 +45,9 @@ impl ConsumerSystem {
         self.start_group_session(ctx);
         self.start_committer(ctx);
         self.start_fetchers(ctx);
-        self.start_writer(ctx);
+        if self.parts.writing.is_needed {
+            self.start_writer(ctx);
+        }
         self.start_direct_writer(ctx);
         self.start_group_reader(ctx);
         let streams = Arc::clone(&self.parts.streams);
@@ -227,9 +229,8 @@ impl ConsumerSystem {
         parts.fetchers.set(FetcherManager::start_in_arbiter(&parts.control, start));
     }
 
-    fn start_writer(&mut self, ctx: &mut Context<Self>) {
-        let Some(name) = self.parts.writing.name else { return };
-        let guard = self.guard(name, ctx);
+    pub(super) fn start_writer(&mut self, ctx: &mut Context<Self>) {
+        let guard = self.guard(self.parts.writing.name, ctx);
         self.parts.writing.setup.start(&self.parts.fetching, Some(guard));
         self.parts.writing.output.set_running(true);
     }

@@ -1,8 +1,8 @@
 //! The application's handle to a running member.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -46,6 +46,23 @@ pub struct ConsumerHandle {
     pub(super) registry: Arc<TopicRegistry>,
     /// How often [`subscribe`](Self::subscribe) was called.
     pub(super) added: Arc<AtomicU32>,
+}
+
+/// A [`ConsumerHandle`] that handlers and listeners can capture before their member starts. Created by
+/// [`Builder::pending_handle`]; clones refer to the same member.
+#[derive(Clone, Debug)]
+pub struct PendingHandle(pub(super) Arc<OnceLock<ConsumerHandle>>);
+
+impl PendingHandle {
+    /// Returns the member's handle. This always succeeds in the member's handlers, their factories and its listener.
+    ///
+    /// A seek, a skip or a shutdown waits for the running handlers, so a handler spawns those instead of awaiting them.
+    ///
+    /// # Errors
+    /// [`StartError::NotStarted`] until `start` or `spawn` has created the member.
+    pub fn get(&self) -> Result<&ConsumerHandle, StartError> {
+        self.0.get().ok_or(StartError::NotStarted)
+    }
 }
 
 impl fmt::Debug for ConsumerHandle {

@@ -71,7 +71,7 @@ pub use asking::{Ask, AskError};
 pub use builder::{Builder, StartError};
 pub use catching_up::CatchUpError;
 pub use group::Group;
-pub use handle::ConsumerHandle;
+pub use handle::{ConsumerHandle, PendingHandle};
 pub use life::ShutdownOutcome;
 pub use offsets::Offsets;
 pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use actix::prelude::*;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 
 use super::children::{LETTERS, WRITER};
+use super::{ConsumerHandle, ConsumerSystem, StartError};
 use crate::actors::offset_committer::Transacting;
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
@@ -23,8 +25,10 @@ pub(super) struct Writing {
     pub(super) transactions: Option<Arc<Transacting>>,
     /// The writer that such a member needs for `Output::send`.
     pub(super) direct: Option<WriterSetup>,
-    /// The writer's name in the status; `None` if the member needs no writer.
-    pub(super) name: Option<&'static str>,
+    /// The writer's name in the status.
+    pub(super) name: &'static str,
+    /// Whether the writer starts with the member, and not when the application asks for its output.
+    pub(super) is_needed: bool,
     /// The member has a dead-letter or retry topic.
     pub(super) has_letters: bool,
     /// The retry topics and their delays.
@@ -57,11 +61,8 @@ impl Writing {
         }
         let has_letters = !topics.is_empty() || !delays.is_empty();
         // the released name is a metric label
-        let name = (has_letters || output.is_some() || config.exactly_once).then_some(if topics.is_empty() {
-            WRITER
-        } else {
-            LETTERS
-        });
+        let name = if topics.is_empty() { WRITER } else { LETTERS };
+        let is_needed = has_letters || output.is_some() || config.exactly_once;
         let output = output.cloned().unwrap_or_else(|| Self::output(config));
         let (plain, collector) =
             (WriterSetup::of(output.buffer(), client.clone(), settings), output.collector());
@@ -78,7 +79,7 @@ impl Writing {
             (plain.with(Arc::clone(collector) as _), None, None)
         };
         lock(&setup.ledger).letters.topics = topics;
-        Ok(Self { output, setup, transactions, direct, name, has_letters, delays })
+        Ok(Self { output, setup, transactions, direct, name, is_needed, has_letters, delays })
     }
 
     /// The handle that the application may ask for before the writers exist.
@@ -93,6 +94,38 @@ impl Writing {
     pub(super) fn stop(&self) {
         self.output.set_running(false);
         self.direct.iter().chain([&self.setup]).for_each(|writer| writer.stop("the member has shut down"));
+    }
+}
+
+/// Starts the writer unless it is running. The reply is `None` if a shutdown prevents that.
+#[derive(Message)]
+#[rtype(result = "Option<Output>")]
+struct GetOutput;
+
+impl Handler<GetOutput> for ConsumerSystem {
+    type Result = Option<Output>;
+
+    fn handle(&mut self, _: GetOutput, ctx: &mut Self::Context) -> Self::Result {
+        if !self.lives.contains_key(self.parts.writing.name) {
+            if self.stopping {
+                return None;
+            }
+            self.start_writer(ctx);
+        }
+        Some(self.parts.writing.output.clone())
+    }
+}
+
+impl ConsumerHandle {
+    /// Returns the member's handle for producing records, as [`Builder::output`](super::Builder::output) does before the
+    /// start.
+    ///
+    /// # Errors
+    /// [`StartError::Output`] if `compression.type` or `partitioner` is invalid, or if the member has shut down.
+    pub async fn output(&self) -> Result<Output, StartError> {
+        Settings::of(&self.config).map_err(StartError::Output)?;
+        let ended = || StartError::Output("the member has shut down; write with a Producer".to_owned());
+        self.system.send(GetOutput).await.ok().flatten().ok_or_else(ended)
     }
 }
 
