@@ -29,6 +29,7 @@ mod metadata_mode;
 mod modes;
 mod move_command;
 mod new_owners;
+mod outage_at_start;
 mod partition_actors;
 mod pausing;
 mod platform;

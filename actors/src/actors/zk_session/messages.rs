@@ -239,3 +239,8 @@ pub enum SessionEvent {
         why: ZkError,
     },
 }
+
+/// Repeats a first connect that has failed.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct ConnectAgain;

@@ -6,7 +6,7 @@
 //!
 //! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], `ReadStat`, [`CreateEphemeral`], [`CreatePersistent`],
 //!   [`SetData`], [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`].
-//!   Internal: `Opened`, `SessionNews`, `Closed`.
+//!   Internal: `ConnectAgain`, `Opened`, `SessionNews`, `Closed`.
 //! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested watches and
 //!   the session counter are in a [`ClientHolder`], which outlives the actor.
 //! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the lease survive.
@@ -15,8 +15,8 @@
 //!   heartbeat extends from the client's runtime, so that no mailbox delays it.
 //!
 //! ## Connection handling
-//! * A failure of the first connect is final (`Failed`), to expose a wrong address or chroot. Later connects are
-//!   retried indefinitely.
+//! * A failure of the first connect lasts until `ConnectAgain` (`Failed`), to expose a wrong address or chroot. Later
+//!   connects are retried indefinitely.
 //! * `Connected` is sent only after a heartbeat reply, because a follower that is isolated from its leader still
 //!   accepts connections and serves reads. Our reads queue behind the unanswered heartbeat, since ZooKeeper orders a
 //!   session's requests (3.4 blocks the reads of all sessions).
@@ -341,6 +341,18 @@ impl Handler<Closed> for ZkSession {
             guard.dismiss();
         }
         ctx.stop();
+    }
+}
+
+impl Handler<ConnectAgain> for ZkSession {
+    type Result = ();
+
+    fn handle(&mut self, _: ConnectAgain, ctx: &mut Self::Context) {
+        self.messages += 1;
+        if self.state == SessionState::Failed {
+            (self.state, self.failure) = (SessionState::Connecting, None);
+            ctx.run_later(RECONNECT_PAUSE, Self::open);
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::client::{Client, Library};
 use super::client_thread::Shared;
 use super::error::ZkError;
+use super::error::{NO_SESSION, UNRESOLVED};
 use super::negotiation::check_granted;
 use super::port::{ConnectSpec, EventSink, ZkClient};
 use super::relayed::Relayed;
@@ -65,7 +66,7 @@ async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
     let refuse = |why| ZkError::Connect { connect: spec.servers.to_string(), why };
     let unresolved = servers.resolve(spec.connection_timeout).await.join("; ");
     if servers.count() == 0 {
-        return Err(refuse(format!("no server name can be resolved: {unresolved}")));
+        return Err(refuse(format!("{UNRESOLVED}: {unresolved}")));
     }
     if !unresolved.is_empty() {
         tracing::warn!(why = unresolved, "some zookeeper server names cannot be resolved");
@@ -78,7 +79,7 @@ async fn establish_with<L: Library, F: Future<Output = Result<Arc<L>, String>>>(
         Ok(opened) => opened.map_err(refuse)?,
         Err(_) => {
             return Err(refuse(format!(
-                "no session within {:?}, although {} answered at first: it may be overloaded, have lost its quorum, \
+                "{NO_SESSION} {:?}, although {} answered at first: it may be overloaded, have lost its quorum, \
                  or have reached its limit of connections from this host (maxClientCnxns)",
                 spec.connection_timeout, first.address
             )));
@@ -112,7 +113,7 @@ async fn first_server(
         }
         sleep(NEXT_ROUND).await;
     }
-    Err(format!("no session within {:?}; {last}", spec.connection_timeout))
+    Err(format!("{NO_SESSION} {:?}; {last}", spec.connection_timeout))
 }
 
 async fn check_chroot(client: &dyn ZkClient, spec: &ConnectSpec, deadline: Instant) -> Result<(), ZkError> {

@@ -55,6 +55,9 @@ const READER_PATIENCE: Duration = Duration::from_secs(1);
 /// The longest wait for one broker; `socket.timeout.ms` if that is shorter.
 const BROKER_PATIENCE: Duration = Duration::from_secs(10);
 
+const NO_METADATA: &str = "cannot get metadata from bootstrap.servers";
+const NO_ANSWER: &str = "the brokers of bootstrap.servers have not answered yet";
+
 /// The actor that polls brokers for cluster metadata. See the [module documentation](self).
 pub struct TopicMetadata {
     parts: TopicMetadataParts,
@@ -237,8 +240,8 @@ impl TopicMetadata {
     fn read(&self, scope: &Scope) -> Result<Arc<Picture>, String> {
         match (self.covering(scope), &self.last_error) {
             (Some((picture, _)), _) => Ok(Arc::clone(picture)),
-            (None, Some(why)) => Err(format!("cannot get metadata from bootstrap.servers: {why}")),
-            (None, None) => Err("the brokers of bootstrap.servers have not answered yet".to_owned()),
+            (None, Some(why)) => Err(format!("{NO_METADATA}: {why}")),
+            (None, None) => Err(NO_ANSWER.to_owned()),
         }
     }
 }
@@ -246,6 +249,11 @@ impl TopicMetadata {
 /// Requests a snapshot that covers `scope` from the actor.
 pub(crate) async fn read(actor: &Slot<TopicMetadata>, scope: Scope) -> Result<Arc<Picture>, String> {
     actor.send(ReadScope(scope)).await.map_err(|_| "the topic metadata actor is not running".to_owned())?
+}
+
+/// Whether an error of [`read`] means that no broker has responded.
+pub(crate) fn is_outage(why: &str) -> bool {
+    why.starts_with(NO_METADATA) || why == NO_ANSWER
 }
 
 /// Requests a snapshot of `scope` from one broker, and checks the `watched` topics that it lacks for a denial.

@@ -270,7 +270,7 @@ impl Builder {
     /// has joined its group, the member is live and not ready, and a shutdown interrupts the join.
     ///
     /// If the join fails, the member ends. [`ConsumerHandle::joined`] and [`ConsumerHandle::run_until_terminated`]
-    /// return the error.
+    /// return the error. If no server responds, the member keeps trying, unless a caller is waiting in `joined`.
     ///
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is unusable.

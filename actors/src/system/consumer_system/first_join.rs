@@ -5,10 +5,12 @@ use std::sync::Arc;
 use actix::prelude::*;
 
 use super::added::Added;
+use super::life::Life;
 use super::{ConsumerHandle, ConsumerSystem, Parts, Shutdown, StartError};
 use crate::actors::coordinator::WaitRegistered;
-use crate::actors::zk_session::WaitConnected;
+use crate::actors::zk_session::{ConnectAgain, WaitConnected};
 use crate::clients::zookeeper::ZkError;
+use crate::services::topic_metadata;
 
 /// The [`StartError`]s of a join, which every handle can return.
 #[derive(Clone)]
@@ -43,7 +45,8 @@ impl Handler<WatchJoin> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, _: WatchJoin, ctx: &mut Self::Context) {
-        ctx.spawn(registered(Arc::clone(&self.parts)).into_actor(self).map(|joined, this, ctx| {
+        let joining = outlasting_outages(Arc::clone(&self.parts), Arc::clone(self.alive.life()));
+        ctx.spawn(joining.into_actor(self).map(|joined, this, ctx| {
             let life = this.alive.life();
             if let Err(error) = &joined {
                 // a shutdown interrupts the join, which is no failure
@@ -66,7 +69,27 @@ impl Handler<WatchJoin> for ConsumerSystem {
     }
 }
 
-async fn registered(parts: Arc<Parts>) -> Result<(), JoinError> {
+/// Repeats a join that no server has answered, unless a caller waits for its result.
+async fn outlasting_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), JoinError> {
+    loop {
+        let why = match registered(&parts).await {
+            joined if life.awaited.receiver_count() > 0 => return joined,
+            Err(JoinError::ZooKeeper(error)) if error.is_outage() => {
+                parts.session.do_send(ConnectAgain);
+                error.to_string()
+            }
+            // the rebalance coordinator retries by itself
+            Err(JoinError::Group(why)) if topic_metadata::is_outage(&why) => why,
+            joined => return joined,
+        };
+        tracing::error!(
+            why,
+            "the member has reached no server yet, and keeps trying; check the address and the network"
+        );
+    }
+}
+
+async fn registered(parts: &Parts) -> Result<(), JoinError> {
     let ended = |_| {
         JoinError::Group("an internal actor stopped during startup; see the log for the cause".to_owned())
     };
@@ -133,10 +156,18 @@ impl ConsumerHandle {
     /// Waits for the first join of a [spawned](super::Builder::spawn) member, as [`start`](super::Builder::start)
     /// does. Later calls return the same result at once. Dropping the future does not affect the member.
     ///
+    /// While this method waits, an outage of the servers fails the join, as it fails `start`.
+    ///
     /// # Errors
     /// Returns the error that `start` would have returned, or [`StartError::Group`] if the member was shut down before
     /// it joined. Either way, the member has ended.
     pub async fn joined(&self) -> Result<(), StartError> {
+        let _awaited = self.life.awaited.subscribe();
+        self.joined_eventually().await
+    }
+
+    /// Waits for the first join through any outage of the servers.
+    pub(super) async fn joined_eventually(&self) -> Result<(), StartError> {
         let mut joined = self.life.joined.subscribe();
         tokio::select! {
             biased;

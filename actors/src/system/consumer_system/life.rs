@@ -44,6 +44,8 @@ pub(super) struct Life {
     pub(super) joined: watch::Sender<Option<Result<(), JoinError>>>,
     /// What a job or a table adds to the status.
     pub(super) additions: Mutex<Vec<Addition>>,
+    /// Has a receiver for each caller that waits for the first join, and so must learn of an outage.
+    pub(super) awaited: watch::Sender<()>,
     /// The deadline for committing offsets and releasing partitions.
     pub(super) released: Deadline,
     /// The deadline for closing the session.
@@ -75,6 +77,7 @@ impl Life {
             state: Mutex::default(),
             over: watch::Sender::new(None),
             joined: watch::Sender::new(None),
+            awaited: watch::Sender::new(()),
             additions: Mutex::default(),
             released: Deadline::new(),
             closed: Deadline::new(),
