@@ -42,6 +42,7 @@ mod restarts;
 mod scale;
 mod seeking;
 mod settling;
+mod several_topics;
 mod shutdown;
 mod spans;
 mod starting;

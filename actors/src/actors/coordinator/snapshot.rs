@@ -36,7 +36,7 @@ impl Core {
 /// Expands this member's subscription. A filter selects from `names`.
 pub(super) fn own_member(parts: &CoordinatorParts, names: &[String]) -> Result<Member, String> {
     let (id, own) = (parts.consumer_id.as_str(), &parts.subscription);
-    let member =
+    let mut member =
         Member::expand(id, own, names, parts.config.kept_out_topics()).map_err(|it| it.to_string())?;
     if let Some(Ok(filter)) = own.topic_filter()
         && member.topics.is_empty()
@@ -46,5 +46,6 @@ pub(super) fn own_member(parts: &CoordinatorParts, names: &[String]) -> Result<M
             "no topic matches the filter (a regular expression for whole names); waiting for one"
         );
     }
+    member.topics.extend(parts.streams.named());
     Ok(member)
 }

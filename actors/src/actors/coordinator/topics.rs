@@ -12,7 +12,6 @@ use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::group::{Input, Phase, Reason};
 use kafka_troupe_proto::zk::broker::SecurityProtocol;
 use kafka_troupe_proto::zk::paths;
-use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 
 use super::zookeeper::Znodes;
@@ -201,10 +200,9 @@ impl Reading {
 impl Core {
     /// Describes the denied topics that this member subscribes to by name. A filter is meant to skip such topics.
     pub(super) fn denials(&self) -> Option<String> {
-        let Subscription::Static(topics) = &self.parts.subscription else { return None };
-        let denied =
-            topics.iter().filter(|(name, _)| self.topics.get(name.as_str()).is_some_and(|it| it.is_denied));
-        denied.map(|(name, _)| topic_denial(name)).reduce(|all, next| all + "; " + &next)
+        let named = self.parts.streams.named();
+        let denied = named.filter(|(name, _)| self.topics.get(name).is_some_and(|it| it.is_denied));
+        denied.map(|(name, _)| topic_denial(&name)).reduce(|all, next| all + "; " + &next)
     }
 }
 

@@ -76,7 +76,8 @@ pub enum StartError {
 /// Configures and starts a [`ConsumerSystem`].
 ///
 /// As in the Scala consumer, a registration in ZooKeeper holds either named topics or one filter, so a filter must be
-/// the builder's only subscription. Use [`ConsumerHandle::subscribe`] to add more.
+/// the builder's only subscription there. Use [`ConsumerHandle::subscribe`] to add more. Without ZooKeeper, one filter can
+/// stand beside named topics, and leaves those to their own subscriptions.
 pub struct Builder {
     config: ConsumerConfig,
     subscribed: Vec<Subscribed>,
@@ -280,7 +281,8 @@ impl Builder {
 
     async fn begin(mut self) -> Result<StartGuard, StartError> {
         self.config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
-        let checked = subscribed::check(&self.subscribed);
+        let uses_zookeeper = self.config.zookeeper().is_some();
+        let checked = subscribed::check(&self.subscribed, uses_zookeeper);
         checked
             .and_then(|()| {
                 if self.config.exactly_once {
@@ -290,7 +292,7 @@ impl Builder {
                 }
             })
             .and_then(|()| selecting::check(&self.config, &self.selection, &self.subscribed))
-            .and_then(|()| retry_topics::subscribe(&mut self.subscribed))
+            .and_then(|()| retry_topics::subscribe(&mut self.subscribed, uses_zookeeper))
             .map_err(StartError::Subscription)?;
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::NoSystem);
@@ -396,6 +398,7 @@ impl Builder {
         let (mut streams, mut handlers, mut places) =
             (Streams::default(), OrderedMap::new(), OrderedMap::new());
         for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
+            streams.share(topics.names(), *count);
             for index in 0..*count {
                 let chunks = self.config.queued_max_message_chunks as usize;
                 let mut credit = Credit::new(chunks, self.config.queued_max_bytes as usize);

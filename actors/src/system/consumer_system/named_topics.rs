@@ -10,7 +10,6 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::health::GRACE;
-use kafka_troupe_proto::zk::registration::Subscription;
 use tokio::time::Instant;
 
 use super::{ConsumerSystem, Parts};
@@ -60,12 +59,12 @@ impl NamedTopics {
 impl ConsumerSystem {
     pub(super) fn watch_subscribed_topics(&self, ctx: &mut Context<Self>) {
         // a filter may match nothing
-        let Subscription::Static(topics) = self.parts.subscription.clone() else { return };
-        if self.parts.config.allow_missing_topics {
+        let topics = Vec::from_iter(self.parts.streams.named().map(|(topic, _)| topic.to_string()));
+        if self.parts.config.allow_missing_topics || topics.is_empty() {
             return;
         }
         ctx.run_interval(CHECK, move |this, _| {
-            for (topic, _) in &topics {
+            for topic in &topics {
                 // a topic that the member has not looked up yet has no count
                 if this.parts.registry.partition_counts.get(topic.as_str()).is_some_and(|count| *count == 0) {
                     this.topics.missing.entry(topic.clone()).or_insert_with(Instant::now);

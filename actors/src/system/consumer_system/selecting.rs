@@ -61,7 +61,7 @@ pub(super) fn check(
     }
     for key in selection.named() {
         let is_subscribed = all.iter().any(|it| match &it.topics {
-            Topics::Named(name) => **name == *key.topic,
+            Topics::Named(names) => names.iter().any(|name| **name == *key.topic),
             Topics::Matching(filter) => filter.allows(&key.topic, config.kept_out_topics()),
         });
         let why = match selection.offsets.get(&key) {

@@ -84,7 +84,13 @@ impl<D> fmt::Debug for Subscription<D> {
 impl Subscription {
     /// Subscribes to one topic.
     pub fn topic(name: impl Into<String>) -> Self {
-        Self::of(Topics::Named(name.into()))
+        Self::topics([name])
+    }
+
+    /// Subscribes to several topics, which share the streams, the decoder, the handler and the failure policy. The streams
+    /// are named after the first topic, so pass that one to [`ConsumerHandle::streams`](crate::ConsumerHandle::streams).
+    pub fn topics(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self::of(Topics::Named(names.into_iter().map(Into::into).collect()))
     }
 
     /// Subscribes to every current and future topic that matches `filter`, like `createMessageStreamsByFilter`. All
@@ -155,7 +161,7 @@ impl<D: Decoder> Subscription<D> {
     pub fn pull(self) -> Subscribed {
         let Self { topics, streams, decoder, handling, in_flight, .. } = self;
         if handling.has_policy || handling.timeout.is_some() || !in_flight.is_one() {
-            tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use pull_with_replies (without a timeout) or handle_async");
+            tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use handle_async or pull_with_replies (which has no timeout)");
         }
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
         let decoder = Some((Box::new(decoder) as _, std::any::type_name::<D::Output>()));

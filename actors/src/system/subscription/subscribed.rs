@@ -34,16 +34,21 @@ impl Subscribed {
 
 #[derive(Debug)]
 pub(crate) enum Topics {
-    Named(String),
+    Named(Vec<String>),
     Matching(TopicFilter),
 }
 
 impl Topics {
-    /// The topic's name; `None` for a filter.
+    /// The topic after which the streams are named; `None` for a filter.
     pub(crate) fn name(&self) -> Option<&str> {
+        self.names().first().map(String::as_str)
+    }
+
+    /// The topics' names; empty for a filter.
+    pub(crate) fn names(&self) -> &[String] {
         match self {
-            Self::Named(topic) => Some(topic),
-            Self::Matching(_) => None,
+            Self::Named(topics) => topics,
+            Self::Matching(_) => &[],
         }
     }
 }
@@ -51,19 +56,21 @@ impl Topics {
 impl fmt::Display for Topics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Named(topic) => write!(f, "topic {topic}"),
+            Self::Named(topics) if topics.len() == 1 => write!(f, "topic {}", topics[0]),
+            Self::Named(topics) => write!(f, "topics {}", topics.join(", ")),
             Self::Matching(filter) if filter.is_white_list() => write!(f, "white list {}", filter.pattern()),
             Self::Matching(filter) => write!(f, "black list {}", filter.pattern()),
         }
     }
 }
 
-/// Checks that the subscriptions are valid and fit in one registration.
-pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
+/// Checks that the subscriptions are valid, and that one member can have them all.
+pub(crate) fn check(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> {
     if all.is_empty() {
         return Err("no topic is subscribed to; add a subscription before calling start".to_owned());
     }
-    for (index, Subscribed { topics, streams, handler, .. }) in all.iter().enumerate() {
+    check_topics(all, uses_zookeeper)?;
+    for Subscribed { topics, streams, handler, .. } in all {
         let handling = handler.as_ref().map(HandlerFactory::handling);
         if let Some(why) = handling.and_then(|handling| handling.refusal) {
             return Err(format!("{topics}: {why}"));
@@ -95,18 +102,38 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
         if *streams == 0 {
             return Err(format!("{topics}: at least one stream is needed"));
         }
-        if topics.name().is_some() && all[..index].iter().any(|it| it.topics.name() == topics.name()) {
-            return Err(format!("{topics} is subscribed to twice"));
-        }
-        if topics.name().is_none() && all.len() > 1 {
-            return Err(format!(
-                "{topics} cannot be combined with other subscriptions: a registration in ZooKeeper holds either \
-                 named topics or one filter; add the others with ConsumerHandle::subscribe"
-            ));
-        }
     }
     // other members normalize the filter again, and none can rebalance if the result does not compile
     registered(all).topic_filter().transpose().map_err(|error| error.to_string())?;
+    Ok(())
+}
+
+fn check_topics(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> {
+    let (mut named, mut has_filter) = (BTreeSet::new(), false);
+    for Subscribed { topics, .. } in all {
+        match topics {
+            Topics::Named(names) if names.is_empty() => {
+                return Err("Subscription::topics has an empty list; name at least one topic".to_owned());
+            }
+            Topics::Named(names) => {
+                if let Some(name) = names.iter().find(|name| !named.insert(*name)) {
+                    return Err(format!("topic {name} is subscribed to twice"));
+                }
+            }
+            Topics::Matching(_) if uses_zookeeper && all.len() > 1 => {
+                return Err(format!(
+                    "{topics} cannot be combined with other subscriptions: a registration in ZooKeeper holds either \
+                     named topics or one filter; add the others with ConsumerHandle::subscribe"
+                ));
+            }
+            Topics::Matching(_) if has_filter => {
+                return Err(format!(
+                    "{topics}: a member has at most one filter; add this one with ConsumerHandle::subscribe"
+                ));
+            }
+            Topics::Matching(_) => has_filter = true,
+        }
+    }
     Ok(())
 }
 
@@ -132,12 +159,12 @@ pub(crate) fn dead_letter_topics(all: &[Subscribed]) -> Vec<String> {
     topics.map(ToString::to_string).collect_tree::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// The subscription as it is registered in ZooKeeper.
+/// The subscription as it is registered in ZooKeeper. Named topics beside a filter are known only to the streams.
 pub(crate) fn registered(all: &[Subscribed]) -> Subscription {
     let mut topics = Vec::new();
     for Subscribed { topics: its, streams, .. } in all {
         match its {
-            Topics::Named(topic) => topics.push((topic.clone(), *streams)),
+            Topics::Named(names) => topics.extend(names.iter().map(|name| (name.clone(), *streams))),
             Topics::Matching(filter) => return Subscription::matching(filter, *streams),
         }
     }
@@ -149,7 +176,7 @@ mod tests {
     use super::*;
 
     fn named(topic: &str, streams: u32) -> Subscribed {
-        Subscribed { topics: Topics::Named(topic.to_owned()), streams, handler: None, decoder: None }
+        Subscribed { topics: Topics::Named(vec![topic.to_owned()]), streams, handler: None, decoder: None }
     }
 
     fn matching(filter: TopicFilter, streams: u32) -> Subscribed {
@@ -163,17 +190,17 @@ mod tests {
     #[test]
     fn topics_by_name_or_one_filter() {
         let topics = [named("b", 1), named("a", 12)];
-        check(&topics).unwrap();
+        check(&topics, true).unwrap();
         assert_eq!(registered(&topics), Subscription::Static(vec![("b".into(), 1), ("a".into(), 12)]));
         let filter = [matching(TopicFilter::black_list("a,b").unwrap(), 2)];
-        check(&filter).unwrap();
+        check(&filter, true).unwrap();
         let black = Subscription::BlackList { filter: "a|b".into(), streams: 2 };
         assert_eq!(registered(&filter), black);
     }
 
     #[test]
     fn invalid_subscriptions_are_rejected_with_a_reason() {
-        let refused = |all: &[Subscribed]| check(all).unwrap_err();
+        let refused = |all: &[Subscribed]| check(all, true).unwrap_err();
         assert_eq!(refused(&[]), "no topic is subscribed to; add a subscription before calling start");
         assert_eq!(refused(&[named("a", 0)]), "topic a: at least one stream is needed");
         assert_eq!(refused(&[matching(white("a.*"), 0)]), "white list a.*: at least one stream is needed");
@@ -192,6 +219,6 @@ mod tests {
     #[test]
     fn a_filter_that_peers_could_not_read_is_refused() {
         let filter = [matching(white("'\t*'"), 1)];
-        assert!(check(&filter).unwrap_err().contains("is not a regular expression"));
+        assert!(check(&filter, true).unwrap_err().contains("is not a regular expression"));
     }
 }

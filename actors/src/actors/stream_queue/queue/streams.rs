@@ -22,47 +22,65 @@ type Key = (Option<Arc<str>>, u32);
 
 /// The streams of one member; fixed once it has started.
 #[derive(Default)]
-pub struct Streams(BTreeMap<Key, (StreamHandle, StreamReport)>);
+pub struct Streams {
+    by_key: BTreeMap<Key, (StreamHandle, StreamReport)>,
+    /// Each topic that is subscribed to by name, with the topic after which its streams are named, and their number.
+    named: BTreeMap<Arc<str>, (Arc<str>, u32)>,
+}
 
 impl Streams {
     /// Adds a stream and returns its name.
     pub fn add(&mut self, topic: Option<&str>, index: u32, credit: Credit) -> String {
         let name = topic.map_or_else(|| index.to_string(), |topic| format!("{topic}-{index}"));
         let handle = StreamHandle { name: name.clone(), credit: Arc::new(credit), queue: Slot::default() };
-        self.0.insert((topic.map(Into::into), index), (handle, StreamReport::default()));
+        self.by_key.insert((topic.map(Into::into), index), (handle, StreamReport::default()));
         name
+    }
+
+    /// Makes the topics of one subscription share the `count` streams of the first.
+    pub(crate) fn share(&mut self, topics: &[String], count: u32) {
+        for topic in topics {
+            self.named.insert(topic.as_str().into(), (topics[0].as_str().into(), count));
+        }
+    }
+
+    /// The topics that are subscribed to by name, each with its number of streams.
+    pub(crate) fn named(&self) -> impl Iterator<Item = (Arc<str>, u32)> {
+        self.named.iter().map(|(topic, (_, count))| (Arc::clone(topic), *count))
     }
 
     /// The stream that receives this topic's partitions for the consumer thread `index`.
     pub fn of(&self, topic: &str, index: u32) -> Option<&StreamHandle> {
+        let topic = self.named.get(topic).map_or(topic, |(first, _)| first);
         self.get(Some(topic), index).or_else(|| self.get(None, index))
     }
 
     /// The stream that was added with this topic and index.
     pub fn get(&self, topic: Option<&str>, index: u32) -> Option<&StreamHandle> {
-        self.0.get(&(topic.map(Into::into), index)).map(|(stream, _)| stream)
+        self.by_key.get(&(topic.map(Into::into), index)).map(|(stream, _)| stream)
     }
 
     /// All streams, by topic and index.
     pub fn all(&self) -> impl Iterator<Item = &StreamHandle> {
-        self.0.values().map(|(stream, _)| stream)
+        self.by_key.values().map(|(stream, _)| stream)
     }
 
     /// Where the stream of this name publishes its status.
     pub(crate) fn report_of(&self, name: &str) -> StreamReport {
-        let found = self.0.values().find(|(stream, _)| stream.name == name);
+        let found = self.by_key.values().find(|(stream, _)| stream.name == name);
         found.map(|(_, report)| report.clone()).unwrap_or_default()
     }
 
     /// The handler calls of each stream. A pulled stream has none.
     pub(crate) fn describe_handlers(&self) -> Vec<HandlerStatus> {
-        self.0.values().map(|(stream, report)| report.meter.describe(&stream.name)).collect()
+        self.by_key.values().map(|(stream, report)| report.meter.describe(&stream.name)).collect()
     }
 
     /// The status of each stream whose actor is alive, without waiting for its thread.
     pub(crate) fn describe(&self, registry: &TopicRegistry) -> Vec<StreamStatus> {
         let owned = registry.all();
-        let alive = self.0.values().filter(|(it, _)| it.queue.get().is_some_and(|queue| queue.connected()));
+        let alive =
+            self.by_key.values().filter(|(it, _)| it.queue.get().is_some_and(|queue| queue.connected()));
         alive.map(|(it, report)| report.describe(&it.name, &it.credit, registry, &owned)).collect()
     }
 }
