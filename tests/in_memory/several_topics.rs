@@ -12,7 +12,7 @@ fn matching(pattern: &str) -> Subscription {
 }
 
 /// Creates topics with one record each, whose value is the topic's name.
-fn create(cluster: &TestCluster, topics: &[&str]) {
+fn create(cluster: &TestCluster, topics: &[&'static str]) {
     for topic in topics {
         cluster.create_topic(topic, 1);
         cluster.produce(topic, *topic);
@@ -80,4 +80,35 @@ fn the_start_refuses_an_empty_list_a_repeated_topic_and_a_second_filter() {
             );
         }
     });
+}
+
+#[test]
+fn a_filter_lists_a_large_cluster_rarely_and_still_follows_its_matches() {
+    for (properties, expected) in [
+        (&[][..], 1..3),
+        (&[("troupe.filter.max.age.ms", "20000")], 3..6),
+        (&[("metadata.max.age.ms", "5000")], 11..14),
+    ] {
+        broker_groups::Protocol::Cooperative.run(async |cluster| {
+            cluster.create_topic("unrelated", 4_000);
+            let ((seen, make), (listings, sink)) = (recording(), Recorder::pair());
+            start(cluster, properties, matching("ord.*").handle(make)).await;
+            sleep(secs(5)).await;
+            cluster.create_topic("orders", 2);
+            produce_to(cluster, 1, &["grown"]);
+            assert_eq!(seen.settled().await, ["grown"]);
+            cluster.brokers().set_script(move |it| {
+                // a null list of topics, in the compact or the older encoding
+                let is_null = it.body.first() == Some(if it.version >= 9 { &0 } else { &0xff });
+                if it.api == ApiKey::Metadata.code() && is_null {
+                    sink.push(());
+                }
+                Fate::Respond
+            });
+            sleep(secs(60)).await;
+            assert!(expected.contains(&listings.count()), "{properties:?}: {}", listings.count());
+            create(cluster, &["ordinals"]);
+            assert_eq!(seen.next().await, "ordinals");
+        });
+    }
 }

@@ -212,6 +212,11 @@ declare! {
             "metadata.max.age.ms", "milliseconds", default "5000", check checks::millis::<1>;
             "The interval between refreshes of partition leaders (at least 30 s if brokers before 0.11 also return unrelated topics). With `bootstrap.servers`, also the interval between polls for new topics, partitions and brokers. The default is lower than the Java consumer's 300000 because polling replaces ZooKeeper watches."
         }
+        filter_max_age: Duration {
+            "troupe.filter.max.age.ms", "milliseconds", default "300000, or metadata.max.age.ms if that is set or the group uses ZooKeeper" => metadata_max_age,
+            check checks::millis::<1>;
+            "With a topic filter and `bootstrap.servers`, the longest interval between requests for all topics, which find new matches. The interval is 10 ms for each partition of the cluster's other topics, and at least `metadata.max.age.ms`. The polls in between request only the member's topics."
+        }
         client_rack: Option<String>, set by String {
             "client.rack", "name", default "none" => None, check checks::optional_string;
             "The rack of this client. Brokers 2.4 and later with a replica selector redirect fetches to a replica in that rack, which may lag behind the leader. If that replica falls out of sync, the member returns to the leader at its next metadata refresh. Not a property of the old consumer."

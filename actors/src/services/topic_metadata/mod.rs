@@ -23,7 +23,7 @@
 //!   as created, grown or recreated take effect.
 //! * A response without brokers counts as a failure: its sender has not received any metadata yet.
 //! * A member's polls name the topics that its assignment depends on. They cover all topics only if those
-//!   are the matches of a topic filter.
+//!   are the matches of a topic filter. In a large cluster, most regular polls then refresh only the known matches.
 //! * Brokers omit the topics that an ACL denies. If a subscribed topic is missing, the poll checks for that.
 
 mod messages;
@@ -54,6 +54,8 @@ const FRESH: Duration = Duration::from_secs(1);
 const READER_PATIENCE: Duration = Duration::from_secs(1);
 /// The longest wait for one broker; `socket.timeout.ms` if that is shorter.
 const BROKER_PATIENCE: Duration = Duration::from_secs(10);
+/// How much each partition of an unwatched topic adds to the interval between requests for all topics.
+const LISTING_COST: Duration = Duration::from_millis(10);
 
 const NO_METADATA: &str = "cannot get metadata from bootstrap.servers";
 const NO_ANSWER: &str = "the brokers of bootstrap.servers have not answered yet";
@@ -68,6 +70,10 @@ pub struct TopicMetadata {
     /// The topics that polls request.
     scope: Scope,
     watched: Topics,
+    /// When a broker last listed all topics.
+    listed: Instant,
+    /// `troupe.filter.max.age.ms`.
+    listing_max_age: Duration,
     polling: bool,
     /// Whether an early poll was requested during the current one.
     wanted: bool,
@@ -104,6 +110,8 @@ impl TopicMetadata {
             parts,
             known: None,
             watched: Topics::new(),
+            listed: Instant::now(),
+            listing_max_age: Duration::ZERO,
             polling: false,
             wanted: false,
             prompted: false,
@@ -115,6 +123,21 @@ impl TopicMetadata {
             polls: 0,
             messages: 0,
         }
+    }
+
+    /// Allows up to `listing_max_age` between two requests for all topics.
+    pub(crate) fn listing_within(self, listing_max_age: Duration) -> Self {
+        Self { listing_max_age, ..self }
+    }
+
+    /// The last snapshot of all topics, if the next poll need only refresh its watched ones.
+    fn recent_listing(&self) -> Option<Arc<Picture>> {
+        let is_regular = self.waiting.is_empty() && !self.prompted && self.missing.is_none();
+        let (known, _) = self.covering(&None).filter(|_| is_regular && self.scope.is_none())?;
+        let others = known.topics.iter().filter(|(name, _)| !self.watched.contains(*name));
+        let interval: Duration = others.map(|(_, topic)| LISTING_COST * topic.partitions.len() as u32).sum();
+        let age_at_next_poll = self.listed.elapsed() + self.parts.interval;
+        (age_at_next_poll <= interval.min(self.listing_max_age)).then(|| Arc::clone(known))
     }
 
     /// The last snapshot and when it arrived, if it covers `scope`.
@@ -131,13 +154,20 @@ impl TopicMetadata {
         }
         let known = self.known.as_ref().map(|(picture, _)| Arc::clone(picture));
         let client = if known.is_some() { self.client.routine() } else { self.client.clone() };
-        let (mut brokers, scope, watched) = (client.candidates(), self.scope.clone(), self.watched.clone());
+        let (mut brokers, listing, watched) =
+            (client.candidates(), self.recent_listing(), self.watched.clone());
+        let scope = if listing.is_some() { Some(watched.clone()) } else { self.scope.clone() };
         self.sources.sort(&mut brokers, self.missing.as_ref());
         let asked = async move {
             client.ask_any(brokers, |connection| ask(connection, known.as_deref(), &scope, &watched)).await
         };
-        ctx.spawn(asked.into_actor(self).map(|outcome, this, ctx| {
+        ctx.spawn(asked.into_actor(self).map(|mut outcome, this, ctx| {
             this.polling = false;
+            match (&mut outcome, listing) {
+                (Ok((_, picture)), Some(listing)) => picture.complete_from(&listing),
+                (Ok(_), None) => this.listed = Instant::now(),
+                (Err(_), _) => {}
+            }
             match outcome.map(|(broker, picture)| this.answered(broker.address(), picture)) {
                 // the scope has grown during the poll
                 Ok(true) if this.covering(&this.scope).is_none() => this.poll(ctx),

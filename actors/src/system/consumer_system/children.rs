@@ -146,7 +146,10 @@ impl ConsumerSystem {
             _ => None,
         };
         let cluster = Arc::clone(&parts.brokers);
-        let start = move |_: &mut Context<TopicMetadata>| TopicMetadata::with(metadata, &cluster, scope);
+        let max_age = parts.config.filter_max_age;
+        let start = move |_: &mut Context<TopicMetadata>| {
+            TopicMetadata::with(metadata, &cluster, scope).listing_within(max_age)
+        };
         parts.metadata.set(TopicMetadata::start_in_arbiter(&parts.control, start));
     }
 

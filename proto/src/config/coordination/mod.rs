@@ -203,6 +203,9 @@ impl ConsumerConfigBuilder {
         for key in keys.filter(|key| key.starts_with("zookeeper.") || *key == "troupe.roundrobin.peers") {
             self.ignore(key, about);
         }
+        if self.metadata_max_age.is_none() {
+            self.filter_max_age.get_or_insert(Duration::from_secs(300));
+        }
         self.zookeeper_connect = Some(parse_default(NO_ZOOKEEPER));
         self.zookeeper_session_timeout = None;
         self.zookeeper_connection_timeout = None;

@@ -32,7 +32,11 @@ const READS: usize = 4;
 /// that poll can plan differently for `metadata.max.age.ms`. They are waited for like any owner, and not reported.
 pub(super) fn new_check(parts: &CoordinatorParts) -> PeerCheck {
     let config = &parts.config;
-    let late = if config.bootstrap_servers.is_empty() { 0 } else { millis(config.metadata_max_age) };
+    let late = if config.bootstrap_servers.is_empty() {
+        0
+    } else {
+        millis(config.metadata_max_age.max(config.filter_max_age))
+    };
     PeerCheck::new(settings(parts)).learning_late(late)
 }
 

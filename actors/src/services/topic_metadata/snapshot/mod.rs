@@ -102,6 +102,13 @@ impl Picture {
         self.scope = Some(self.scope.as_ref().map_or_else(|| names.clone(), |own| own & names));
     }
 
+    /// Takes the topics that were not requested from an earlier snapshot of all topics.
+    pub(super) fn complete_from(&mut self, listing: &Self) {
+        let Some(requested) = self.scope.take() else { return };
+        let others = listing.topics.iter().filter(|(name, _)| !requested.contains(*name));
+        self.topics.extend(others.map(|(name, topic)| (Arc::clone(name), topic.clone())));
+    }
+
     /// Returns the changes since the snapshot `known`. Without one, everything counts as new.
     pub fn changes(&self, known: Option<&Self>) -> Changes {
         let nothing = Self::default();
