@@ -6,6 +6,7 @@ mod avro;
 mod bridge;
 mod broker_groups;
 mod broker_status;
+mod co_partitioned;
 mod commits;
 mod connections;
 mod deadlines;

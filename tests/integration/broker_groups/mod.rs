@@ -1,5 +1,6 @@
 //! Groups that brokers coordinate, with the classic protocol and with that of KIP-848.
 
+mod co_partitioned;
 mod describe;
 mod first_join;
 mod isolation;

@@ -151,6 +151,7 @@ pub(crate) struct CoordinatorParts {
     /// The name of this member's node under `ids`.
     pub(crate) consumer_id: ConsumerId,
     pub(crate) subscription: Subscription,
+    pub(crate) co_partitioned: BTreeSet<Arc<str>>,
     /// Empty in a group.
     pub(crate) selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
@@ -226,7 +227,7 @@ impl RebalanceCoordinator {
         let (backend, machine, source) = backend::choose(&parts);
         let core = Core {
             guard,
-            machine,
+            machine: machine.co_partitioning(parts.co_partitioned.clone()),
             recovering: true,
             source,
             began: Instant::now(),

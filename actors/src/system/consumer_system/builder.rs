@@ -12,6 +12,7 @@ use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
 use super::application::Application;
+use super::co_partitioned::CoPartitioned;
 use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
@@ -81,6 +82,7 @@ pub enum StartError {
 pub struct Builder {
     config: ConsumerConfig,
     subscribed: Vec<Subscribed>,
+    co_partitioned: Vec<CoPartitioned>,
     pub(super) selection: Selection,
     ports: Ports,
     listener: Option<RebalanceListener>,
@@ -105,6 +107,7 @@ impl Builder {
         Self {
             config,
             subscribed: Vec::new(),
+            co_partitioned: Vec::new(),
             selection: Selection::default(),
             ports: Ports::default(),
             listener: None,
@@ -171,6 +174,17 @@ impl Builder {
     /// the application pulls. Get them from [`ConsumerHandle::matching_streams`].
     pub fn pull_matching(self, filter: TopicFilter, streams: u32) -> Self {
         self.subscription(Subscription::matching(filter).streams(streams).pull())
+    }
+
+    /// Declares that these subscribed topics are joined by key, so that one member must own the partitions with the same
+    /// number. Within one [`Subscription::topics`], those partitions also share a stream. Call this once for each set.
+    ///
+    /// The member then uses the range assignor, and the start refuses a setting that selects another. If the topics' partition
+    /// counts differ or the group separates their partitions, the member logs an error and is failing after 15 s, but keeps
+    /// delivering. The topics' retry topics belong to the set.
+    pub fn co_partitioned(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.co_partitioned.push(CoPartitioned::new(topics.into_iter().map(Into::into).collect()));
+        self
     }
 
     /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
@@ -294,6 +308,9 @@ impl Builder {
             .and_then(|()| selecting::check(&self.config, &self.selection, &self.subscribed))
             .and_then(|()| retry_topics::subscribe(&mut self.subscribed, uses_zookeeper))
             .map_err(StartError::Subscription)?;
+        for set in &mut self.co_partitioned {
+            set.prepare(&self.subscribed, &mut self.config).map_err(StartError::Subscription)?;
+        }
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::NoSystem);
         }
@@ -328,6 +345,7 @@ impl Builder {
             consumer_id: consumer_id.clone(),
             config: Arc::clone(&config),
             subscription: subscribed::registered(&self.subscribed),
+            co_partitioned: self.co_partitioned,
             selection: Arc::new(self.selection),
             registry: Arc::clone(&registry),
             holder: ClientHolder::new(Arc::clone(&lease)),

@@ -9,6 +9,7 @@ use kafka_troupe_proto::group::bridge;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use kafka_troupe_proto::zk::registration::Subscription;
 
+use super::co_partitioned::CoPartitioned;
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
 use crate::actors::coordinator::{ActorRestarted, CoordinatorParts, RebalanceCoordinator};
@@ -160,6 +161,12 @@ impl ConsumerSystem {
             config: Arc::clone(&parts.config),
             consumer_id: parts.consumer_id.clone(),
             subscription: parts.subscription.clone(),
+            co_partitioned: parts
+                .co_partitioned
+                .iter()
+                .flat_map(CoPartitioned::topics)
+                .cloned()
+                .collect_tree(),
             selection: Arc::clone(&parts.selection),
             registry: Arc::clone(&parts.registry),
             lease: Arc::clone(&parts.lease),

@@ -1,10 +1,11 @@
 //! # ConsumerSystem: starts, supervises and monitors one member of a group
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
-//!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`; events
-//!   `ChildExited`, `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for subscriptions added at runtime).
+//!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,
+//!   `GetOutput`, `LogEnd`; events `ChildExited`, `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for
+//!   subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
-//!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing topics
+//!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing or separated topics
 //!   (`named_topics.rs`), operators' actions (`actions.rs`), the lag refreshes in progress (`lag.rs`), and a guard
 //!   that stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
@@ -29,6 +30,7 @@ mod asking;
 mod builder;
 pub(crate) mod catching_up;
 pub(crate) mod children;
+mod co_partitioned;
 mod first_join;
 mod given_up;
 mod group;
@@ -101,6 +103,7 @@ use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
 use actions::Actions;
+use co_partitioned::CoPartitioned;
 use lag::LagRefresh;
 use life::Alive;
 use named_topics::NamedTopics;
@@ -131,6 +134,7 @@ pub(crate) struct Parts {
     config: Arc<ConsumerConfig>,
     consumer_id: ConsumerId,
     subscription: Subscription,
+    co_partitioned: Vec<CoPartitioned>,
     /// Empty in a group.
     selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
@@ -261,6 +265,7 @@ impl Actor for ConsumerSystem {
         Self::watch_for_stalls(ctx);
         Self::watch_settling(ctx);
         self.watch_subscribed_topics(ctx);
+        self.watch_co_partitioned_topics(ctx);
         Self::watch_given_up_records(ctx);
         Self::keep_lag_fresh(ctx);
     }

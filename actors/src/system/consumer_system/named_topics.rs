@@ -1,7 +1,8 @@
 //! Watches the topics that a member names: those that it subscribes to, and its retry and dead-letter topics.
 //!
 //! A member without the partitions of a subscribed topic would look healthy. A missing dead-letter topic, or one that deletes
-//! its records early, would show only with the first bad record.
+//! its records early, would show only with the first bad record. Co-partitioned topics that are separated would
+//! only make a join find no partners.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ const SETTINGS: Duration = Duration::from_secs(600);
 pub(super) struct NamedTopics {
     /// Since when each subscribed topic has had no partitions.
     missing: OrderedMap<String, Instant>,
+    /// Why co-partitioned topics are separated, once that has outlasted a rebalance.
+    separation: Option<String>,
     /// The dead-letter topics that the last lookup has not found.
     missing_for_letters: BTreeSet<String>,
     /// When the settings of each existing retry and dead-letter topic were read.
@@ -38,16 +41,16 @@ impl NamedTopics {
         self.missing.iter().filter(|(_, since)| since.elapsed() >= GRACE).map(|(name, _)| name)
     }
 
-    /// The fault, if any subscribed topic has been missing for too long.
+    /// The fault, if any subscribed topic has been missing or separated from its partners for too long.
     pub(super) fn fault(&self) -> Option<String> {
         let names = Vec::from_iter(self.overdue().map(String::as_str));
-        (!names.is_empty()).then(|| {
+        let missing = (!names.is_empty()).then(|| {
             format!(
                 "a subscribed topic does not exist, or an ACL hides it: {}; correct the name, create the topic, grant \
                  Describe and Read on it, or set troupe.allow.missing.topics=true",
                 names.join(", ")
-            )
-        })
+)});
+        missing.or_else(|| self.separation.clone())
     }
 
     /// The missing topics of every kind.
@@ -72,6 +75,27 @@ impl ConsumerSystem {
                     this.topics.missing.remove(topic);
                 }
             }
+        });
+    }
+
+    pub(super) fn watch_co_partitioned_topics(&self, ctx: &mut Context<Self>) {
+        if self.parts.co_partitioned.is_empty() {
+            return;
+        }
+        let mut last_together = Instant::now();
+        ctx.run_interval(CHECK, move |this, _| {
+            let Parts { co_partitioned, registry, config, .. } = &*this.parts;
+            let separation = co_partitioned.iter().find_map(|set| set.separation(registry, config));
+            if separation.is_none() {
+                last_together = Instant::now();
+            }
+            let separation = separation.filter(|_| last_together.elapsed() >= GRACE);
+            match (&this.topics.separation, &separation) {
+                (None, Some(why)) => tracing::error!(why, "records with the same key do not meet"),
+                (Some(_), None) => tracing::info!("the co-partitioned topics are no longer separated"),
+                _ => {}
+            }
+            this.topics.separation = separation;
         });
     }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use self::keys::*;
 use super::property::{Known, parse_default};
 use super::{
-    Assignor, BOOTSTRAP_SERVERS, ConfigError, ConsumerConfig, ConsumerConfigBuilder, Coordination,
-    GroupProtocol, OffsetsStorage, PropertyNotice, explained_reference, nearest,
+    AssignmentStrategy, Assignor, BOOTSTRAP_SERVERS, ConfigError, ConsumerConfig, ConsumerConfigBuilder,
+    Coordination, GroupProtocol, OffsetsStorage, PropertyNotice, explained_reference, nearest,
 };
 use crate::input::excerpt;
 use crate::zk::connect_string::ConnectString;
@@ -53,6 +53,38 @@ impl ConsumerConfig {
         match self.has_default_assignors && self.assignors == [Assignor::CooperativeSticky] {
             true => &[Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky],
             false => &[],
+        }
+    }
+
+    /// Selects the range assignor, which gives a member the same partition numbers of each topic. The error names the
+    /// setting that rules it out.
+    #[doc(hidden)]
+    pub fn assign_by_range(&mut self) -> Result<(), &'static str> {
+        match (self.coordination, self.group_protocol) {
+            (Coordination::Bridge, _) => Err(
+                "a bridge assigns by cooperative-sticky, which separates them; stop all members to move the group, and \
+                 set troupe.coordination to zookeeper or kafka",
+            ),
+            (Coordination::Zookeeper, _)
+                if self.partition_assignment_strategy != AssignmentStrategy::Range =>
+            {
+                Err("roundrobin separates them; set partition.assignment.strategy=range on all members")
+            }
+            (Coordination::Kafka, GroupProtocol::Consumer) => {
+                let assignor = self.group_remote_assignor.get_or_insert_with(|| Assignor::Range.to_string());
+                let why = "only the range assignor keeps them together; remove group.remote.assignor";
+                if assignor == Assignor::Range.protocol_name() { Ok(()) } else { Err(why) }
+            }
+            (Coordination::Kafka, _) => {
+                // with the whole fallback, a group that does not offer range yet accepts the member
+                if let fallback @ [_, ..] = self.fallback_assignors() {
+                    self.assignors = fallback.to_vec();
+                }
+                let why = "only the range assignor keeps them together; remove partition.assignment.strategy, or \
+                           list range first";
+                if self.assignors.first() == Some(&Assignor::Range) { Ok(()) } else { Err(why) }
+            }
+            _ => Ok(()),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Follows the assignments of a group coordinator instead of computing the plan from znodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::{
     Effect, Generation, GroupSnapshot, Holding, Machine, Phase, Plan, Progress, Reason, SessionNumber,
@@ -25,6 +26,12 @@ impl Machine {
     #[doc(hidden)]
     pub fn for_grants(settings: Settings) -> Self {
         Self { has_owner_nodes: false, ..Self::new(settings) }
+    }
+
+    /// Places the granted partitions of `topics` by their number, so that equal numbers share a stream.
+    #[doc(hidden)]
+    pub fn co_partitioning(self, topics: BTreeSet<Arc<str>>) -> Self {
+        Self { co_partitioned: topics, ..self }
     }
 
     /// Adopts the stopped claims of a restarted driver without owner nodes. A grant of `session` resumes or releases
@@ -117,7 +124,9 @@ impl Machine {
         let placed = grant.partitions.iter().filter(exists).filter_map(|tp| {
             let streams = *member.topics.get(&tp.topic)?;
             let held = self.held.get(tp).and_then(|holding| Some(holding.thread()?.index()));
-            Some((tp, streams, held.filter(|index| *index < streams)))
+            let by_number =
+                self.co_partitioned.contains(&tp.topic).then(|| tp.partition.cast_unsigned() % streams);
+            Some((tp, streams, held.filter(|index| *index < streams).or(by_number)))
         });
         let mut placed: Vec<_> = placed.collect();
         placed.shared_sort_by_key(|(.., held)| held.is_none());

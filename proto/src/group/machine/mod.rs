@@ -23,6 +23,7 @@ mod revoking;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::sync::Arc;
 
 pub use granted::Grant;
 pub use messages::{
@@ -91,6 +92,8 @@ pub struct Machine {
     settings: Settings,
     /// Whether partitions are locked by owner nodes, and not by the grant alone.
     has_owner_nodes: bool,
+    /// The topics whose granted partitions get their stream by their number.
+    co_partitioned: BTreeSet<Arc<str>>,
     /// The session that holds our registration; `None` before registering and after leaving.
     session: Option<SessionNumber>,
     phase: Phase,
@@ -130,6 +133,7 @@ impl Machine {
         Self {
             settings,
             has_owner_nodes: true,
+            co_partitioned: BTreeSet::new(),
             session: None,
             phase: Phase::Idle,
             generation: Generation(0),
