@@ -97,7 +97,7 @@ impl fmt::Display for ConfigErrors {
 
 impl std::error::Error for ConfigErrors {}
 
-/// A warning about a property that has no effect, or that was given under another name.
+/// A warning about a property that has no effect or an unexpected one, or that was given under another name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PropertyNotice {
@@ -150,6 +150,14 @@ pub enum PropertyNotice {
         /// The variable's name.
         variable: String,
     },
+    /// A value that is applied, but gives another guarantee than in another client.
+    #[non_exhaustive]
+    Differs {
+        /// The key.
+        key: &'static str,
+        /// What differs, and how to get the other client's behaviour.
+        about: &'static str,
+    },
 }
 
 pub(super) const BACKSLASH: &str = r"a single backslash starts an escape, as in Java; to keep it, write \\";
@@ -170,6 +178,7 @@ impl PropertyNotice {
         match self {
             Self::NotValid { key } | Self::UnknownVariable { key, .. } => key,
             Self::NotActedOn { key, .. }
+            | Self::Differs { key, .. }
             | Self::Renamed { key, .. }
             | Self::Alias { key, .. }
             | Self::Backslash { key }
@@ -194,6 +203,7 @@ impl fmt::Display for PropertyNotice {
             Self::Overridden { key, by } => {
                 write!(f, "Property {key} is ignored: {by} is also set and takes precedence")
             }
+            Self::Differs { key, about } => write!(f, "Property {key} is applied differently: {about}"),
             Self::NotActedOn { key, about } => write!(f, "Property {key} is ignored: {about}"),
             Self::Renamed { key, successor } => {
                 write!(f, "Property {key} is not valid: {}", of_0_7(*successor))

@@ -126,7 +126,13 @@ fn a_backslash_that_librdkafka_would_keep_causes_a_warning() {
 fn a_frameworks_prefix_gets_the_name_to_write() {
     assert!(warnings("kafka.sasl.jaas.config=a")[0].ends_with("did you mean sasl.jaas.config?"));
     assert!(warnings("spring.kafka.consumer.group-id=a")[0].ends_with("did you mean group.id?"));
-    assert_eq!(warnings("client.dns.lookup=default"), ["Property client.dns.lookup is not valid"]);
+    assert_eq!(
+        warnings("client.dns.lookup=default"),
+        [
+            "Property client.dns.lookup is not valid: all addresses of a name are tried, and a bootstrap server is \
+             never replaced by its canonical name"
+        ]
+    );
 }
 
 fn decode(text: &str) -> Result<String, String> {

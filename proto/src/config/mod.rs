@@ -279,6 +279,11 @@ impl ConsumerConfigBuilder {
         }
         self.notices.extend(unused);
         let aliases: Vec<_> = self.coordinate().into_iter().chain(broker_list).collect();
+        self.apply_java_auto_commit();
+        if self.auto_commit_interval == Some(Duration::ZERO) && self.auto_commit_enable != Some(false) {
+            let about = "0 commits every 100 ms; to turn commits off as librdkafka does, set enable.auto.commit=false";
+            self.notices.push(PropertyNotice::Differs { key: "auto.commit.interval.ms", about });
+        }
         for interval in [
             &mut self.auto_commit_interval,
             &mut self.metadata_max_age,
@@ -288,7 +293,6 @@ impl ConsumerConfigBuilder {
         ] {
             *interval = interval.map(|given| if given.is_zero() { SHORT_INTERVAL } else { given });
         }
-        self.apply_java_auto_commit();
         // fetches do not grow past a limit that the user chose
         if self
             .fetch_message_max_bytes
@@ -306,7 +310,12 @@ impl ConsumerConfigBuilder {
         coordination::name_aliases(&mut problems, &aliases);
         if strict {
             let ignored = report.iter().filter(|notice| {
-                !matches!(notice, PropertyNotice::Alias { .. } | PropertyNotice::Backslash { .. })
+                !matches!(
+                    notice,
+                    PropertyNotice::Alias { .. }
+                        | PropertyNotice::Backslash { .. }
+                        | PropertyNotice::Differs { .. }
+                )
             });
             problems.extend(ignored.cloned().map(ConfigError::NoEffect));
         }

@@ -100,11 +100,14 @@ pub(super) fn advice(key: &str) -> Option<String> {
             "the line may be part of a secret; join it to the line before it, or remove it".to_owned(),
         );
     }
-    lookup(NEVER_ACTED_ON, key).map(str::to_owned).or_else(|| advice_for_member(key)).or_else(|| {
-        let meant = nearest(key, keys()).or_else(|| nearest(&unprefixed(key), keys()));
-        let meant = meant.or_else(|| nearest(key, APPLIED.iter().map(|(key, ..)| *key)));
-        meant.filter(|meant| *meant != key).map(|meant| format!("did you mean {meant}?"))
-    })
+    let reason = || ignored().find(|(ignored, _)| *ignored == key).map(|(_, why)| why);
+    lookup(NEVER_ACTED_ON, key).or_else(reason).map(str::to_owned).or_else(|| advice_for_member(key)).or_else(
+        || {
+            let meant = nearest(key, keys()).or_else(|| nearest(&unprefixed(key), keys()));
+            let meant = meant.or_else(|| nearest(key, APPLIED.iter().map(|(key, ..)| *key)));
+            meant.filter(|meant| *meant != key).map(|meant| format!("did you mean {meant}?"))
+        },
+    )
 }
 
 /// The classification of a key under ZooKeeper coordination.

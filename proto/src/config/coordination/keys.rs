@@ -59,13 +59,49 @@ pub const DEFAULTS: &[(&str, &str)] = &[
 /// The keys of the Java consumer and librdkafka that Kafka coordination ignores, grouped by the reason.
 const IGNORED: &[(&str, &str)] = &[
     ("key.deserializer value.deserializer", "set a decoder on the subscription"),
-    ("max.poll.records", "set the batch size on the handler"),
-    ("interceptor.classes", "Java interceptors are not supported"),
+    ("max.poll.records consume.callback.max.messages", "set the batch size on the handler"),
+    (
+        "interceptor.classes plugin.library.paths",
+        "no interceptor runs, so handlers get the records as they are stored; decrypt or filter them in a decoder",
+    ),
+    ("topic.blacklist", "a topic filter also reads these topics; leave them out of its pattern"),
+    (
+        "offset.store.method offset.store.path offset.store.sync.interval.ms",
+        "offsets are never kept in files, so auto.offset.reset applies unless the group has committed some",
+    ),
+    (
+        "internal.leave.group.on.close",
+        "a member leaves its group at shutdown, unless it has a group.instance.id",
+    ),
+    (
+        "internal.throw.on.fetch.stable.offset.unsupported",
+        "a member also reads its offsets from brokers before 2.5, which do not wait for open transactions",
+    ),
+    (
+        "share.acknowledgement.mode share.acquire.mode group.protocol.type",
+        "Troupe joins only consumer groups, in which a partition has one reader and one offset",
+    ),
+    (
+        "metadata.cluster.check.enable",
+        "a member always refuses the brokers of another cluster; a Producer makes no such check",
+    ),
+    (
+        "client.dns.lookup",
+        "all addresses of a name are tried, and a bootstrap server is never replaced by its canonical name",
+    ),
+    (
+        "metadata.recovery.strategy metadata.recovery.rebootstrap.trigger.ms",
+        "bootstrap.servers is always tried again when the known brokers fail",
+    ),
+    (
+        "receive.message.max.bytes",
+        "responses may be larger; troupe.queued.max.bytes bounds the fetched records",
+    ),
     ("allow.auto.create.topics", "a subscription never creates a topic"),
-    ("enable.partition.eof", "handlers receive only records"),
+    ("enable.partition.eof", "no event marks the end of a partition; use partition_caught_up or run_to_end"),
     ("debug log_level log.connection.close", "Troupe logs through the `tracing` crate"),
     ("topic.metadata.refresh.interval.ms", "use metadata.max.age.ms"),
-    ("queued.min.messages queued.max.messages.kbytes", "use troupe.queued.max.bytes"),
+    ("queued.min.messages queued.max.messages.kbytes fetch.queue.backoff.ms", "use troupe.queued.max.bytes"),
     ("default.api.timeout.ms", "use offsets.channel.socket.timeout.ms and offsets.commit.max.retries"),
     (
         "receive.buffer.bytes send.buffer.bytes socket.send.buffer.bytes",
@@ -77,9 +113,9 @@ const IGNORED: &[(&str, &str)] = &[
     ),
     ("socket.connection.setup.timeout.ms socket.connection.setup.timeout.max.ms", "use request.timeout.ms"),
     (
-        "client.dns.lookup connections.max.idle.ms socket.keepalive.enable api.version.request \
+        "connections.max.idle.ms socket.keepalive.enable api.version.request \
          broker.address.family broker.version.fallback api.version.fallback.ms socket.nagle.disable \
-         metadata.recovery.strategy metadata.recovery.rebootstrap.trigger.ms",
+         coordinator.query.interval.ms",
         "this part of connection handling is not configurable",
     ),
     (

@@ -227,3 +227,33 @@ fn values_that_java_or_librdkafka_allow_are_accepted() {
     }
     assert_eq!(config(KAFKA, "auto.commit.interval.ms=1").auto_commit_interval, ms(1));
 }
+
+/// The file lists the consumer keys of the Java client and librdkafka, without security and callbacks.
+#[test]
+fn every_key_of_other_consumers_is_applied_or_explained() {
+    for key in include_str!("peer_keys.txt").split_whitespace() {
+        let note = check_file(&format!("{key}=77\n{KAFKA}")).remove(0).note;
+        assert!(!note.contains("not a property") && !note.contains("did you mean"), "{key}: {note}");
+    }
+}
+
+#[test]
+fn a_key_that_would_change_a_guarantee_gets_a_warning_that_says_what_differs() {
+    for (line, difference) in [
+        ("transactional.id=t", "output can repeat"),
+        ("partitioner.class=ByRegion", "keys may move"),
+        ("retries=0", "without a limit"),
+        ("acks=0", "all in-sync replicas"),
+        ("topic.blacklist=audit", "also reads these topics"),
+        ("offset.store.method=file", "auto.offset.reset applies"),
+        ("interceptor.classes=Decrypt", "as they are stored"),
+        ("auto.commit.interval.ms=0", "enable.auto.commit=false"),
+    ] {
+        for coordination in [KAFKA, ZOOKEEPER, BRIDGE] {
+            let report = read(coordination, line).unwrap().report;
+            assert!(report.len() == 1 && report[0].to_string().contains(difference), "{line}: {report:?}");
+        }
+    }
+    let strict = ConsumerConfig::builder().group_id("g").properties(KAFKA).strict();
+    assert!(strict.auto_commit_interval(Duration::ZERO).build().is_ok());
+}

@@ -18,7 +18,7 @@ use crate::secrets::{HIDDEN, is_secret, without_credentials};
 pub enum Treatment {
     /// Applied. In a group that uses ZooKeeper, it behaves as in the old consumer.
     ActedOn,
-    /// Applied, with behaviour that differs from the old consumer's.
+    /// Applied, with behaviour that differs from the old consumer's or another client's.
     ActedOnDifferently,
     /// Applied by Troupe, but unknown to the old consumer.
     New,
@@ -157,6 +157,7 @@ fn property(
 ) -> (Treatment, String) {
     let unless_refused = match parsed.report.iter().find(|notice| notice.key() == key) {
         Some(PropertyNotice::NotActedOn { about, .. }) => (Treatment::NotNeeded, (*about).to_owned()),
+        Some(PropertyNotice::Differs { about, .. }) => (Treatment::ActedOnDifferently, (*about).to_owned()),
         Some(PropertyNotice::Overridden { by, .. }) => {
             (Treatment::Overridden, format!("{by} in line {} takes precedence", lines[by]))
         }

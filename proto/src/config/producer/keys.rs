@@ -2,7 +2,7 @@
 
 use super::values;
 use crate::config::ConsumerConfigBuilder;
-use crate::config::coordination::keys::{ALIASES, ignored, lookup};
+use crate::config::coordination::keys::{ALIASES, lookup};
 use crate::config::property::{Known, RENAMED};
 
 pub const DELIVERY_TIMEOUT: &str = "delivery.timeout.ms";
@@ -140,7 +140,7 @@ pub const ANSWERS: &[Answer] = &[
     ),
     warn(
         "metadata.max.age.ms metadata.max.idle.ms topic.metadata.refresh.interval.ms \
-         topic.metadata.refresh.sparse topic.metadata.propagation.max.ms topic.blacklist",
+         topic.metadata.refresh.sparse topic.metadata.propagation.max.ms",
         "",
         "a producer refreshes the metadata of its topics at a fixed interval, and after errors",
     ),
@@ -150,6 +150,7 @@ pub const ANSWERS: &[Answer] = &[
         "",
         "use retry.backoff.ms",
     ),
+    warn("topic.blacklist", "", "a producer also writes to these topics; deny that with an ACL"),
     warn("api.version.request.timeout.ms bootstrap.resolve.timeout.ms", "", "use request.timeout.ms"),
     warn("socket.receive.buffer.bytes", "", "the operating system sizes socket buffers"),
     warn(
@@ -167,7 +168,31 @@ pub const ANSWERS: &[Answer] = &[
 /// The keys of other consumers that a member does not apply.
 const OF_CONSUMERS: &str = "key.deserializer value.deserializer max.poll.records enable.partition.eof \
     queued.min.messages queued.max.messages.kbytes default.api.timeout.ms fetch.error.backoff.ms \
-    fetch.queue.backoff.ms coordinator.query.interval.ms group.protocol.type";
+    fetch.queue.backoff.ms coordinator.query.interval.ms group.protocol.type consume.callback.max.messages \
+    offset.store.method offset.store.path offset.store.sync.interval.ms internal.leave.group.on.close \
+    internal.throw.on.fetch.stable.offset.unsupported share.acknowledgement.mode share.acquire.mode";
+
+/// How a member's output differs from what these keys of a producer promise.
+const FOR_OUTPUT: &[(&str, &str)] = &[
+    (
+        "transactional.id transaction.two.phase.commit.enable",
+        "it starts no transactions, so output can repeat; set troupe.exactly.once and troupe.transactional.id.prefix",
+    ),
+    (
+        "partitioner.class partitioner.ignore.keys",
+        "a member's output and ask_key hash each key as the property partitioner says, so keys may move",
+    ),
+    ("acks request.required.acks", "a member's output always waits for all in-sync replicas"),
+    (
+        "enable.idempotence max.in.flight.requests.per.connection max.in.flight queuing.strategy",
+        "a member's output is idempotent, so that retries keep its order, whenever the brokers support it",
+    ),
+    (
+        "retries message.send.max.retries delivery.timeout.ms message.timeout.ms",
+        "a member retries emitted records without a limit, and sent ones for two minutes",
+    ),
+    ("enable.gapless.guarantee", "later output can be stored while a rejected record holds up its input"),
+];
 
 fn answer(key: &str) -> Option<&'static Answer> {
     ANSWERS.iter().find(|answer| answer.keys.split_whitespace().any(|it| it == key))
@@ -193,12 +218,14 @@ pub fn is_for_member(key: &str, has_group: bool) -> bool {
 
 /// Tells a member about a key that only a producer knows.
 pub fn advice_for_member(key: &str) -> Option<String> {
+    if let Some((_, how)) = FOR_OUTPUT.iter().find(|(keys, _)| keys.split_whitespace().any(|it| it == key)) {
+        return Some((*how).to_owned());
+    }
     match APPLIED.iter().find(|(applied, ..)| *applied == key) {
         Some((_, property, _)) if is_common(property) => {
             Some(format!("only a Producer applies it; for a member's output, use {property}"))
         }
         Some(_) => Some("only a Producer applies it".to_owned()),
-        None if ignored().any(|(ignored, _)| ignored == key) => None,
         None => answer(key).map(|_| "a member has no such setting".to_owned()),
     }
 }
