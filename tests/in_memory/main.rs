@@ -37,6 +37,7 @@ mod platform;
 mod producer;
 mod producing;
 mod pulling;
+mod rdkafka;
 mod recreated_topics;
 mod replying;
 mod restarts;
