@@ -5,6 +5,7 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use kafka_troupe::ConsumerConfig;
+use kafka_troupe::actors::ReadOptions;
 use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::admin::{KafkaAdmin, ZooKeeperAdmin};
 use kafka_troupe::proto::config::{self, Parsed, SecurityConfig, ServerAddress};
@@ -17,7 +18,9 @@ pub const CHROOT_HINT: &str = "If Kafka uses a chroot, add it: --zookeeper host:
                                ZooKeeper, add --bootstrap-server.";
 
 /// The consumer properties that matter to a command that does not consume.
-const CONNECTION_KEYS: [&str; 5] = [
+const CONNECTION_KEYS: [&str; 7] = [
+    "check.crcs",
+    "troupe.decompressed.batch.max.bytes",
     "bootstrap.servers",
     "client.id",
     "socket.timeout.ms",
@@ -51,6 +54,8 @@ pub struct Settings {
     /// Shared by all broker connections. By default, `client.id` is `troupe` and `socket.timeout.ms` is 10 s.
     connect: ConnectOptions,
     security: SecurityConfig,
+    /// Each command chooses its own isolation level.
+    read: ReadOptions,
     /// `zookeeper.connection.timeout.ms`, or else the session timeout. Default: 6 s.
     zookeeper_timeout: Duration,
 }
@@ -99,9 +104,9 @@ impl Servers {
 
     /// Connects to `--bootstrap-server`, or else to the brokers registered in ZooKeeper.
     pub async fn kafka(&self) -> Result<KafkaAdmin, Failure> {
-        let options = &self.settings()?.connect;
+        let Settings { connect, read, .. } = self.settings()?;
         if let Some(servers) = self.bootstrap()? {
-            return Ok(KafkaAdmin::connect(servers, options.clone()).await?);
+            return Ok(KafkaAdmin::connect(servers, connect.clone()).await?.with_read_options(*read));
         }
         self.require_one()?;
         self.with_zookeeper(async |zookeeper| self.kafka_beside(zookeeper).await).await
@@ -118,13 +123,13 @@ impl Servers {
         zookeeper: &ZooKeeperAdmin,
         warn: impl FnMut(String),
     ) -> Result<KafkaAdmin, Failure> {
-        let Settings { connect, security, .. } = self.settings()?;
+        let Settings { connect, security, read, .. } = self.settings()?;
         if let Some(servers) = self.bootstrap()? {
-            return Ok(KafkaAdmin::connect(servers, connect.clone()).await?);
+            return Ok(KafkaAdmin::connect(servers, connect.clone()).await?.with_read_options(*read));
         }
         let (brokers, warnings) = zookeeper.brokers(security.protocol()).await?;
         warnings.into_iter().for_each(warn);
-        Ok(KafkaAdmin::from_brokers(brokers, connect.clone()).verified().await?)
+        Ok(KafkaAdmin::from_brokers(brokers, connect.clone()).verified().await?.with_read_options(*read))
     }
 
     /// Parses `--zookeeper`, which is required.
@@ -183,6 +188,7 @@ impl From<&ConsumerConfig> for Settings {
     fn from(config: &ConsumerConfig) -> Self {
         Self {
             connect: config.into(),
+            read: config.into(),
             security: config.security.clone(),
             zookeeper_timeout: config.zookeeper_connection_timeout,
         }

@@ -242,3 +242,20 @@ fn a_reset_with_export_names_the_row_that_it_cannot_apply() {
     let line = "groups reset --zookeeper ZK --group files-total --export --from-file FILE";
     assert_ends(&run(line, "files-total,0,5\nTotal,0,5"), 1, "Total-0");
 }
+
+#[test]
+fn a_command_that_reads_records_obeys_the_limit_that_its_error_names() {
+    let (cluster, name) = (on_4_1_1(), "limited-letters");
+    cluster.create_topic(name, 1, 1).unwrap();
+    actix::System::new().block_on(async {
+        let config = kafka_troupe::ProducerConfig::builder().bootstrap_servers(&*cluster.bootstrap());
+        let producer = kafka_troupe::Producer::start(config.compression_type("gzip")).await.unwrap();
+        producer.send(kafka_troupe::Outgoing::to(name).value("x".repeat(100_000))).await.unwrap();
+    });
+    for (limit, is_refused) in [(1_000, true), (200_000, false)] {
+        let file = write_file(cluster, name, &format!("troupe.decompressed.batch.max.bytes={limit}"));
+        let flags = format!("--bootstrap-server {} --command-config {file}", cluster.bootstrap());
+        let ended = troupe_line(&format!("dead-letters list {flags} --topic {name}"));
+        assert_eq!(ended.errors.contains("raise troupe.decompressed"), is_refused, "{ended:?}");
+    }
+}

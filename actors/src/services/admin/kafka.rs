@@ -187,6 +187,12 @@ impl KafkaAdmin {
         Self { read_committed, ..self }
     }
 
+    /// Sets how this client's readers check and decompress records, for the `troupe` program.
+    #[doc(hidden)]
+    pub fn with_read_options(self, read: ReadOptions) -> Self {
+        Self { read: ReadOptions { read_committed: self.read_committed, ..read }, ..self }
+    }
+
     /// The brokers in the latest metadata, followed by the remaining bootstrap brokers.
     pub fn brokers(&self) -> Vec<BrokerAddress> {
         let mut all = self.client.cluster.brokers().concat();
