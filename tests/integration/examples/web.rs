@@ -47,3 +47,17 @@ fn web_serves_its_own_route_health_metrics_and_the_dashboard_and_leaves_its_grou
     let committed = cluster().zookeeper_offsets("web", "clicks").unwrap();
     assert!(committed.values().sum::<i64>() >= 1_000, "{committed:?}");
 }
+
+#[test]
+fn web_stays_live_while_no_server_responds_to_its_start() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let zookeeper = silent.local_addr().unwrap().to_string();
+    let mut example = Example::start("web", &[("PORT", "0"), ("ZOOKEEPER", &zookeeper)]);
+    let address = example.wait_for_line("its address", |line| line.starts_with("http://"));
+    let server = address.trim_start_matches("http://").trim_end_matches("/troupe/");
+    // the first connect fails after 6 s
+    std::thread::sleep(std::time::Duration::from_secs(9));
+    assert!(get(server, "/troupe/livez").starts_with("HTTP/1.1 200 "));
+    assert!(get(server, "/troupe/readyz").starts_with("HTTP/1.1 503 "));
+    example.terminate();
+}

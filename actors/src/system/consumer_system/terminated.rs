@@ -40,7 +40,7 @@ impl ConsumerHandle {
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
         let mut signals = Signals::termination()?;
         let ended = async {
-            match self.joined().await {
+            match self.joined_eventually().await {
                 Err(error) if self.start_error().is_some() => Err(io::Error::other(error)),
                 _ => Ok(self.life.over().await),
             }
