@@ -160,7 +160,8 @@ impl TestCluster {
         let mut options = ConnectOptions::new("admin", Duration::from_secs(30));
         options.transport = Transport::Memory { brokers: self.brokers().clone(), client: "admin".into() };
         let servers = vec![ServerAddress::new("broker-0", 9092)];
-        KafkaAdmin::connect(servers, options).await.expect("broker 0 must be running")
+        let admin = KafkaAdmin::connect(servers, options).await.expect("broker 0 must be running");
+        admin.with_read_committed(self.value_of("isolation.level") == Some("read_committed"))
     }
 
     /// Appends a record to a topic and returns its partition and offset.
@@ -190,7 +191,11 @@ impl TestCluster {
         match &record.key {
             Some(key) => {
                 let count = NonZeroU32::new(partitions as u32).unwrap_or(NonZeroU32::MIN);
-                Partitioner::Murmur2.partition_of(key, count) as usize
+                let partitioner = match self.value_of("partitioner") {
+                    Some("consistent_random" | "consistent") => Partitioner::Crc32,
+                    _ => Partitioner::Murmur2,
+                };
+                partitioner.partition_of(key, count) as usize
             }
             None => self.servers.turn.fetch_add(1, Relaxed) % partitions,
         }
@@ -284,6 +289,10 @@ impl TestCluster {
     /// Returns the underlying brokers, for direct control of connections, logs and stored offsets.
     pub fn brokers(&self) -> &MemoryBrokers {
         &self.servers.brokers
+    }
+
+    fn value_of(&self, property: &str) -> Option<&str> {
+        self.properties.iter().rfind(|(key, _)| key == property).map(|(_, value)| value.trim())
     }
 
     pub(super) fn has_zookeeper(&self) -> bool {

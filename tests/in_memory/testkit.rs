@@ -331,3 +331,11 @@ fn the_records_of_a_topic_can_be_inspected() {
         assert_eq!((records[1].key.as_deref(), &records[1].value), (Some(&b"k"[..]), &None));
     });
 }
+
+#[test]
+fn a_produced_key_follows_the_partitioner_of_the_cluster() {
+    testkit::run(async {
+        let cluster = TestCluster::new().property("partitioner", "consistent_random").topic("orders", 1000);
+        assert_eq!(cluster.produce("orders", TestRecord::value("").key("123456789")), (262, 0));
+    });
+}
