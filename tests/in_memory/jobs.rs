@@ -179,6 +179,9 @@ fn a_missing_topic_or_a_shutdown_is_no_success() {
     everywhere(async |cluster| {
         let member = start(cluster, &[], Subscription::topic("order").handle(recording().1)).await;
         assert_eq!(run_job(&member).await, Err(CatchUpError::Missing("topic order".to_owned())));
+        let member =
+            start(cluster, &[], Subscription::topics(["orders", "order"]).handle(recording().1)).await;
+        assert_eq!(run_job(&member).await, Err(CatchUpError::Missing("topic order".to_owned())));
         backlog(cluster, 30);
         let member = spawn(cluster, "b", &Script::always(Action::Sleep(secs(1)))).await;
         let stop = async {

@@ -113,7 +113,7 @@ fn stage_of(parts: &Parts, topic: &str) -> usize {
 
 fn missing(parts: &Parts, topic: &str, count: i32) -> Option<String> {
     // a filter may match a topic that an ACL hides
-    let is_named = parts.streams.get(Some(topic), 0).is_some();
+    let is_named = parts.streams.named().any(|(name, _)| *name == *topic);
     match parts.selection.partitions.get(topic).and_then(BTreeSet::last) {
         _ if parts.config.allow_missing_topics => None,
         _ if count == 0 => is_named.then(|| format!("topic {topic}")),
