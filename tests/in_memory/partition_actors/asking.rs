@@ -173,3 +173,23 @@ fn an_answer_that_has_caught_up_with_the_leader_covers_every_acknowledged_write(
         assert_mentions(&error.to_string(), &["orders-0", "the end of the log is unknown"]);
     });
 }
+
+#[test]
+fn catching_up_with_the_leader_covers_a_write_behind_an_open_transaction() {
+    run_on(
+        || TestCluster::without_zookeeper(1).property("isolation.level", "read_committed"),
+        async |cluster| {
+            let member = counting(cluster, &Store::default()).await;
+            groupless::transact(cluster, "k", "aborted");
+            produce(cluster, &["acknowledged"]);
+            let abort = async {
+                sleep(secs(3)).await;
+                cluster.brokers().append_marker(&orders(0), false);
+            };
+            assert_eq!(
+                tokio::join!(ask(&member, 0).caught_up_with_leader().send(Count), abort).0,
+                Ok((0, 1))
+            );
+        },
+    );
+}

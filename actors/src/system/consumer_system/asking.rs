@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::added::ListAdded;
 use super::{ConsumerHandle, ConsumerSystem};
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
+use crate::services::admin::KafkaAdmin;
 
 /// How often a waiting question looks for changes that its partition's actor does not announce.
 const RECHECK: Duration = Duration::from_millis(20);
@@ -152,7 +153,7 @@ impl<A> Ask<A> {
 
     /// Requests the end of the log from the partition's leader, and waits until the actor has handled all records before
     /// it. The answer then covers every write that was acknowledged with `acks=all` before the question. Under
-    /// `read_committed`, the log ends at its first open transaction.
+    /// `read_committed`, the wait includes the transactions that are open.
     pub fn caught_up_with_leader(mut self) -> Self {
         (self.caught_up, self.asks_leader) = (true, true);
         self
@@ -284,7 +285,8 @@ impl Handler<LogEnd> for ConsumerSystem {
     type Result = ResponseFuture<Result<i64, String>>;
 
     fn handle(&mut self, LogEnd(partition, deadline): LogEnd, _: &mut Self::Context) -> Self::Result {
-        let admin = self.parts.admin_for(&partition.topic).with_timeout(deadline - Instant::now());
+        // acknowledged writes can lie beyond the last stable offset
+        let admin = KafkaAdmin::with(self.parts.client()).with_timeout(deadline - Instant::now());
         Box::pin(async move {
             let found = admin.log_offsets(std::slice::from_ref(&partition), LATEST).await.remove(&partition);
             found.transpose()?.flatten().ok_or_else(|| "the leader returned no offset".to_owned())
