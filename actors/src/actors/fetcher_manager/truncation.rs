@@ -5,19 +5,16 @@
 //! an epoch, or before Kafka 2.4, a truncation is noticed only while the position is beyond the log end.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::Disposition;
-use kafka_troupe_proto::kafka::offset_for_leader_epoch::{
-    EpochEnd, EpochPartition, EpochTopic, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-};
+use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
 
 use super::placements::{Doubt, InDoubt};
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::Acl;
-use crate::clients::brokers::log_ends::{LeaderConnection, by_partition};
+use crate::clients::brokers::log_ends::LeaderConnection;
 use crate::data::registry::{NO_EPOCH, OwnedPartition};
 
 pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
@@ -60,21 +57,11 @@ async fn ask(
     leader: &mut LeaderConnection,
     epochs: impl Iterator<Item = (&InDoubt, i32)>,
 ) -> Result<EpochEnds, ConnectionError> {
-    let mut topics: OrderedMap<Arc<str>, Vec<EpochPartition>> = OrderedMap::new();
-    for (InDoubt { partition, epoch, .. }, leader_epoch) in epochs {
-        let TopicPartition { topic, partition } = &partition.topic_partition;
-        let asked = EpochPartition {
-            partition: *partition,
-            current_leader_epoch: epoch.unwrap_or(NO_EPOCH),
-            leader_epoch,
-        };
-        topics.entry(Arc::clone(topic)).or_default().push(asked);
-    }
-    if topics.is_empty() || leader.connection.version_of::<OffsetForLeaderEpochRequest>().is_err() {
-        return Ok(EpochEnds::new());
-    }
-    let topics = topics.into_iter().map(|(topic, partitions)| EpochTopic { topic, partitions });
-    Ok(ends_of(leader.connection.call(&OffsetForLeaderEpochRequest { topics: topics.collect() }).await?))
+    let asked = epochs.map(|(it, leader_epoch)| {
+        let (key, current_leader_epoch) = (&it.partition.topic_partition, it.epoch.unwrap_or(NO_EPOCH));
+        (key.clone(), EpochPartition { partition: key.partition, current_leader_epoch, leader_epoch })
+    });
+    leader.epoch_ends(&asked.collect::<Vec<_>>()).await
 }
 
 /// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
@@ -106,10 +93,6 @@ pub(super) fn is_new_leader(partition: &OwnedPartition, epoch: Option<i32>) -> b
     partition.log.last_epoch() != NO_EPOCH && epoch.is_some_and(|epoch| epoch > partition.log.leader_epoch())
 }
 
-fn ends_of(response: OffsetForLeaderEpochResponse) -> EpochEnds {
-    by_partition(response.topics.into_iter().map(|it| (it.topic, it.partitions)), |end| end.partition)
-}
-
 /// Compares a partition's position with the end offset of its last fetched epoch.
 pub(super) fn judge(partition: &OwnedPartition, end: Option<&EpochEnd>) -> Verdict {
     let Some(end) = end else { return Verdict::Good };
@@ -132,8 +115,11 @@ pub(super) fn judge(partition: &OwnedPartition, end: Option<&EpochEnd>) -> Verdi
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use kafka_troupe_proto::kafka::error_code::ErrorCode;
     use kafka_troupe_proto::kafka::frame::Response as _;
+    use kafka_troupe_proto::kafka::offset_for_leader_epoch::OffsetForLeaderEpochResponse;
 
     use super::*;
     use crate::actors::broker_fetcher::test_claims::claim;
@@ -146,7 +132,7 @@ mod tests {
         body.extend(NO_EPOCH.to_be_bytes());
         body.extend(end.unwrap_or(-1).to_be_bytes());
         let response = OffsetForLeaderEpochResponse::decode(3, body.into()).expect("an answer");
-        ends_of(response).into_values().next().expect("one partition")
+        response.topics.into_iter().flat_map(|it| it.partitions).next().expect("one partition")
     }
 
     /// The last record had epoch 5. The leader of `epoch` responds with or without an end offset.
