@@ -18,12 +18,13 @@ pub const CHROOT_HINT: &str = "If Kafka uses a chroot, add it: --zookeeper host:
                                ZooKeeper, add --bootstrap-server.";
 
 /// The consumer properties that matter to a command that does not consume.
-const CONNECTION_KEYS: [&str; 7] = [
+const CONNECTION_KEYS: [&str; 8] = [
     "check.crcs",
     "troupe.decompressed.batch.max.bytes",
     "bootstrap.servers",
     "client.id",
     "socket.timeout.ms",
+    "refresh.leader.backoff.ms",
     "zookeeper.connection.timeout.ms",
     "zookeeper.session.timeout.ms",
 ];

@@ -27,6 +27,8 @@ pub struct ConnectOptions {
     pub socket_timeout: Duration,
     /// The value of the property, which some senders replace in `socket_timeout`.
     pub(super) configured_timeout: Duration,
+    /// `retry.backoff.ms`: the pause between the admin's attempts.
+    pub(crate) backoff: Duration,
     /// How brokers are reached; TCP by default.
     pub transport: Transport,
     /// Brokers that are known not to support ApiVersions.
@@ -49,7 +51,8 @@ pub struct ConnectOptions {
 /// Every broker connection of a consumer takes its settings from this conversion.
 impl From<&ConsumerConfig> for ConnectOptions {
     fn from(config: &ConsumerConfig) -> Self {
-        Self::new(&config.client_id, config.socket_timeout).with_security(&config.security)
+        let options = Self::new(&config.client_id, config.socket_timeout).with_security(&config.security);
+        Self { backoff: config.refresh_leader_backoff, ..options }
     }
 }
 
@@ -60,6 +63,7 @@ impl ConnectOptions {
             client_id: client_id.into(),
             socket_timeout,
             configured_timeout: socket_timeout,
+            backoff: Duration::from_millis(100),
             transport: Transport::default(),
             old_brokers: OldBrokers::default(),
             served_by: Arc::default(),

@@ -20,9 +20,6 @@ use crate::clients::brokers::{
 use crate::data::record::ReadOptions;
 use crate::services::topic_metadata::{KnownTopic, Picture};
 
-/// The pause between attempts: the default of Kafka's `retry.backoff.ms`.
-pub(super) const BACKOFF: Duration = Duration::from_millis(100);
-
 /// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
 ///
 /// Clones share their connections. Each call retries transient errors (a leader or coordinator that moves, loads or
@@ -127,7 +124,11 @@ impl KafkaAdmin {
         let invalid = |why: String| AdminError::Refused { what: "configuration".to_owned(), why };
         // the group's name is only the default of `client.id` here
         let config = config.group_id("troupe-admin").build().map_err(|errors| invalid(errors.to_string()))?;
-        config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
+        config
+            .unreported()
+            .iter()
+            .filter(|notice| notice.key() != "group.id")
+            .for_each(|notice| tracing::warn!("{notice}"));
         if config.bootstrap_servers.is_empty() {
             return Err(invalid("set bootstrap.servers: this client does not use ZooKeeper".to_owned()));
         }
@@ -203,7 +204,7 @@ impl KafkaAdmin {
 
     /// Pauses after a failed attempt. The retry begins at the next broker, because the last one may be stale.
     pub(super) async fn back_off(&self) {
-        sleep(BACKOFF).await;
+        sleep(self.client.options.backoff).await;
         self.client.rotate();
     }
 
@@ -239,7 +240,7 @@ impl KafkaAdmin {
             if !picture.topics.is_empty() || Instant::now() >= until {
                 return Ok(picture);
             }
-            sleep(BACKOFF).await;
+            sleep(self.client.options.backoff).await;
         }
     }
 
@@ -324,7 +325,7 @@ impl KafkaAdmin {
                 AttemptError::Active => return Err(AdminError::Active { group, members: Vec::new() }),
                 AttemptError::NoSuchGroup => return Err(AdminError::NoSuchGroup { group }),
             }
-            if Instant::now() + BACKOFF >= deadline {
+            if Instant::now() + self.client.options.backoff >= deadline {
                 return Err(AdminError::TimedOut { what, limit, why: last });
             }
             self.back_off().await;

@@ -10,7 +10,6 @@ use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::{Compression, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
-use super::kafka::BACKOFF;
 use super::{AdminError, KafkaAdmin};
 use crate::base::supervise::Slot;
 use crate::base::tasks;
@@ -89,7 +88,11 @@ impl KafkaAdmin {
     pub fn output(&self) -> Output {
         let buffer = Buffer::new(Slot::default(), Limits::AWAITED);
         let collector = Collector::new(buffer.writer().clone(), Duration::ZERO, 0);
-        let setup = WriterSetup::of(&buffer, self.client.clone(), Settings::new(Compression::Gzip, BACKOFF));
+        let setup = WriterSetup::of(
+            &buffer,
+            self.client.clone(),
+            Settings::new(Compression::Gzip, self.client.options.backoff),
+        );
         setup.with(Arc::clone(&collector) as _).start(&actix::Arbiter::current(), None);
         let output = Output::new(collector, buffer, usize::MAX, false);
         output.set_running(true);
@@ -105,7 +108,7 @@ impl KafkaAdmin {
                 // an error is the result unless a retry replaces it
                 reported.insert(key, outcome.map_err(|(why, _)| why));
             }
-            if open.is_empty() || self.once || Instant::now() + BACKOFF >= deadline {
+            if open.is_empty() || self.once || Instant::now() + self.client.options.backoff >= deadline {
                 return reported;
             }
             self.back_off().await;

@@ -1,9 +1,10 @@
 //! Calls of `KafkaAdmin` with lost responses, and with brokers that are stale or silent.
 
 use kafka_troupe_actors::admin::KafkaAdmin;
+use kafka_troupe_actors::broker_connection::ConnectOptions;
 use kafka_troupe_actors::testkit::Generation;
 use kafka_troupe_proto::LATEST;
-use kafka_troupe_proto::config::ServerAddress;
+use kafka_troupe_proto::config::{ConsumerConfig, ServerAddress};
 
 use super::*;
 
@@ -90,4 +91,21 @@ async fn a_group_call_replaces_an_idle_connection_that_has_gone_silent() {
             false => Fate::Respond,
         });
     }
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_retry_waits_for_the_configured_backoff() {
+    let (brokers, partition) = (brokers_with(1, "orders", 1), [key("orders", 0)]);
+    let config = ConsumerConfig::builder().bootstrap_servers("broker-0:9092").group_id("g");
+    let mut options = ConnectOptions::from(&config.property("retry.backoff.ms", "7000").build().unwrap());
+    options.transport = brokers.options().transport;
+    let admin = KafkaAdmin::connect(vec![ServerAddress::new("broker-0", 9092)], options).await.unwrap();
+    brokers.set_leader(&partition[0], None);
+    let began = Instant::now();
+    let elect = async {
+        sleep(Duration::from_secs(1)).await;
+        brokers.set_leader(&partition[0], Some(0));
+    };
+    assert!(tokio::join!(admin.log_offsets(&partition, LATEST), elect).0[&partition[0]].is_ok());
+    assert_eq!(began.elapsed().as_secs(), 7);
 }

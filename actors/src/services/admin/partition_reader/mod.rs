@@ -108,7 +108,8 @@ impl KafkaAdmin {
         let known = self.topics_including([topic]).await?.remove(topic).ok_or_else(missing)?;
         let partitions =
             known.partitions.iter().map(|it| (TopicPartition::new(topic, *it), StartAt::Earliest));
-        let options = PartitionReadOptions { until: ReadUntil::HighWatermark, ..Default::default() };
+        let backoff = self.client.options.backoff;
+        let options = PartitionReadOptions { until: ReadUntil::HighWatermark, backoff, ..Default::default() };
         Ok(self.read_partitions(partitions, options).await)
     }
 
