@@ -97,7 +97,7 @@ async fn assert_reads_both(cluster: &TestCluster, topics: [&str; 2], subscriptio
 #[test]
 fn a_list_of_topics_is_read() {
     follow(&[], async |cluster| {
-        assert_reads_both(cluster, ["a", "b"], || Subscription::topics(["a", "b"])).await
+        assert_reads_both(cluster, ["a", "b"], || Subscription::topics(["a", "b"])).await;
     });
 }
 
@@ -106,6 +106,47 @@ fn a_list_of_topics_is_read() {
 fn the_topics_of_a_pattern_are_read() {
     let matching = || Subscription::matching(TopicFilter::white_list("feed-.*").unwrap());
     follow(&[], async |cluster| assert_reads_both(cluster, ["feed-a", "feed-b"], matching).await);
+}
+
+/// `assign`
+#[test]
+fn a_member_without_a_group_continues_at_the_offset_that_the_application_has_stored() {
+    follow(&[("troupe.coordination", "none")], async |cluster| {
+        let store = backlog(cluster);
+        cluster.create_topic("orders", 2);
+        produce_to(cluster, 1, &["not assigned"]);
+        let assign = async || {
+            let next = store.all().last().map_or(0, |offset| offset.parse::<i64>().unwrap() + 1);
+            let builder =
+                builder(cluster, "a", &[]).partitions("orders", [0]).start_offsets([(orders(0), next)]);
+            builder.subscription(storing(topic(), &store)).start().await.unwrap()
+        };
+        let member = assign().await;
+        midway(&store).await;
+        member.shutdown().await;
+        assert!(store.count() < ALL);
+        assign().await.run_to_end().await.unwrap();
+        assert_eq!(store.all(), numbers());
+    });
+}
+
+/// `KafkaError::PartitionEOF`
+#[test]
+fn the_end_of_a_partition_is_reported_only_after_its_last_record() {
+    follow(&[], async |cluster| {
+        let store = backlog(cluster);
+        let member = start(cluster, &[], storing(topic(), &store)).await;
+        let stop = async {
+            midway(&store).await;
+            member.shutdown().await
+        };
+        assert!(tokio::join!(member.partition_caught_up("orders", 0), stop).0.is_err());
+        let successor = start(cluster, &[], storing(topic(), &store)).await;
+        successor.partition_caught_up("orders", 0).await.unwrap();
+        assert_eq!(store.all(), numbers());
+        successor.run_to_end().await.unwrap();
+        assert_eq!(group(cluster).committed("orders", 0), Some(ALL as i64));
+    });
 }
 
 /// `store_offset_from_message`
@@ -169,7 +210,7 @@ fn assert_commits_survive(commit: impl AsyncFn(&ConsumerHandle, &mut KafkaStream
 #[test]
 fn a_committed_record_is_not_repeated() {
     assert_commits_survive(async |member, _, record| {
-        _ = member.offsets().commit_record(record).await.unwrap()
+        _ = member.offsets().commit_record(record).await.unwrap();
     });
 }
 
