@@ -4,6 +4,7 @@
 //! - [`served`]: path prefixes, proxies, and servers and systems that stop.
 //! - [`rebalance`]: a member joins a group on a real cluster.
 //! - [`actions`]: an operator clears bad records on a real cluster, in the page and by the log's command.
+//! - [`tables`]: the page of a table, whose member has no group.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
 //!
 //! Screenshots are saved in `target/dashboard`.
@@ -14,4 +15,5 @@ mod fixture;
 mod rebalance;
 mod served;
 mod server;
+mod tables;
 mod walks;
