@@ -194,7 +194,7 @@ fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
     assert_eq!(unmet_pairs(&met), []);
 }
 
-/// If a change of timing loses a pair, `cargo sim --from 120000030000` prints the choices of further seeds.
+/// If a change of timing loses a pair, `cargo sim --from 120000040000` prints the choices of further seeds.
 #[test]
 fn fixed_combinations_pass_and_meet_every_supported_pair() {
     assert_all_pairs_meet([
@@ -203,6 +203,8 @@ fn fixed_combinations_pass_and_meet_every_supported_pair() {
         9164, 9166, 9268, 9286, 9310, 9371, 9408, 9412, 9444, 9466, 9469, 9474, 10028, 10431, 10743, 10840,
         11537, 11569, 11598, 20165, 20193, 20390, 20394, 20420, 20599, 20639, 20669, 20683, 20691, 20714,
         20752, 30049, 30212, 30278, 30470, 30691, 30782, 30843, 31429, 31599, 31686, 32137, 32295, 32859,
+        40044, 40134, 40270, 40330, 40389, 41009, 42007, 42101, 42299, 42434, 42607, 42718, 42988, 43002,
+        44150, 47991,
     ]);
 }
 
@@ -292,10 +294,12 @@ fn many_more_seeds_pass() {
 #[test]
 #[ignore = "long run"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + 30_000;
-    // one seed in about 70 allows reordering, which is too few to meet every other choice
-    let reorders = |seed: &u64| choices_of(COMBINATION_SEEDS + seed).contains(&Choice::Reordering);
-    assert_all_pairs_meet((first..).take(2_000).chain((first + 2_000..).filter(reorders).take(300)));
+    let first = troupe_audit::seed(1_000) + 40_000;
+    // these choices are too rare to meet every other one otherwise
+    let with = |choice| {
+        (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)
+    };
+    assert_all_pairs_meet((first..).take(2_000).chain(with(Choice::Reordering)).chain(with(Choice::Replies)));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
-use kafka_troupe_actors::consumer_system::Subscribed;
+use kafka_troupe_actors::consumer_system::{Builder, Subscribed};
 use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
 use kafka_troupe_proto::{FailurePolicy, Gather, InFlight, Outgoing, Then};
 use tokio::time::{Instant, sleep};
@@ -16,7 +16,8 @@ use super::journal::Excuse;
 use super::lookups::Prices;
 use super::standstill::Stall;
 use super::{
-    DEAD_LETTERS, INPUT, Id, LIMIT, MAX_MESSAGE_BYTES, OUTPUT, RECOVERY_TIMEOUT, RETRIES, Scene, summing,
+    DEAD_LETTERS, INPUT, Id, LIMIT, MAX_MESSAGE_BYTES, OUTPUT, PARTNER, RECOVERY_TIMEOUT, RETRIES, Scene,
+    summing,
 };
 use crate::worker::INJECTED_PANIC;
 
@@ -188,6 +189,9 @@ impl Application {
                 Then::DeadLetter(DEAD_LETTERS.into())
             });
         }
+        if self.scene.has(KeepRetrying) {
+            policy = policy.keep_retrying();
+        }
         if self.scene.has(Limit) {
             policy = policy.give_up_at_most(LIMIT.0, LIMIT.1);
         }
@@ -197,9 +201,23 @@ impl Application {
         })
     }
 
-    pub fn subscribe(self: Arc<Self>) -> Subscribed {
+    pub fn subscribe(self: Arc<Self>, builder: Builder) -> Builder {
+        if !self.scene.has(CoPartitioned) {
+            return builder.subscription(self.consume(Subscription::topic(INPUT)));
+        }
+        let builder = builder.co_partitioned([INPUT, PARTNER]);
+        if self.scene.has(PartitionActor) {
+            // the actors' database knows a partition only by its number
+            let partner = Subscription::topic(PARTNER).handle_async(async |_| HandlerResult::Ok(()));
+            builder.subscription(partner).subscription(self.consume(Subscription::topic(INPUT)))
+        } else {
+            builder.subscription(self.consume(Subscription::topics([INPUT, PARTNER])))
+        }
+    }
+
+    fn consume(self: Arc<Self>, topic: Subscription) -> Subscribed {
         let scene = Arc::clone(&self.scene);
-        let mut topic = self.policy().into_iter().fold(Subscription::topic(INPUT), Subscription::on_failure);
+        let mut topic = self.policy().into_iter().fold(topic, Subscription::on_failure);
         if scene.has(Timeouts) {
             topic = topic.timeout(TIMEOUT);
         }
@@ -218,6 +236,7 @@ impl Application {
         let app = move || Arc::clone(&self);
         match () {
             () if scene.has(Pull) => topic.pull(),
+            () if scene.has(Replies) => app().reply_from_tasks(topic),
             () if scene.has(PartitionActor) => topic
                 .flush_after(scene.chance.millis(300, 5_000))
                 .handle_partitions(async move |claim| summing::load(app(), claim).await),
@@ -231,6 +250,17 @@ impl Application {
             }
             () => topic.handle_async(async move |it| app().call(vec![it], false).await),
         }
+    }
+
+    fn reply_from_tasks(self: Arc<Self>, topic: Subscription) -> Subscribed {
+        let (subscribed, mut stream) = topic.pull_with_replies();
+        actix::spawn(async move {
+            while let Some((record, reply)) = stream.next().await {
+                let call = Arc::clone(&self).call(vec![record], false);
+                actix::spawn(async move { reply.send(call.await) });
+            }
+        });
+        subscribed
     }
 
     /// Pulls a stream to its end.

@@ -57,6 +57,12 @@ pub enum Choice {
     Job,
     /// Each call looks up a key in a table, whose topic is sometimes recreated.
     Lookups,
+    /// A stopped partition keeps retrying its record.
+    KeepRetrying,
+    /// A loop pulls the records, and a task replies to each.
+    Replies,
+    /// The input is co-partitioned with a second topic, which shares its streams unless each partition has an actor.
+    CoPartitioned,
 
     SlowCalls,
     HungCalls,
@@ -115,6 +121,8 @@ const DRAWN_LAST: &[Choice] = &[SeveralBatches, Reordering];
 const OF_OPERATORS: &[Choice] = &[Limit, Actions, Standstill];
 /// Features that are drawn after those, likewise.
 const OF_READERS: &[Choice] = &[NoGroup, Job, Lookups];
+/// Features that are drawn after those of readers, likewise.
+const OF_SUBSCRIPTIONS: &[Choice] = &[KeepRetrying, Replies, CoPartitioned];
 
 impl Choice {
     /// The choice without which this one cannot be made.
@@ -127,6 +135,7 @@ impl Choice {
             Reordering => Some(SeveralBatches),
             Timers => Some(Deferral),
             ExplicitAcks => Some(Pull),
+            KeepRetrying => Some(StopPartition),
             Aborts => Some(Transactions),
             _ => None,
         }
@@ -145,7 +154,11 @@ impl Choice {
             | (NoGroup, HandOvers)
             | (Seeks, Actions)
             | (Pull | NoPolicy | StopPartition | StopStream, Limit)
+            | (StreamActor | Batches | GatheredBatches | PartitionActor | Pull | Timeouts, Replies)
+            | (Replies, PanickingCalls)
             | (Pull | NoPolicy, SettledRejections) => true,
+            // the retry topic has fewer partitions than the input, which the member reports
+            (RetryTopics, CoPartitioned) => true,
             _ => self != other && [WAYS, POLICIES].iter().any(|it| it.contains(&self) && it.contains(&other)),
         }
     }
@@ -189,9 +202,19 @@ pub fn add_readers(chosen: &mut BTreeSet<Choice>, chance: &Chance) {
     }
 }
 
+/// Adds those features of subscriptions that go with the choices.
+pub fn add_subscriptions(chosen: &mut BTreeSet<Choice>, chance: &Chance) {
+    for &choice in OF_SUBSCRIPTIONS {
+        if chance.once_in(2) && chosen.iter().all(|it| it.goes_with(choice)) {
+            chosen.insert(choice);
+        }
+    }
+}
+
 /// The supported pairs of choices that have met in none of these runs.
 pub fn unmet_pairs(runs: &[BTreeSet<Choice>]) -> Vec<(Choice, Choice)> {
-    let all = [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS, OF_READERS].concat();
+    let all =
+        [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS, OF_READERS, OF_SUBSCRIPTIONS].concat();
     let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
     let supported = pairs.filter(|(one, other)| one < other && one.goes_with(*other));
     supported.filter(|(one, other)| !runs.iter().any(|it| it.contains(one) && it.contains(other))).collect()

@@ -46,9 +46,12 @@ const CHOICES_APART: u64 = COMBINATION_SEEDS + 5_000;
 /// Earlier seeds lack the choices of operators, for the same reason.
 const CHOICES_OF_OPERATORS: u64 = COMBINATION_SEEDS + 20_000;
 /// Earlier seeds lack the choices of readers.
-const ALL_CHOICES: u64 = COMBINATION_SEEDS + 30_000;
+const CHOICES_OF_READERS: u64 = COMBINATION_SEEDS + 30_000;
+/// Earlier seeds lack the choices of subscriptions.
+const ALL_CHOICES: u64 = COMBINATION_SEEDS + 40_000;
 
 const INPUT: &str = "orders";
+const PARTNER: &str = "payments";
 const OUTPUT: &str = "invoices";
 const RETRIES: &str = "retries";
 const DEAD_LETTERS: &str = "dead";
@@ -113,8 +116,11 @@ fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
         (seed >= CHOICES_APART).then_some(&apart),
         (seed >= CHOICES_OF_OPERATORS).then_some(&of_operators),
     );
-    if seed >= ALL_CHOICES {
+    if seed >= CHOICES_OF_READERS {
         choices::add_readers(&mut chosen, &Chance::new(seed, 5));
+    }
+    if seed >= ALL_CHOICES {
+        choices::add_subscriptions(&mut chosen, &Chance::new(seed, 6));
     }
     chosen
 }
@@ -133,6 +139,9 @@ impl Scene {
         brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
         for (topic, partitions) in [(INPUT, PARTITIONS), (OUTPUT, 1), (RETRIES, 1), (DEAD_LETTERS, 1)] {
             brokers.create_topic(topic, partitions);
+        }
+        if choices.contains(&CoPartitioned) {
+            brokers.create_topic(PARTNER, PARTITIONS);
         }
         brokers.set_max_message_bytes(OUTPUT, MAX_MESSAGE_BYTES);
         let network = Chance::new(seed, 1);
@@ -222,6 +231,7 @@ impl Scene {
         let protocol = match self.seed % 3 {
             _ if self.has(NoGroup) => format!("troupe.coordination=none\nconsumer.id={GROUP}"),
             0 => format!("{classic}=range"),
+            1 if self.has(CoPartitioned) => format!("{classic}=range,cooperative-sticky"),
             1 => format!("{classic}=cooperative-sticky"),
             _ => "group.protocol=consumer".to_owned(),
         };
@@ -256,7 +266,7 @@ impl Scene {
             is_killed: false.into(),
             waiting_outputs: 0.into(),
         });
-        let spawned = builder.subscription(Arc::clone(&app).subscribe()).spawn().await;
+        let spawned = Arc::clone(&app).subscribe(builder).spawn().await;
         let handle = spawned.map_err(|error| format!("{name} did not start: {error}"))?;
         for stream in handle.streams(INPUT) {
             actix::spawn(Arc::clone(&app).pull(stream));
