@@ -134,7 +134,9 @@ impl StatusSnapshot {
 
     /// Whether the member belongs to a group. With `troupe.coordination=none` it does not, and has no `session`.
     pub fn has_group(&self) -> bool {
-        !self.group.is_empty() || !self.has_actor(METADATA) || self.session.is_some()
+        let has_session =
+            self.session.is_some() || self.has_actor(ZK_SESSION) || self.has_actor(GROUP_SESSION);
+        has_session || !self.group.is_empty() || !self.has_actor(METADATA)
     }
 
     fn has_actor(&self, name: &str) -> bool {
