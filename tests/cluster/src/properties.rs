@@ -16,6 +16,8 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("transaction.state.log.min.isr", "1"),
     // sample records have old timestamps
     ("log.retention.hours", "1000000"),
+    // those timestamps are years apart, and tests read a whole log from its first segment
+    ("log.roll.hours", "1000000"),
     // the default takes 128 MiB of the small heap
     ("log.cleaner.dedupe.buffer.size", "8388608"),
     // 10 MiB for each index of each partition by default
