@@ -11,8 +11,9 @@
 //!
 //! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
 //!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].
-//! - *State*: the commit lock and the cluster client survive a panic ([`Inherited`]). The offsets channel does not, and
-//!   its pending requests fail with [`CommitError::NotRunning`]. Offsets and versions are kept with the claims in the
+//! - *State*: the commit lock, the cluster client and the offsets of a member without a group survive a panic
+//!   ([`Inherited`]). The offsets channel does not, and its pending requests fail with [`CommitError::NotRunning`].
+//!   Offsets and versions are kept with the claims in the
 //!   [`TopicRegistry`], so a restarted committer continues from them. A request for an obsolete claim has no effect.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic.
 //! - *Talks to*: the `ZkSession` and the `GroupSession`, where the member has them; brokers, through the offsets channel

@@ -1,4 +1,4 @@
-//! # ConsumerSystem: starts, supervises and monitors one member of a group
+//! # ConsumerSystem: starts, supervises and monitors one member, with or without a group
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,

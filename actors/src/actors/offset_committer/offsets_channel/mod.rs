@@ -77,7 +77,7 @@ pub struct ChannelSettings {
 }
 
 impl ChannelSettings {
-    /// Reads the settings from `config`. Returns `None` with `offsets.storage=zookeeper`.
+    /// Reads the settings from `config`. Returns `None` with `offsets.storage=zookeeper`, and without a group.
     pub fn of(config: &ConsumerConfig) -> Option<Self> {
         (config.has_group() && config.offsets_storage == OffsetsStorage::Kafka).then(|| Self {
             group: config.group_id.as_str().into(),
