@@ -162,6 +162,11 @@ error_codes! {
     37 InvalidPartitions Fatal "The partition count is invalid.";
     38 InvalidReplicationFactor Fatal "The replication factor must be between 1 and the number of brokers.";
     40 InvalidConfig Fatal "A setting of the topic is unknown or has an invalid value.";
+    121 InvalidRecordState Fatal "The member does not hold the lock of an acknowledged record.";
+    122 ShareSessionNotFound Reconnect "The share session has ended.";
+    123 InvalidShareSessionEpoch Reconnect "The share session epoch is invalid.";
+    124 FencedStateEpoch FindLeader "The share coordinator has a later state of the partition.";
+    133 ShareSessionLimitReached Retry "The broker has too many share sessions (`group.share.max.share.sessions`).";
 }
 
 impl ErrorCode {

@@ -65,6 +65,16 @@ pub enum ApiKey {
     TxnOffsetCommit = 28,
     /// Creates topics.
     CreateTopics = 19,
+    /// Maintains the membership in a share group.
+    ShareGroupHeartbeat = 76,
+    /// Describes share groups.
+    ShareGroupDescribe = 77,
+    /// Acquires records for a member of a share group.
+    ShareFetch = 78,
+    /// Acknowledges acquired records, or renews their locks.
+    ShareAcknowledge = 79,
+    /// Reads the start offsets and the lag of share groups.
+    DescribeShareGroupOffsets = 90,
 }
 
 impl ApiKey {

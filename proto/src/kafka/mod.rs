@@ -66,6 +66,10 @@ pub mod join_group;
 #[doc(hidden)]
 pub mod leave_group;
 #[doc(hidden)]
+pub mod share_fetch;
+#[doc(hidden)]
+pub mod share_group_heartbeat;
+#[doc(hidden)]
 pub mod sync_group;
 #[doc(hidden)]
 pub mod transactions;
