@@ -121,8 +121,8 @@ pub use kafka_troupe_actors::admin;
 pub use kafka_troupe_actors::avro;
 pub use kafka_troupe_actors::consumer_system::{
     Ask, AskError, Builder, CatchUpError, Commit, Group, GroupMembership, HandlerStatus, Offsets, Pause,
-    PauseError, PauseTopic, PendingHandle, Resume, ResumeTopic, Seek, SeekError, Shutdown, SkipError, Status,
-    Subscribed, TableStatus,
+    PauseError, PauseTopic, PendingHandle, Resume, ResumeTopic, Seek, SeekError, SharePartitionStatus,
+    ShareStatus, Shutdown, SkipError, Status, Subscribed, TableStatus,
 };
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};

@@ -5,3 +5,4 @@ pub mod lease;
 pub(crate) mod membership;
 pub(crate) mod record;
 pub mod registry;
+pub(crate) mod share_status;

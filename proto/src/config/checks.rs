@@ -11,7 +11,7 @@ type Check = Result<(), String>;
 /// In ZooKeeper a group name is a path segment, with the characters that the old consumer allows. Brokers accept any
 /// name, so only the syntax of another file format is refused: it would silently name another group.
 pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check {
-    move |name| match (name.as_str(), coordination == Coordination::Kafka) {
+    move |name| match (name.as_str(), !coordination.uses_zookeeper()) {
         _ if coordination == Coordination::None => Ok(()),
         ("", _) => Err("the name must not be empty".into()),
         ("." | "..", false) => Err(format!("{name:?} is not a valid ZooKeeper node name")),
@@ -25,10 +25,10 @@ pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check 
 /// A client id may be empty.
 pub(super) fn client_id(coordination: Coordination) -> impl Fn(&String) -> Check {
     move |name| match coordination {
-        Coordination::Kafka | Coordination::None if name.contains(char::is_control) => {
+        Coordination::Kafka | Coordination::None | Coordination::Share if name.contains(char::is_control) => {
             Err(unless_secret(name, format!("{name:?} contains a control character")))
         }
-        Coordination::Kafka | Coordination::None => wire_string(name),
+        Coordination::Kafka | Coordination::None | Coordination::Share => wire_string(name),
         Coordination::Zookeeper | Coordination::Bridge => plain_name(name),
     }
 }
@@ -133,7 +133,9 @@ pub(super) fn default_drain(
         Coordination::Zookeeper => beside_scala,
         Coordination::Bridge => beside_scala.min(max_poll_interval / 2),
         // leaves time for the final commit within the default shutdown timeout
-        Coordination::Kafka | Coordination::None => Duration::from_secs(20).min(max_poll_interval / 2),
+        Coordination::Kafka | Coordination::None | Coordination::Share => {
+            Duration::from_secs(20).min(max_poll_interval / 2)
+        }
     }
 }
 
@@ -197,6 +199,11 @@ impl ConsumerConfig {
                 "troupe.exactly.once",
                 "a transaction commits the offsets of a group, and troupe.coordination=none has no group; remove this \
                  property, or set group.id and troupe.coordination=kafka",
+            ),
+            () if self.coordination == Coordination::Share => (
+                "troupe.exactly.once",
+                "a transaction commits offsets, and a share group has none; remove this property, or set \
+                 troupe.coordination=kafka",
             ),
             () if self.coordination != Coordination::Kafka => (
                 "troupe.exactly.once",

@@ -41,6 +41,9 @@ choice! {
         Bridge = "bridge",
         /// `none`: the member has no group. It reads every partition itself, and keeps its positions in memory.
         None = "none",
+        /// `share`: members of a share group take records from the same partitions, in no order. Requires Kafka 4.2 or later,
+        /// and the feature `share`.
+        Share = "share",
     }
 }
 
@@ -50,7 +53,7 @@ impl Coordination {
         matches!(self, Self::Zookeeper | Self::Bridge)
     }
 
-    /// Whether a member has a session with a group coordinator.
+    /// Whether a member belongs to a consumer group of the brokers.
     #[doc(hidden)]
     pub fn uses_group_coordinator(self) -> bool {
         matches!(self, Self::Kafka | Self::Bridge)

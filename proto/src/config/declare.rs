@@ -32,6 +32,8 @@ macro_rules! declare {
             pub assignors: Vec<Assignor>,
             /// Whether `partition.assignment.strategy` applies to a broker-coordinated group, and was not set.
             pub(super) has_default_assignors: bool,
+            /// Whether a member of a share group has set `auto.offset.reset`, and `isolation.level`.
+            pub(super) has_expectations: (bool, bool),
             pub(super) unreported: Unreported,
             pub(super) registry: Result<RegistryConfig, ConfigError>,
         }
@@ -49,6 +51,7 @@ macro_rules! declare {
             pub(super) given: BTreeMap<String, Option<Secret>>,
             pub(super) assignors: Vec<Assignor>,
             pub(super) has_default_assignors: bool,
+            pub(super) has_expectations: (bool, bool),
             pub(super) security: SecurityBuilder,
             pub(super) providers: Providers,
             /// Values that depend on the providers or the security protocol, which may be set later.
@@ -95,9 +98,9 @@ macro_rules! declare {
                     };
                 )+
                 let (assignors, has_default_assignors) = (self.assignors, self.has_default_assignors);
-                let unreported = Unreported::default();
+                let (has_expectations, unreported) = (self.has_expectations, Unreported::default());
                 let registry = self.security.registry(&self.providers, &security);
-                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors, unreported, registry }, problems)
+                (ConsumerConfig { $($field,)+ security, assignors, has_default_assignors, has_expectations, unreported, registry }, problems)
             }
         }
 

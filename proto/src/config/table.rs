@@ -23,8 +23,8 @@ use crate::zk::connect_string::ConnectString;
 declare! {
     acted_on {
         coordination: Coordination {
-            "troupe.coordination", "zookeeper, kafka, bridge or none", default "zookeeper if zookeeper.connect is set, else kafka" => Coordination::Zookeeper;
-            "What coordinates the group. `zookeeper` needs `zookeeper.connect`. `kafka` needs `bootstrap.servers` and brokers 0.9 or later; it must be explicit if any `zookeeper.*` key is set. `bridge` needs both addresses, implies dual commit, and lets a running group move between the two. `none` needs only `bootstrap.servers`: the member reads every partition without a group, and stores nothing in Kafka."
+            "troupe.coordination", "zookeeper, kafka, bridge, share or none", default "zookeeper if zookeeper.connect is set, else kafka" => Coordination::Zookeeper;
+            "What coordinates the group. `zookeeper` needs `zookeeper.connect`. `kafka` needs `bootstrap.servers` and brokers 0.9 or later; it must be explicit if any `zookeeper.*` key is set. `bridge` needs both addresses, implies dual commit, and lets a running group move between the two. `share` joins a share group, and needs brokers 4.2 or later and the feature `share`. `none` needs only `bootstrap.servers`: the member reads every partition without a group, and stores nothing in Kafka."
         }
         zookeeper_connect: ConnectString {
             "zookeeper.connect", "host:port,host:port/chroot", default "required" => parse_default("localhost");

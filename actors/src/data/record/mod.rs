@@ -237,6 +237,12 @@ impl<T> Record<T> {
         letters::origin(&headers, self.topic(), self.partition(), self.offset(), self.timestamp())
     }
 
+    /// How often a share group has delivered the record to its members, from 1. Retries of the failure policy do not count.
+    /// Returns `None` outside a share group.
+    pub fn delivery_count(&self) -> Option<u16> {
+        None
+    }
+
     /// Whether another member may be handling this record, because the claim on its partition has ended or the lease
     /// has expired. Check this before a side effect that must not happen twice. Always `false` for a record read
     /// without a group.

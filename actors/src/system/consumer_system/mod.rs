@@ -68,6 +68,7 @@ use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::registration::Subscription;
 
 pub use crate::actors::stream_queue::HandlerStatus;
+pub use crate::data::share_status::{SharePartitionStatus, ShareStatus};
 pub use crate::system::subscription::Subscribed;
 pub use asking::{Ask, AskError};
 pub use builder::{Builder, StartError};

@@ -10,6 +10,7 @@ use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use super::{ConsumerHandle, GroupMembership};
 use crate::actors::stream_queue::HandlerStatus;
 use crate::base::sync::lock;
+use crate::data::share_status::ShareStatus;
 use crate::services::writer::OutputStatus;
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
@@ -52,6 +53,8 @@ pub struct Status {
     pub membership: Option<GroupMembership>,
     /// The state of the [`Table`](crate::Table) that this member loads, if it has one.
     pub table: Option<TableStatus>,
+    /// The member's locks and acknowledgements with `troupe.coordination=share`. Such a member owns no `partitions`.
+    pub share: Option<ShareStatus>,
     /// The status of each member that was [added](super::ConsumerHandle::subscribe) to this one and responded in time.
     pub added: Vec<Status>,
 }

@@ -34,6 +34,18 @@ pub const OF_GROUPS: &[&str] = &[
     "offsets.channel.socket.timeout.ms",
 ];
 
+/// The properties that mean nothing in a share group, beside those of a membership.
+pub const OF_POSITIONS: &[&str] = &[
+    STRATEGY,
+    STORAGE,
+    DUAL_COMMIT,
+    "auto.commit.interval.ms",
+    "offsets.commit.max.retries",
+    "troupe.new.partitions.reset",
+    "num.consumer.fetchers",
+    "queued.max.message.chunks",
+];
+
 /// The keys of the Java consumer and librdkafka that Kafka coordination applies, each with the property that it sets.
 pub const ALIASES: &[(&str, &str)] = &[
     (JAVA_AUTO_COMMIT, AUTO_COMMIT),
@@ -78,9 +90,10 @@ const IGNORED: &[(&str, &str)] = &[
         "a member also reads its offsets from brokers before 2.5, which do not wait for open transactions",
     ),
     (
-        "share.acknowledgement.mode share.acquire.mode group.protocol.type",
-        "Troupe joins only consumer groups, in which a partition has one reader and one offset",
+        "share.acknowledgement.mode share.acquire.mode",
+        "with troupe.coordination=share, a handler's result acknowledges its record, and its pace sizes the fetches",
     ),
+    ("group.protocol.type", "troupe.coordination selects the kind of group"),
     (
         "metadata.cluster.check.enable",
         "a member always refuses the brokers of another cluster; a Producer makes no such check",

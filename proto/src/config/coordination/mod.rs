@@ -11,7 +11,8 @@ use self::keys::*;
 use super::property::{Known, parse_default};
 use super::{
     AssignmentStrategy, Assignor, BOOTSTRAP_SERVERS, ConfigError, ConsumerConfig, ConsumerConfigBuilder,
-    Coordination, GroupProtocol, OffsetsStorage, PropertyNotice, explained_reference, nearest,
+    Coordination, GroupProtocol, IsolationLevel, OffsetReset, OffsetsStorage, PropertyNotice,
+    explained_reference, nearest,
 };
 use crate::input::excerpt;
 use crate::zk::connect_string::ConnectString;
@@ -21,7 +22,7 @@ const NO_ZOOKEEPER: &str = "zookeeper.invalid";
 const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl ConsumerConfig {
-    /// The ZooKeeper ensemble of the group, or `None` with [`Coordination::Kafka`] and [`Coordination::None`].
+    /// The ZooKeeper ensemble of the group, or `None` if its coordination does not use one.
     pub fn zookeeper(&self) -> Option<&ConnectString> {
         self.coordination.uses_zookeeper().then_some(&self.zookeeper_connect)
     }
@@ -30,6 +31,15 @@ impl ConsumerConfig {
     #[doc(hidden)]
     pub fn has_group(&self) -> bool {
         self.coordination != Coordination::None
+    }
+
+    /// What the application expects of its share group's start and isolation level, as far as it has set them.
+    pub(crate) fn expectations(&self) -> (Option<OffsetReset>, Option<IsolationLevel>) {
+        let (has_reset, has_level) = self.has_expectations;
+        (
+            Some(self.auto_offset_reset).filter(|it| has_reset || *it != OffsetReset::Largest),
+            Some(self.isolation_level).filter(|it| has_level || *it != IsolationLevel::ReadUncommitted),
+        )
     }
 
     /// The same brokers, security and fetch settings, for a member without a group.
@@ -115,6 +125,11 @@ impl ConsumerConfigBuilder {
             Coordination::None => {
                 let applied = self.apply_java_keys();
                 self.by_nobody();
+                return applied;
+            }
+            Coordination::Share => {
+                let applied = self.apply_java_keys();
+                self.by_locks();
                 return applied;
             }
         }
@@ -227,6 +242,19 @@ impl ConsumerConfigBuilder {
         // a restarted actor resumes at the position that was committed to memory
         self.auto_commit_enable = Some(true);
         self.omit_zookeeper("troupe.coordination=none does not use ZooKeeper");
+    }
+
+    fn by_locks(&mut self) {
+        for key in MEMBERSHIP {
+            self.ignore(key, "the brokers set the protocol and the timeouts of a share group");
+        }
+        for key in OF_POSITIONS {
+            self.ignore(key, "a member of a share group owns no partitions and commits no offsets");
+        }
+        self.has_expectations = (self.auto_offset_reset.is_some(), self.isolation_level.is_some());
+        self.offsets_storage = Some(OffsetsStorage::Kafka);
+        self.dual_commit_enabled = Some(false);
+        self.omit_zookeeper("troupe.coordination=share does not use ZooKeeper");
     }
 
     fn omit_zookeeper(&mut self, about: &'static str) {

@@ -140,7 +140,8 @@ fn with_defaults(property: CheckedProperty, coordination: Coordination) -> Check
     };
     let (default, old_default) = match coordination {
         Coordination::None if MEMBERSHIP.contains(&key) || OF_GROUPS.contains(&key) => (None, None),
-        Coordination::Kafka | Coordination::None => {
+        Coordination::Share if MEMBERSHIP.contains(&key) => (None, None),
+        Coordination::Kafka | Coordination::None | Coordination::Share => {
             (lookup(DEFAULTS, key).or_else(|| ours(lookup(ALIASES, key).unwrap_or(key))), None)
         }
         Coordination::Zookeeper if MEMBERSHIP.contains(&key) => (None, None),

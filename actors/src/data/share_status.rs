@@ -1,0 +1,50 @@
+//! What a member of a share group reports.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+
+/// The locks and acknowledgements of a member with `troupe.coordination=share`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareStatus {
+    /// The ids under which the group coordinator knows the member. Each subscription has its own.
+    pub member_ids: Vec<String>,
+    /// How long a lock lasts without a renewal; `None` until a broker has answered a fetch.
+    pub lock_duration: Option<Duration>,
+    /// The number of deliveries after which the brokers give up a record; `None` if they do not report it.
+    pub delivery_limit: Option<u16>,
+    /// The group's `errors.deadletterqueue.topic.name`, where the brokers keep the records that they give up.
+    pub dead_letter_topic: Option<String>,
+    /// Each partition that has been assigned to the member since it started.
+    pub partitions: BTreeMap<TopicPartition, SharePartitionStatus>,
+}
+
+/// What a member of a share group has done with the records of one partition. The counts begin at the member's start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SharePartitionStatus {
+    /// Whether the partition is assigned to the member now.
+    pub is_assigned: bool,
+    /// The records whose locks the member holds now.
+    pub locked: u64,
+    /// The records that the whole group has yet to finish, read every 10 s; `None` while the brokers do not report it.
+    pub lag: Option<u64>,
+    /// The records that the member has acquired.
+    pub acquired: u64,
+    /// The acquired records that had been delivered before, to any member.
+    pub redelivered: u64,
+    /// The acquired records that were on their last delivery.
+    pub last_deliveries: u64,
+    /// The records that were handled or dead-lettered, and that the broker has confirmed as accepted.
+    pub accepted: u64,
+    /// The records that were skipped, and that the broker has confirmed as rejected.
+    pub rejected: u64,
+    /// The records that the member has returned unfinished, which uses up a delivery.
+    pub released: u64,
+    /// The renewals that the broker has confirmed, counted per record.
+    pub renewed: u64,
+    /// The records whose locks have ended without a confirmed acknowledgement, which can use up a delivery.
+    pub lost: u64,
+}
