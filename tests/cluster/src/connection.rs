@@ -35,6 +35,11 @@ impl Api {
     pub(crate) const CREATE_ACLS: Self = Self { name: "CreateAcls", key: 30, version: 1 };
     /// From 2.0 on.
     pub(crate) const DELETE_ACLS: Self = Self { name: "DeleteAcls", key: 31, version: 1 };
+    /// From 1.1 on.
+    pub(crate) const DESCRIBE_CONFIGS: Self = Self { name: "DescribeConfigs", key: 32, version: 1 };
+    /// From 2.3 on.
+    pub(crate) const INCREMENTAL_ALTER_CONFIGS: Self =
+        Self { name: "IncrementalAlterConfigs", key: 44, version: 0 };
     /// From 2.6 on.
     pub(crate) const ALTER_CLIENT_QUOTAS: Self = Self { name: "AlterClientQuotas", key: 49, version: 0 };
 

@@ -7,6 +7,7 @@ use std::{
     io::{BufRead, BufReader, BufWriter, Write},
     path::Path,
     process::{ChildStdin, ChildStdout},
+    time::Duration,
 };
 
 /// A record as Kafka's own clients write and read it.
@@ -205,6 +206,27 @@ impl Cluster {
         let servers = format!("bootstrap.servers={}", self.bootstrap());
         let group = format!("group.id={group}");
         JavaMember::new(self.java_source(version, "ShareMember", &[topic, &servers, &group])?)
+    }
+
+    /// As [`Cluster::share_member`], with a journal. The member works on each record for `delay`, and then appends the
+    /// line of a [`JavaMember`] with a fifth field, `Delivery:N`. It renews no locks. `properties` must have `group.id`.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::old_member`].
+    pub fn reporting_share_member(
+        &self,
+        version: KafkaVersion,
+        topic: &str,
+        (journal, name): (&Path, &str),
+        delay: Duration,
+        properties: &[&str],
+    ) -> Result<JavaMember, ClusterError> {
+        let servers = format!("bootstrap.servers={}", self.bootstrap());
+        let journal = format!("member.journal={}", journal.display());
+        let name = format!("member.name={name}");
+        let delay = format!("member.delay.ms={}", delay.as_millis());
+        let arguments = [&[topic, &servers, &journal, &name, &delay], properties].concat();
+        JavaMember::new(self.java_source(version, "ShareMember", &arguments)?)
     }
 
     /// What the coordinator, the first broker, takes for a member of a streams group (4.1 up), ready to

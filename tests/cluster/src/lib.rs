@@ -64,6 +64,7 @@ mod debian;
 mod ensemble;
 mod error;
 mod generation;
+mod group_configs;
 mod groups;
 mod jars;
 mod java_child;

@@ -32,6 +32,15 @@ const IN_KRAFT_MODE: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "6000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("controller.listener.names", CONTROLLER),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
+    ("group.share.heartbeat.interval.ms", "500"),
+    // the lower limits of a group's own settings
+    ("group.share.min.heartbeat.interval.ms", "100"),
+    ("group.share.min.session.timeout.ms", "1000"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.assignment.interval.ms", "0"),
 ];
 /// The name of the only listener if the cluster has not named others.
 pub(crate) const DEFAULT_LISTENER: &str = "PLAINTEXT";

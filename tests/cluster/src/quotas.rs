@@ -11,13 +11,25 @@ impl Client {
     /// # Errors
     /// [`ClusterError::Kafka`] if the rate is refused; [`ClusterError::TimedOut`] if no broker responds for a minute.
     pub fn set_produce_quota(&self, client_id: &str, rate: Option<u32>) -> Result<(), ClusterError> {
+        self.set_quota(client_id, "producer_byte_rate", rate)
+    }
+
+    /// As [`Client::set_produce_quota`], for the bytes per second that each broker sends to a client id.
+    ///
+    /// # Errors
+    /// Those of [`Client::set_produce_quota`].
+    pub fn set_fetch_quota(&self, client_id: &str, rate: Option<u32>) -> Result<(), ClusterError> {
+        self.set_quota(client_id, "consumer_byte_rate", rate)
+    }
+
+    fn set_quota(&self, client_id: &str, key: &str, rate: Option<u32>) -> Result<(), ClusterError> {
         let mut body = Writer::default();
         body.len(1); // entities
         body.len(1); // parts of its name
         body.string("client-id");
         body.string(client_id);
         body.len(1); // changes
-        body.string("producer_byte_rate");
+        body.string(key);
         body.f64(rate.unwrap_or_default().into());
         body.i8(rate.is_none().into()); // remove
         body.i8(0); // not only a validation

@@ -27,9 +27,6 @@ use std::{
 
 /// Lets one KRaft broker coordinate share and streams groups, and rebalance KIP-848 groups quickly.
 const ALL_GROUP_TYPES: &[(&str, &str)] = &[
-    ("share.coordinator.state.topic.replication.factor", "1"),
-    ("share.coordinator.state.topic.min.isr", "1"),
-    ("share.coordinator.state.topic.num.partitions", "2"),
     ("unstable.feature.versions.enable", "true"),
     ("unstable.api.versions.enable", "true"),
     ("group.consumer.heartbeat.interval.ms", "500"),
@@ -190,6 +187,14 @@ impl Cluster {
         configs: &[(&str, &str)],
     ) -> Result<(), ClusterError> {
         self.client().create_topic_with(name, partitions, replication, configs)
+    }
+
+    /// As [`Client::set_group_config`].
+    ///
+    /// # Errors
+    /// Those of [`Client::set_group_config`].
+    pub fn set_group_config(&self, group: &str, settings: &[(&str, &str)]) -> Result<(), ClusterError> {
+        self.client().set_group_config(group, settings)
     }
 
     /// As [`Client::add_partitions`].
