@@ -10,6 +10,7 @@ use kafka_troupe_proto::kafka::create_topics::CreateTopicsRequest;
 use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
+use kafka_troupe_proto::kafka::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
 use kafka_troupe_proto::kafka::find_coordinator::FindCoordinatorRequest;
 use kafka_troupe_proto::kafka::frame::{Request, Response};
@@ -26,10 +27,13 @@ use kafka_troupe_proto::kafka::offset_for_leader_epoch::OffsetForLeaderEpochRequ
 use kafka_troupe_proto::kafka::offsets_topic::ConsumerAssignment;
 use kafka_troupe_proto::kafka::produce::ProduceRequest;
 use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_troupe_proto::kafka::share_fetch::{ShareAcknowledgeRequest, ShareFetchRequest};
+use kafka_troupe_proto::kafka::share_group_describe::ShareGroupDescribeRequest;
+use kafka_troupe_proto::kafka::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 use libfuzzer_sys::fuzz_target;
 
-const DECODERS: [fn(u8, Bytes); 25] = [
+const DECODERS: [fn(u8, Bytes); 30] = [
     decode::<ApiVersionsRequest>,
     decode::<ConsumerGroupDescribeRequest>,
     decode::<CreateTopicsRequest>,
@@ -53,6 +57,11 @@ const DECODERS: [fn(u8, Bytes); 25] = [
     decode::<JoinGroupRequest>,
     decode::<LeaveGroupRequest>,
     decode::<SyncGroupRequest>,
+    decode::<ShareGroupHeartbeatRequest>,
+    decode::<ShareGroupDescribeRequest>,
+    decode::<ShareFetchRequest>,
+    decode::<ShareAcknowledgeRequest>,
+    decode::<DescribeShareGroupOffsetsRequest>,
     |_, bytes| drop(ConsumerSubscription::decode(bytes)),
     |_, bytes| drop(ConsumerAssignment::decode(bytes)),
 ];

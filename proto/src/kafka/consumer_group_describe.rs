@@ -121,8 +121,8 @@ fn member(version: i16, r: &mut Reader) -> Result<DescribedConsumer, WireError> 
     let what = "ConsumerGroupDescribeResponse.groups.members.subscribed_topic_names";
     let topics = r.array(what, 1, |r| r.string(what))?;
     r.nullable_string("ConsumerGroupDescribeResponse.groups.members.subscribed_topic_regex")?;
-    let partitions = assignment(r)?;
-    let target = assignment(r)?;
+    let partitions = assignment(r, "ConsumerGroupDescribeResponse.groups.members.assignment")?;
+    let target = assignment(r, "ConsumerGroupDescribeResponse.groups.members.target_assignment")?;
     if version >= 1 {
         r.i8("ConsumerGroupDescribeResponse.groups.members.member_type")?;
     }
@@ -130,12 +130,11 @@ fn member(version: i16, r: &mut Reader) -> Result<DescribedConsumer, WireError> 
     Ok(DescribedConsumer { member, instance, client_id, client_host, partitions, target, topics })
 }
 
-fn assignment(r: &mut Reader) -> Result<Vec<TopicPartition>, WireError> {
-    let what = "ConsumerGroupDescribeResponse.groups.members.assignment";
+pub(super) fn assignment(r: &mut Reader, what: &'static str) -> Result<Vec<TopicPartition>, WireError> {
     let mut all = Vec::new();
     r.array(what, 19, |r| {
-        r.uuid("ConsumerGroupDescribeResponse.groups.members.assignment.topic_id")?;
-        let topic = r.string("ConsumerGroupDescribeResponse.groups.members.assignment.topic_name")?;
+        r.uuid(what)?; // topic_id
+        let topic = r.string(what)?;
         r.array(what, 4, |r| {
             all.push(TopicPartition::new(Arc::clone(&topic), r.i32(what)?));
             Ok(())

@@ -3,7 +3,7 @@
 //! A length field never causes an allocation beyond the size of its frame, and decompression stops at the caller's
 //! limit. Byte strings and record sets are slices of the frame. A decoded response takes at most 24 bytes per byte of
 //! its frame, or 48 in the flexible versions of JoinGroup, OffsetCommit and OffsetFetch. Flexible versions (KIP-482)
-//! are supported only where needed: for topic ids, group types and group membership.
+//! are supported only where needed: for topic ids, group types, group membership and share groups.
 //!
 //! | module | what |
 //! |---|---|
@@ -48,7 +48,7 @@ pub mod records;
 pub mod sasl;
 pub mod wire;
 
-// Group membership, producer ids and topics; public only for Troupe's own crates.
+// Group membership, share groups, producer ids and topics; public only for Troupe's own crates.
 #[doc(hidden)]
 pub mod consumer_group_heartbeat;
 #[doc(hidden)]
@@ -57,6 +57,8 @@ pub mod consumer_protocol;
 pub mod create_topics;
 #[doc(hidden)]
 pub mod describe_configs;
+#[doc(hidden)]
+pub mod describe_share_group_offsets;
 #[doc(hidden)]
 pub mod heartbeat;
 #[doc(hidden)]
@@ -67,6 +69,8 @@ pub mod join_group;
 pub mod leave_group;
 #[doc(hidden)]
 pub mod share_fetch;
+#[doc(hidden)]
+pub mod share_group_describe;
 #[doc(hidden)]
 pub mod share_group_heartbeat;
 #[doc(hidden)]

@@ -137,6 +137,15 @@ pub struct Refusal {
     pub message: Option<Arc<str>>,
 }
 
+impl Refusal {
+    /// Reads an error code and its message.
+    pub(super) fn decode(r: &mut Reader, what: &'static str) -> Result<Result<(), Self>, WireError> {
+        let error = ErrorCode::from(r.i16(what)?);
+        let message = r.nullable_string(what)?.filter(|it| !it.is_empty());
+        Ok(error.ok().map_err(|error| Self { error, message }))
+    }
+}
+
 impl Request for ShareFetchRequest {
     const API: ApiKey = ApiKey::ShareFetch;
     const NAME: &'static str = "ShareFetchRequest";
@@ -223,7 +232,8 @@ fn decode(version: i16, body: Bytes, is_fetch: bool) -> Result<ShareResponse, Wi
     ShareFetchRequest::VERSIONS.check("ShareResponse", version)?;
     let mut r = Reader::new(body).flexible(true);
     r.tagged_fields("ShareResponse.header")?;
-    let (throttle_ms, result) = (r.i32("ShareResponse.throttle_time_ms")?, result(&mut r)?);
+    let (throttle_ms, result) =
+        (r.i32("ShareResponse.throttle_time_ms")?, Refusal::decode(&mut r, "ShareResponse.error")?);
     let lock_ms = r.i32("ShareResponse.acquisition_lock_timeout_ms")?;
     let (what, mut partitions) = ("ShareResponse.responses", Vec::new());
     r.array(what, 18, |r| {
@@ -237,9 +247,10 @@ fn decode(version: i16, body: Bytes, is_fetch: bool) -> Result<ShareResponse, Wi
 fn partition(r: &mut Reader, topic: TopicId, is_fetch: bool) -> Result<SharePartition, WireError> {
     let what = "ShareResponse.responses.partitions";
     let id = (topic, r.i32(what)?);
-    let fetched = if is_fetch { result(r)? } else { Ok(()) };
+    let fetched = if is_fetch { Refusal::decode(r, what)? } else { Ok(()) };
+    let acknowledged = Refusal::decode(r, what)?;
     let mut partition =
-        SharePartition { id, fetched, acknowledged: result(r)?, records: Bytes::new(), acquired: Vec::new() };
+        SharePartition { id, fetched, acknowledged, records: Bytes::new(), acquired: Vec::new() };
     r.i32("ShareResponse.responses.partitions.leader_id")?;
     r.i32("ShareResponse.responses.partitions.leader_epoch")?;
     r.tagged_fields(what)?;
@@ -253,10 +264,4 @@ fn partition(r: &mut Reader, topic: TopicId, is_fetch: bool) -> Result<SharePart
         })?;
     }
     r.tagged_fields(what).map(|()| partition)
-}
-
-fn result(r: &mut Reader) -> Result<Result<(), Refusal>, WireError> {
-    let error = ErrorCode::from(r.i16("ShareResponse.error_code")?);
-    let message = r.nullable_string("ShareResponse.error_message")?.filter(|it| !it.is_empty());
-    Ok(error.ok().map_err(|error| Refusal { error, message }))
 }

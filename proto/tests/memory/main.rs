@@ -8,6 +8,7 @@ mod offsets_topic;
 mod records;
 mod responses;
 mod samples;
+mod share_samples;
 
 use peak_alloc::PeakAlloc;
 use std::sync::{Mutex, MutexGuard, PoisonError};

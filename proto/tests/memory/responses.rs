@@ -10,6 +10,7 @@ use kafka_troupe_proto::kafka::create_topics::CreateTopicsRequest;
 use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
+use kafka_troupe_proto::kafka::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchPart, FetchRequest};
 use kafka_troupe_proto::kafka::find_coordinator::FindCoordinatorRequest;
 use kafka_troupe_proto::kafka::frame::{ApiKey, Request, Response};
@@ -25,6 +26,9 @@ use kafka_troupe_proto::kafka::offset_fetch::StableOffsetFetchRequest;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::OffsetForLeaderEpochRequest;
 use kafka_troupe_proto::kafka::produce::ProduceRequest;
 use kafka_troupe_proto::kafka::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_troupe_proto::kafka::share_fetch::{ShareAcknowledgeRequest, ShareFetchRequest};
+use kafka_troupe_proto::kafka::share_group_describe::ShareGroupDescribeRequest;
+use kafka_troupe_proto::kafka::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 
 /// The stated limit: a decoded response, while it is built, takes at most this much per byte of its frame.
@@ -69,6 +73,11 @@ fn decoders() -> impl Iterator<Item = Decoder> {
         .chain(of::<JoinGroupRequest>())
         .chain(of::<LeaveGroupRequest>())
         .chain(of::<SyncGroupRequest>())
+        .chain(of::<ShareGroupHeartbeatRequest>())
+        .chain(of::<ShareGroupDescribeRequest>())
+        .chain(of::<ShareFetchRequest>())
+        .chain(of::<ShareAcknowledgeRequest>())
+        .chain(of::<DescribeShareGroupOffsetsRequest>())
 }
 
 fn stays_within(decoder: &Decoder, body: Vec<u8>, what: &dyn std::fmt::Display) -> bool {

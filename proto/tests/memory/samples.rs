@@ -5,6 +5,8 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, StrBytes};
 use kafka_troupe_proto::kafka::frame::ApiKey;
 
+use crate::share_samples;
+
 /// What follows the correlation id.
 pub fn bodies(api: ApiKey, version: i16, count: usize) -> Vec<u8> {
     match api {
@@ -51,8 +53,15 @@ pub fn bodies(api: ApiKey, version: i16, count: usize) -> Vec<u8> {
         ApiKey::Heartbeat => encode(&HeartbeatResponse::default(), version),
         ApiKey::LeaveGroup => encode(&LeaveGroupResponse::default(), version),
         // the crate knows only version 0, whose response has the layout of version 1
-        ApiKey::ConsumerGroupHeartbeat => encode(&consumer_group_heartbeat(count), 0),
+        ApiKey::ConsumerGroupHeartbeat | ApiKey::ShareGroupHeartbeat => {
+            encode(&consumer_group_heartbeat(count), 0)
+        }
         ApiKey::DescribeConfigs => encode(&describe_configs(count), version),
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+            share_samples::session(api == ApiKey::ShareFetch, count)
+        }
+        ApiKey::ShareGroupDescribe => share_samples::group_describe(count),
+        ApiKey::DescribeShareGroupOffsets => share_samples::group_offsets(version, count),
         other => panic!("no sample of {other:?}"),
     }
 }

@@ -16,6 +16,7 @@ mod kafka_describe;
 mod kafka_groups;
 mod kafka_logs;
 mod kafka_offsets;
+mod kafka_share;
 mod kafka_topics;
 mod partition_reader;
 mod zookeeper;

@@ -1,0 +1,43 @@
+//! The progress of share groups.
+
+#[cfg(feature = "share")]
+use std::collections::BTreeMap;
+
+use kafka_troupe_proto::TopicPartition;
+#[cfg(feature = "share")]
+use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::kafka::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, ShareProgress,
+};
+use kafka_troupe_proto::kafka::share_fetch::Refusal;
+
+use super::kafka::AttemptError;
+use super::{AdminError, KafkaAdmin};
+use crate::clients::brokers::Acl;
+
+impl KafkaAdmin {
+    /// Reads a share group's start offset and lag in each partition for which the group has a state. The error of a
+    /// single partition is not retried.
+    #[doc(hidden)]
+    pub async fn share_progress(
+        &self,
+        group: &str,
+    ) -> Result<Vec<(TopicPartition, Result<ShareProgress, Refusal>)>, AdminError> {
+        let request = DescribeShareGroupOffsetsRequest { group: group.into() };
+        let described = async || {
+            let answer = self.coordinator(group).await?.call(&request).await?;
+            answer.result.map_err(|refusal| AttemptError::needing(Acl::Describe, group, refusal.error))?;
+            Ok(answer.partitions)
+        };
+        self.retry_for_group(format!("offsets of share group {group:?}"), group, described).await
+    }
+
+    /// Reads a share group's lag. Partitions whose lag is unknown are omitted.
+    #[cfg(feature = "share")]
+    pub(crate) async fn share_lags(&self, group: &str) -> Result<BTreeMap<TopicPartition, u64>, AdminError> {
+        let partitions = self.share_progress(group).await?.into_iter();
+        Ok(partitions
+            .filter_map(|(key, progress)| Some((key, progress.ok()?.lag?.unsigned_abs())))
+            .collect_tree())
+    }
+}
