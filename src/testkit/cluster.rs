@@ -112,8 +112,15 @@ impl TestCluster {
     /// Returns a builder for a member that connects to this cluster instead of the servers in `config`. Members without
     /// a `consumer.id` are named `member-1`, `member-2` and so on. In a ZooKeeper group, partitions are assigned in the
     /// lexicographic order of the names.
+    ///
+    /// The first member of a share group gives the group its `auto.offset.reset` and `isolation.level`, unless the test
+    /// has set them on the group.
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
         replace_servers(&mut config);
+        #[cfg(feature = "share")]
+        if config.coordination == kafka_troupe_proto::config::Coordination::Share {
+            self.brokers().prepare_share_group(&config);
+        }
         let number = self.servers.members.fetch_add(1, Relaxed) + 1;
         let id = config.consumer_id.get_or_insert_with(|| format!("member-{number}")).clone();
         let group = if config.has_group() { &config.group_id } else { "none" };

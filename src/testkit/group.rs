@@ -36,7 +36,8 @@ impl TestGroup {
         ids.into_iter().collect()
     }
 
-    /// Returns the consumer thread that owns a partition, as `<member id>-<stream number>`.
+    /// Returns the consumer thread that owns a partition, as `<member id>-<stream number>`. The partitions of a
+    /// share group have no owner.
     pub fn owner(&self, topic: &str, partition: i32) -> Option<String> {
         let partition = TopicPartition::new(topic, partition);
         self.text(&self.paths.owner(&partition)).or_else(|| self.assignee(&partition))
@@ -69,6 +70,13 @@ impl TestGroup {
         } else {
             self.cluster.brokers().store_offset(&self.name, &partition, offset);
         }
+    }
+
+    /// Returns the state and delivery count of each offset of a partition in a share group, from where the group began.
+    /// The list is empty until the group's first fetch.
+    #[cfg(feature = "share")]
+    pub fn share_records(&self, topic: &str, partition: i32) -> Vec<super::ShareRecord> {
+        self.cluster.brokers().share_records(&self.name, &TopicPartition::new(topic, partition))
     }
 
     /// Returns how many records of a topic are not yet acknowledged.
@@ -124,14 +132,19 @@ impl TestGroup {
             return Err(format!("a rebalance is in progress: {coordinated:?}"));
         }
         let owner = |it: &Position| {
-            let owner = if is_coordinated { self.assignee(&it.partition) } else { it.thread.clone() };
+            let owner = if is_coordinated && it.unsettled.is_none() {
+                self.assignee(&it.partition)
+            } else {
+                it.thread.clone()
+            };
             owner.filter(|_| it.handled.is_some()).ok_or_else(|| it.describe())
         };
         self.positions(topic).iter().map(owner).collect()
     }
 
     /// Waits until every record of a topic is handled, skipped, or moved to a retry or dead-letter topic, and its output
-    /// is stored. In a retry topic, the time until a record is due does not count toward the limit below.
+    /// is stored. In a retry topic, the time until a record is due does not count toward the limit below. In a share group,
+    /// a record that the broker has dropped at the delivery limit also counts as handled.
     ///
     /// # Panics
     /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
@@ -168,6 +181,10 @@ impl TestGroup {
     #[track_caller]
     fn positions(&self, topic: &str) -> Vec<Position> {
         let brokers = self.cluster.brokers();
+        #[cfg(feature = "share")]
+        if brokers.is_share_group(&self.name) {
+            return self.cluster.partitions(topic).into_iter().map(|it| self.share_position(it)).collect();
+        }
         let owned = brokers.owned(&self.name);
         let position = |partition: TopicPartition| {
             let (start, end) = brokers.range(&partition).unwrap_or_default();
@@ -177,6 +194,7 @@ impl TestGroup {
                 start,
                 end,
                 committed,
+                unsettled: None,
                 handled: its().map(|it| it.acked()).filter(|acked| *acked >= 0).max(),
                 thread: its().next_back().map(|it| it.thread.to_string()),
                 has_unstored_output: its().any(|it| it.has_unstored_output() || it.is_uncommitted()),
@@ -189,6 +207,28 @@ impl TestGroup {
             }
         };
         self.cluster.partitions(topic).into_iter().map(position).collect()
+    }
+
+    /// In a share group, the start offset takes the place of both the handled and the committed offset.
+    #[cfg(feature = "share")]
+    fn share_position(&self, partition: TopicPartition) -> Position {
+        let brokers = self.cluster.brokers();
+        let (start, end) = brokers.range(&partition).unwrap_or_default();
+        let (settled, unsettled) = brokers.share_progress(&self.name, &partition).unzip();
+        let assignee =
+            brokers.group(&self.name).members.into_iter().find(|it| it.assigned.contains(&partition));
+        Position {
+            partition,
+            start,
+            end,
+            handled: settled,
+            committed: settled,
+            unsettled,
+            thread: assignee.map(|it| it.process.to_string()),
+            has_unstored_output: false,
+            due_in: None,
+            halted: Vec::new(),
+        }
     }
 
     fn text(&self, path: &str) -> Option<String> {
@@ -205,6 +245,8 @@ struct Position {
     /// The offset up to which the owner has acknowledged.
     handled: Option<i64>,
     committed: Option<i64>,
+    /// The lag of a share group, which settles records in any order.
+    unsettled: Option<i64>,
     thread: Option<String>,
     has_unstored_output: bool,
     /// The time until the next record of a retry topic is due.
@@ -221,7 +263,7 @@ impl Position {
     fn lag(&self) -> i64 {
         // the next owner starts at the committed offset
         let from = self.handled.or(self.committed).unwrap_or(self.start);
-        (self.end - from.max(self.start)).max(0)
+        self.unsettled.unwrap_or((self.end - from.max(self.start)).max(0))
     }
 
     fn describe(&self) -> String {

@@ -15,6 +15,8 @@ pub use kafka_troupe_actors::testkit::clock::on_paused_clock as run;
 pub use kafka_troupe_actors::testkit::{
     BrokerGroup, BrokerGroupMember, Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord,
 };
+#[cfg(feature = "share")]
+pub use kafka_troupe_actors::testkit::{ShareRecord, ShareState};
 pub use kafka_troupe_proto::kafka::error_code::ErrorCode;
 pub use record::TestRecord;
 pub use waiting::{until, until_async};

@@ -19,6 +19,8 @@ pub use brokers::{
     BrokerGroup, BrokerGroupMember, Fate, Generation, MemoryBrokers, OffsetStored, OffsetsFault, Quota,
     RequestSeen, RequestWatch, ScriptedRequest, Spoilt, StoredRecord, TopicAccess,
 };
+#[cfg(feature = "share")]
+pub use brokers::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
 use kafka_troupe_proto::config::ConsumerConfig;
 #[cfg(feature = "avro")]
 pub use registry::MemoryRegistry;

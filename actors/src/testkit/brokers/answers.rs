@@ -62,6 +62,7 @@ impl MemoryBrokers {
             bytes::BufMut::put_u8(&mut out, 0);
         }
         let view = self.seen_by(broker, api);
+        let sender = Sender { client_id: header.client_id.unwrap_or_default(), process: Arc::clone(process) };
         let encoded = match api {
             ApiKey::Fetch => match wire::FetchRequest::decode(&mut request, version) {
                 Ok(request) => view.fetch(broker, request, version).await.encode(&mut out, version),
@@ -105,10 +106,14 @@ impl MemoryBrokers {
             | ApiKey::EndTxn => {
                 Ok(self.answer_transaction(broker, (api, version, request), fate, &mut out)?)
             }
+            #[cfg(feature = "share")]
+            ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+                let answered =
+                    self.answer_share(broker, (api, request), (sender, client), fate, &mut out).await;
+                answered.map_err(Into::into)
+            }
             ApiKey::ApiVersions => versions(generation).encode(&mut out, version),
             _ => {
-                let sender =
-                    Sender { client_id: header.client_id.unwrap_or_default(), process: Arc::clone(process) };
                 let answered =
                     self.answer_group(broker, (api, version, request), sender, fate, &mut out).await;
                 answered.map_err(|error| failed(error.to_string()))?;
@@ -151,7 +156,9 @@ impl MemoryBrokers {
 
 /// Whether a request has tagged fields.
 fn is_flexible(api: i16, version: i16) -> bool {
-    wire::ApiKey::try_from(api).is_ok_and(|api| api.request_header_version(version) == 2)
+    // `kafka-protocol` lacks the requests of share groups
+    api >= ApiKey::ShareGroupHeartbeat.code()
+        || wire::ApiKey::try_from(api).is_ok_and(|api| api.request_header_version(version) == 2)
 }
 
 /// Converts a topic id. Parsing it avoids a direct dependency on `uuid`.

@@ -50,6 +50,12 @@ impl HungUp {
     pub(super) fn is(&self) -> bool {
         self.0.load(SeqCst)
     }
+
+    /// Whether both flags belong to one connection.
+    #[cfg(feature = "share")]
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
 }
 
 /// Sets the flag when the connection's task ends.
@@ -58,6 +64,18 @@ struct HangUpOnDrop(HungUp);
 impl Drop for HangUpOnDrop {
     fn drop(&mut self) {
         self.0.0.store(true, SeqCst);
+    }
+}
+
+/// Ends a connection's share sessions when its task ends. As on a real broker, a fetch that is waiting when the client
+/// disconnects first runs to its end.
+#[cfg(feature = "share")]
+struct ReleaseOnDrop<'a>(&'a MemoryBrokers, &'a HungUp);
+
+#[cfg(feature = "share")]
+impl Drop for ReleaseOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.disconnect_shares(self.1);
     }
 }
 
@@ -70,6 +88,8 @@ async fn serve(
     stream: DuplexStream,
 ) -> io::Result<()> {
     let (mut stream, connection) = (BufReader::new(stream), HangUpOnDrop(HungUp::default()));
+    #[cfg(feature = "share")]
+    let _sessions = ReleaseOnDrop(&brokers, &connection.0);
     loop {
         let size = stream.read_u32().await?;
         let mut request = BytesMut::zeroed(size as usize);

@@ -27,6 +27,9 @@ pub enum Generation {
     HangsUp,
     /// Kafka 2.3, whose metadata may contain stale leader epochs.
     Kafka2_3,
+    /// Kafka 4.1, whose share groups cannot renew locks. It advertises their requests, but serves no share fetches.
+    #[doc(hidden)]
+    Kafka4_1,
 }
 
 /// How a broker reacts to a request.
@@ -41,10 +44,12 @@ impl Generation {
     pub(super) fn supported(self) -> impl Iterator<Item = (ApiKey, i16, i16)> {
         use ApiKey::*;
         self.table().iter().map(move |&(api, low, high)| match (self, api) {
-            (Self::Kafka4, Produce) => (api, 3, high),
-            (Self::Kafka4, Fetch) => (api, 4, high),
-            (Self::Kafka4, ListOffsets) => (api, 1, high),
-            (Self::Kafka4, OffsetCommit | JoinGroup) => (api, 2, high),
+            (Self::Kafka4 | Self::Kafka4_1, Produce) => (api, 3, high),
+            (Self::Kafka4 | Self::Kafka4_1, Fetch) => (api, 4, high),
+            (Self::Kafka4 | Self::Kafka4_1, ListOffsets) => (api, 1, high),
+            (Self::Kafka4 | Self::Kafka4_1, OffsetCommit | JoinGroup) => (api, 2, high),
+            (Self::Kafka4_1, ShareFetch | ShareAcknowledge) => (api, 1, 1),
+            (Self::Kafka4_1, DescribeShareGroupOffsets) => (api, 0, 0),
             _ => (api, low, high),
         })
     }
@@ -126,7 +131,7 @@ impl Generation {
                 (LeaveGroup, 0, 2),
                 (DescribeGroups, 0, 5),
             ],
-            Self::Latest | Self::Kafka4 => &[
+            Self::Latest | Self::Kafka4 | Self::Kafka4_1 => &[
                 (Produce, 0, 8),
                 (InitProducerId, 0, 1),
                 (Fetch, 0, 11),
@@ -149,6 +154,17 @@ impl Generation {
                 (AddOffsetsToTxn, 1, 1),
                 (TxnOffsetCommit, 3, 3),
                 (EndTxn, 1, 1),
+                (ListGroups, 0, 5),
+                #[cfg(feature = "share")]
+                (ShareGroupHeartbeat, 1, 1),
+                #[cfg(feature = "share")]
+                (ShareGroupDescribe, 1, 1),
+                #[cfg(feature = "share")]
+                (ShareFetch, 2, 2),
+                #[cfg(feature = "share")]
+                (ShareAcknowledge, 2, 2),
+                #[cfg(feature = "share")]
+                (DescribeShareGroupOffsets, 1, 1),
             ],
         }
     }

@@ -203,6 +203,24 @@ impl Log {
         }
     }
 
+    /// The offsets and bytes of each batch, starting with the one that holds `offset`.
+    #[cfg(feature = "share")]
+    pub(super) fn batches_from(&self, offset: i64) -> impl Iterator<Item = (std::ops::Range<i64>, &Bytes)> {
+        let first = self.batches.partition_point(|(end, _)| *end <= offset);
+        self.batches.range(first..).map(|(end, batch)| ((&batch[..]).get_i64()..*end, batch))
+    }
+
+    /// Whether an offset holds a record of an aborted transaction.
+    #[cfg(feature = "share")]
+    pub(super) fn is_aborted(&self, offset: i64) -> bool {
+        const PRODUCER_ID: std::ops::Range<usize> = 43..51;
+        let producer =
+            self.batches_from(offset).next().and_then(|(_, batch)| Some(batch.get(PRODUCER_ID)?.get_i64()));
+        self.aborted.iter().any(|(it, marker)| {
+            Some(it.producer_id.0) == producer && (it.first_offset..*marker).contains(&offset)
+        })
+    }
+
     /// Reads up to `most` bytes of batches, starting with the one that holds `offset`, which may exceed the limit.
     pub(super) fn read(&self, offset: i64, most: usize) -> Bytes {
         let mut read = Vec::new();

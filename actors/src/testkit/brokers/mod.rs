@@ -3,6 +3,7 @@
 //! The brokers serve ApiVersions, Metadata, ListOffsets, Fetch, OffsetForLeaderEpoch, FindCoordinator, OffsetCommit,
 //! OffsetFetch, Produce, transactions and both group protocols over in-process byte streams, encoded by `kafka-protocol`. After
 //! [`register`](MemoryBrokers::register), they publish themselves and their topics in an in-memory ZooKeeper.
+//! With the feature `share`, they also serve share groups.
 
 mod acls;
 mod answers;
@@ -20,6 +21,8 @@ mod quota;
 mod scenes;
 mod script;
 mod sessions;
+#[cfg(feature = "share")]
+mod share;
 mod stale;
 mod stored;
 mod transactions;
@@ -48,6 +51,8 @@ pub use offsets::{OffsetStored, OffsetsFault};
 pub use quota::Quota;
 pub use script::{Fate, ScriptedRequest};
 use sessions::Sessions;
+#[cfg(feature = "share")]
+pub use share::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
 pub use stored::StoredRecord;
 use stored::{Members, Refused};
 
@@ -89,6 +94,8 @@ struct State {
     watch: Option<RequestWatch>,
     script: Option<script::Script>,
     sessions: Sessions,
+    #[cfg(feature = "share")]
+    shares: share::Shares,
     coordinator: Coordinator,
     offsets: offsets::Offsets,
     refused: Refused,
@@ -301,6 +308,8 @@ impl MemoryBrokers {
     /// Sets a partition's leader. `None` leaves the partition without one.
     pub fn set_leader(&self, partition: &TopicPartition, leader: Option<i32>) {
         self.with(partition, |it| it.leader = leader);
+        #[cfg(feature = "share")]
+        self.state().update_shares();
         self.shared().changed.notify_waiters();
     }
 
@@ -330,6 +339,8 @@ impl MemoryBrokers {
         state.coordinator.lose(broker);
         let partitions = state.topics.values_mut().flatten();
         partitions.filter(|it| it.leader == Some(broker)).for_each(|it| it.leader = None);
+        #[cfg(feature = "share")]
+        state.update_shares();
         drop(state);
         self.update_znodes();
     }

@@ -1,4 +1,4 @@
-//! A produce quota for the scripts of Troupe's own tests. Not part of the stable API.
+//! A quota for the scripts of Troupe's own tests. Not part of the stable API.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -28,15 +28,29 @@ impl Quota {
 
     /// Counts a Produce request, and throttles it until the measured rate would be back at the quota.
     pub fn charge(&self, request: &ScriptedRequest) -> Fate {
+        self.add(request.body.len()).map_or(Fate::Respond, Fate::Throttle)
+    }
+
+    /// Counts a fetch response, unless it is throttled: a broker then does not send its records.
+    #[cfg(feature = "share")]
+    pub(super) fn charge_fetch(&self, size: usize) -> Option<Duration> {
+        let excess = self.add(size).filter(|it| it.as_millis() > 0)?;
+        if let Some((_, bytes)) = lock(&self.samples).back_mut() {
+            *bytes -= size;
+        }
+        Some(excess)
+    }
+
+    /// Returns the time until the rate is back at the quota, if it is above.
+    fn add(&self, size: usize) -> Option<Duration> {
         let mut samples = lock(&self.samples);
         samples.retain(|(began, _)| began.elapsed() < SAMPLE * SAMPLES);
         match samples.back_mut().filter(|(began, _)| began.elapsed() < SAMPLE) {
-            Some((_, bytes)) => *bytes += request.body.len(),
-            None => samples.push_back((Instant::now(), request.body.len())),
+            Some((_, bytes)) => *bytes += size,
+            None => samples.push_back((Instant::now(), size)),
         }
         let window = samples[0].0.elapsed().max(SAMPLE * (SAMPLES - 1));
         let bytes: usize = samples.iter().map(|(_, bytes)| bytes).sum();
-        let excess = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second).checked_sub(window);
-        excess.map_or(Fate::Respond, Fate::Throttle)
+        Duration::from_secs_f64(bytes as f64 / self.bytes_per_second).checked_sub(window)
     }
 }

@@ -45,9 +45,9 @@ pub enum Fate {
     Ignore,
     /// Sends these bytes without framing, then closes the connection.
     Raw(&'static [u8]),
-    /// Fails a FindCoordinator, transaction or group request, or each partition of an OffsetCommit or OffsetFetch, with this code.
+    /// Fails a FindCoordinator, transaction, group or share request, or each partition of an OffsetCommit or OffsetFetch, with this code.
     Refuse(i16),
-    /// Fails one partition of an OffsetCommit or OffsetFetch with this error code.
+    /// Fails one partition of an OffsetCommit, OffsetFetch, ShareFetch or ShareAcknowledge with this error code.
     RefusePartition(i32, i16),
     /// Fails an OffsetFetch with this group-level error code.
     RefuseGroup(i16),
@@ -60,6 +60,7 @@ pub enum Fate {
     /// Applies the request, and sends the response at this many bytes per millisecond.
     RespondSlowly(usize),
     /// Applies a Produce request, reports this throttle time, and reads nothing from the connection for that long.
+    /// A ShareFetch also acquires its records, but returns none.
     Throttle(Duration),
     /// Fails each partition of a Produce request with this error code and message.
     RefuseProduce(i16, &'static str),

@@ -136,7 +136,7 @@ impl MemoryBrokers {
     }
 }
 
-fn records_of(partition: i32, log: &Log) -> Result<Vec<StoredRecord>, RecordsError> {
+pub(super) fn records_of(partition: i32, log: &Log) -> Result<Vec<StoredRecord>, RecordsError> {
     let stable = log.stable(log.read(log.start(), usize::MAX));
     let mut batches = RecordBatches::new(stable, log.start(), DecodeOptions::default());
     let (mut decompressor, mut records) = (Decompressor::default(), Vec::new());

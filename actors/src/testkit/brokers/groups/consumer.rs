@@ -15,7 +15,7 @@ use super::assignors::{self, RANGE, UNIFORM};
 use super::{BrokerGroup, BrokerGroupMember, Error, Sender, Topics, millis, require, text};
 
 pub(super) const JOIN: i32 = 0;
-const LEAVE: i32 = -1;
+pub(super) const LEAVE: i32 = -1;
 const STATIC_LEAVE: i32 = -2;
 
 /// Topic ids and partition numbers.

@@ -1,4 +1,4 @@
-//! Group membership: the classic protocol and KIP-848.
+//! Group membership: the classic protocol, KIP-848 and share groups.
 //!
 //! The coordinator behaves like a broker with `group.initial.rebalance.delay.ms=0` and
 //! `group.consumer.migration.policy=disabled`, so only an empty group changes its protocol. There are no timer tasks:
@@ -9,6 +9,8 @@ mod classic;
 mod consumer;
 mod describing;
 mod requests;
+#[cfg(feature = "share")]
+mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,6 +72,8 @@ type Topics = BTreeMap<Arc<str>, (u128, i32)>;
 enum Group {
     Classic(Box<Classic>),
     Consumer(Consumer),
+    #[cfg(feature = "share")]
+    Share(share::Share),
 }
 
 pub(super) struct Groups {
@@ -112,6 +116,8 @@ impl MemoryBrokers {
             match state.coordinator.groups().by_id.get_mut(group) {
                 Some(Group::Classic(group)) => group.remove(&text(&member.id), Instant::now()),
                 Some(Group::Consumer(group)) => group.remove(&text(&member.id)),
+                #[cfg(feature = "share")]
+                Some(Group::Share(group)) => group.remove(&member.id),
                 None => {}
             }
         }
@@ -162,6 +168,8 @@ impl Group {
         match self {
             Self::Classic(group) => group.view(),
             Self::Consumer(group) => group.view(topics),
+            #[cfg(feature = "share")]
+            Self::Share(group) => group.view(topics),
         }
     }
 
@@ -169,6 +177,8 @@ impl Group {
         match self {
             Self::Classic(group) => group.roster.members.is_empty(),
             Self::Consumer(group) => group.members.is_empty(),
+            #[cfg(feature = "share")]
+            Self::Share(group) => group.is_empty(),
         }
     }
 }
@@ -180,6 +190,8 @@ impl Groups {
             match group {
                 Group::Classic(group) => group.expire(),
                 Group::Consumer(group) => group.expire(),
+                #[cfg(feature = "share")]
+                Group::Share(group) => group.expire(),
             }
         }
     }
@@ -190,6 +202,8 @@ impl Groups {
             match group {
                 Group::Classic(group) => group.reload(loaded),
                 Group::Consumer(group) => group.reload(loaded, self.session_timeout),
+                #[cfg(feature = "share")]
+                Group::Share(group) => group.reload(loaded),
             }
         }
     }
@@ -213,6 +227,8 @@ impl Groups {
         match group {
             Some(Group::Classic(group)) => group.check_commit(request),
             Some(Group::Consumer(group)) => group.check_commit(request, version),
+            #[cfg(feature = "share")]
+            Some(Group::Share(_)) => Err(Error::GroupIdNotFound),
             None if version >= 9 => Err(Error::GroupIdNotFound),
             None => Err(Error::IllegalGeneration),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as wire;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
-use kafka_protocol::protocol::{Decodable, Encodable};
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use tokio::time::{sleep, timeout};
 
@@ -13,7 +13,7 @@ use super::super::TopicAccess;
 use super::super::answers::uuid;
 use super::super::{Fate, Generation, MemoryBrokers, pause_until};
 use super::classic::Delayed;
-use super::consumer::{Heartbeat, JOIN, by_topic};
+use super::consumer::{Heartbeat, JOIN, Partitions, by_topic};
 use super::{Error, Groups, Sender, require};
 
 /// `offsets.commit.timeout.ms`: how long a coordinator waits for a write to be replicated.
@@ -22,18 +22,36 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(100);
 
 /// A group request at one broker.
-struct Call<'a> {
-    brokers: &'a MemoryBrokers,
+pub(super) struct Call<'a> {
+    pub(super) brokers: &'a MemoryBrokers,
     broker: i32,
     generation: Generation,
-    version: i16,
-    sender: Sender,
+    pub(super) version: i16,
+    pub(super) sender: Sender,
     fate: Fate,
 }
 
 /// Splits a result into a response and its error code.
 fn split<T: Default>(result: Result<T, Error>) -> (T, i16) {
     result.map_or_else(|error| (T::default(), error.code()), |response| (response, 0))
+}
+
+/// The response with a member's epoch and assignment, in a KIP-848 group or a share group.
+pub(super) fn heartbeat_response(
+    member: StrBytes,
+    interval: Duration,
+    result: Result<(i32, Option<Partitions>), Error>,
+) -> wire::ConsumerGroupHeartbeatResponse {
+    let (response, code) = split(result.map(|(epoch, assigned)| {
+        let topic = |(id, all)| TopicPartitions::default().with_topic_id(uuid(id)).with_partitions(all);
+        let topics = assigned.map(|it| by_topic(&it).into_iter().map(topic).collect());
+        wire::ConsumerGroupHeartbeatResponse::default()
+            .with_member_id(Some(member))
+            .with_member_epoch(epoch)
+            .with_heartbeat_interval_ms(interval.as_millis() as i32)
+            .with_assignment(topics.map(|it| Assignment::default().with_topic_partitions(it)))
+    }));
+    response.with_error_code(code)
 }
 
 impl MemoryBrokers {
@@ -66,6 +84,13 @@ impl MemoryBrokers {
             ApiKey::ConsumerGroupDescribe => {
                 call.describe_consumer(Decodable::decode(body, version)?).encode(out, version)
             }
+            ApiKey::ListGroups => call.list().encode(out, version),
+            #[cfg(feature = "share")]
+            ApiKey::ShareGroupHeartbeat => call.share_heartbeat(body.clone()).await?.encode(out, 0),
+            #[cfg(feature = "share")]
+            ApiKey::ShareGroupDescribe => Ok(call.describe_share(body.clone(), out)?),
+            #[cfg(feature = "share")]
+            ApiKey::DescribeShareGroupOffsets => Ok(call.describe_share_offsets(body.clone(), out)?),
             _ => call.describe_configs(Decodable::decode(body, version)?).encode(out, version),
         }?)
     }
@@ -80,7 +105,7 @@ impl Call<'_> {
     }
 
     /// Runs `apply` if this broker is the coordinator and has loaded its groups.
-    fn with<T>(&self, apply: impl FnOnce(&mut Groups) -> Result<T, Error>) -> Result<T, Error> {
+    pub(super) fn with<T>(&self, apply: impl FnOnce(&mut Groups) -> Result<T, Error>) -> Result<T, Error> {
         self.scripted()?;
         let coordinator = &mut self.brokers.state().coordinator;
         coordinator.check_active(self.broker)?;
@@ -88,7 +113,10 @@ impl Call<'_> {
     }
 
     /// Like `with`, for a request that needs a write, which times out on an isolated coordinator.
-    async fn write<T>(&self, apply: impl FnOnce(&mut Groups) -> Result<T, Error>) -> Result<T, Error> {
+    pub(super) async fn write<T>(
+        &self,
+        apply: impl FnOnce(&mut Groups) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         if self.brokers.state().coordinator.isolated(self.broker).is_some() {
             sleep(WRITE_TIMEOUT).await;
             return Err(Error::CoordinatorNotAvailable);
@@ -97,7 +125,7 @@ impl Call<'_> {
     }
 
     /// Whether this broker is an isolated coordinator that knows the member with this epoch.
-    fn remembers(&self, member: &str, epoch: i32) -> bool {
+    pub(super) fn remembers(&self, member: &str, epoch: i32) -> bool {
         let coordinator = &self.brokers.state().coordinator;
         coordinator.isolated(self.broker).is_some_and(|it| it.epochs.get(member) == Some(&epoch))
     }
@@ -153,7 +181,8 @@ impl Call<'_> {
     }
 
     fn heartbeat(&self, beat: &wire::HeartbeatRequest) -> wire::HeartbeatResponse {
-        let is_old = !matches!(self.generation, Generation::Latest | Generation::Kafka4);
+        let is_old =
+            !matches!(self.generation, Generation::Latest | Generation::Kafka4 | Generation::Kafka4_1);
         let error = self.with(|groups| groups.classic(&beat.group_id, false)?.heartbeat(beat, is_old)).err();
         // a loading coordinator accepts every heartbeat unchecked
         let error =
@@ -191,16 +220,16 @@ impl Call<'_> {
             true => Ok((beat.epoch, None)),
             false => self.write(apply).await,
         };
-        let (response, code) = split(result.map(|(epoch, assigned)| {
-            let topic = |(id, all)| TopicPartitions::default().with_topic_id(uuid(id)).with_partitions(all);
-            let topics = assigned.map(|it| by_topic(&it).into_iter().map(topic).collect());
-            wire::ConsumerGroupHeartbeatResponse::default()
-                .with_member_id(Some(beat.member))
-                .with_member_epoch(epoch)
-                .with_heartbeat_interval_ms(interval.as_millis() as i32)
-                .with_assignment(topics.map(|it| Assignment::default().with_topic_partitions(it)))
-        }));
-        response.with_error_code(code)
+        heartbeat_response(beat.member, interval, result)
+    }
+
+    /// Ignores the request's filters. Brokers other than the coordinator have no groups.
+    fn list(&self) -> wire::ListGroupsResponse {
+        let (groups, code) = split(match self.with(|_| Ok(())) {
+            Err(Error::NotCoordinator) => Ok(Vec::new()),
+            checked => checked.map(|()| self.brokers.state().list_groups()),
+        });
+        wire::ListGroupsResponse::default().with_groups(groups).with_error_code(code)
     }
 
     fn describe_classic(&self, request: wire::DescribeGroupsRequest) -> wire::DescribeGroupsResponse {
@@ -225,7 +254,7 @@ impl Call<'_> {
 
     fn describe_configs(&self, request: wire::DescribeConfigsRequest) -> wire::DescribeConfigsResponse {
         let results = request.resources.into_iter().map(|asked| {
-            let described = self.brokers.state().coordinator.groups().describe_config(&asked);
+            let described = self.brokers.state().describe_config(&asked);
             let (result, code) = split(self.scripted().and(described));
             result
                 .with_resource_type(asked.resource_type)
