@@ -40,6 +40,8 @@ pub mod progress;
 pub mod schemas;
 mod secrets;
 mod servers;
+#[doc(hidden)]
+pub mod share;
 mod topic_partition;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod zk;

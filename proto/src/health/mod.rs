@@ -15,6 +15,8 @@ pub const GRACE: Duration = Duration::from_secs(15);
 
 const ZK_SESSION: &str = "zk-session";
 const GROUP_SESSION: &str = "group-session";
+/// Followed by the topic of a subscription.
+const SHARE_SESSION: &str = "share-session/";
 const METADATA: &str = "topic-metadata";
 
 /// Actors without which a member can do nothing.
@@ -129,7 +131,9 @@ impl From<Health> for HealthStatus {
 impl StatusSnapshot {
     /// Whether the member has a ZooKeeper session. If not, `session` describes its session with the group coordinator.
     pub fn uses_zookeeper(&self) -> bool {
-        self.has_actor(ZK_SESSION) || (self.has_group() && !self.has_actor(GROUP_SESSION))
+        let is_with_brokers =
+            self.actors.iter().any(|it| it.name == GROUP_SESSION || it.name.starts_with(SHARE_SESSION));
+        self.has_actor(ZK_SESSION) || (self.has_group() && !is_with_brokers)
     }
 
     /// Whether the member belongs to a group. With `troupe.coordination=none` it does not, and has no `session`.
@@ -296,7 +300,7 @@ fn stale_metadata(member: &StatusSnapshot) -> Option<String> {
 }
 
 fn silent_actors(member: &StatusSnapshot) -> impl Iterator<Item = String> {
-    let is_silent = |name: &str| NEEDED.contains(&name);
+    let is_silent = |name: &str| NEEDED.contains(&name) || name.starts_with(SHARE_SESSION);
     let silent =
         member.actors.iter().filter(move |actor| is_silent(&actor.name) && actor.answered_in_ms.is_none());
     silent

@@ -1,0 +1,151 @@
+//! How many records a subscription acquires.
+//!
+//! A record that waits in one member is kept from all others, and a partition has only 2,000 locks by default. A
+//! subscription therefore holds as many records as its handlers have places, or as they have finished within the last
+//! *horizon* if that is more. At an even pace, each record is then finished within one horizon.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// The shortest and the longest horizon. It grows by four round trips.
+const HORIZON: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+const MILLISECOND: Duration = Duration::from_millis(1);
+/// How long a silent broker keeps its portion from the others, beyond the wait that its request allows.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// What one fetch may ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Portion {
+    pub records: usize,
+    /// How long the broker may wait for records.
+    pub wait: Duration,
+}
+
+/// Divides a subscription's room for records among its brokers, in the order in which they ask.
+#[derive(Debug, Default)]
+pub struct Demand {
+    places: usize,
+    max_wait: Duration,
+    brokers: usize,
+    /// The records that were finished within the horizon, by time, and their sum.
+    finished: (VecDeque<(Duration, usize)>, usize),
+    last_finished: Duration,
+    round_trip: Duration,
+    /// The records of each fetch in flight, and until when they count.
+    reserved: BTreeMap<i32, (usize, Duration)>,
+    waiting: VecDeque<i32>,
+}
+
+impl Demand {
+    /// The demand of handlers that have `places` records at once.
+    pub fn new(places: usize, max_wait: Duration) -> Self {
+        Self { places, max_wait, brokers: 1, ..Self::default() }
+    }
+
+    /// Sets the number of brokers that lead assigned partitions.
+    pub fn set_brokers(&mut self, brokers: usize) {
+        self.brokers = brokers.max(1);
+    }
+
+    pub fn count_finished(&mut self, records: usize, now: Duration) {
+        match self.finished.0.back_mut() {
+            Some((at, count)) if now < *at + MILLISECOND => *count += records,
+            _ => self.finished.0.push_back((now, records)),
+        }
+        (self.finished.1, self.last_finished) = (self.finished.1 + records, now);
+    }
+
+    /// Notes how long a request took beyond the wait that it allowed.
+    pub fn note_round_trip(&mut self, took: Duration) {
+        self.round_trip = (self.round_trip * 7 + took.min(HORIZON.1)) / 8;
+    }
+
+    /// The records that the handlers finish in a millisecond.
+    pub fn pace(&self) -> usize {
+        self.finished.1 / self.horizon().as_millis() as usize
+    }
+
+    fn horizon(&self) -> Duration {
+        HORIZON.1.min(HORIZON.0 + self.round_trip * 4)
+    }
+
+    /// The records that the next fetch may ask for, if they are worth a request, and the room beyond them.
+    fn room(&mut self, held: usize, now: Duration) -> Option<(usize, usize)> {
+        while let Some(&(_, count)) = self.finished.0.front().filter(|(at, _)| *at + self.horizon() < now) {
+            self.finished.0.pop_front();
+            self.finished.1 -= count;
+        }
+        let reserved = self.reserved.values().filter(|(_, until)| now < *until);
+        let taken = held + reserved.map(|(records, _)| records).sum::<usize>();
+        let target = self.places.max(self.finished.1);
+        let (free, most) = (target.saturating_sub(taken), (target / self.brokers).max(1));
+        (free > 0 && (taken < self.places || free >= most / 4))
+            .then(|| (free.min(most), free.saturating_sub(most)))
+    }
+
+    /// Returns the portion of `broker`, or queues it. `held` counts the records that the handlers have yet to finish.
+    pub fn reserve(&mut self, broker: i32, held: usize, now: Duration) -> Option<Portion> {
+        if !self.waiting.contains(&broker) {
+            self.waiting.push_back(broker);
+        }
+        let (records, left) = self.room(held, now).filter(|_| self.waiting[0] == broker)?;
+        self.waiting.pop_front();
+        // a broker without records must soon pass its turn to one that has kept the handlers busy
+        let keeps_others_waiting = left == 0 && self.reserved.len() + 1 < self.brokers;
+        let short = (now.saturating_sub(self.last_finished) / 4).min(self.max_wait / self.brokers as u32);
+        let wait = if keeps_others_waiting { short.max(MILLISECOND) } else { self.max_wait };
+        self.reserved.insert(broker, (records, now + wait + PATIENCE));
+        Some(Portion { records, wait })
+    }
+
+    /// Ends the reservation of `broker`, and its place in the queue.
+    pub fn withdraw(&mut self, broker: i32) {
+        self.reserved.remove(&broker);
+        self.waiting.retain(|it| *it != broker);
+    }
+
+    /// The queued broker that would get a portion now.
+    pub fn next(&mut self, held: usize, now: Duration) -> Option<i32> {
+        self.room(held, now).and(self.waiting.front().copied())
+    }
+
+    /// Whether a fetch may still bring records.
+    pub fn is_fetching(&self) -> bool {
+        !self.reserved.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    fn ask(demand: &mut Demand, broker: i32, held: usize, at: u64) -> Option<usize> {
+        demand.reserve(broker, held, ms(at)).map(|it| it.records)
+    }
+
+    #[test]
+    fn only_quick_handlers_get_records_in_advance() {
+        let mut demand = Demand::new(4, ms(100));
+        for (finished, at, expected) in [(0, 0, 4), (4, 60_000, 4), (50, 60_100, 54), (0, 61_000, 4)] {
+            demand.count_finished(finished, ms(at));
+            assert_eq!(ask(&mut demand, 1, 0, at), Some(expected), "at {at}");
+            demand.withdraw(1);
+        }
+        assert_eq!(ask(&mut demand, 1, 4, 61_000), None);
+    }
+
+    #[test]
+    fn brokers_take_turns_with_one_place_and_a_silent_one_loses_its_turn() {
+        let mut demand = Demand::new(1, ms(90));
+        demand.set_brokers(3);
+        assert_eq!(demand.reserve(1, 0, ms(5_000)), Some(Portion { records: 1, wait: ms(30) }));
+        assert_eq!([2, 3].map(|broker| ask(&mut demand, broker, 0, 5_000)), [None, None]);
+        demand.withdraw(1);
+        assert_eq!([1, 3, 2].map(|broker| ask(&mut demand, broker, 0, 5_030)), [None, None, Some(1)]);
+        assert_eq!([5_100, 6_100].map(|at| demand.next(0, ms(at))), [None, Some(3)]);
+    }
+}
