@@ -7,6 +7,8 @@ use crate::actors::coordinator::RebalanceCoordinator;
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::OffsetCommitter;
+#[cfg(feature = "share")]
+use crate::actors::share::{ShareFetcher, ShareSession, ShareStream};
 use crate::actors::stream_queue::{StreamHandle, StreamQueue};
 use crate::actors::zk_session::ZkSession;
 use crate::services::topic_metadata::TopicMetadata;
@@ -87,6 +89,9 @@ crashes!(
     StreamQueue
 );
 
+#[cfg(feature = "share")]
+crashes!(ShareSession, ShareFetcher, ShareStream);
+
 impl Handler<CrashChild> for ConsumerSystem {
     type Result = ();
 
@@ -119,6 +124,18 @@ impl Handler<CrashFetchers> for FetcherManager {
 
 impl ConsumerSystem {
     fn crash(&self, child: &str) {
+        #[cfg(feature = "share")]
+        for share in self.parts.sharing.iter().flat_map(|it| &it.0) {
+            if child == share.session_name() {
+                share.session.do_send(Crash);
+            }
+            let streams = share.streams.iter().filter(|it| child.strip_prefix(STREAM) == Some(&it.name));
+            streams.for_each(|it| it.actor.do_send(Crash));
+            for (broker, fetcher) in &share.member.standing().fetchers {
+                let is_meant = child == "broker-fetchers" || child == share.fetcher_name(*broker);
+                fetcher.actor.iter().filter(|_| is_meant).for_each(|it| it.do_send(Crash));
+            }
+        }
         match child {
             SESSION => self.parts.session.do_send(Crash),
             GROUP_SESSION => self.parts.group_session.do_send(Crash),
@@ -142,6 +159,8 @@ impl ConsumerSystem {
     fn vanish(&self) {
         let parts = &self.parts;
         parts.registry.all().iter().for_each(|partition| partition.gate.close());
+        #[cfg(feature = "share")]
+        parts.sharing.iter().for_each(|it| it.end());
         parts.session.do_send(Vanish);
         parts.group_session.do_send(Vanish);
         parts.metadata.do_send(Vanish);

@@ -12,7 +12,7 @@ const ORDER: &str = "
     services::topic_metadata services::writer services::dead_letters services::rebalance_listener services::admin
     services::avro
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
-    actors::stream_queue actors::coordinator
+    actors::stream_queue actors::coordinator actors::share
     system::threads system::subscription system::group_view system::consumer_system system::table system::producer
     compat chaos testkit";
 
@@ -89,6 +89,14 @@ fn fetchers_streams_and_the_registry_do_not_import_zookeeper() {
     let users = users_of("clients::zookeeper") + &users_of("actors::zk_session");
     for module in ["lease", "registry", "broker_fetcher", "fetcher_manager", "stream_queue"] {
         assert!(!users.contains(module), "{module} imports ZooKeeper");
+    }
+}
+
+#[test]
+fn a_share_group_uses_neither_claims_nor_their_actors() {
+    let share = code(Path::new("src/actors/share"));
+    for name in ["OwnedPartition", "offset_committer", "broker_fetcher", "fetcher_manager", "StreamQueue"] {
+        assert!(!share.contains(name), "the actors of a share group use {name}");
     }
 }
 

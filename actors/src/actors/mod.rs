@@ -5,5 +5,7 @@ pub mod coordinator;
 pub mod fetcher_manager;
 pub(crate) mod group_session;
 pub(crate) mod offset_committer;
+#[cfg(feature = "share")]
+pub(crate) mod share;
 pub mod stream_queue;
 pub mod zk_session;

@@ -27,6 +27,9 @@ use tokio::sync::oneshot;
 
 use self::link::Link;
 pub(crate) use self::messages::*;
+#[cfg(feature = "share")]
+pub(crate) use setup::new_member_id;
+
 use crate::base::supervise::{ExitGuard, Inbox};
 use crate::clients::brokers::{BrokerAddress, ClusterClient};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};

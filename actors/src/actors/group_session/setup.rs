@@ -31,8 +31,8 @@ pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
     MembershipMachine::new(settings, member_id)
 }
 
-/// A KIP-848 member id. It ignores `consumer.id`, because two processes with one id would read the same partitions.
-fn new_member_id() -> String {
+/// A member id for KIP-848 or a share group. It ignores `consumer.id`, because two processes with one id would read the same partitions.
+pub(crate) fn new_member_id() -> String {
     // `RandomState` is seeded by the operating system
     let random = RandomState::new();
     format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))

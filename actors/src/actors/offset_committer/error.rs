@@ -61,6 +61,11 @@ pub enum CommitError {
     /// The consumer system has not started or has shut down, or its offset committer failed to restart.
     #[error("not committed: the consumer system or its offset committer is not running")]
     NotRunning,
+    /// The member belongs to a share group, which has no offsets.
+    #[error(
+        "not committed: a share group has no offsets, and a handler's success accepts its record; remove the commit"
+    )]
+    ShareGroup,
 }
 
 fn skipped(delivered: i64, offset: i64) -> String {

@@ -12,7 +12,7 @@ use super::delivery::mode::Mode;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::data::record::Record;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{Allowances, OwnedPartition};
 
 /// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
@@ -49,18 +49,25 @@ impl Handling {
     /// # Errors
     /// Describes the policy's limit if the records would exceed it. They are then not counted.
     pub(crate) fn count_given_up(&self, claim: &OwnedPartition, records: &[Record]) -> Result<(), String> {
-        let (Some(limit @ (most, of)), Some(allowances)) = (self.on_failure.limit(), claim.allowances.get())
-        else {
-            return Ok(());
-        };
+        claim.allowances.get().map_or(Ok(()), |it| self.allow(it, &claim.topic_partition, records))
+    }
+
+    /// Like [`Self::count_given_up`], for records that were read from `partition` with or without a claim.
+    pub(crate) fn allow(
+        &self,
+        allowances: &Allowances,
+        partition: &TopicPartition,
+        records: &[Record],
+    ) -> Result<(), String> {
+        let Some(limit @ (most, of)) = self.on_failure.limit() else { return Ok(()) };
         let origin = |record: &Record| match self.stage {
-            0 => (claim.topic_partition.clone(), record.offset()),
+            0 => (partition.clone(), record.offset()),
             _ => {
                 let Origin { topic, partition, offset, .. } = record.origin();
                 (TopicPartition::new(topic, partition), offset)
             }
         };
-        if allowances.take(&claim.topic_partition, &Vec::from_iter(records.iter().map(origin)), limit) {
+        if allowances.take(partition, &Vec::from_iter(records.iter().map(origin)), limit) {
             return Ok(());
         }
         Err(format!(

@@ -62,7 +62,7 @@ pub use delivery::pull::blocking::{BlockingStream, PullError};
 pub use delivery::pull::decoded::DecodedStream;
 pub use delivery::sequential::Attach;
 pub use failure::ending::HandlerEnding;
-pub(crate) use failure::ending::panic_error;
+pub(crate) use failure::ending::{panic_error, panic_of};
 pub use failure::failing::{
     DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed,
 };
@@ -72,8 +72,17 @@ pub(crate) use handling::Handling;
 use queue::queues::Queues;
 pub use queue::streams::{StreamHandle, Streams};
 pub use telemetry::meter::HandlerStatus;
+use telemetry::report::Reported;
+pub(crate) use telemetry::report::StreamReport;
 pub use telemetry::report::StreamStatus;
-use telemetry::report::{Reported, StreamReport};
+#[cfg(feature = "share")]
+pub(crate) use {
+    delivery::in_flight::{Outcome, Part, Pending, decode},
+    failure::{
+        advice::Advice,
+        policy::{HANDLER_ENDED, Marks, PARTITION_STOPPED},
+    },
+};
 
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::{FetcherManager, StartFetching};
@@ -219,7 +228,7 @@ impl StreamQueue {
             let delivered = self.delivered();
             let parts = factory.parts(ctx.address(), &self.parts, self.life, self.known.clone());
             self.report.lock().running = Arc::clone(&parts.running);
-            let panic = failure::ending::panic_of(|| factory.launch(parts));
+            let panic = panic_of(|| factory.launch(parts));
             self.report.lock().endings.made(delivered, panic);
         }
     }

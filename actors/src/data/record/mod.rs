@@ -6,6 +6,8 @@ pub(crate) mod findings;
 mod gathered;
 mod handler_result;
 mod key;
+#[cfg(feature = "share")]
+pub(crate) mod locked;
 mod marks;
 mod read_options;
 
@@ -65,6 +67,9 @@ pub(crate) enum ReadFrom {
     Claim(Arc<OwnedPartition>, Attempt),
     /// A partition that is read without a group.
     Partition(Arc<TopicPartition>),
+    /// A lock of a share group.
+    #[cfg(feature = "share")]
+    Lock(Box<locked::Locked>),
 }
 
 impl From<Arc<OwnedPartition>> for ReadFrom {
@@ -79,6 +84,8 @@ impl ReadFrom {
         match self {
             Self::Claim(claim, _) => &claim.topic_partition,
             Self::Partition(partition) => partition,
+            #[cfg(feature = "share")]
+            Self::Lock(locked) => &locked.lock.partition,
         }
     }
 
@@ -87,6 +94,8 @@ impl ReadFrom {
         match self {
             Self::Claim(claim, attempt) => Some((claim, *attempt)),
             Self::Partition(_) => None,
+            #[cfg(feature = "share")]
+            Self::Lock(_) => None,
         }
     }
 }
@@ -240,13 +249,21 @@ impl<T> Record<T> {
     /// How often a share group has delivered the record to its members, from 1. Retries of the failure policy do not count.
     /// Returns `None` outside a share group.
     pub fn delivery_count(&self) -> Option<u16> {
+        #[cfg(feature = "share")]
+        if let Some(locked) = self.locked() {
+            return Some(locked.lock.delivery);
+        }
         None
     }
 
     /// Whether another member may be handling this record, because the claim on its partition has ended or the lease
     /// has expired. Check this before a side effect that must not happen twice. Always `false` for a record read
-    /// without a group.
+    /// without a group. In a share group it is `true` once the record's lock has ended, unless that was its last delivery.
     pub fn is_fenced(&self) -> bool {
+        #[cfg(feature = "share")]
+        if let Some(locked) = self.locked() {
+            return !locked.lock.is_open();
+        }
         self.claim().is_some_and(|claim| claim.gate.is_fenced())
     }
 }

@@ -28,14 +28,15 @@ use credit::Usage;
 pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
+pub(crate) use partition::Allowances;
 pub(crate) use partition::{
     ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, NO_RESPONSE, Outbox, Pass,
     Rejection, Unanswered,
 };
-use partition::{Allowances, Named, Retried, SkippedByReset};
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };
+use partition::{Named, Retried, SkippedByReset};
 use pausing::Pauses;
 pub(crate) use puller::{Habit, Puller};
 

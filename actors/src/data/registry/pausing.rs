@@ -99,6 +99,12 @@ impl TopicRegistry {
         claims
     }
 
+    /// The pause of a whole topic.
+    #[cfg(feature = "share")]
+    pub(crate) fn topic_pause(&self, topic: &str) -> Option<Halt> {
+        self.paused.lock().topics.get(topic).cloned()
+    }
+
     /// Copies the paused topics of `other` into a registry that owns nothing yet.
     pub(crate) fn pause_as(&self, other: &Self) {
         let topics = other.paused.lock().topics.clone();

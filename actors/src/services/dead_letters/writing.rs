@@ -41,7 +41,14 @@ pub(crate) struct Address {
 impl Address {
     pub(crate) fn error(&self, problem: OutputProblem) -> DeadLetterError {
         let Self { topic, partition, offset, .. } = self.clone();
-        DeadLetterError { problem: DeadLetterProblem::of(problem, &topic), topic, partition, offset }
+        let is_of_record = problem.is_of_record();
+        DeadLetterError {
+            problem: DeadLetterProblem::of(problem, &topic),
+            topic,
+            partition,
+            offset,
+            is_of_record,
+        }
     }
 }
 

@@ -45,6 +45,8 @@ use error::Failed;
 pub use error::{OutputError, Undelivered};
 pub(crate) use ledger::Ledger;
 pub use output::Output;
+#[cfg(feature = "share")]
+pub(crate) use output::locked::Emitted;
 use requests::Link;
 pub(crate) use settings::Settings;
 pub(crate) use source::Source;

@@ -106,7 +106,7 @@ struct Inspect(TopicPartition, i64);
 impl ConsumerHandle {
     /// This member or an added one, if it owns the partition.
     pub async fn local_owner(&self, partition: &TopicPartition) -> Option<Self> {
-        self.find(|member| member.registry.get(partition).map(|_| member.clone())).await
+        self.find(|member| member.reads(partition).then(|| member.clone())).await
     }
 
     /// Carries out an operator's action, and logs and counts it. Added members are not asked.
@@ -134,6 +134,10 @@ impl Handler<Inspect> for ConsumerSystem {
     fn handle(&mut self, Inspect(partition, offset): Inspect, _: &mut Self::Context) -> Self::Result {
         let parts = Arc::clone(&self.parts);
         Box::pin(async move {
+            #[cfg(feature = "share")]
+            if let Some(share) = parts.sharing.as_ref().and_then(|it| it.of(&partition)) {
+                return share.inspect(&partition, offset);
+            }
             let claim = parts.registry.get(&partition).ok_or(ActionError::NotOwned)?;
             let Blocker { offsets, why, attempts, .. } = blocker_at(&claim, offset)?;
             let record = match offsets.end == offset + 1 {
@@ -151,13 +155,21 @@ impl Handler<Act> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), ActionError>>;
 
     fn handle(&mut self, Act(partition, action): Act, _: &mut Self::Context) -> Self::Result {
-        let claim = match self.parts.registry.get(&partition) {
-            None => Err(ActionError::NotOwned),
-            Some(_) if self.stopping => Err(ActionError::Failed("the member is shutting down".to_owned())),
-            Some(claim) if self.actions.running.insert(partition.clone()) => Ok(claim),
-            Some(_) => Err(ActionError::Refused(format!("another action on {partition} is still running"))),
-        };
-        let claim = match claim {
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.parts.sharing.clone() {
+            if let Err(error) = self.begin_action(&partition) {
+                return Box::pin(fut::ready(self.note_action(&partition, action, Err(error))));
+            }
+            let key = partition.clone();
+            let performed =
+                async move { sharing.of(&key).ok_or(ActionError::NotOwned)?.act(&key, action).await };
+            return Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
+                this.actions.running.remove(&partition);
+                this.note_action(&partition, action, outcome)
+            }));
+        }
+        let claim = self.parts.registry.get(&partition).ok_or(ActionError::NotOwned);
+        let claim = match claim.and_then(|claim| self.begin_action(&partition).map(|()| claim)) {
             Ok(claim) => claim,
             Err(error) => return Box::pin(fut::ready(self.note_action(&partition, action, Err(error)))),
         };
@@ -176,6 +188,15 @@ impl Handler<Act> for ConsumerSystem {
 }
 
 impl ConsumerSystem {
+    /// Makes an action the only one of its partition.
+    fn begin_action(&mut self, partition: &TopicPartition) -> Result<(), ActionError> {
+        match () {
+            () if self.stopping => Err(ActionError::Failed("the member is shutting down".to_owned())),
+            () if self.actions.running.insert(partition.clone()) => Ok(()),
+            () => Err(ActionError::Refused(format!("another action on {partition} is still running"))),
+        }
+    }
+
     /// Tells the stream of an action. The partitions that were stopped with the record's stream continue with it.
     fn continue_after(&mut self, claim: &OwnedPartition, action: Action) {
         let is_stopped_with_it = |it: &OwnedPartition| {
@@ -225,12 +246,7 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
                 end if end == next => {
                     given_up(parts.end_and_give_up(claim, &blocker, Loss::Skipped).await, offset)
                 }
-                end if end == offset + 1 => {
-                    refuse(format!("only offset {offset} can be skipped; remove next"))
-                }
-                end => refuse(format!(
-                    "the whole batch at offset {offset} is unreadable; to give up all its records, add next={end}"
-                )),
+                end => Err(wrong_next(offset, end)),
             }
         }
         Action::DeadLetter(offset) => dead_letter(&parts, claim, offset).await,
@@ -255,9 +271,7 @@ async fn dead_letter(parts: &Parts, mut claim: Arc<OwnedPartition>, offset: i64)
     let (blocker, unset) = (blocker_at(&claim, offset)?, Handling::default());
     let handling = parts.handling_of(&claim).unwrap_or(&unset);
     let (Some(topic), Some(letters)) = (parts.operator_topic(&claim), parts.dead_letters(handling)) else {
-        let why =
-            "the failure policy names no dead-letter topic; set troupe.actions.dead.letter.topic, or skip";
-        return Err(ActionError::Refused(why.to_owned()));
+        return Err(no_letter_topic());
     };
     let stream = parts.streams.of(&claim.topic_partition.topic, claim.thread.index());
     let queue = stream.and_then(|it| it.queue.get()).ok_or_else(shut_down)?;
@@ -301,7 +315,22 @@ fn given_up(outcome: Option<bool>, offset: i64) -> Result<(), ActionError> {
     outcome.ok_or(ActionError::NotOwned)?.then_some(()).ok_or_else(|| not_blocking(offset))
 }
 
-fn not_blocking(offset: i64) -> ActionError {
+/// Why a skip that does not end at `end` is refused.
+pub(super) fn wrong_next(offset: i64, end: i64) -> ActionError {
+    ActionError::Refused(match end == offset + 1 {
+        true => format!("only offset {offset} can be skipped; remove next"),
+        false => format!(
+            "the whole batch at offset {offset} is unreadable; to give up all its records, add next={end}"
+        ),
+    })
+}
+
+pub(super) fn no_letter_topic() -> ActionError {
+    let why = "the failure policy names no dead-letter topic; set troupe.actions.dead.letter.topic, or skip";
+    ActionError::Refused(why.to_owned())
+}
+
+pub(super) fn not_blocking(offset: i64) -> ActionError {
     ActionError::Refused(format!("the record at offset {offset} does not hold up the partition"))
 }
 

@@ -7,7 +7,7 @@ use std::{fmt, io};
 use actix::dev::{ToEnvelope, channel};
 use actix::prelude::*;
 use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::config::{ConsumerConfig, Coordination};
 use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
@@ -16,6 +16,8 @@ use super::co_partitioned::CoPartitioned;
 use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
+#[cfg(feature = "share")]
+use super::sharing::{self, Sharing};
 use super::writing::Writing;
 use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle, selecting};
 use crate::actors::coordinator::Selection;
@@ -305,6 +307,7 @@ impl Builder {
                     Ok(())
                 }
             })
+            .and_then(|()| self.check_share_group())
             .and_then(|()| selecting::check(&self.config, &self.selection, &self.subscribed))
             .and_then(|()| retry_topics::subscribe(&mut self.subscribed, uses_zookeeper))
             .map_err(StartError::Subscription)?;
@@ -373,6 +376,14 @@ impl Builder {
             brokers,
             connect,
             security_check: Arc::default(),
+            #[cfg(feature = "share")]
+            sharing: None,
+        };
+        #[cfg(feature = "share")]
+        let parts = Parts {
+            sharing: (config.coordination == Coordination::Share)
+                .then(|| Sharing::new(&parts, &self.subscribed)),
+            ..parts
         };
         let (control, ended) = places.thread.unzip();
         let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);
@@ -397,12 +408,36 @@ impl Builder {
             commit_after,
             registry,
             added: Arc::default(),
+            #[cfg(feature = "share")]
+            sharing: parts.sharing.as_ref().map(Arc::downgrade).unwrap_or_default(),
         };
         self.pending.0.get_or_init(|| handle.clone());
         places
             .control
             .spawn_fn(|| _ = Context::with_receiver(mailbox).run(ConsumerSystem::new(parts, alive)));
         StartGuard::begin(handle, self.to).await
+    }
+
+    /// Refuses what needs the order or the offsets that a share group lacks.
+    fn check_share_group(&self) -> Result<(), String> {
+        let why = match () {
+            () if self.config.coordination != Coordination::Share => return Ok(()),
+            () if self.listener.is_some() => {
+                "a member of a share group owns no partitions; remove the rebalance listener"
+            }
+            () if !self.co_partitioned.is_empty() => {
+                "a share group gives the records of a key to any member; remove co_partitioned"
+            }
+            () if self.commit_after > 0 || !self.config.auto_commit_enable => {
+                "a share group has no offsets to commit, and a handler's success accepts its record; remove commit_after and \
+                 enable.auto.commit=false"
+            }
+            #[cfg(feature = "share")]
+            () => return sharing::check(&self.subscribed),
+            #[cfg(not(feature = "share"))]
+            () => "this program is built without share groups; enable the feature `share` of kafka-troupe",
+        };
+        Err(format!("{why}, or set troupe.coordination=kafka"))
     }
 
     fn counting(&self) -> Option<CommitAfter> {

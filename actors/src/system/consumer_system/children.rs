@@ -42,6 +42,15 @@ pub(crate) const STREAM: &str = "stream-queue/";
 
 impl ConsumerSystem {
     pub(super) fn start_all(&mut self, ctx: &mut Context<Self>) {
+        #[cfg(feature = "share")]
+        if self.parts.sharing.is_some() {
+            if self.parts.writing.is_needed {
+                self.start_writer(ctx);
+            }
+            self.start_group_reader(ctx);
+            self.start_shares(|_| true, ctx);
+            return;
+        }
         self.start_session(ctx);
         self.start_group_session(ctx);
         self.start_committer(ctx);
@@ -60,6 +69,10 @@ impl ConsumerSystem {
     }
 
     pub(super) fn restart(&mut self, child: &str, ctx: &mut Context<Self>) {
+        #[cfg(feature = "share")]
+        if self.start_shares(|name| name == child, ctx) {
+            return;
+        }
         match child {
             SESSION => {
                 self.start_session(ctx);
@@ -84,7 +97,7 @@ impl ConsumerSystem {
         }
     }
 
-    fn guard(&mut self, child: &str, ctx: &mut Context<Self>) -> ExitGuard {
+    pub(super) fn guard(&mut self, child: &str, ctx: &mut Context<Self>) -> ExitGuard {
         let life = self.lives.entry(child.to_owned()).or_default();
         *life += 1;
         ExitGuard::new(child, *life, ctx.address().recipient())
@@ -301,9 +314,8 @@ impl ConsumerSystem {
         let streams = Arc::clone(&self.parts.streams);
         let name = child.strip_prefix(STREAM).unwrap_or(child);
         let Some(stream) = streams.all().find(|stream| stream.name == name) else { return };
-        if self.has_lost_its_arbiter(name) {
-            tracing::error!(stream = name, "the handler's arbiter has stopped; shutting down the member");
-            return ctx.notify(Shutdown { within: None, why: "the arbiter of a handler has ended" });
+        if self.leaves_with_arbiter(name, ctx) {
+            return;
         }
         self.start_stream(stream, ctx);
         let is_its = |partition: &OwnedPartition| Arc::ptr_eq(&partition.credit, &stream.credit);
@@ -315,12 +327,16 @@ impl ConsumerSystem {
         self.fetch_again(is_its);
     }
 
-    /// Whether the arbiter of the stream's handler has stopped. An actor started there would end at once, so the member
-    /// leaves its group instead of restarting it forever. A pulled stream can move to another arbiter.
-    fn has_lost_its_arbiter(&self, stream: &str) -> bool {
-        let has_ended = |arbiter: &ArbiterHandle| !arbiter.alive();
-        self.parts.handlers.contains_key(stream)
-            && self.parts.stream_arbiters.get(stream).is_some_and(has_ended)
+    /// Shuts the member down if the arbiter of the stream's handler has stopped, and returns whether it has. An actor started
+    /// there would end at once, and be restarted forever. A pulled stream can move to another arbiter.
+    pub(super) fn leaves_with_arbiter(&self, stream: &str, ctx: &mut Context<Self>) -> bool {
+        let has_ended = self.parts.handlers.contains_key(stream)
+            && self.parts.stream_arbiters.get(stream).is_some_and(|arbiter| !arbiter.alive());
+        if has_ended {
+            tracing::error!(stream, "the handler's arbiter has stopped; shutting down the member");
+            ctx.notify(Shutdown { within: None, why: "the arbiter of a handler has ended" });
+        }
+        has_ended
     }
 
     /// Restarts fetching for the owned partitions that `which` selects.

@@ -71,6 +71,10 @@ impl Handler<WatchJoin> for ConsumerSystem {
 
 /// Repeats a join that no server has answered, unless a caller waits for its result.
 async fn outlasting_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), JoinError> {
+    #[cfg(feature = "share")]
+    if let Some(sharing) = &parts.sharing {
+        return sharing.joined(&life).await;
+    }
     loop {
         let why = match registered(&parts).await {
             joined if life.awaited.receiver_count() > 0 => return joined,

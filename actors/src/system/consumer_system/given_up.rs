@@ -12,7 +12,7 @@ impl ConsumerSystem {
     pub(super) fn watch_given_up_records(ctx: &mut Context<Self>) {
         let mut before = (0, 0);
         ctx.run_interval(INTERVAL, move |this, _| {
-            let streams = this.parts.streams.describe(&this.parts.registry);
+            let streams = this.parts.describe_streams();
             let now = streams.iter().fold((0, 0), |sum, it| (sum.0 + it.skipped, sum.1 + it.dead_letters));
             // a stream that is being restarted is not listed
             let (skipped, dead_letters) = (now.0.saturating_sub(before.0), now.1.saturating_sub(before.1));

@@ -32,9 +32,12 @@ impl Handler<Group> for ConsumerSystem {
             // after the read, because a member that joins meanwhile learns its member id only then
             let status = status().await?;
             let ids = status.members().into_iter().flat_map(|it| {
-                [Some(it.consumer_id.clone()), it.membership.as_ref().and_then(|it| it.member_id.clone())]
+                let shares = it.share.iter().flat_map(|share| share.member_ids.clone());
+                shares
+                    .chain([it.consumer_id.clone()])
+                    .chain(it.membership.as_ref().and_then(|it| it.member_id.clone()))
             });
-            Ok(with_own(view, &Vec::from_iter(ids.flatten())))
+            Ok(with_own(view, &Vec::from_iter(ids)))
         })
     }
 }

@@ -46,6 +46,9 @@ pub struct ConsumerHandle {
     pub(super) registry: Arc<TopicRegistry>,
     /// How often [`subscribe`](Self::subscribe) was called.
     pub(super) added: Arc<AtomicU32>,
+    /// Weak, because the actors of a share group end with its last owner.
+    #[cfg(feature = "share")]
+    pub(super) sharing: std::sync::Weak<super::sharing::Sharing>,
 }
 
 /// A [`ConsumerHandle`] that handlers and listeners can capture before their member starts. Created by
@@ -75,6 +78,15 @@ impl ConsumerHandle {
     /// The actor's address, to send [`Commit`](super::Commit) or [`Shutdown`](super::Shutdown) from other actors.
     pub fn address(&self) -> &Addr<ConsumerSystem> {
         &self.system
+    }
+
+    /// Whether this member owns the partition, or reads it in a share group.
+    pub(super) fn reads(&self, partition: &TopicPartition) -> bool {
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.sharing.upgrade() {
+            return sharing.of(partition).is_some();
+        }
+        self.registry.get(partition).is_some()
     }
 
     /// Returns the member's configuration.

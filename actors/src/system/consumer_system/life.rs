@@ -46,6 +46,8 @@ pub(super) struct Life {
     pub(super) additions: Mutex<Vec<Addition>>,
     /// Has a receiver for each caller that waits for the first join, and so must learn of an outage.
     pub(super) awaited: watch::Sender<()>,
+    /// The deadline for the handlers of a share group to finish.
+    pub(super) drained: Deadline,
     /// The deadline for committing offsets and releasing partitions.
     pub(super) released: Deadline,
     /// The deadline for closing the session.
@@ -79,6 +81,7 @@ impl Life {
             joined: watch::Sender::new(None),
             awaited: watch::Sender::new(()),
             additions: Mutex::default(),
+            drained: Deadline::new(),
             released: Deadline::new(),
             closed: Deadline::new(),
             stopped: Deadline::new(),

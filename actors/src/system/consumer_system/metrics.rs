@@ -62,7 +62,7 @@ impl Handler<GetStatus> for ConsumerSystem {
         let reader = ask(parts.group_reader.send(group_view::Describe));
         let (own, config) = (begin(parts), Arc::clone(&parts.config));
         let mut snapshot = own.snapshot;
-        let streams = parts.streams.describe(&parts.registry);
+        let streams = parts.describe_streams();
         snapshot.stuck = self.stuck.describe();
         self.stalls.describe(&mut snapshot.partitions);
         let (missing, unsettled) = (self.topics.fault(), self.settling.describe(parts));
@@ -71,6 +71,8 @@ impl Handler<GetStatus> for ConsumerSystem {
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
         let life = Arc::clone(self.alive.life());
+        #[cfg(feature = "share")]
+        let sharing = parts.sharing.clone();
         Box::pin(async move {
             let all = join!(session, member, topics, group, committer, fetchers, letters, reader, added);
             let (session, member, topics, group, committer, fetchers, mut letters, reader, added) = all;
@@ -100,6 +102,10 @@ impl Handler<GetStatus> for ConsumerSystem {
             let membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
             let output = asked.letters.map(|(writer, _)| writer.output);
             let mut status = Status { snapshot, membership, output, added, missing_topics, actions, ..own };
+            #[cfg(feature = "share")]
+            if let Some(sharing) = sharing {
+                sharing.describe(&mut status).await;
+            }
             lock(&life.additions).iter().for_each(|add| add(&mut status));
             status.snapshot.health = Some(Health::of(&status).into());
             status
@@ -145,7 +151,7 @@ pub(super) const DESCRIBE: Duration = Duration::from_secs(1);
 type Answer<T> = Option<(T, Duration)>;
 
 /// Waits for an actor's status; `None` if the actor is gone or times out.
-async fn ask<T>(answer: impl Future<Output = Result<T, MailboxError>>) -> Answer<T> {
+pub(super) async fn ask<T>(answer: impl Future<Output = Result<T, MailboxError>>) -> Answer<T> {
     let asked = Instant::now();
     let answer = timeout(DESCRIBE, answer).await.ok()?.ok()?;
     Some((answer, asked.elapsed()))

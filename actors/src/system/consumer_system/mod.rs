@@ -17,6 +17,8 @@
 //!   (`rejections.rs`), and reads a record again for that or for an operator's preview or dead letter. It warns of the
 //!   rate of skipped and dead-lettered records (`given_up.rs`).
 //!
+//! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit partitions.
+//!
 //! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
 //! and group reader. The fetch thread runs the fetchers and the writer. Each has its own actix `System`, so
 //! the member can still leave its group after the application's runtime ends. Each handler has its own arbiter, so a
@@ -49,6 +51,8 @@ mod seeking;
 mod selecting;
 mod sessions;
 mod settling;
+#[cfg(feature = "share")]
+mod sharing;
 mod shutdown;
 mod skipping;
 mod stalls;
@@ -90,7 +94,7 @@ use crate::actors::coordinator::{RebalanceCoordinator, Selection};
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
-use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Handling, Streams};
+use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Handling, StreamStatus, Streams};
 use crate::actors::zk_session::{ClientHolder, ZkSession};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
@@ -169,6 +173,9 @@ pub(crate) struct Parts {
     /// Empty if the member writes nothing.
     pub(crate) writer: Slot<Writer>,
     writing: Writing,
+    /// Set in a share group, whose member has no other children than these, the writer and the group reader.
+    #[cfg(feature = "share")]
+    pub(crate) sharing: Option<Arc<sharing::Sharing>>,
     /// The state of the cluster client.
     brokers: Arc<Cluster>,
     /// The committer state that survives its restarts.
@@ -188,6 +195,14 @@ impl Parts {
     #[cfg(feature = "chaos")]
     pub(crate) fn direct_writer(&self) -> Option<&Slot<Writer>> {
         self.writing.direct.as_ref().map(|it| &it.slot)
+    }
+
+    fn describe_streams(&self) -> Vec<StreamStatus> {
+        #[cfg(feature = "share")]
+        if let Some(sharing) = &self.sharing {
+            return sharing.describe_streams();
+        }
+        self.streams.describe(&self.registry)
     }
 
     fn commits_automatically(&self) -> bool {

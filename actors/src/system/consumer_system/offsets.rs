@@ -110,6 +110,10 @@ impl Handler<Commit> for ConsumerSystem {
     type Result = ResponseFuture<Result<CommitOutcome, CommitError>>;
 
     fn handle(&mut self, Commit(what): Commit, _: &mut Self::Context) -> Self::Result {
+        #[cfg(feature = "share")]
+        if self.parts.sharing.is_some() {
+            return Box::pin(async { Err(CommitError::ShareGroup) });
+        }
         self.forget_ended();
         let (committer, registry) = (self.parts.committer.clone(), Arc::clone(&self.parts.registry));
         let added = self.added.clone();

@@ -56,6 +56,8 @@ impl ConsumerHandle {
     /// starts unpaused, even if it is this member. A [`seek`](Self::seek) moves a paused partition without resuming it.
     /// A partition that an eager assignor revokes and returns in one rebalance stays paused.
     ///
+    /// In a share group, the pause lasts until `resume`, and the records that the member has already acquired are still handled.
+    ///
     /// # Errors
     /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still paused.
     pub async fn pause(
@@ -181,6 +183,10 @@ impl Handler<Pause> for ConsumerSystem {
 
     fn handle(&mut self, Pause(partitions): Pause, _: &mut Self::Context) -> Self::Result {
         tracing::info!(partitions = list(&partitions), why = "the application", "paused");
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.parts.sharing.clone() {
+            return self.change_others(sharing.set_paused(partitions, true), Pause);
+        }
         let others = self.change(partitions, |partition| {
             self.parts.registry.pause(partition, "paused by the application")
         });
@@ -193,6 +199,10 @@ impl Handler<Resume> for ConsumerSystem {
 
     fn handle(&mut self, Resume(partitions): Resume, _: &mut Self::Context) -> Self::Result {
         tracing::info!(partitions = list(&partitions), why = "the application", "resumed");
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.parts.sharing.clone() {
+            return self.change_others(sharing.set_paused(partitions, false), Resume);
+        }
         let others = self.change(partitions, |partition| self.parts.registry.resume(partition));
         self.change_others(others, Resume)
     }
@@ -214,6 +224,8 @@ impl Handler<ResumeTopic> for ConsumerSystem {
     fn handle(&mut self, resume: ResumeTopic, _: &mut Self::Context) -> Self::Result {
         tracing::info!(topic = resume.0, why = "the application", "resumed");
         self.notify_halts(self.parts.registry.resume_topic(&resume.0));
+        #[cfg(feature = "share")]
+        self.parts.sharing.iter().for_each(|it| it.retry_topic(&resume.0));
         self.forward_to_added(&resume)
     }
 }

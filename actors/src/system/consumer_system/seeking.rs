@@ -88,6 +88,11 @@ pub enum SeekError {
         /// Why the lookup failed.
         why: String,
     },
+    /// The member belongs to a share group, which has no position to move.
+    #[error(
+        "seek {0}: a share group has no position; stop its members, and use kafka-share-groups.sh --reset-offsets"
+    )]
+    ShareGroup(TopicPartition),
 }
 
 impl Parts {
@@ -160,6 +165,15 @@ impl Handler<Seek> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), SeekError>>;
 
     fn handle(&mut self, seek: Seek, _: &mut Self::Context) -> Self::Result {
+        #[cfg(feature = "share")]
+        if let Some(sharing) = &self.parts.sharing {
+            let added = self.added.iter().filter_map(|it| it.sharing.upgrade());
+            let mut all = std::iter::once(Arc::clone(sharing)).chain(added);
+            let is_skip = all.any(|it| {
+                it.of(&seek.partition).is_some_and(|share| share.skip_to(&seek.partition, seek.offset))
+            });
+            return Box::pin(fut::ready(is_skip.then_some(()).ok_or(SeekError::ShareGroup(seek.partition))));
+        }
         self.forget_ended();
         let (own, added) = (seek_own(Arc::clone(&self.parts), seek.clone()), self.added.clone());
         let partition = seek.partition.clone();

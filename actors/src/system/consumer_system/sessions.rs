@@ -14,9 +14,9 @@ use crate::data::lease::Lease;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMembership {
-    /// The member's `troupe.coordination`: `kafka` or `bridge`.
+    /// The member's `troupe.coordination`: `kafka`, `bridge` or `share`.
     pub coordination: Coordination,
-    /// The member's `group.protocol`.
+    /// The member's `group.protocol`, which has no meaning in a share group.
     pub protocol: GroupProtocol,
     /// `joining`, `rebalancing`, `stable`, `refused`, or `idle` for a member that has left and for a bridge that follows
     /// ZooKeeper.

@@ -108,6 +108,7 @@ fn drain_within(all: Duration) -> Duration {
 /// Sets the deadlines for a shutdown of length `all`; returns `false` if they were already earlier.
 fn end_within(life: &Life, begun: Instant, all: Duration) -> bool {
     let closed = begun + all;
+    life.drained.bring_forward(begun + drain_within(all));
     life.released.bring_forward(closed - SESSION_CLOSE.min(all / 4));
     life.closed.bring_forward(closed)
 }
@@ -137,6 +138,10 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
     let all = within.map_or(needed, |within| within.min(needed));
     end_within(&life, begun, all);
     let drain = parts.config.drain_timeout.min(drain_within(all));
+    #[cfg(feature = "share")]
+    if let Some(sharing) = &parts.sharing {
+        sharing.leave(&life, begun + drain).await;
+    }
     let claims = parts.registry.committable();
     let released = life.released.bound(parts.coordinator.send(coordinator::Shutdown { drain })).await;
     report_unfinished(&parts, &claims, &life);

@@ -80,8 +80,12 @@ impl Handler<Skip> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), SkipError>>;
 
     fn handle(&mut self, Skip(partition, offset): Skip, _: &mut Self::Context) -> Self::Result {
+        #[cfg(feature = "share")]
+        if let Some(share) = self.parts.sharing.as_ref().and_then(|it| it.of(&partition)) {
+            return Box::pin(fut::ready(share.skip(partition, offset)));
+        }
         self.forget_ended();
-        if let Some(owner) = self.added.iter().find(|it| it.registry.get(&partition).is_some()).cloned() {
+        if let Some(owner) = self.added.iter().find(|it| it.reads(&partition)).cloned() {
             return Box::pin(fut::wrap_future(async move {
                 owner.skip(&partition.topic, partition.partition, offset).await
             }));

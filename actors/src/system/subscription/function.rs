@@ -9,7 +9,8 @@ use std::task::{Context as Task, Poll};
 use actix::prelude::*;
 use pin_project_lite::pin_project;
 
-use crate::actors::stream_queue::{HandlerFactory, Handling, panic_error};
+use super::{Subscribed, Subscription};
+use crate::actors::stream_queue::{HandlerFactory, Mode, panic_error};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 
@@ -44,18 +45,20 @@ where
 
 /// The handler for a function whose calls neither overlap nor are cancelled, so that all use the same memory.
 pub(super) fn in_place<D: Decoder, E: Into<HandlerError>>(
-    decoder: D,
-    handling: Handling,
+    subscription: Subscription<D>,
     function: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
-) -> HandlerFactory {
+) -> Subscribed {
     let make = Function::factory(function);
-    HandlerFactory::sequential(decoder, handling, move || {
+    let make = move || {
         let Function(function) = make();
         let begin = move |record| {
             let function = Rc::clone(&function);
             Caught { call: async move { function(record).await.map_err(Into::<HandlerError>::into) } }
         };
         InPlace { begin, call: Box::pin(None) }
+    };
+    subscription.with_actors(Mode::Sequential, make, |decoder, handling, make| {
+        HandlerFactory::sequential(decoder, handling, move || make())
     })
 }
 

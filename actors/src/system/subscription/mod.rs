@@ -48,6 +48,8 @@ use actix::prelude::*;
 use kafka_troupe_proto::group::{FailurePolicy, Gather, InFlight};
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
+#[cfg(feature = "share")]
+use crate::actors::share::Launch;
 use crate::actors::stream_queue::{Attach, HandlerFactory, Handling, Mode};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, Undecoded};
@@ -165,7 +167,7 @@ impl<D: Decoder> Subscription<D> {
         }
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
         let decoder = Some((Box::new(decoder) as _, std::any::type_name::<D::Output>()));
-        Subscribed { topics, streams, handler: None, decoder }
+        Subscribed { decoder, ..Subscribed::new(topics, streams) }
     }
 
     /// Handles each record with an actor. `make` creates one actor per stream, on the stream's thread, and a
@@ -180,7 +182,9 @@ impl<D: Decoder> Subscription<D> {
         <H as Handler<Record<D::Output>>>::Result: 'static,
     {
         let mode = if self.in_flight.is_one() { Mode::Sequential } else { Mode::Concurrent(self.in_flight) };
-        self.in_mode(mode, |decoder, handling| HandlerFactory::one_by_one(decoder, handling, make))
+        self.with_actors(mode, make, |decoder, handling, make| {
+            HandlerFactory::one_by_one(decoder, handling, move || make())
+        })
     }
 
     /// Handles batches of at most `most` records of one partition, with actors created as in [`handle`](Self::handle).
@@ -218,9 +222,7 @@ impl<D: Decoder> Subscription<D> {
         handler: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
         if self.in_flight.is_one() && self.handling.timeout.is_none() {
-            return self.in_mode(Mode::Sequential, |decoder, handling| {
-                function::in_place(decoder, handling, handler)
-            });
+            return function::in_place(self, handler);
         }
         self.handle(Function::factory(handler))
     }
@@ -331,7 +333,12 @@ impl<D: Decoder> Subscription<D> {
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
         <A as Handler<Record<D::Output>>>::Result: 'static,
     {
-        self.in_mode(Mode::Attached, |decoder, handling| HandlerFactory::attached(decoder, handling, actor))
+        self.complete(Mode::Attached, |decoder, handling, subscribed| {
+            let decoder = Arc::new(decoder);
+            #[cfg(feature = "share")]
+            subscribed.share.replace(Launch::attaching(Arc::clone(&decoder), actor.clone()));
+            subscribed.handler = Some(HandlerFactory::attached(decoder, handling, actor));
+        })
     }
 
     /// Sends each record to the mailbox of an existing actor, which may run on any thread and serve other senders. A
@@ -359,10 +366,37 @@ impl<D: Decoder> Subscription<D> {
         self.handle_batches(most, move || Forward(recipient.clone()))
     }
 
-    /// Completes the subscription with a handler.
+    /// Completes the subscription with actors that receive single records, as a share group requires.
+    fn with_actors<H, M>(
+        self,
+        mode: Mode,
+        make: M,
+        handler: impl FnOnce(Arc<D>, Handling, Arc<M>) -> HandlerFactory,
+    ) -> Subscribed
+    where
+        H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
+        M: Fn() -> H + Send + Sync + 'static,
+    {
+        self.complete(mode, |decoder, handling, subscribed| {
+            let (decoder, make) = (Arc::new(decoder), Arc::new(make));
+            #[cfg(feature = "share")]
+            subscribed.share.replace(Launch::creating(Arc::clone(&decoder), Arc::clone(&make)));
+            subscribed.handler = Some(handler(decoder, handling, make));
+        })
+    }
+
+    /// Completes the subscription with a handler that needs whole partitions.
     fn in_mode(self, mode: Mode, handler: impl FnOnce(D, Handling) -> HandlerFactory) -> Subscribed {
+        self.complete(mode, |decoder, handling, subscribed| {
+            subscribed.handler = Some(handler(decoder, handling))
+        })
+    }
+
+    fn complete(self, mode: Mode, add_handler: impl FnOnce(D, Handling, &mut Subscribed)) -> Subscribed {
         let Self { topics, streams, decoder, handling, in_flight, flush_after } = self;
         let handling = Handling { mode, refusal: mode.refusal(in_flight, flush_after), ..handling };
-        Subscribed { topics, streams, handler: Some(handler(decoder, handling)), decoder: None }
+        let mut subscribed = Subscribed::new(topics, streams);
+        add_handler(decoder, handling, &mut subscribed);
+        subscribed
     }
 }

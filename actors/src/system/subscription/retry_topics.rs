@@ -38,7 +38,7 @@ pub(crate) fn subscribe(all: &mut Vec<Subscribed>, uses_zookeeper: bool) -> Resu
                 () => {
                     let (topics, handler) =
                         (Topics::Named(vec![topic.to_string()]), Some(handler.at_stage(stage)));
-                    added.push(Subscribed { topics, streams: *streams, handler, decoder: None });
+                    added.push(Subscribed { handler, ..Subscribed::new(topics, *streams) });
                     continue;
                 }
             };

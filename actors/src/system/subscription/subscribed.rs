@@ -21,9 +21,23 @@ pub struct Subscribed {
     pub(crate) handler: Option<HandlerFactory>,
     /// For pulled streams, an `Arc<dyn Decoder<Output = T>>` and the name of `T`.
     pub(crate) decoder: Option<(Box<dyn Any + Send + Sync>, &'static str)>,
+    /// Set if the handler can serve a share group.
+    #[cfg(feature = "share")]
+    pub(crate) share: Option<crate::actors::share::Launch>,
 }
 
 impl Subscribed {
+    pub(super) fn new(topics: Topics, streams: u32) -> Self {
+        Self {
+            topics,
+            streams,
+            handler: None,
+            decoder: None,
+            #[cfg(feature = "share")]
+            share: None,
+        }
+    }
+
     /// Returns the handler factory, or `None` if the streams are pulled. Use this to run a stream without a member, for
     /// example in a benchmark.
     #[cfg_attr(not(semver_checks), doc(hidden))]
@@ -176,11 +190,11 @@ mod tests {
     use super::*;
 
     fn named(topic: &str, streams: u32) -> Subscribed {
-        Subscribed { topics: Topics::Named(vec![topic.to_owned()]), streams, handler: None, decoder: None }
+        Subscribed::new(Topics::Named(vec![topic.to_owned()]), streams)
     }
 
     fn matching(filter: TopicFilter, streams: u32) -> Subscribed {
-        Subscribed { topics: Topics::Matching(filter), streams, handler: None, decoder: None }
+        Subscribed::new(Topics::Matching(filter), streams)
     }
 
     fn white(filter: &str) -> TopicFilter {

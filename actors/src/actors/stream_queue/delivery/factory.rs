@@ -69,7 +69,7 @@ impl fmt::Debug for HandlerFactory {
 
 impl HandlerFactory {
     pub(crate) fn one_by_one<D: Decoder, H>(
-        decoder: D,
+        decoder: Arc<D>,
         handling: Handling,
         make: impl Fn() -> H + Send + Sync + 'static,
     ) -> Self
@@ -81,12 +81,11 @@ impl HandlerFactory {
         let Mode::Concurrent(limit) = handling.mode else {
             return Self::sequential(decoder, handling, make);
         };
-        let decoder = Arc::new(decoder);
         Self::driving(handling, make, move |parts| ConcurrentDriver::new(parts, Arc::clone(&decoder), limit))
     }
 
     pub(crate) fn sequential<D: Decoder, H>(
-        decoder: D,
+        decoder: Arc<D>,
         handling: Handling,
         make: impl Fn() -> H + Send + Sync + 'static,
     ) -> Self
@@ -124,7 +123,7 @@ impl HandlerFactory {
         Self::driving(handling, make, move |parts| GatheringDriver::new(parts, Arc::clone(&decoder), gather))
     }
 
-    pub(crate) fn attached<D: Decoder, A>(decoder: D, handling: Handling, actor: Addr<A>) -> Self
+    pub(crate) fn attached<D: Decoder, A>(decoder: Arc<D>, handling: Handling, actor: Addr<A>) -> Self
     where
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
         <A as Handler<Record<D::Output>>>::Result: 'static,
@@ -151,7 +150,7 @@ impl HandlerFactory {
             true => handling.answered_by::<H, Flush>(),
             false => handling.answered_by::<H, Record<D::Output>>(),
         };
-        let (feed, load) = (OneByOne::new(decoder), Arc::new(load));
+        let (feed, load) = (OneByOne::new(Arc::new(decoder)), Arc::new(load));
         let launch = move |parts| {
             let (feed, load) = (feed.clone(), Arc::clone(&load));
             tasks::spawn_local(async move {

@@ -13,7 +13,7 @@ mod concurrent;
 pub(super) mod factory;
 mod gathering;
 pub(super) mod hold;
-mod in_flight;
+pub(super) mod in_flight;
 pub(super) mod mode;
 pub(super) mod partition_actors;
 pub(super) mod pull;

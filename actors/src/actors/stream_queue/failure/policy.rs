@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Addr, System};
+use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Decision;
 
 use super::letters::Destination;
@@ -115,13 +116,14 @@ impl Executor {
         let problems = &failure.partition.problems;
         // Without an error, the failure may be one that was resolved before the handler restarted.
         let before = failure.attempts.saturating_sub(error.is_some().into());
-        marks.excused = marks.excused.max(problems.attempts_before_resume(failure.offset, before));
-        if let Some(kind) = error.map(HandlerError::kind) {
-            marks.excused = marks.excused.saturating_add((kind == Some(ErrorKind::Transient)).into());
-            marks.is_permanent = kind == Some(ErrorKind::Permanent);
-        }
-        let (decision, is_stopped) = self.decide(failure, error, *marks);
-        self.handling.meter.failed(failure, error, matches!(decision, Decision::RetryAfter(_)));
+        marks.excuse(problems.attempts_before_resume(failure.offset, before));
+        let (decision, is_stopped) = marks.decide(
+            &self.handling,
+            (&failure.partition.topic_partition, failure.offset),
+            failure.attempts,
+            error,
+        );
+        self.handling.meter.failed(&failure.why, error, matches!(decision, Decision::RetryAfter(_)));
         if !matches!(decision, Decision::Skip | Decision::DeadLetter(_)) {
             failure.name();
         }
@@ -143,9 +145,27 @@ impl Executor {
         }
         decision
     }
+}
 
-    /// Returns the decision, and whether the partition must be reported as stopped although the record is retried.
-    fn decide(&self, failure: &Failure, error: Option<&HandlerError>, marks: Marks) -> (Decision, bool) {
+impl Marks {
+    /// Lets the first `attempts` use up no retry.
+    pub(crate) fn excuse(&mut self, attempts: u32) {
+        self.excused = self.excused.max(attempts);
+    }
+
+    /// Adds the failure of a record's last attempt. Returns the decision, and whether the partition must be reported as
+    /// stopped although the record is retried.
+    pub(crate) fn decide(
+        &mut self,
+        handling: &Handling,
+        (key, offset): (&TopicPartition, i64),
+        attempts: u32,
+        error: Option<&HandlerError>,
+    ) -> (Decision, bool) {
+        if let Some(kind) = error.map(HandlerError::kind) {
+            self.excused = self.excused.saturating_add((kind == Some(ErrorKind::Transient)).into());
+            self.is_permanent = kind == Some(ErrorKind::Permanent);
+        }
         if is_system_stopped() {
             // The actors that the handler needs are gone. The record stays unacknowledged for the next owner.
             return (Decision::RetryAfter(Duration::from_secs(1)), false);
@@ -155,17 +175,16 @@ impl Executor {
             return (Decision::StopStream, false);
         }
         // A handler may also return the decode error of an unrelated record.
-        let key = &failure.partition.topic_partition;
-        let is_undecodable = error.and_then(|it| it.undecodable_offset(key)) == Some(failure.offset);
-        let (policy, counted) = (&self.handling.on_failure, failure.attempts.saturating_sub(marks.excused));
+        let is_undecodable = error.and_then(|it| it.undecodable_offset(key)) == Some(offset);
+        let (policy, counted) = (&handling.on_failure, attempts.saturating_sub(self.excused));
         match error.and_then(HandlerError::kind) {
-            Some(ErrorKind::Transient) => (Decision::RetryAfter(policy.pause_after(failure.attempts)), false),
+            Some(ErrorKind::Transient) => (Decision::RetryAfter(policy.pause_after(attempts)), false),
             _ if is_undecodable => (policy.decide(counted, true), false),
-            _ if marks.is_permanent => (policy.give_up(), false),
-            _ => match (policy.decide(counted, false), policy.stages().get(self.handling.stage)) {
+            _ if self.is_permanent => (policy.give_up(), false),
+            _ => match (policy.decide(counted, false), policy.stages().get(handling.stage)) {
                 (decision @ Decision::RetryAfter(_), _) => (decision, false),
                 (_, Some((topic, _))) => (Decision::DeadLetter(Arc::clone(topic)), false),
-                (Decision::StopPartition, None) if !self.handling.has_policy || policy.keeps_retrying() => {
+                (Decision::StopPartition, None) if !handling.has_policy || policy.keeps_retrying() => {
                     (Decision::RetryAfter(RECOVERY_INTERVAL), true)
                 }
                 (last, None) => (last, false),

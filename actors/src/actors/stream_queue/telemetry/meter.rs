@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::failure::policy::HANDLER_ENDED;
 use crate::base::clock::{self, Tick};
 use crate::data::record::HandlerError;
@@ -63,9 +62,9 @@ impl Meter {
     }
 
     /// Counts a failure that the policy has decided on. `error` is absent if an earlier handler instance had it.
-    pub(crate) fn failed(&self, failure: &Failure, error: Option<&HandlerError>, is_retried: bool) {
+    pub(crate) fn failed(&self, why: &str, error: Option<&HandlerError>, is_retried: bool) {
         // an error that the earlier instance returned was counted then
-        if error.is_some() || failure.why == HANDLER_ENDED {
+        if error.is_some() || why == HANDLER_ENDED {
             self.0.errors.fetch_add(1, Relaxed);
             self.0.retries.fetch_add(is_retried.into(), Relaxed);
         }
@@ -111,6 +110,13 @@ pub(crate) struct CallTimer {
 impl CallTimer {
     pub(crate) fn new(meter: &Meter) -> Self {
         Self { meter: meter.clone(), ended: None }
+    }
+
+    /// The time at which the next call will begin.
+    #[cfg(feature = "share")]
+    #[inline]
+    pub(crate) fn now(&mut self) -> u64 {
+        *self.ended.get_or_insert_with(clock::lease_nanos)
     }
 
     /// The time at which a call begins.

@@ -71,7 +71,7 @@ impl Allowances {
     }
 
     /// Begins the count again, if it has stopped this partition.
-    pub(super) fn renew(&self, reader: &TopicPartition) {
+    pub(crate) fn renew(&self, reader: &TopicPartition) {
         let Counts { given_up, limited } = &mut *lock(&self.0);
         if let Some(Limited::Refused(origin)) = limited.get(reader) {
             given_up.remove(origin);

@@ -33,6 +33,7 @@ impl ConsumerHandle {
     /// [`CatchUpError::Ended`] after a signal or a failed start; [`CatchUpError::NotCommitted`]. The member has then shut
     /// down. After [`CatchUpError::ManualCommits`] it keeps running.
     pub async fn run_to_end(&self) -> Result<ShutdownOutcome, CatchUpError> {
+        self.require_positions()?;
         let members = self.with_added().await;
         if !members
             .iter()

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::Coordination;
 use tokio::time::{Instant, sleep};
 
 use super::ConsumerHandle;
@@ -58,6 +59,11 @@ pub enum CatchUpError {
         "run_to_end needs automatic commits; set auto.commit.enable=true, or call caught_up, commit and shutdown"
     )]
     ManualCommits,
+    /// The member belongs to a share group, and has no position that could reach the end of a log.
+    #[error(
+        "a member of a share group has no position to catch up with; watch the lag in Status::share instead"
+    )]
+    ShareGroup,
 }
 
 impl ConsumerHandle {
@@ -93,12 +99,17 @@ impl ConsumerHandle {
     }
 
     async fn reach(&self, scope: Scope) -> Result<(), CatchUpError> {
+        self.require_positions()?;
         let (mut goal, mut reminder) = (Goal::new(self, scope), Reminder::new());
         while let Some(wait) = outcome(&goal.check().await?)? {
             reminder.note(wait);
             sleep(POLL).await;
         }
         Ok(())
+    }
+
+    fn require_positions(&self) -> Result<(), CatchUpError> {
+        if self.config.coordination == Coordination::Share { Err(CatchUpError::ShareGroup) } else { Ok(()) }
     }
 
     /// The number of partitions that the member has last seen in a topic.

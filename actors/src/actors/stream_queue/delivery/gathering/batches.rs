@@ -230,7 +230,7 @@ impl Batches {
             let failure = failure(&batch[0], format!("{error:#}"), 0);
             let (message, why) = ("a batch could not be handled; splitting it", &failure.why);
             log_failure!(self.intake.handling.log, warn, message, why, records = count, why);
-            self.intake.handling.meter.failed(&failure, Some(&error), true);
+            self.intake.handling.meter.failed(&failure.why, Some(&error), true);
         }
         self.backlog.put_back(batch.into_iter());
     }

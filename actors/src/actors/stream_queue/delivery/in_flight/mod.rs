@@ -34,9 +34,9 @@ use crate::base::clock;
 use crate::data::registry::{Gate, OwnedPartition};
 use claims::Claims;
 pub(super) use claims::{Extent, Origin};
-pub(super) use failed::{Attempts, decode};
+pub(crate) use failed::{Attempts, decode};
 pub(super) use memory::{Load, Memory, OVERHEAD};
-pub(super) use pending::{Awaited, Outcome, Part, Pending};
+pub(crate) use pending::{Awaited, Outcome, Part, Pending};
 pub(super) use run::{Run, Size};
 use walk::{Walk, Walked};
 

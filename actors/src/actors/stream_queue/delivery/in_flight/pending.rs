@@ -99,6 +99,14 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         self.calls
     }
 
+    /// The records of each unanswered call, and when it began.
+    #[cfg(feature = "share")]
+    pub(crate) fn running(&self) -> impl Iterator<Item = (&T, u64)> {
+        self.slots.values().filter_map(|(records, state)| {
+            if let State::Called(_, began) = state { Some((records, *began)) } else { None }
+        })
+    }
+
     /// Whether a call or a wait has not been polled yet.
     pub(crate) fn has_new(&self) -> bool {
         self.slots.has_new()

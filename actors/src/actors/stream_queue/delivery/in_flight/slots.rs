@@ -131,6 +131,11 @@ impl<S> Slots<S> {
         self.values.remove(slot)
     }
 
+    #[cfg(feature = "share")]
+    pub(super) fn values(&self) -> impl Iterator<Item = &S> {
+        self.values.iter().map(|(_, value)| value)
+    }
+
     pub(super) fn into_values(self) -> impl Iterator<Item = (usize, S)> {
         self.values.into_iter()
     }

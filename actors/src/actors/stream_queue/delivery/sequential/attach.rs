@@ -1,6 +1,7 @@
 //! Runs a driver in the context of an actor that the application has started.
 
 use std::fmt;
+use std::sync::Arc;
 
 use actix::prelude::*;
 
@@ -10,18 +11,23 @@ use crate::actors::stream_queue::{HandlerGone, KnownFailures};
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Detached, HandlerResult, Record};
 
-type Spawn<A> = Box<dyn FnOnce(DriverParts, &mut Context<A>) + Send>;
+/// Gets the actor's context, or `None` if the actor has ended or has ignored the message.
+type Spawn<A> = Box<dyn FnOnce(Option<&mut Context<A>>) + Send>;
 
 /// Asks an existing actor to handle the records of one stream. The actor's handler must call [`to`](Self::to); see
 /// [`Subscription::attach_to`](crate::Subscription::attach_to).
 #[must_use = "call `to`, or the actor receives no records"]
-pub struct Attach<A: Actor<Context = Context<A>>>(Option<(DriverParts, Spawn<A>)>);
+pub struct Attach<A: Actor<Context = Context<A>>>(Option<Spawn<A>>);
 
 impl<A: Actor<Context = Context<A>>> Attach<A> {
+    pub(crate) fn new(spawn: impl FnOnce(Option<&mut Context<A>>) + Send + 'static) -> Self {
+        Self(Some(Box::new(spawn)))
+    }
+
     /// Starts delivering the stream's records in the actor's context.
     pub fn to(mut self, ctx: &mut Context<A>) {
-        if let Some((parts, spawn)) = self.0.take() {
-            spawn(parts, ctx);
+        if let Some(spawn) = self.0.take() {
+            spawn(Some(ctx));
         }
     }
 }
@@ -39,8 +45,8 @@ impl<A: Actor<Context = Context<A>>> fmt::Debug for Attach<A> {
 /// The actor has ended or has ignored the message, so the stream must report that and try again.
 impl<A: Actor<Context = Context<A>>> Drop for Attach<A> {
     fn drop(&mut self) {
-        if let Some((parts, _)) = self.0.take() {
-            parts.queue.do_send(HandlerGone { life: parts.life, failed: Vec::new() });
+        if let Some(spawn) = self.0.take() {
+            spawn(None);
         }
     }
 }
@@ -52,15 +58,15 @@ where
     <A as Handler<Record<D::Output>>>::Result: 'static,
 {
     if actor.connected() {
-        let spawn: Spawn<A> = Box::new(|parts, ctx| {
-            ctx.spawn(Driver::new(parts, feed));
-        });
-        return actor.do_send(Attach(Some((parts, spawn))));
+        return actor.do_send(Attach::<A>::new(|ctx| match ctx {
+            Some(ctx) => _ = ctx.spawn(Driver::new(parts, feed)),
+            None => parts.queue.do_send(HandlerGone { life: parts.life, failed: Vec::new() }),
+        }));
     }
     // without the known failures and the decoder, no policy can skip a record
     let parts = DriverParts { known: KnownFailures::default(), ..parts };
     Ended::create(|ctx| {
-        ctx.spawn(Driver::new(parts, OneByOne::new(Undecoded)));
+        ctx.spawn(Driver::new(parts, OneByOne::new(Arc::new(Undecoded))));
         Ended
     });
 }

@@ -46,8 +46,8 @@ pub(crate) trait Feed: Clone + Unpin + 'static {
 pub(crate) struct OneByOne<D>(Arc<D>);
 
 impl<D> OneByOne<D> {
-    pub(crate) fn new(decoder: D) -> Self {
-        Self(Arc::new(decoder))
+    pub(crate) fn new(decoder: Arc<D>) -> Self {
+        Self(decoder)
     }
 }
 

@@ -1,5 +1,8 @@
 //! The handle through which an application produces records.
 
+#[cfg(feature = "share")]
+pub(crate) mod locked;
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -51,7 +54,8 @@ impl Output {
     /// The record is sent once the call that emits it has succeeded, and dropped if that call fails. No commit of
     /// `input`'s partition passes `input` until all in-sync replicas have the record. A failed write is retried without a
     /// limit, and shows in the member's health. The record continues `input`'s trace unless it has a `traceparent` header.
-    /// With `troupe.exactly.once`, the record and `input`'s offset are committed in one transaction.
+    /// With `troupe.exactly.once`, the record and `input`'s offset are committed in one transaction. In a share group,
+    /// `input` is accepted once the record is stored.
     ///
     /// # Errors
     /// Fails if the record is invalid or exceeds `troupe.output.record.max.bytes`, if `input` is already acknowledged or
@@ -60,7 +64,11 @@ impl Output {
     #[inline]
     pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
         trace_context::add(&mut record, input.headers());
-        self.emit_for(input.source(), input.offset(), &record)
+        match input.source() {
+            #[cfg(feature = "share")]
+            None if input.locked().is_some() => self.emit_locked(&input.undecoded(), &record),
+            source => self.emit_for(source, input.offset(), &record),
+        }
     }
 
     fn emit_for(

@@ -1,0 +1,425 @@
+//! The acquired records of a subscription, from which all its streams take their work.
+//!
+//! A partition is *held back* while it is stopped, or has as many records in [trouble](Trouble) as the handlers have places.
+//! It is then neither fetched nor delivered, and its records leave their room to the other partitions. A pause only ends the
+//! fetches, because a record that stays locked would block its partition for the whole group.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Waker;
+use std::time::Duration;
+
+use actix::{Message, Recipient};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::kafka::records::RawRecord;
+use kafka_troupe_proto::kafka::share_fetch::Ack;
+use kafka_troupe_proto::share::{Demand, Portion};
+use tokio::sync::Notify;
+
+use super::{Stop, Trouble, now};
+use crate::actors::stream_queue::Marks;
+use crate::base::sync::lock;
+use crate::data::record::locked::{Lock, Locked};
+use crate::data::record::{Record, SharedBatch};
+use crate::data::registry::{Halt, HaltReason, TopicRegistry};
+
+/// The handlers have room for the records of a fetcher that has asked in vain.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct RoomFreed;
+
+/// Records of one lock that no handler has had yet.
+pub(super) struct Run {
+    pub(super) lock: Arc<Lock>,
+    pub(super) batch: Arc<SharedBatch>,
+    pub(super) records: VecDeque<RawRecord>,
+}
+
+/// One record on its way through a handler.
+pub(super) struct Job {
+    pub(super) record: Record,
+    pub(super) history: Option<Box<History>>,
+}
+
+/// The earlier attempts at a [`Job`].
+#[derive(Default)]
+pub(super) struct History {
+    pub(super) failures: u32,
+    pub(super) marks: Marks,
+    /// Identifies the record's trouble.
+    pub(super) ticket: Option<u64>,
+}
+
+impl Job {
+    #[inline]
+    pub(super) fn locked(&self) -> &Locked {
+        self.record.locked().expect("a backlog has only locked records")
+    }
+
+    pub(super) fn offsets(&self) -> Range<i64> {
+        self.record.offset()..self.record.offset() + 1
+    }
+
+    fn ticket(&self) -> Option<u64> {
+        self.history.as_ref()?.ticket
+    }
+}
+
+pub(super) enum Work {
+    New(Run),
+    Again(Job),
+}
+
+/// Consecutive records that need no more work.
+pub(super) struct Done {
+    pub(super) lock: Arc<Lock>,
+    pub(super) offsets: Range<i64>,
+    pub(super) ack: Ack,
+    /// The bytes of their keys and values.
+    pub(super) bytes: u64,
+}
+
+/// See the [module documentation](self). No code of the application runs under its lock.
+pub(crate) struct Backlog {
+    state: Mutex<State>,
+    registry: Arc<TopicRegistry>,
+    /// Notified when an operator has acted, or a lock is lost.
+    pub(super) changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    streams: usize,
+    places: usize,
+    max_queued_bytes: usize,
+    max_unstored_bytes: usize,
+    partitions: BTreeMap<TopicPartition, Partition>,
+    runs: VecDeque<Run>,
+    retries: VecDeque<Job>,
+    demand: Demand,
+    fetchers: BTreeMap<i32, Recipient<RoomFreed>>,
+    /// The drivers that have asked for work in vain, by stream.
+    idle: BTreeMap<u32, Waker>,
+    /// Nothing is fetched while no handler runs.
+    drivers: usize,
+    tickets: u64,
+    unstored_bytes: usize,
+    is_stopped: bool,
+    is_draining: bool,
+    /// The finished records and their bytes.
+    counted: (u64, u64),
+}
+
+#[derive(Default)]
+struct Partition {
+    unfinished: usize,
+    troubles: BTreeMap<u64, Trouble>,
+    is_held_back: bool,
+    pause: Option<Halt>,
+    /// The end of the last unreadable batch that an operator has given up.
+    skipped_batch: Option<i64>,
+}
+
+impl State {
+    fn partition(&mut self, key: &TopicPartition) -> &mut Partition {
+        self.partitions.entry(key.clone()).or_default()
+    }
+
+    /// A drain gives each record an attempt, because returning it would use up a delivery.
+    fn delivers(&self, key: &TopicPartition) -> bool {
+        self.is_draining || !(self.is_stopped || self.partitions.get(key).is_some_and(|it| it.is_held_back))
+    }
+
+    /// The records that count against the demand.
+    fn held(&self) -> usize {
+        let queued = self.runs.iter().filter(|run| self.delivers(&run.lock.partition));
+        if queued.map(|run| run.batch.batch.payload.len()).sum::<usize>() >= self.max_queued_bytes {
+            return usize::MAX / 2;
+        }
+        let moving = self.partitions.values().filter(|it| !it.is_held_back);
+        moving.map(|it| it.unfinished.saturating_sub(it.troubles.len())).sum()
+    }
+
+    /// Applies a change of a partition's troubles.
+    fn review(&mut self, key: &TopicPartition) {
+        let (places, partition) = (self.places, self.partition(key));
+        let is_stopped =
+            partition.troubles.values().any(|it| it.stop.is_some_and(|stop| stop != Stop::Reported));
+        partition.is_held_back = is_stopped || partition.troubles.len() >= places;
+        if is_stopped || self.is_stopped {
+            let mut all = self.partitions.values().flat_map(|it| it.troubles.values());
+            self.is_stopped = all.any(|it| it.stop == Some(Stop::Subscription));
+        }
+        self.wake_drivers();
+        self.fetchers.values().for_each(|fetcher| fetcher.do_send(RoomFreed));
+    }
+
+    fn wake_drivers(&mut self) {
+        std::mem::take(&mut self.idle).into_values().for_each(Waker::wake);
+    }
+
+    fn wake_fetcher(&mut self) {
+        let next = self.demand.next(self.held(), now()).and_then(|broker| self.fetchers.get(&broker));
+        next.inspect(|fetcher| fetcher.do_send(RoomFreed));
+    }
+
+    fn add_trouble(&mut self, trouble: Trouble) -> u64 {
+        self.tickets += 1;
+        let (ticket, key) = (self.tickets, trouble.lock.partition.clone());
+        self.partition(&key).troubles.insert(ticket, trouble);
+        self.review(&key);
+        ticket
+    }
+}
+
+impl Backlog {
+    pub(super) fn new(
+        config: &ConsumerConfig,
+        registry: Arc<TopicRegistry>,
+        streams: usize,
+        window: usize,
+    ) -> Self {
+        /// Renewals queue behind a fetch.
+        const LONGEST_WAIT: Duration = Duration::from_millis(500);
+        let places = streams.saturating_mul(window).min(i32::MAX as usize);
+        let state = State {
+            streams,
+            places,
+            max_queued_bytes: streams.saturating_mul(config.queued_max_bytes as usize),
+            max_unstored_bytes: streams.saturating_mul(config.output_max_bytes as usize),
+            demand: Demand::new(places, config.fetch_wait_max.min(LONGEST_WAIT)),
+            ..State::default()
+        };
+        Self { state: Mutex::new(state), registry, changed: Notify::new() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+}
+
+/// What the session and the fetchers do.
+impl Backlog {
+    /// Sets the fetchers that have partitions.
+    pub(super) fn set_fetchers(&self, fetchers: BTreeMap<i32, Recipient<RoomFreed>>) {
+        let mut state = self.state();
+        state.demand.set_brokers(fetchers.len());
+        state.fetchers = fetchers;
+    }
+
+    pub(super) fn wants(&self, key: &TopicPartition) -> bool {
+        let (is_paused, state) = (self.pauses(key).next().is_some(), self.state());
+        !is_paused && !state.is_draining && state.drivers > 0 && state.delivers(key)
+    }
+
+    /// Reserves room for a fetch, until [`withdraw`](Self::withdraw). Otherwise the fetcher gets [`RoomFreed`] later.
+    pub(super) fn reserve(&self, broker: i32) -> Option<Portion> {
+        let mut state = Some(self.state()).filter(|it| !it.is_draining)?;
+        let held = state.held();
+        state.demand.reserve(broker, held, now()).inspect(|_| state.wake_fetcher())
+    }
+
+    pub(super) fn withdraw(&self, broker: i32) {
+        let mut state = self.state();
+        state.demand.withdraw(broker);
+        state.wake_fetcher();
+    }
+
+    pub(super) fn add(&self, runs: Vec<Run>, round_trip: Duration) {
+        let mut state = self.state();
+        state.demand.note_round_trip(round_trip);
+        if !runs.is_empty() {
+            runs.iter().for_each(|run| state.partition(&run.lock.partition).unfinished += run.records.len());
+            state.runs.extend(runs);
+            state.wake_drivers();
+        }
+    }
+
+    /// Stops the partition of unreadable records. Returns `false` if an operator has already given up their batch.
+    pub(super) fn add_unreadable(&self, trouble: Trouble) -> bool {
+        let mut state = self.state();
+        let is_kept = state.partition(&trouble.lock.partition).skipped_batch != Some(trouble.next());
+        is_kept.then(|| state.add_trouble(trouble)).is_some()
+    }
+
+    /// Ends the waits of the partition's records whose locks are lost.
+    pub(super) fn locks_lost(&self, key: &TopicPartition) {
+        self.change_troubles(key, |it| !(it.is_unreadable() && it.lock.has_ended()));
+    }
+
+    fn change_troubles(&self, key: &TopicPartition, mut is_kept: impl FnMut(&mut Trouble) -> bool) {
+        let mut state = self.state();
+        state.partition(key).troubles.retain(|_, it| is_kept(it));
+        state.review(key);
+        self.changed.notify_waiters();
+    }
+}
+
+/// What the streams do.
+impl Backlog {
+    /// Takes a retry, or new records for the `free` places or for a millisecond. Otherwise `waker` is woken later.
+    pub(super) fn take(&self, stream: u32, free: usize, waker: &Waker) -> Option<Work> {
+        let mut state = self.state();
+        if state.unstored_bytes < state.max_unstored_bytes {
+            if let Some(job) = state.retries.pop_front() {
+                return Some(Work::Again(job));
+            }
+            if let Some(at) = state.runs.iter().position(|run| state.delivers(&run.lock.partition)) {
+                let most = free.max(state.demand.pace() / state.streams);
+                let run = &mut state.runs[at];
+                if run.records.len() <= most {
+                    return state.runs.remove(at).map(Work::New);
+                }
+                let records = run.records.drain(..most).collect();
+                return Some(Work::New(Run {
+                    lock: Arc::clone(&run.lock),
+                    batch: Arc::clone(&run.batch),
+                    records,
+                }));
+            }
+        }
+        state.idle.insert(stream, waker.clone());
+        None
+    }
+
+    pub(super) fn count_drivers(&self, change: isize) {
+        let mut state = self.state();
+        state.drivers = state.drivers.saturating_add_signed(change);
+        state.fetchers.values().for_each(|fetcher| fetcher.do_send(RoomFreed));
+    }
+
+    pub(super) fn put_back(&self, work: Work) {
+        let mut state = self.state();
+        match work {
+            Work::New(run) => state.runs.push_front(run),
+            Work::Again(job) => state.retries.push_back(job),
+        }
+        state.wake_drivers();
+    }
+
+    pub(super) fn finish(&self, all: impl IntoIterator<Item = Done>) {
+        let (mut state, now) = (self.state(), now());
+        for Done { lock, offsets, ack, bytes } in all {
+            let records = (offsets.end - offsets.start) as usize;
+            state.partition(&lock.partition).unfinished -= records;
+            if ack != Ack::Release {
+                state.demand.count_finished(records, now);
+                state.counted = (state.counted.0 + records as u64, state.counted.1 + bytes);
+            }
+            lock.finish(offsets, ack);
+        }
+        state.wake_fetcher();
+    }
+
+    /// Finishes one record, and ends its trouble.
+    pub(super) fn finish_job(&self, job: &Job, ack: Ack) {
+        let lock = &job.locked().lock;
+        self.finish([Done { lock: Arc::clone(lock), offsets: job.offsets(), ack, bytes: job.record.size() }]);
+        if let Some(ticket) = job.ticket() {
+            let mut state = self.state();
+            state.partition(&lock.partition).troubles.remove(&ticket);
+            state.review(&lock.partition);
+        }
+    }
+
+    /// Adds or updates the trouble of a record, unless an operator has given the record up.
+    pub(super) fn report(&self, job: &mut Job, trouble: Trouble) {
+        let (mut state, key) = (self.state(), trouble.lock.partition.clone());
+        let Some(ticket) = job.ticket() else {
+            job.history.get_or_insert_default().ticket = Some(state.add_trouble(trouble));
+            return;
+        };
+        let Some(known) = state.partition(&key).troubles.get_mut(&ticket) else { return };
+        let has_changed = known.stop != trouble.stop;
+        *known = Trouble { since: known.since, ..trouble };
+        if has_changed {
+            state.review(&key);
+        }
+    }
+
+    /// What the record stops. Returns `None` if an operator has given it up.
+    pub(super) fn stop_of(&self, job: &Job) -> Option<Option<Stop>> {
+        let Some(ticket) = job.ticket() else { return Some(None) };
+        self.state().partition(&job.locked().lock.partition).troubles.get(&ticket).map(|it| it.stop)
+    }
+
+    /// Changes the bytes of output that wait to be stored. No call begins while they exceed their limit.
+    pub(super) fn count_unstored(&self, bytes: isize) {
+        let mut state = self.state();
+        if state.unstored_bytes >= state.max_unstored_bytes {
+            state.wake_drivers();
+        }
+        state.unstored_bytes = state.unstored_bytes.saturating_add_signed(bytes);
+    }
+}
+
+/// What the application and its operators do.
+impl Backlog {
+    /// Begins or ends a pause. Returns whether the partition was paused before.
+    pub(crate) fn set_pause(&self, key: &TopicPartition, why: Option<&str>) -> bool {
+        let mut state = self.state();
+        let pause = &mut state.partition(key).pause;
+        let was_paused = pause.is_some();
+        *pause = why.map(|why| pause.take().unwrap_or_else(|| Halt::now(why)));
+        was_paused
+    }
+
+    pub(crate) fn pauses(&self, key: &TopicPartition) -> impl Iterator<Item = (HaltReason, Halt)> + use<> {
+        let own = self.state().partitions.get(key).and_then(|it| it.pause.clone());
+        let of_topic = self.registry.topic_pause(&key.topic).map(|it| (HaltReason::TopicPaused, it));
+        own.map(|it| (HaltReason::Paused, it)).into_iter().chain(of_topic)
+    }
+
+    /// Delivers the stopped records of a partition again. Unreadable ones must be released for that.
+    pub(crate) fn retry(&self, key: &TopicPartition) {
+        self.registry.allowances.renew(key);
+        self.change_troubles(key, |it| {
+            let is_unreadable = it.is_unreadable();
+            if is_unreadable {
+                it.lock.finish(it.offsets.clone(), Ack::Release);
+            }
+            it.stop = None;
+            !is_unreadable
+        });
+    }
+
+    /// Acknowledges a record, or all of an unreadable batch, whatever a handler still does with it.
+    pub(crate) fn give_up(&self, trouble: &Trouble, ack: Ack) {
+        let key = &trouble.lock.partition;
+        if trouble.is_unreadable() {
+            self.state().partition(key).skipped_batch = Some(trouble.next());
+        }
+        trouble.lock.finish(trouble.offsets.clone(), ack);
+        self.change_troubles(key, |it| {
+            let is_given_up = (it.next(), it.is_unreadable()) == (trouble.next(), trouble.is_unreadable());
+            if is_given_up {
+                it.lock.finish(it.offsets.clone(), ack);
+            }
+            !is_given_up
+        });
+    }
+
+    /// The troubles by partition, oldest first.
+    pub(crate) fn troubles(&self) -> Vec<Trouble> {
+        self.state().partitions.values().flat_map(|it| it.troubles.values().cloned()).collect()
+    }
+
+    /// The records that the handlers have finished, and their bytes.
+    pub(crate) fn counted(&self) -> (u64, u64) {
+        self.state().counted
+    }
+
+    /// Ends all fetching. Returns whether each acquired record is finished or stopped.
+    pub(crate) fn drain(&self) -> bool {
+        let mut state = self.state();
+        if !std::mem::replace(&mut state.is_draining, true) {
+            state.wake_drivers();
+        }
+        let stopped = |it: &Partition| {
+            it.troubles.values().filter(|it| it.stop.is_some() && !it.is_unreadable()).count()
+        };
+        !state.demand.is_fetching() && state.partitions.values().all(|it| it.unfinished <= stopped(it))
+    }
+}

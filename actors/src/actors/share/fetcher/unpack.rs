@@ -1,0 +1,199 @@
+//! Finds the acquired records in a partition's batches.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_troupe_proto::kafka::compression::Decompressor;
+use kafka_troupe_proto::kafka::records::{
+    DecodeOptions, RawRecord, RecordBatch, RecordBatches, RecordsError,
+};
+
+use crate::actors::share::backlog::Run;
+use crate::data::record::locked::{Lock, Locked, SPAN};
+
+/// The keys and values after which a run ends. A call keeps the memory of its whole run.
+const RUN_BYTES: u64 = 64 << 10;
+
+/// Why acquired offsets yield no record.
+#[derive(Clone)]
+pub(super) enum Absence {
+    /// The log has a transaction marker there, or compaction has removed the record.
+    Gap,
+    Unreadable(RecordsError),
+    /// The response ends too early to tell.
+    Truncated,
+}
+
+/// Accounts for each acquired offset exactly once.
+#[derive(Default)]
+pub(super) struct Unpacked {
+    pub(super) runs: Vec<Run>,
+    pub(super) absent: Vec<(Arc<Lock>, Range<i64>, Absence)>,
+    /// The offsets that are not accounted for yet, the last first.
+    open: Vec<(Range<i64>, Arc<Lock>)>,
+    run: Vec<RawRecord>,
+    run_bytes: u64,
+}
+
+/// `acquired` must be in ascending order.
+pub(super) fn unpack(
+    records: &Bytes,
+    mut acquired: Vec<(Range<i64>, Arc<Lock>)>,
+    options: DecodeOptions,
+    decompressor: &mut Decompressor,
+) -> Unpacked {
+    acquired.reverse();
+    let mut unpacked = Unpacked { open: acquired, ..Unpacked::default() };
+    while let Some(from) = unpacked.next() {
+        let mut batches = RecordBatches::new(records.clone(), from, options);
+        match unpacked.read(&mut batches, decompressor) {
+            Ok(()) if records.is_empty() || batches.partial().is_some() => {
+                unpacked.pass(i64::MAX, &Absence::Truncated)
+            }
+            Ok(()) => unpacked.pass(i64::MAX, &Absence::Gap),
+            // a damaged header hides all later batches
+            Err(error) if error.resume_at <= from => unpacked.pass(i64::MAX, &Absence::Unreadable(error)),
+            Err(error) => unpacked.pass(error.resume_at, &Absence::Unreadable(error)),
+        }
+    }
+    unpacked
+}
+
+impl Unpacked {
+    fn next(&self) -> Option<i64> {
+        self.open.last().map(|(offsets, _)| offsets.start)
+    }
+
+    fn read(
+        &mut self,
+        batches: &mut RecordBatches,
+        decompressor: &mut Decompressor,
+    ) -> Result<(), RecordsError> {
+        while let Some(batch) = self.next().and_then(|_| batches.next_batch(decompressor)).transpose()? {
+            let read = self.read_batch(&batch);
+            self.end_run(&batch);
+            read?;
+            self.pass(batch.next_offset, &Absence::Gap);
+        }
+        Ok(())
+    }
+
+    fn read_batch(&mut self, batch: &RecordBatch) -> Result<(), RecordsError> {
+        let mut cursor = batch.records();
+        while let Some((open, _)) = self.open.last() {
+            let raw = match cursor.next_usual() {
+                Some(raw) => raw,
+                None => match cursor.next() {
+                    Some(raw) => raw?,
+                    None => break,
+                },
+            };
+            if raw.offset != open.start
+                || open.is_empty()
+                || self.run.len() == SPAN
+                || self.run_bytes >= RUN_BYTES
+            {
+                self.end_run(batch);
+                self.pass(raw.offset, &Absence::Gap);
+            }
+            if let Some((open, _)) = self.open.last_mut().filter(|(open, _)| open.start == raw.offset) {
+                open.start += 1;
+                self.run_bytes += raw.size();
+                self.run.push(raw);
+            }
+        }
+        Ok(())
+    }
+
+    fn end_run(&mut self, batch: &RecordBatch) {
+        if let Some((_, lock)) = self.open.last().filter(|_| !self.run.is_empty()) {
+            let batch = Locked::copy(batch, &mut self.run, lock);
+            self.runs.push(Run { lock: Arc::clone(lock), batch, records: self.run.clone().into() });
+            self.run.clear();
+            self.run_bytes = 0;
+        }
+    }
+
+    /// Accounts for the open offsets before `end`.
+    fn pass(&mut self, end: i64, why: &Absence) {
+        while let Some((open, lock)) = self.open.last_mut() {
+            let passed = open.start..end.min(open.end);
+            if !passed.is_empty() {
+                open.start = passed.end;
+                self.absent.push((Arc::clone(lock), passed, why.clone()));
+            }
+            if !Range::is_empty(open) {
+                return;
+            }
+            self.open.pop();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
+    use kafka_troupe_proto::share::Locks;
+    use kafka_troupe_proto::{TopicId, TopicPartition};
+
+    use super::*;
+
+    fn batch(offsets: Range<i64>) -> Vec<u8> {
+        let mut writer = RecordBatchWriter::new(offsets.start);
+        offsets.for_each(|_| _ = writer.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() }));
+        writer.finish().unwrap().to_vec()
+    }
+
+    /// One character for each offset.
+    fn fates(batches: &[Vec<u8>], acquired: &[(i64, i64)]) -> String {
+        let lock = Arc::new(Lock {
+            id: Locks::default().acquired((TopicId([0; 16]), 0), 0..1, &mut Vec::new()).0,
+            partition: TopicPartition::new("t", 0),
+            delivery: 1,
+            is_last: false,
+            until: 1.into(),
+            fetcher: Arc::new(drop),
+        });
+        let mut fates = vec!['.'; acquired.last().unwrap().1 as usize];
+        let acquired = acquired.iter().map(|it| (it.0..it.1, Arc::clone(&lock))).collect();
+        let found = unpack(
+            &batches.concat().into(),
+            acquired,
+            DecodeOptions::default(),
+            &mut Decompressor::default(),
+        );
+        let mut set =
+            |offset: i64, fate| assert_eq!(std::mem::replace(&mut fates[offset as usize], fate), '.');
+        assert!(found.runs.iter().all(|run| run.records.len() <= SPAN));
+        found.runs.iter().flat_map(|run| &run.records).for_each(|raw| set(raw.offset, 'r'));
+        for (_, offsets, why) in found.absent {
+            let fate = match why {
+                Absence::Gap => 'g',
+                Absence::Unreadable(_) => 'u',
+                Absence::Truncated => 't',
+            };
+            offsets.for_each(|offset| set(offset, fate));
+        }
+        fates.into_iter().collect()
+    }
+
+    #[test]
+    fn only_acquired_records_are_delivered_and_missing_ones_are_gaps() {
+        assert_eq!(fates(&[batch(0..5), batch(7..9)], &[(1, 2), (2, 3), (4, 10)]), ".rr.rggrrg");
+        assert_eq!(fates(&[batch(0..600)], &[(0, 600)]), "r".repeat(600));
+    }
+
+    #[test]
+    fn a_damaged_or_truncated_batch_is_never_a_gap() {
+        let with = |change: fn(&mut Vec<u8>)| {
+            let mut batches = [batch(0..2), batch(2..4), batch(4..6)];
+            change(&mut batches[1]);
+            fates(&batches, &[(0, 6)])
+        };
+        assert_eq!(with(|batch| batch[65] ^= 1), "rruurr");
+        assert_eq!(with(|batch| batch[8..12].fill(0)), "rruuuu");
+        assert_eq!(fates(&[batch(0..2), batch(2..4)[..64].to_vec()], &[(0, 4)]), "rrtt");
+        assert_eq!(fates(&[], &[(0, 2)]), "tt");
+    }
+}

@@ -1,0 +1,191 @@
+//! The state that the actors of one subscription share. It survives their restarts.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use actix::{Addr, ArbiterHandle};
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::kafka::share_fetch::PartitionId;
+use kafka_troupe_proto::schemas::status::v1::Broker;
+use kafka_troupe_proto::share::GroupSettings;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::ShareFetcher;
+use super::backlog::Backlog;
+use crate::actors::group_session::new_member_id;
+use crate::base::failure_log::FailureLog;
+use crate::base::sync::lock;
+use crate::clients::brokers::{BrokerAddress, ClusterClient, MEMORY, Topics};
+use crate::data::registry::TopicRegistry;
+use crate::data::share_status::SharePartitionStatus;
+
+/// How far a member's shutdown has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Running,
+    /// The handlers stop, and the fetchers send their last acknowledgements.
+    Closing,
+    /// All actors stop.
+    Ended,
+}
+
+/// Why a member cannot start.
+#[derive(Clone, Debug)]
+pub(crate) enum Refused {
+    Group(String),
+    Security(String),
+}
+
+/// The arguments of [`Member::new`].
+pub(crate) struct MemberParts {
+    pub(crate) config: Arc<ConsumerConfig>,
+    pub(crate) topics: Topics,
+    pub(crate) client: ClusterClient,
+    /// Has the paused topics, the partition counts and the counts of given-up records, but no claim.
+    pub(crate) registry: Arc<TopicRegistry>,
+    pub(crate) fetching: ArbiterHandle,
+}
+
+/// One subscription, as a member of its share group.
+pub(crate) struct Member {
+    pub(crate) id: Arc<str>,
+    pub(crate) parts: MemberParts,
+    pub(crate) backlog: Backlog,
+    /// The result of the first join.
+    pub(crate) joined: watch::Sender<Option<Result<(), Refused>>>,
+    /// Asks the session to look up the leaders, and to assign the partitions to fetchers again.
+    pub(super) misplaced: Notify,
+    pub(super) log: FailureLog,
+    phase: watch::Sender<Phase>,
+    standing: Mutex<Standing>,
+}
+
+/// What the brokers have told a member.
+#[derive(Default)]
+pub(crate) struct Standing {
+    /// 0 while the member is not in the group.
+    pub(crate) epoch: i32,
+    pub(crate) joins: u64,
+    pub(crate) coordinator: Option<BrokerAddress>,
+    pub(crate) assignment: Vec<PartitionId>,
+    /// The leaders have been looked up once.
+    pub(super) is_placed: bool,
+    pub(crate) settings: GroupSettings,
+    pub(crate) lock_duration: Option<Duration>,
+    pub(crate) partitions: BTreeMap<TopicPartition, SharePartitionStatus>,
+    pub(crate) fetchers: BTreeMap<i32, Fetcher>,
+    /// What fails now, since when, and why.
+    problems: BTreeMap<Subject, (Instant, String)>,
+}
+
+/// The fetcher of one broker, and the counts of all its instances.
+#[derive(Default)]
+pub(crate) struct Fetcher {
+    pub(crate) actor: Option<Addr<ShareFetcher>>,
+    pub(crate) restarts: u64,
+    pub(crate) status: Broker,
+}
+
+/// A part of a member's work that can fail by itself.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(super) enum Subject {
+    #[error("the member cannot reach its share group")]
+    Membership,
+    #[error("the share group contradicts the member's settings")]
+    Settings,
+    #[error("the member has no partitions")]
+    Assignment,
+    #[error("the leaders of assigned partitions are unknown")]
+    Leaders,
+    #[error("broker {0} cannot be reached")]
+    Connection(i32),
+    #[error("broker {0} does not serve the share session")]
+    Broker(i32),
+    #[error("{1} is not fetched from broker {0}")]
+    Fetch(i32, TopicPartition),
+    #[error("broker {0} does not store acknowledgements")]
+    Acknowledgements(i32),
+}
+
+impl Subject {
+    pub(super) fn broker(&self) -> Option<i32> {
+        match self {
+            Self::Connection(id) | Self::Broker(id) | Self::Fetch(id, _) | Self::Acknowledgements(id) => {
+                Some(*id)
+            }
+            Self::Membership | Self::Settings | Self::Assignment | Self::Leaders => None,
+        }
+    }
+}
+
+impl Member {
+    /// A member with `streams` handlers, each of which has up to `window` records at once.
+    pub(crate) fn new(parts: MemberParts, streams: usize, window: usize) -> Arc<Self> {
+        Arc::new(Self {
+            id: new_member_id().into(),
+            backlog: Backlog::new(&parts.config, Arc::clone(&parts.registry), streams, window),
+            parts,
+            joined: watch::Sender::new(None),
+            misplaced: Notify::new(),
+            log: FailureLog::default(),
+            phase: watch::Sender::new(Phase::Running),
+            standing: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {
+        lock(&self.standing)
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.phase.send_modify(|it| *it = phase.max(*it));
+    }
+
+    pub(super) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + use<> {
+        let mut phases = self.phase.subscribe();
+        async move { _ = phases.wait_for(|it| *it >= phase).await.is_ok() }
+    }
+
+    pub(super) fn count(&self, partition: &TopicPartition, count: impl FnOnce(&mut SharePartitionStatus)) {
+        count(self.standing().partitions.entry(partition.clone()).or_default());
+    }
+
+    /// Notes the latest outcome of `subject`, and logs a failure that is new.
+    pub(super) fn note(&self, subject: Subject, failure: Option<String>) {
+        let Some(why) = failure else { return drop(self.standing().problems.remove(&subject)) };
+        let since = self.standing().problems.get(&subject).map_or_else(Instant::now, |(since, _)| *since);
+        // a new cluster, a new group and a leader election each cause a short failure
+        let is_lasting = since.elapsed() >= if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
+        if is_lasting && self.parts.client.cluster.is_news(&subject, &why, MEMORY) {
+            tracing::warn!(group = self.parts.config.group_id, why, "{subject}; retrying");
+        }
+        self.standing().problems.insert(subject, (since, why));
+    }
+
+    pub(super) fn forget_problems(&self, is_over: impl Fn(&Subject) -> bool) {
+        self.standing().problems.retain(|subject, _| !is_over(subject));
+    }
+}
+
+impl Standing {
+    /// The problems that have lasted for too long.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = String> {
+        let overdue = self.problems.iter().filter(|(_, (since, _))| since.elapsed() >= GRACE);
+        overdue
+            .map(|(subject, (since, why))| format!("for {} s, {subject}: {why}", since.elapsed().as_secs()))
+    }
+
+    /// Whether the member has no partitions yet, although its topics may have some.
+    pub(crate) fn awaits_assignment(&self) -> bool {
+        !self.is_placed || self.problems.contains_key(&Subject::Assignment)
+    }
+
+    /// Why the last attempt to join or the last heartbeat has failed.
+    pub(crate) fn membership_problem(&self) -> Option<&str> {
+        self.problems.get(&Subject::Membership).map(|(_, why)| why.as_str())
+    }
+}

@@ -1,0 +1,104 @@
+//! Checks that the brokers can serve a share group, and that the group's settings fit the member.
+
+use kafka_troupe_proto::kafka::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
+use kafka_troupe_proto::kafka::share_fetch::ShareFetchRequest;
+use kafka_troupe_proto::share::GroupSettings;
+use kafka_troupe_proto::{Disposition, ErrorCode};
+
+use super::Failure;
+use crate::actors::share::{Member, Refused};
+use crate::base::tasks::Erase as _;
+use crate::clients::brokers::{BrokerAddress, Connection, MEMORY, Topics, check_security};
+
+const STATE_TOPIC: &str = "__share_group_state";
+const REPLICATION: &str = "share.coordinator.state.topic.replication.factor";
+/// The resource type of a broker in DescribeConfigs.
+const BROKER: i8 = 4;
+
+/// What to do if the brokers cannot create the topic in which they keep share groups.
+pub(super) fn state_topic_advice(brokers: usize) -> String {
+    format!(
+        "the topic {STATE_TOPIC} needs {REPLICATION} live brokers; start more, or set {REPLICATION}={brokers} and \
+         share.coordinator.state.topic.min.isr=1 on the brokers and restart them"
+    )
+}
+
+pub(super) async fn before_joining(member: &Member) -> Result<(), Failure> {
+    let (client, topics) = (&member.parts.client, &Topics::from([STATE_TOPIC.into()]));
+    let probe = |mut connection: Connection| async move {
+        match connection.version_of::<ShareFetchRequest>() {
+            Ok(_) => connection.metadata(Some(topics)).await.map(Some),
+            Err(_) => connection.metadata(Some(&Topics::new())).await.map(|_| None),
+        }
+    };
+    let metadata = match client.ask_any(client.candidates(), probe).erased().await {
+        Ok((_, Some(metadata))) => metadata,
+        Ok((broker, None)) => {
+            return Err(Failure::lasting(format!(
+                "the broker at {} is too old for troupe.coordination=share, which must renew locks; upgrade the brokers to \
+                 Kafka 4.2 or later, or set troupe.coordination=kafka",
+                broker.address()
+            )));
+        }
+        Err(unanswered) => {
+            let checked = Box::pin(check_security(&client.candidates(), &client.options)).await;
+            checked.map_err(|why| Failure::Lasting(Refused::Security(why)))?;
+            return Err(Failure::Passing(unanswered.into()));
+        }
+    };
+    metadata.cluster_id.iter().for_each(|id| client.options.cluster.set(id.clone()));
+    if let Some(conflict) = read_settings(member).await? {
+        return Err(Failure::lasting(conflict));
+    }
+    if metadata.topics.iter().any(|it| it.error == ErrorCode::UnknownTopicOrPartition) {
+        let brokers = BrokerAddress::listed(&metadata);
+        // without the ACL to read this, the missing assignment is reported instead
+        if let Some(needed) = replication(member, &brokers).await.filter(|needed| *needed > brokers.len()) {
+            let (live, advice) = (brokers.len(), state_topic_advice(brokers.len()));
+            return Err(Failure::Passing(format!("only {live} of {needed} brokers are live, and {advice}")));
+        }
+    }
+    Ok(())
+}
+
+async fn replication(member: &Member, brokers: &[BrokerAddress]) -> Option<usize> {
+    let broker = brokers.first()?;
+    let (name, keys) = (broker.id.to_string().into(), Some(vec![REPLICATION.into()]));
+    let response =
+        describe(member, vec![broker.clone()], &DescribeConfigsRequest { resource_type: BROKER, name, keys })
+            .await;
+    response.ok()?.value(REPLICATION)?.parse().ok()
+}
+
+/// Reads the group's settings, and warns of new ways to lose records. Returns how the settings contradict the member's.
+pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Failure> {
+    let (client, config) = (&member.parts.client, &member.parts.config);
+    let name = config.group_id.as_str().into();
+    let request = DescribeConfigsRequest { resource_type: DescribeConfigsRequest::GROUP, name, keys: None };
+    let response = describe(member, client.candidates(), &request).await?;
+    if let Some(result) = response.results.iter().find(|it| it.error.disposition() == Disposition::Retry) {
+        return Err(Failure::Passing(format!(
+            "cannot read the settings of the share group: {}",
+            result.error
+        )));
+    }
+    let settings = GroupSettings::from(&response);
+    let has_changed = std::mem::replace(&mut member.standing().settings, settings.clone()) != settings;
+    let conflict = settings.conflict(config);
+    if conflict.is_none() && (has_changed || member.joined.borrow().is_none()) {
+        let warnings =
+            settings.warnings(config).into_iter().filter(|it| client.cluster.is_news("settings", it, MEMORY));
+        warnings.for_each(|warning| tracing::warn!(group = config.group_id, "{warning}"));
+    }
+    Ok(conflict)
+}
+
+async fn describe(
+    member: &Member,
+    brokers: Vec<BrokerAddress>,
+    request: &DescribeConfigsRequest,
+) -> Result<DescribeConfigsResponse, Failure> {
+    let ask = |mut connection: Connection| async move { connection.call(request).await };
+    let answered = member.parts.client.ask_any(brokers, ask).erased().await;
+    answered.map(|(_, response)| response).map_err(|unanswered| Failure::Passing(unanswered.into()))
+}

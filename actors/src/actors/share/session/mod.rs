@@ -1,0 +1,243 @@
+//! # ShareSession: keeps one subscription in its share group
+//!
+//! - *Mailbox*: requests [`Describe`], [`Leave`].
+//! - *State*: none of its own. The [`Member`] has the epoch, the assignment and the fetchers.
+//! - *Supervision*: restarted by the `ConsumerSystem` after a panic, which ends no lock. Starts and restarts the fetchers
+//!   (`placement.rs`).
+//! - *Talks to*: the group coordinator (heartbeats and lag), any broker (leaders, and the settings in `checks.rs`), and the
+//!   fetchers.
+//!
+//! Membership fences nothing, so a member that cannot reach its coordinator keeps reading its last assignment.
+
+mod checks;
+mod placement;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
+use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
+use kafka_troupe_proto::kafka::share_fetch::Refusal;
+use kafka_troupe_proto::kafka::share_group_heartbeat::ShareGroupHeartbeatRequest;
+use kafka_troupe_proto::{Disposition, ErrorCode};
+use tokio::time::{sleep, timeout};
+
+use super::member::Subject;
+use super::{Member, Phase, Refused};
+use crate::base::retry::backoff;
+use crate::base::supervise::ExitGuard;
+use crate::clients::brokers::{Acl, Connection};
+use crate::services::admin::KafkaAdmin;
+
+/// The first pause after a failure, and while the member waits for its first partitions.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// How often the group's lag and settings are read.
+const REFRESH: Duration = Duration::from_secs(10);
+
+/// Requests the number of messages that the actor has handled.
+#[derive(Message)]
+#[rtype(result = "u64")]
+pub(crate) struct Describe;
+
+/// Ends the heartbeats and leaves the group. The reply is `false` if the coordinator may still list the member.
+#[derive(Message)]
+#[rtype(result = "bool")]
+pub(crate) struct Leave;
+
+/// Why an attempt to join or to stay has failed.
+enum Failure {
+    /// The cause may pass by itself.
+    Passing(String),
+    /// The cause fails a start. A member that has joined keeps trying.
+    Lasting(Refused),
+}
+
+impl Failure {
+    fn lasting(why: impl Into<String>) -> Self {
+        Self::Lasting(Refused::Group(why.into()))
+    }
+}
+
+/// See the [module documentation](self).
+pub(crate) struct ShareSession {
+    member: Arc<Member>,
+    guard: ExitGuard,
+    work: SpawnHandle,
+    messages: u64,
+}
+
+impl ShareSession {
+    pub(crate) fn new(member: Arc<Member>, guard: ExitGuard) -> Self {
+        Self { member, guard, work: SpawnHandle::default(), messages: 0 }
+    }
+}
+
+impl Actor for ShareSession {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        let member = Arc::clone(&self.member);
+        self.work = ctx.spawn(fut::wrap_future(async move {
+            let reading = async {
+                if member.joined.subscribe().wait_for(|it| matches!(it, Some(Ok(())))).await.is_ok() {
+                    tokio::join!(Box::pin(placement::keep_placed(&member)), Box::pin(refresh(&member)));
+                }
+            };
+            tokio::join!(Box::pin(stay(&member)), reading);
+        }));
+        ctx.spawn(self.member.reached(Phase::Ended).into_actor(self).map(|(), this, ctx| {
+            this.guard.dismiss();
+            ctx.stop();
+        }));
+    }
+}
+
+impl Handler<Describe> for ShareSession {
+    type Result = u64;
+
+    fn handle(&mut self, _: Describe, _: &mut Self::Context) -> u64 {
+        self.messages += 1;
+        self.messages
+    }
+}
+
+impl Handler<Leave> for ShareSession {
+    type Result = ResponseFuture<bool>;
+
+    fn handle(&mut self, _: Leave, ctx: &mut Self::Context) -> Self::Result {
+        ctx.cancel_future(self.work);
+        let member = Arc::clone(&self.member);
+        let may_be_listed =
+            member.standing().coordinator.is_some() && !matches!(*member.joined.borrow(), Some(Err(_)));
+        Box::pin(async move {
+            let leave = async || heartbeat(&member, ShareGroupHeartbeatRequest::LEAVE).await.is_ok();
+            // the coordinator may have moved since the last heartbeat
+            !may_be_listed || leave().await || leave().await
+        })
+    }
+}
+
+/// Joins the group, and sends heartbeats. Returns only if the first join is refused.
+async fn stay(member: &Member) {
+    let mut fruitless = 0_u32;
+    loop {
+        let is_starting = member.joined.borrow().is_none();
+        let attempt = async {
+            if is_starting {
+                checks::before_joining(member).await?;
+            }
+            let epoch = member.standing().epoch;
+            heartbeat(member, epoch).await
+        };
+        let (longest, problem) = match attempt.await {
+            Ok(response) => (apply(member, response), None),
+            Err(Failure::Lasting(refused)) if is_starting => {
+                return drop(member.joined.send_replace(Some(Err(refused))));
+            }
+            Err(Failure::Passing(why) | Failure::Lasting(Refused::Group(why) | Refused::Security(why))) => {
+                (member.parts.config.offsets_channel_backoff, Some(why))
+            }
+        };
+        let is_assigned = !member.standing().assignment.is_empty();
+        fruitless = if problem.is_none() && is_assigned { 0 } else { fruitless.saturating_add(1) };
+        member.note(Subject::Membership, problem);
+        sleep(if fruitless == 0 { longest } else { backoff(FIRST_PAUSE, fruitless / 2, longest) }).await;
+    }
+}
+
+/// Takes the epoch and the assignment of a response, and returns the time until the next heartbeat.
+fn apply(member: &Member, response: ConsumerGroupHeartbeatResponse) -> Duration {
+    let (mut standing, group) = (member.standing(), &member.parts.config.group_id);
+    if !response.error.is_ok() {
+        tracing::info!(group, why = %response.error, "joining the share group again");
+        standing.epoch = ShareGroupHeartbeatRequest::JOIN;
+        return FIRST_PAUSE;
+    }
+    if std::mem::replace(&mut standing.epoch, response.epoch) == ShareGroupHeartbeatRequest::JOIN {
+        tracing::info!(group, member = &*member.id, "joined the share group");
+        standing.joins += 1;
+        member.joined.send_replace(Some(Ok(())));
+    }
+    if let Some(topics) = response.assignment {
+        let partitions =
+            topics.iter().flat_map(|(topic, numbers)| numbers.iter().map(|number| (*topic, *number)));
+        if std::mem::replace(&mut standing.assignment, partitions.collect()) != standing.assignment {
+            member.misplaced.notify_one();
+        }
+    }
+    Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into()).max(FIRST_PAUSE)
+}
+
+/// Sends one heartbeat. The response has an error only if the coordinator does not know the member at this epoch.
+async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeatResponse, Failure> {
+    let (client, config) = (&member.parts.client, &member.parts.config);
+    let request = &ShareGroupHeartbeatRequest {
+        group: config.group_id.as_str().into(),
+        member: Arc::clone(&member.id),
+        epoch,
+        rack: config.client_rack.as_deref().map(Into::into),
+        // so that a lost response cannot lose an assignment
+        topics: Some(member.parts.topics.iter().cloned().collect()),
+    };
+    let key = CoordinatorKey::Group(Arc::clone(&request.group));
+    let coordinator = client.coordinator(&key).await.map_err(|unanswered| match unanswered.refusal() {
+        Some((_, error)) => refused(member, Refusal { error, message: None }),
+        None => Failure::Passing(unanswered.into()),
+    })?;
+    member.standing().coordinator = Some(coordinator.clone());
+    let asked =
+        client.ask(&coordinator, |mut connection: Connection| async move { connection.call(request).await });
+    let failure = match timeout(config.offsets_channel_socket_timeout, Box::pin(asked)).await {
+        Ok(Ok(it)) if matches!(it.error.disposition(), Disposition::None | Disposition::Rebalance) => {
+            return Ok(it);
+        }
+        // the group was deleted while the member was absent
+        Ok(Ok(it)) if it.error == ErrorCode::GroupIdNotFound && epoch != ShareGroupHeartbeatRequest::JOIN => {
+            return Ok(it);
+        }
+        Ok(Ok(it)) => refused(member, Refusal { error: it.error, message: it.message }),
+        Ok(Err(error)) => Failure::Passing(error.to_string()),
+        Err(_) => {
+            Failure::Passing(format!("the group coordinator at {} does not respond", coordinator.address()))
+        }
+    };
+    client.cluster.forget_coordinator(&key, &coordinator);
+    Err(failure)
+}
+
+fn refused(member: &Member, refusal: Refusal) -> Failure {
+    let group = &member.parts.config.group_id;
+    Failure::lasting(match refusal.error {
+        ErrorCode::UnsupportedVersion => format!(
+            "share groups are turned off in this cluster; run kafka-features.sh --bootstrap-server {} upgrade --feature \
+             share.version=1",
+            member.parts.config.bootstrap_servers
+        ),
+        ErrorCode::GroupIdNotFound => format!("{group} is not a share group; choose another group.id, or delete that group"),
+        ErrorCode::GroupMaxSizeReached => {
+            "the share group is full, and each subscription counts as a member; raise group.share.max.size on the brokers".to_owned()
+        }
+        ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed => {
+            Acl::Read.explain_offset(refusal.error, group, &Vec::from_iter(member.parts.topics.clone()).join(", "))
+        }
+        error if error.disposition() == Disposition::Fatal => refusal.to_string(),
+        _ => return Failure::Passing(refusal.to_string()),
+    })
+}
+
+/// Keeps the lag and the group's settings current.
+async fn refresh(member: &Member) {
+    let (admin, config) = (KafkaAdmin::with(member.parts.client.routine()), &member.parts.config);
+    sleep(REFRESH / 10).await;
+    loop {
+        let lags = timeout(REFRESH, Box::pin(admin.share_lags(&config.group_id))).await;
+        let lags = lags.ok().and_then(Result::ok).unwrap_or_default();
+        member.standing().partitions.iter_mut().for_each(|(key, it)| it.lag = lags.get(key).copied());
+        // the heartbeats report brokers that do not respond
+        if let Ok(conflict) = checks::read_settings(member).await {
+            member.note(Subject::Settings, conflict);
+        }
+        sleep(REFRESH).await;
+    }
+}

@@ -1,0 +1,264 @@
+//! Takes records from the backlog and calls the handler, in the handler's own context.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context as Task, Poll, Waker};
+use std::time::Duration;
+
+use actix::fut::ActorFuture;
+use actix::prelude::*;
+use kafka_troupe_proto::kafka::share_fetch::Ack;
+use tokio::task::coop::has_budget_remaining;
+use tokio::time::{Sleep, sleep};
+
+use super::Life;
+use super::aftermath::Aftermath;
+use crate::actors::share::backlog::{Backlog, Done, Job, Run, Work};
+use crate::actors::stream_queue::{Outcome, Part, Pending, decode};
+use crate::base::clock;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{HandlerResult, Record};
+
+/// How many steps run before the handler's mailbox is served.
+const STEPS_PER_POLL: u32 = 256;
+/// How long a driver keeps taken and finished records to itself.
+const TURN: Duration = Duration::from_millis(2);
+/// How often the running calls are checked for stuck ones.
+const REVIEW: Duration = Duration::from_secs(1);
+
+pub(super) struct Driver<H: Actor<Context = Context<H>>, D> {
+    decoder: Arc<D>,
+    pending: Pending<H, Job>,
+    desk: Desk,
+    review: Option<Pin<Box<Sleep>>>,
+}
+
+/// The records that a driver has taken or finished, but that are not with its handler.
+struct Desk {
+    life: Life,
+    run: Option<Run>,
+    done: Vec<Done>,
+    /// On the lease's clock.
+    turn_ends: u64,
+    /// Ends the turn while all places are taken.
+    alarm: Option<Pin<Box<Sleep>>>,
+    /// The handler has started, and counts in the backlog.
+    is_counted: bool,
+}
+
+impl Desk {
+    fn backlog(&self) -> &Backlog {
+        &self.life.stream.member.backlog
+    }
+
+    #[inline]
+    fn next_job(&mut self, free: usize, waker: &Waker) -> Option<Job> {
+        loop {
+            if let Some(run) = &mut self.run
+                && let Some(raw) = run.records.pop_front()
+            {
+                return Some(Job { record: Record::new(Arc::clone(&run.batch), raw), history: None });
+            }
+            if let Some(retry) = self.take(free, waker)? {
+                return Some(retry);
+            }
+        }
+    }
+
+    /// Takes more work, if there is any. A retry is returned.
+    fn take(&mut self, free: usize, waker: &Waker) -> Option<Option<Job>> {
+        let stream = &self.life.stream;
+        match self.backlog().take(stream.index, free, waker)? {
+            Work::New(run) => stream.calls.turn_to(&self.run.insert(run).lock),
+            Work::Again(job) if self.backlog().stop_of(&job).is_none() => {
+                self.backlog().finish_job(&job, Ack::Release)
+            }
+            Work::Again(job) => {
+                stream.calls.turn_to(&job.locked().lock);
+                return Some(Some(job));
+            }
+        }
+        Some(None)
+    }
+
+    #[inline]
+    fn answered(&mut self, job: Job, result: HandlerResult) {
+        let output = job.locked().end_call(job.record.offset());
+        match result {
+            Ok(()) if output.is_empty() => self.finish(&job, Ack::Accept),
+            Ok(()) => Aftermath::new(&self.life, job).succeeded(output),
+            Err(error) => {
+                Aftermath::new(&self.life, job).failed(Some(&error));
+                // the failure may hold back the rest of the run
+                self.clear();
+            }
+        }
+    }
+
+    #[inline]
+    fn finish(&mut self, job: &Job, ack: Ack) {
+        let (lock, offsets, bytes) = (&job.locked().lock, job.offsets(), job.record.size());
+        match self.done.last_mut() {
+            _ if job.history.is_some() => self.backlog().finish_job(job, ack),
+            Some(last)
+                if last.offsets.end == offsets.start && last.ack == ack && Arc::ptr_eq(&last.lock, lock) =>
+            {
+                (last.offsets.end, last.bytes) = (offsets.end, last.bytes + bytes);
+            }
+            _ => self.done.push(Done { lock: Arc::clone(lock), offsets, ack, bytes }),
+        }
+    }
+
+    /// Reports the finished records, and returns the others for any stream to take.
+    fn clear(&mut self) {
+        let backlog = &self.life.stream.member.backlog;
+        if !self.done.is_empty() {
+            backlog.finish(self.done.drain(..));
+        }
+        if let Some(run) = self.run.take().filter(|run| !run.records.is_empty()) {
+            backlog.put_back(Work::New(run));
+        }
+        (self.turn_ends, self.alarm) = (0, None);
+    }
+
+    /// Waits for calls. Brief ones keep the turn, or each of them would wake the fetcher's thread.
+    fn rest(&mut self, task: &mut Task<'_>) {
+        let has_more = self.run.as_ref().is_some_and(|run| !run.records.is_empty());
+        if !has_more || self.alarm.get_or_insert_with(|| Box::pin(sleep(TURN))).as_mut().poll(task).is_ready()
+        {
+            self.clear();
+        }
+    }
+}
+
+impl<H, D: Decoder> Driver<H, D>
+where
+    H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
+{
+    pub(super) fn new(life: Life, decoder: Arc<D>) -> Self {
+        let pending = Pending::new(&life.stream.handling);
+        let desk = Desk { life, run: None, done: Vec::new(), turn_ends: 0, alarm: None, is_counted: false };
+        Self { decoder, pending, desk, review: None }
+    }
+
+    /// Polls a call or begins one. Returns `false` if there is nothing to do.
+    #[inline]
+    fn step(&mut self, act: &mut H, ctx: &mut Context<H>, waker: &Waker) -> bool {
+        // calls that keep waking themselves must not keep free places empty
+        let polled = self.pending.poll_next(act, ctx);
+        let has_polled = polled.is_some();
+        if let Some(Poll::Ready((job, Outcome::Answer(result)))) = polled {
+            self.desk.answered(job, result);
+        }
+        let free = self.desk.life.stream.window - self.pending.calls();
+        let is_overdue = has_polled && self.pending.timer.now() >= self.desk.turn_ends;
+        if free == 0 || is_overdue || ctx.waiting() {
+            return has_polled;
+        }
+        let Some(job) = self.desk.next_job(free, waker) else { return has_polled };
+        let now = self.pending.timer.now();
+        if !job.locked().lock.is_open_at(now) {
+            self.desk.finish(&job, Ack::Release);
+            return true;
+        }
+        self.desk.life.stream.calls.begin(job.record.offset(), now);
+        let answer = match decode(|| job.record.clone().decode_with(&*self.decoder)) {
+            Ok(record) => self.pending.call(job, record, act, ctx),
+            Err(error) => {
+                self.pending.timer.interrupt();
+                Some((job, Err(error)))
+            }
+        };
+        if let Some((job, result)) = answer {
+            self.desk.answered(job, result);
+        }
+        true
+    }
+
+    /// Runs steps for at most one turn. Returns whether more are ready.
+    fn work(&mut self, act: &mut H, ctx: &mut Context<H>, waker: &Waker) -> bool {
+        let now = self.pending.timer.now();
+        self.desk.life.stream.calls.set_busy(now, self.pending.calls());
+        if now >= self.desk.turn_ends {
+            self.desk.clear();
+            self.desk.turn_ends = now + clock::nanos(TURN);
+        }
+        for _ in 0..STEPS_PER_POLL {
+            if !self.step(act, ctx, waker) {
+                return false;
+            }
+            // nothing polls the driver while the handler is in `ctx.wait` or is stopping
+            if ctx.waiting() || self.pending.timer.now() >= self.desk.turn_ends {
+                self.desk.clear();
+                break;
+            }
+            if !has_budget_remaining() {
+                break;
+            }
+        }
+        true
+    }
+
+    fn review(&mut self, task: &mut Task<'_>) {
+        while (self.review.is_some() || self.pending.calls() > 0)
+            && self.review.get_or_insert_with(|| Box::pin(sleep(REVIEW))).as_mut().poll(task).is_ready()
+        {
+            let stream = &self.desk.life.stream;
+            stream.calls.review(self.pending.running(), stream.member.parts.config.handler_stuck);
+            self.review = None;
+        }
+    }
+}
+
+impl<H, D: Decoder> ActorFuture<H> for Driver<H, D>
+where
+    H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
+{
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+        let this = &mut *self;
+        if Pin::new(&mut this.desk.life.dismissed).poll(task).is_ready() {
+            this.pending.cancel().into_iter().for_each(|(job, _)| drop(Aftermath::new(&this.desk.life, job)));
+            return Poll::Ready(());
+        }
+        if !std::mem::replace(&mut this.desk.is_counted, true) {
+            this.desk.backlog().count_drivers(1);
+        }
+        this.review(task);
+        this.pending.register(task.waker());
+        match this.work(act, ctx, task.waker()) {
+            // between turns the runtime serves its timers and sockets, which a plain wake-up would postpone
+            true if this.desk.turn_ends == 0 => _ = pin!(tokio::task::yield_now()).poll(task),
+            true => task.waker().wake_by_ref(),
+            false => this.desk.rest(task),
+        }
+        if this.review.is_none() {
+            this.review(task);
+        }
+        this.pending.timer.interrupt();
+        // a call in `ctx.wait` cannot be reviewed, and counts as one that blocks
+        if !ctx.waiting() {
+            this.desk.life.stream.calls.set_busy(0, this.pending.calls());
+        }
+        Poll::Pending
+    }
+}
+
+impl<H: Actor<Context = Context<H>>, D> Drop for Driver<H, D> {
+    fn drop(&mut self) {
+        for (job, part) in self.pending.cancel() {
+            // dropping an aftermath returns its record to the backlog
+            let aftermath = Aftermath::new(&self.desk.life, job);
+            if part == Part::Cause {
+                self.desk.life.is_explained = true;
+                aftermath.failed(None);
+            }
+        }
+        self.desk.clear();
+        self.desk.backlog().count_drivers(-isize::from(self.desk.is_counted));
+        let calls = &self.desk.life.stream.calls;
+        calls.set_busy(0, 0);
+        calls.review(std::iter::empty(), Duration::ZERO);
+    }
+}

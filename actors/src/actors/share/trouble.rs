@@ -1,0 +1,55 @@
+//! Records that keep their locks without making progress.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use tokio::time::Instant;
+
+use crate::base::clock;
+use crate::data::record::Record;
+use crate::data::record::locked::Lock;
+
+/// What a record stops until an operator acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    /// The partition is reported as stopped, but the record is still retried.
+    Reported,
+    Partition,
+    /// All streams of a subscription have the same partitions, so they stop together.
+    Subscription,
+    /// The partition is stopped, because a batch that ends before `next` cannot be parsed.
+    Unreadable {
+        next: i64,
+    },
+}
+
+/// A record that has failed, waits or hangs, or the acquired part of an unreadable batch.
+#[derive(Clone)]
+pub(crate) struct Trouble {
+    pub(crate) lock: Arc<Lock>,
+    pub(crate) offsets: Range<i64>,
+    /// `None` if the record is unreadable, or its call blocks the thread.
+    pub(crate) record: Option<Record>,
+    pub(crate) why: String,
+    /// 0 while the record waits for its decoder, its output or its letter.
+    pub(crate) attempts: u32,
+    pub(crate) since: (Instant, SystemTime),
+    pub(crate) stop: Option<Stop>,
+}
+
+impl Trouble {
+    pub(super) fn new(lock: &Arc<Lock>, offsets: Range<i64>, why: String) -> Self {
+        let since = (Instant::now(), clock::now());
+        Self { lock: Arc::clone(lock), offsets, record: None, why, attempts: 0, since, stop: None }
+    }
+
+    /// The offset after the record, or after its unreadable batch.
+    pub(crate) fn next(&self) -> i64 {
+        if let Some(Stop::Unreadable { next }) = self.stop { next } else { self.offsets.end }
+    }
+
+    pub(super) fn is_unreadable(&self) -> bool {
+        matches!(self.stop, Some(Stop::Unreadable { .. }))
+    }
+}

@@ -1,0 +1,58 @@
+//! The output of a share group's records. It has no offset to hold back, so it goes through the buffer of `Output::send`.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use kafka_troupe_proto::{Outgoing, OutputProblem};
+
+use super::{Output, OutputError};
+use crate::data::record::Record;
+use crate::data::record::locked::Staged;
+use crate::services::writer::Delivery;
+
+/// An encoded record, with the output that must write it.
+pub(crate) struct Emitted {
+    output: Output,
+    topic: String,
+    encoded: Vec<u8>,
+}
+
+impl Output {
+    pub(super) fn emit_locked(&self, input: &Record, record: &Outgoing<'_>) -> Result<(), OutputError> {
+        let staged = record.check(self.0.record_max_bytes).and_then(|()| {
+            self.0.is_running.load(Relaxed).then_some(()).ok_or(OutputProblem::NotRunning)?;
+            if self.0.transactional_writer.is_some() {
+                let why = "a record of a share group cannot join a transaction; use the Output of its own member";
+                return Err(OutputProblem::Invalid { why });
+            }
+            let mut encoded = Vec::with_capacity(record.encoded_limit());
+            record.encode(&mut encoded);
+            let emitted = Box::new(Emitted { output: self.clone(), topic: record.topic().to_owned(), encoded });
+            let why = "the call that received the input has ended; emit before the handler returns, or use Output::send";
+            input.locked().filter(|it| it.stage(input.offset(), emitted)).map(drop).ok_or(OutputProblem::Invalid { why })
+        });
+        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+}
+
+impl Emitted {
+    pub(crate) fn of(staged: Staged) -> Self {
+        *staged.downcast().expect("only emit stages output")
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.encoded.len()
+    }
+
+    /// Queues the record. Dropping the result gives it up.
+    pub(crate) fn write(&self) -> Result<Delivery, OutputError> {
+        let queued = self.output.buffer().enqueue(&self.encoded);
+        queued.map(Delivery::cancelling).map_err(|problem| OutputError::new(&self.topic, problem))
+    }
+
+    /// Why the record is not stored yet.
+    pub(crate) fn delay(&self) -> String {
+        let trouble = self.output.buffer().trouble(&self.topic);
+        let why = trouble.map_or_else(|| "no response yet".to_owned(), |it| it.problem.to_string());
+        format!("cannot write to topic {}: {why}", self.topic)
+    }
+}
