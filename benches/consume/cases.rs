@@ -50,6 +50,11 @@ const SINKS: [(&str, &[Contender]); 3] = [
     ("inserts of 50 ms", &[OneInsert, FourInserts]),
 ];
 
+/// The members of the case `jobs`.
+pub const MEMBERS: u32 = 8;
+/// How long each of their jobs takes.
+pub const JOB_MILLIS: u32 = 50;
+
 /// In the order of running: the later cases burden their broker with many partitions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub enum Case {
@@ -85,6 +90,10 @@ pub enum Case {
     Idle,
     /// CPU time per record over TLS
     Tls,
+    /// Rate and CPU time per record of one member of a share group
+    Share,
+    /// Rate of eight members of a share group, with jobs of 50 ms on one partition
+    Jobs,
 }
 
 impl Case {
@@ -94,7 +103,11 @@ impl Case {
     }
 
     pub fn has_broker_group(self) -> bool {
-        self.is_service() || self == Self::Backlog
+        self.is_service() || self.has_share_group() || self == Self::Backlog
+    }
+
+    pub fn has_share_group(self) -> bool {
+        matches!(self, Self::Share | Self::Jobs)
     }
 
     pub fn copies(self) -> bool {
@@ -209,6 +222,8 @@ pub struct Workload {
     pub awaiting: u32,
     /// The bytes per second that a broker accepts from each contender.
     pub quota: Option<u32>,
+    /// The jobs that each member runs at once.
+    pub window: u32,
 }
 
 impl Workload {
@@ -225,6 +240,8 @@ impl Workload {
             Case::Cost | Case::Tls if codec == Codec::None => format!("{size} B"),
             Case::Cost | Case::Tls => format!("{size} B, {}", codec.compression()),
             Case::Handlers => format!("{size} B, keyed"),
+            Case::Jobs => format!("window of {}", self.window),
+            Case::Share => format!("{size} B, {partitions}"),
             Case::Groups => format!("{size} B"),
             Case::Distance | Case::Backlog => format!("{link}, {partitions}"),
             Case::Pipeline | Case::Transactions | Case::Letters => format!("{size} B, {link}"),
@@ -276,9 +293,15 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
         Case::Latency => &[8, 1000],
         Case::Memory => &[100, 1000],
         Case::Idle => &[5000],
+        Case::Share => &[8],
+        Case::Jobs => &[1],
     };
-    // KIP-848 needs Kafka 4
-    let default_kafka = if case == Case::Groups { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 };
+    let default_kafka = match case {
+        // KIP-848 needs Kafka 4
+        Case::Groups => KafkaVersion::V4_1_1,
+        Case::Share | Case::Jobs => KafkaVersion::V4_4_0,
+        _ => KafkaVersion::V3_9_1,
+    };
     let kafka = arguments.kafka.unwrap_or(default_kafka);
     let of_partitions = |partitions: i32| {
         let new = |size, records, millis, contenders: &[Contender]| Workload {
@@ -300,6 +323,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             variant: "",
             awaiting: 0,
             quota: None,
+            window: 1,
         };
         let service = |contenders: &[Contender]| new(100, 15_000_000, 3000, contenders);
         match case {
@@ -348,6 +372,17 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
             }
             // one record in each partition shows when the start is over
             Case::Idle => vec![new(100, partitions.into(), 5000, &[Handler, Classic, Rdkafka])],
+            Case::Share => {
+                let all = [Share, FranzGoShare, FranzGoShareDefaults, JavaShare, JavaShareDefaults];
+                vec![new(100, 20_000_000, 5000, &all)]
+            }
+            Case::Jobs => {
+                let base = new(100, 1_000_000, 5000, &[Share, FranzGoShare, JavaShare]);
+                or(&arguments.window, &[1, 16])
+                    .into_iter()
+                    .map(|window| Workload { window, ..base.clone() })
+                    .collect()
+            }
             Case::Tls => vec![new(100, 5_000_000, 3000, &[Handler, Rdkafka])],
         }
     };

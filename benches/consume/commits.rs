@@ -6,7 +6,7 @@ use crate::contender::Report;
 use crate::servers::Servers;
 
 /// A report can lack this many records for each stream: `STRIDE` in `benches/peers/tally`.
-const UNREPORTED: i64 = 256;
+pub const UNREPORTED: i64 = 256;
 
 /// Runs a contender once in a new group, and compares the group's offsets with the report.
 pub fn run(mut command: Vec<String>, workload: &Workload, servers: &Servers) -> Result<Report> {

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use clap::ValueEnum;
 use troupe_cluster::{KafkaVersion, debian_program, jars};
 
-use crate::cases::{Case, Workload};
+use crate::cases::{Case, JOB_MILLIS, MEMBERS, Workload};
 use crate::servers::Servers;
 use crate::{Arguments, Result};
 
@@ -35,6 +35,7 @@ pub enum Contender {
     SendTo,
     Classic,
     Kip848,
+    Share,
     Emit,
     ExactlyOnce,
     Producer,
@@ -55,10 +56,14 @@ pub enum Contender {
     FranzGo,
     FranzGoDefaults,
     FranzGoGathered,
+    FranzGoShare,
+    FranzGoShareDefaults,
     Java,
     JavaDefaults,
     JavaPipeline,
     JavaPipelineDefaults,
+    JavaShare,
+    JavaShareDefaults,
     ParallelConsumer,
     Scala,
     ScalaDefaults,
@@ -71,7 +76,7 @@ impl Contender {
             Self::Batches => "Troupe, batches",
             Self::Handler => "Troupe, handler",
             Self::Pull => "Troupe, pulled",
-            Self::Async => "Troupe, `handle_async`",
+            Self::Async | Self::Share => "Troupe, `handle_async`",
             Self::AsyncPending => "Troupe, `handle_async`, pending once",
             Self::AsyncWaiting => "Troupe, `handle_async`, waiting",
             Self::ByKey => "Troupe, `by_key(256)`, pending once",
@@ -99,6 +104,8 @@ impl Contender {
             Self::FranzGo | Self::FranzGoDefaults | Self::FranzGoGathered => "franz-go",
             Self::Java | Self::JavaDefaults => "Java consumer",
             Self::JavaPipeline | Self::JavaPipelineDefaults => "Java consumer and producer",
+            Self::FranzGoShare | Self::FranzGoShareDefaults => "franz-go",
+            Self::JavaShare | Self::JavaShareDefaults => "Java share consumer",
             Self::ParallelConsumer => "Parallel Consumer",
             Self::Scala | Self::ScalaDefaults => "Scala consumer",
         };
@@ -129,6 +136,10 @@ impl Contender {
             Self::Scala | Self::ScalaDefaults => {
                 Program::Java("ScalaConsumer", Jars::Kafka(KafkaVersion::V1_1_1))
             }
+            Self::FranzGoShare | Self::FranzGoShareDefaults => Program::Go,
+            Self::JavaShare | Self::JavaShareDefaults => {
+                Program::Java("JavaShare", Jars::Kafka(KafkaVersion::V4_4_0))
+            }
             Self::ParallelConsumer => Program::Java("ParallelByKey", Jars::Pom),
             _ => Program::Rust("troupe"),
         }
@@ -149,6 +160,16 @@ impl Contender {
         })
     }
 
+    /// Returns the records that a tuned peer asks for in each share fetch. A partition has 2,000 locks for all members.
+    fn acquires(self, workload: &Workload) -> u32 {
+        match (workload.case, self) {
+            // it holds a second fetch while it works on the first
+            (Case::Jobs, Self::FranzGoShare) => 4 * workload.window,
+            (Case::Jobs, _) => 8 * workload.window,
+            _ => 2000 * workload.topic.partitions.unsigned_abs(),
+        }
+    }
+
     /// Returns the words of the command that runs the workload once.
     pub fn command(
         self,
@@ -166,6 +187,9 @@ impl Contender {
             Case::Pipeline | Case::Transactions | Case::Quota | Case::Letters => ("copy", 0),
             Case::Producer => ("produce", 0),
             Case::Memory => ("stall", 0),
+            Case::Jobs => ("jobs", 2000),
+            // with its smaller fetches, more of a share consumer's time goes to code that runs once per request
+            Case::Share => ("read", compiling * 3),
             // its compiler shares the cores with hundreds of threads
             _ if self == Self::ParallelConsumer => ("read", 20_000),
             _ => ("read", compiling),
@@ -180,7 +204,19 @@ impl Contender {
         if !case.has_broker_group() {
             words.push(format!("zookeeper={}", servers.zookeeper_connect()));
         }
-        if self.is_peer() && !self.has_defaults() {
+        if case == Case::Jobs {
+            words.extend([
+                format!("members={MEMBERS}"),
+                format!("window={}", workload.window),
+                format!("work={JOB_MILLIS}"),
+            ]);
+        }
+        let is_tuned = self.is_peer() && !self.has_defaults();
+        if is_tuned && case.has_share_group() {
+            words.push(format!("acquire={}", arguments.acquire.unwrap_or_else(|| self.acquires(workload))));
+            // the broker walks all batches within this limit, though it can lock only 2,000 records of a partition
+            words.push(format!("fetch={}", partitions * (256 << 10)));
+        } else if is_tuned {
             let bytes = match case {
                 Case::Distance | Case::Backlog => ((arguments.fetch_mib << 20) / partitions).max(1 << 20),
                 Case::Pipeline | Case::Transactions => 2 << 20,

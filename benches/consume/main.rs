@@ -17,6 +17,7 @@ mod produce;
 mod produce_request;
 mod rounds;
 mod servers;
+mod shares;
 mod table;
 
 use std::collections::BTreeSet;
@@ -66,7 +67,7 @@ struct Arguments {
     /// The streams of a Troupe member
     #[arg(long)]
     streams: Option<u32>,
-    /// The brokers' release [default: 3.9.1, and 4.1.1 for groups]
+    /// The brokers' release [default: 3.9.1, 4.1.1 for groups, and 4.4.0 for share and jobs]
     #[arg(long)]
     kafka: Option<KafkaVersion>,
     /// A consumer property for Troupe; may be repeated
@@ -75,6 +76,12 @@ struct Arguments {
     /// The MiB that a tuned peer fetches from a distant broker, divided among the partitions (distance, backlog)
     #[arg(long, default_value_t = 32)]
     fetch_mib: i32,
+    /// The jobs that each member runs at once (jobs)
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..))]
+    window: Vec<u32>,
+    /// The records that a tuned peer acquires with one fetch (share, jobs)
+    #[arg(long)]
+    acquire: Option<u32>,
     /// Measure nothing: print each contender's command, and keep the servers running until interrupted
     #[arg(long)]
     keep: bool,
@@ -146,6 +153,8 @@ fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments)
         let mut words = contender.command(workload, servers, arguments)?;
         if workload.case.writes() {
             output::create(&mut words, workload, servers)?;
+        } else if workload.case.has_share_group() {
+            shares::create(&mut words, servers)?;
         }
         let quote =
             |word: &String| if word.contains([' ', '*']) { format!("'{word}'") } else { word.clone() };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::cases::{Case, Workload};
+use crate::cases::{Case, JOB_MILLIS, MEMBERS, Workload};
 use crate::contender::{Contender, Report};
 
 /// The reports of a workload: for each of its contenders, one per round.
@@ -65,7 +65,8 @@ pub fn print(results: &[Measured]) {
             Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance | Case::Backlog => distance(&results),
-            Case::Pipeline => pipeline(&results, 0),
+            Case::Jobs => jobs(&results),
+            Case::Pipeline | Case::Share => pipeline(&results, 0),
             Case::Producer => pipeline(&results, 1),
             Case::Quota => quota(&results),
             Case::Letters => letters(&results),
@@ -123,6 +124,14 @@ fn pipeline(results: &[&Measured], rate_digits: usize) {
             ratio("cpu"),
             show("rss", 1.0, 0),
         ]
+    });
+}
+
+fn jobs(results: &[&Measured]) {
+    by_contender(results, ["jobs/s", "% of the ideal", "x fastest peer"], |it, contender| {
+        let ideal = f64::from(MEMBERS * it.workload.window) * 1e3 / f64::from(JOB_MILLIS);
+        let ratio = it.best_peer("rate").map(|peer| it.ratio(contender, peer, "rate")).unwrap_or_default();
+        [it.show(contender, "rate", 1.0, 0), it.show(contender, "rate", 100.0 / ideal, 1), ratio]
     });
 }
 

@@ -1,6 +1,6 @@
 // Command franz-go follows the arguments and the report of ../tally. The tasks "read" and "copy" use assigned
 // partitions and no commits. The task "transact" copies in a group, in transactions of 100 ms. The task "produce"
-// only writes. The mode "franz-go-gathered" reads in a group, and commits.
+// only writes. The mode "franz-go-gathered" reads in a group, and commits. The modes "franz-go-share*" join a share group.
 package main
 
 import (
@@ -39,6 +39,10 @@ func main() {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(job["bootstrap"], ",")...),
 		kgo.ConsumeTopics(job["topic"]),
+	}
+	if strings.HasPrefix(job["mode"], "franz-go-share") {
+		share(options, job, total, limit)
+		return
 	}
 	copies := job["task"] != "read"
 	if fetch, isTuned := job["fetch"]; isTuned {

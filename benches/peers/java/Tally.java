@@ -93,7 +93,7 @@ final class Tally {
         return ProcessHandle.current().info().totalCpuDuration().orElseThrow().toNanos();
     }
 
-    private static double peakRss() throws IOException {
+    static double peakRss() throws IOException {
         String status = Files.readString(Path.of("/proc/self/status"));
         return Long.parseLong(status.split("VmHWM:")[1].split("kB")[0].trim()) * 1024 / 1e6;
     }

@@ -21,6 +21,8 @@ pub enum Task {
     Idle,
     /// Blocks in its first record, and exits after `millis`.
     Stall,
+    /// Runs `members` of a share group. Waits for `warmup` after each has finished a job, then takes the rate for `millis`.
+    Jobs,
 }
 
 /// The `KEY=VALUE` arguments of a contender. A key that contains a dot is a property of its client.
@@ -38,6 +40,11 @@ pub struct Job {
     pub millis: Duration,
     pub warmup: Duration,
     pub streams: u32,
+    pub members: usize,
+    /// The jobs that each member runs at once.
+    pub window: usize,
+    /// How long a job takes.
+    pub work: Duration,
     /// The bytes of each produced value.
     pub size: usize,
     /// The tasks that each await one produced record at a time. With 0, one task enqueues without waiting.
@@ -73,6 +80,9 @@ impl Job {
             "millis" => self.millis = Duration::from_millis(value.parse()?),
             "warmup" => self.warmup = Duration::from_millis(value.parse()?),
             "streams" => self.streams = value.parse()?,
+            "members" => self.members = value.parse()?,
+            "window" => self.window = value.parse()?,
+            "work" => self.work = Duration::from_millis(value.parse()?),
             "size" => self.size = value.parse()?,
             "awaiting" => self.awaiting = value.parse()?,
             "throttled" => self.throttled = value.parse()?,
@@ -107,7 +117,8 @@ impl FromStr for Task {
             "latency" => Ok(Self::Latency),
             "idle" => Ok(Self::Idle),
             "stall" => Ok(Self::Stall),
-            _ => Err("expected read, copy, produce, latency, idle or stall"),
+            "jobs" => Ok(Self::Jobs),
+            _ => Err("expected read, copy, produce, latency, idle, stall or jobs"),
         }
     }
 }

@@ -32,6 +32,7 @@ pub struct Course {
 }
 
 /// What [`Course::wait`] has measured.
+#[derive(Default)]
 pub struct Figures(Vec<(&'static str, f64)>);
 
 impl Figures {
@@ -66,6 +67,7 @@ impl Course {
                 vec![("rate", self.job.total() as f64 / self.first.wait().elapsed().as_secs_f64())]
             }
             Task::Produce => unreachable!("a source measures this task"),
+            Task::Jobs => unreachable!("the contender measures this task"),
             Task::Latency => {
                 self.first.wait();
                 thread::sleep(warmup);
@@ -153,6 +155,7 @@ impl Counter {
             }
             Task::Produce => unreachable!("this task reads nothing"),
             Task::Stall => thread::sleep(Duration::MAX),
+            Task::Jobs => {}
         }
     }
 }

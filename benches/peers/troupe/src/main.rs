@@ -1,6 +1,7 @@
 //! Troupe with its default settings, in a group that commits.
 
 mod emit;
+mod jobs;
 mod produce;
 
 use std::cell::RefCell;
@@ -29,6 +30,7 @@ fn main() -> Result {
     let course = Course::from_arguments().map_err(|error| error.to_string())?;
     match course.job.task {
         Task::Copy => System::new().block_on(emit::copy(course)),
+        Task::Jobs => System::new().block_on(jobs::run(course)),
         Task::Produce => {
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(produce::run(course))
         }
@@ -55,7 +57,7 @@ async fn consume(course: &'static Course) -> Result {
     let subscription = match job.mode.as_str() {
         "batches" => subscription.handle_batches(BATCH, make),
         "handler" | "classic" | "kip848" => subscription.handle(make),
-        "async" => subscription.handle_async(async move |record| count(course, [&record])),
+        "async" | "share" => subscription.handle_async(async move |record| count(course, [&record])),
         "async-pending" => subscription.handle_async(pending),
         "async-waiting" => subscription.handle_async(waiting),
         "by-key" => subscription.in_flight(InFlight::by_key(CALLS)).handle_async(pending),
@@ -101,6 +103,7 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
     config = match job.mode.as_str() {
         "classic" => config.property("group.protocol", "classic"),
         "kip848" => config.property("group.protocol", "consumer"),
+        "share" => config.property("troupe.coordination", "share"),
         "exactly-once" => {
             config.property("group.protocol", "classic").property("troupe.exactly.once", "true")
         }
