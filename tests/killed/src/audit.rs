@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use troupe_cluster::audit::{self, Readers};
 
+use crate::jobs::Jobs;
 use crate::journal::Entry;
 use crate::outputs::Inputs;
 use crate::storage::Commit;
@@ -26,6 +27,8 @@ pub enum Excuse {
 pub struct Audit {
     pub records: audit::Audit,
     pub readers: Readers,
+    /// Present once the journal shows a share group, which handles records in any order.
+    pub jobs: Option<Jobs>,
     /// The handled records that no cut has destroyed.
     pub inputs: Inputs,
     /// The line of each member's last handled record.
@@ -47,7 +50,19 @@ impl Default for Audit {
         let (records, inputs, last_handled, unsettled, unread, lines, skipped, late, panics) =
             Default::default();
         let readers = Readers::with_reported_claims();
-        Self { records, readers, inputs, last_handled, unsettled, unread, lines, skipped, late, panics }
+        Self {
+            records,
+            readers,
+            jobs: None,
+            inputs,
+            last_handled,
+            unsettled,
+            unread,
+            lines,
+            skipped,
+            late,
+            panics,
+        }
     }
 }
 
@@ -74,6 +89,9 @@ impl Audit {
                 self.unread.remove(&partition);
                 self.late += u64::from(self.readers.delivered(member, partition, offset)?);
             }
+            Entry::Attempted { partition, offset, delivery } => {
+                self.jobs.get_or_insert_default().attempted((partition, offset), delivery);
+            }
             Entry::Handled { partition, offset, ref key } => {
                 let (number, cuts) = key.split_once('/').unwrap_or((key, "0"));
                 if number.parse() != Ok(offset) {
@@ -81,7 +99,7 @@ impl Audit {
                 }
                 if self.records.is_destroyed(&partition, offset, cuts.parse().unwrap_or_default()) {
                     return Ok(());
-                } else if self.unsettled.contains_key(&partition) {
+                } else if self.jobs.is_some() || self.unsettled.contains_key(&partition) {
                     self.records.handled(&partition, offset);
                 } else {
                     self.records.handled_in_order(&partition, offset).map_err(by_member)?;
@@ -115,9 +133,12 @@ impl Audit {
         self.unsettled.clear();
     }
 
-    /// Checks that each partition is handled up to its entry in `ends`.
+    /// Checks that each partition is handled up to its entry in `ends`. A share group may have left gaps.
     pub fn check_reached(&self, ends: &[i64]) -> Result<(), String> {
-        self.records.check_reached((0..).zip(ends.iter().copied()))
+        match &self.jobs {
+            Some(jobs) => jobs.check_reached(ends),
+            None => self.records.check_reached((0..).zip(ends.iter().copied())),
+        }
     }
 
     /// Checks that a member whose name starts with `prefix` has handled a record after `line`.

@@ -29,6 +29,11 @@ impl Journal {
         self.write(&format!("delivered {partition} {offset}"))
     }
 
+    /// A handler in a share group has been called, for a record with this delivery count.
+    pub fn attempted(&self, partition: i32, offset: i64, delivery: u16) -> io::Result<()> {
+        self.write(&format!("attempted {partition} {offset} {delivery}"))
+    }
+
     /// A handler is about to panic.
     pub fn panicked(&self) -> io::Result<()> {
         self.write("panicked")
@@ -84,6 +89,11 @@ pub enum Entry {
     Delivered {
         partition: i32,
         offset: i64,
+    },
+    Attempted {
+        partition: i32,
+        offset: i64,
+        delivery: u16,
     },
     Panicked,
     Handled {
@@ -146,6 +156,11 @@ pub fn parse(line: &str) -> (String, Entry) {
         }
         ("started", [_]) => Entry::Started { partition: partition() },
         ("delivered", [_, offset]) => Entry::Delivered { partition: partition(), offset: number(offset) },
+        ("attempted", [_, offset, delivery]) => Entry::Attempted {
+            partition: partition(),
+            offset: number(offset),
+            delivery: number(delivery) as u16,
+        },
         ("skipped", [_, first, end]) => {
             Entry::Skipped { partition: partition(), offsets: number(first)..number(end) }
         }

@@ -56,6 +56,10 @@ impl Outputs {
         Ok(Self { repeated: count - appended.len(), appended })
     }
 
+    pub fn contains(&self, value: &str) -> bool {
+        self.appended.contains_key(value)
+    }
+
     pub fn distinct(&self) -> usize {
         self.appended.len()
     }

@@ -11,7 +11,7 @@ use crate::changes::OfTopic;
 use crate::member::Behaviour;
 use crate::servers::{CONTROLLER, COORDINATOR, LEADER};
 use crate::world::World;
-use crate::{Args, MEMBERS, Mode, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, lock, transactions};
+use crate::{Args, MEMBERS, Mode, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, lock, share, transactions};
 
 /// Long enough for a session to expire and for a successor to read.
 const PAST_SESSION: Duration = Duration::from_secs(SESSION.as_secs() + 5);
@@ -46,6 +46,10 @@ pub enum Fault {
     SlowWrites,
     SlowHandlers,
     PanickingHandlers,
+    RestartMember,
+    ResetConnections,
+    MoveLeaders,
+    RestartBroker,
 }
 
 impl fmt::Display for Fault {
@@ -58,6 +62,19 @@ impl Fault {
     pub fn applies_to(self, args: &Args) -> bool {
         let mode = args.coordination;
         match self {
+            Self::KillMember
+            | Self::PauseMember
+            | Self::IsolateMember
+            | Self::CutMemberFromCoordinator
+            | Self::CutMemberFromLeader
+            | Self::KillCoordinator
+            | Self::KillLeader
+            | Self::SlowHandlers
+            | Self::PanickingHandlers => true,
+            Self::RestartMember | Self::ResetConnections | Self::MoveLeaders | Self::RestartBroker => {
+                mode == Mode::Share
+            }
+            _ if mode == Mode::Share => false,
             Self::CutMemberFromZookeeper | Self::CutZookeeperFollower | Self::KillZookeeperLeader => {
                 mode.uses_zookeeper()
             }
@@ -100,6 +117,22 @@ impl Fault {
                 process.kill()?;
                 wait_for_takeover(world, restarted)?;
                 process.start(world)
+            }
+            Self::RestartMember => {
+                let mut process = lock(&world.members[restarted]);
+                process.stop(world)?;
+                process.start(world)
+            }
+            // often enough that a slow job uses up its five deliveries
+            Self::ResetConnections => (0..8).try_for_each(|_| {
+                (0..MEMBERS).flat_map(|member| servers.broker_links(member)).for_each(Proxy::reset);
+                world.sleep(Duration::from_secs(2))
+            }),
+            Self::MoveLeaders => share::admin::move_leaders(world),
+            Self::RestartBroker => {
+                world.log(format_args!("  broker {broker}"));
+                cluster.broker(broker).stop()?;
+                restart(world, cluster.broker(broker))
             }
             Self::PauseMember => pause(world, member),
             Self::IsolateMember => isolate(world, member),
@@ -197,6 +230,10 @@ fn with_backlog(world: &World<'_>, members: &[usize], fault: impl FnOnce() -> Re
 }
 
 pub fn wait_for_takeover(world: &World<'_>, victim: usize) -> Result {
+    // the other members of a share group read on at once, while the victim still has its locks and its membership
+    if world.args.coordination == Mode::Share {
+        world.sleep(SESSION)?;
+    }
     world.wait_for_flow("takeover", (0..MEMBERS).filter(|member| *member != victim))
 }
 

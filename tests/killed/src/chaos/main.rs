@@ -8,6 +8,7 @@ mod moving;
 mod process;
 mod reports;
 mod servers;
+mod share;
 mod transactions;
 mod verdict;
 mod world;
@@ -56,7 +57,7 @@ struct Args {
     /// What coordinates the groups
     #[arg(long, value_enum, default_value_t = Mode::Zookeeper)]
     coordination: Mode,
-    /// The brokers' release [default: 3.9.1, and 4.1.1 for `consumer`]
+    /// The brokers' release [default: 3.9.1, 4.1.1 for `consumer`, and 4.4.0 for `share`]
     #[arg(long)]
     kafka: Option<KafkaVersion>,
     /// Commit output and offsets in transactions, and require each output once and in key order
@@ -81,8 +82,11 @@ struct Args {
 
 impl Args {
     fn kafka(&self) -> KafkaVersion {
-        let is_kip848 = self.coordination == Mode::Consumer;
-        self.kafka.unwrap_or(if is_kip848 { KafkaVersion::V4_1_1 } else { KafkaVersion::V3_9_1 })
+        self.kafka.unwrap_or(match self.coordination {
+            Mode::Consumer => KafkaVersion::V4_1_1,
+            Mode::Share => KafkaVersion::V4_4_0,
+            _ => KafkaVersion::V3_9_1,
+        })
     }
 }
 
@@ -96,9 +100,15 @@ enum Mode {
     Consumer,
     /// One group that keeps moving from ZooKeeper to the brokers and back
     Moving,
+    /// One share group, with slow and failing jobs
+    Share,
 }
 
 impl Mode {
+    fn partitions(self) -> usize {
+        if self == Self::Share { share::PARTITIONS } else { servers::PARTITIONS }
+    }
+
     fn uses_zookeeper(self) -> bool {
         matches!(self, Self::Zookeeper | Self::Moving)
     }
@@ -116,8 +126,10 @@ fn main() -> ExitCode {
 fn report(args: &Args) -> Result {
     if let Some(fault) = args.faults.iter().find(|fault| !fault.applies_to(args)) {
         return Err(format!("{fault} does not apply to these options").into());
-    } else if args.exactly_once && args.coordination.uses_zookeeper() {
+    } else if args.exactly_once && !matches!(args.coordination, Mode::Classic | Mode::Consumer) {
         return Err("--exactly-once needs --coordination classic or consumer".into());
+    } else if args.coordination == Mode::Share && args.kafka() < KafkaVersion::V4_4_0 {
+        return Err("--coordination share needs the dead-letter topics of Kafka 4.4".into());
     }
     let folder = tempfile::Builder::new().prefix("troupe-chaos-").tempdir()?.keep();
     let about =
@@ -136,7 +148,8 @@ fn run(args: &Args, folder: &Path) -> Result {
         }
         world.run_part(|| inject_rounds(&world));
     });
-    let result = world.outcome().and_then(|()| verdict::finish(&world));
+    let finish = if args.coordination == Mode::Share { share::verdict::finish } else { verdict::finish };
+    let result = world.outcome().and_then(|()| finish(&world));
     result.inspect_err(|_| world.servers.copy_logs(folder))
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe::actors::zk_session::ZOOKEEPER_LOG_FILTER;
 use kafka_troupe::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, Flush, Gather,
-    HandlerResult, Outgoing, Output, OwnershipLost, PartitionClaim, Record, Subscribed, Subscription,
+    BeforeReleasingPartitions, BeforeStartingPartitions, ConsumerConfig, ConsumerSystem, Coordination, Flush,
+    Gather, HandlerResult, Outgoing, Output, OwnershipLost, PartitionClaim, Record, Subscribed, Subscription,
 };
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::prelude::*;
@@ -18,7 +18,7 @@ use troupe_killed::journal::Journal;
 use troupe_killed::outputs::{self, OF_FAILED_ATTEMPT};
 
 use crate::reports::Reports;
-use crate::{OTHER_TOPIC, Result, TOPIC, output_topic};
+use crate::{OTHER_TOPIC, Result, TOPIC, output_topic, share};
 
 #[derive(clap::Parser)]
 pub struct Args {
@@ -55,6 +55,19 @@ impl Behaviour {
         Ok(std::fs::write(Self::path(folder, member), [self as u8])?)
     }
 
+    /// How long a call takes, if that is longer than usual.
+    pub fn delay(self) -> Option<Duration> {
+        match self {
+            Self::Slow => Some(Duration::from_secs(1)),
+            Self::Stuck => Some(Duration::from_secs(10)),
+            _ => None,
+        }
+    }
+
+    pub fn panics_now(self) -> bool {
+        matches!(self, Self::Panicking) && fastrand::u8(..10) == 0
+    }
+
     fn read(path: &Path) -> Self {
         let code = std::fs::read(path).unwrap_or_default();
         [Self::Slow, Self::Stuck, Self::Panicking, Self::Padding]
@@ -70,8 +83,8 @@ impl Behaviour {
 
 /// Serves as the handler and as the rebalance listener.
 #[derive(Clone)]
-struct Worker {
-    journal: Arc<Journal>,
+pub struct Worker {
+    pub journal: Arc<Journal>,
     behaviour: PathBuf,
     output: Output,
     target: String,
@@ -101,17 +114,12 @@ impl Worker {
         for first in records.iter().filter(|it| partitions.insert(it.partition())) {
             self.journal.delivered(first.partition(), first.offset())?;
         }
-        std::thread::sleep(Duration::from_millis(match Behaviour::read(&self.behaviour) {
-            Behaviour::Slow => 1000,
-            Behaviour::Stuck => 10_000,
-            Behaviour::Panicking if fastrand::u8(..10) == 0 => {
-                self.emit(&records[0], OF_FAILED_ATTEMPT)?;
-                self.journal.panicked()?;
-                panic!("an injected panic");
-            }
-            _ if records.iter().any(|it| it.offset() % 10 == 0) => 20,
-            _ => 0,
-        }));
+        let behaviour = self.behaviour();
+        if behaviour.panics_now() {
+            return self.panic(&records[0]);
+        }
+        let usual = if records.iter().any(|it| it.offset() % 10 == 0) { 20 } else { 0 };
+        std::thread::sleep(behaviour.delay().unwrap_or(Duration::from_millis(usual)));
         for record in records {
             self.emit(record, &outputs::value(record.partition(), &record.text()))?;
             self.journal.handled(record.partition(), record.offset(), &record.text())?;
@@ -119,10 +127,21 @@ impl Worker {
         Ok(())
     }
 
-    fn emit(&self, record: &Record, value: &str) -> HandlerResult {
+    pub fn behaviour(&self) -> Behaviour {
+        Behaviour::read(&self.behaviour)
+    }
+
+    /// Emits an output that must never be stored, and panics.
+    pub fn panic(&self, record: &Record) -> HandlerResult {
+        self.emit(record, OF_FAILED_ATTEMPT)?;
+        self.journal.panicked()?;
+        panic!("an injected panic");
+    }
+
+    pub fn emit(&self, record: &Record, value: &str) -> HandlerResult {
         let key = outputs::key(record.partition(), record.offset());
         let mut outgoing = Outgoing::to(self.target.as_str()).key(key).value(value);
-        if matches!(Behaviour::read(&self.behaviour), Behaviour::Padding) {
+        if matches!(self.behaviour(), Behaviour::Padding) {
             outgoing = outgoing.header("padding", [0; 500]);
         }
         if self.is_detached {
@@ -214,6 +233,7 @@ pub fn run(args: Args) -> Result {
 async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     let config = ConsumerConfig::from_properties(properties)?.config;
     let journal = Journal::open(args.folder.join(format!("{}.journal", config.group_id)), args.name.clone())?;
+    let is_share = config.coordination == Coordination::Share;
     let (target, builder) = (output_topic(&config.group_id), ConsumerSystem::builder(config));
     let worker = Worker {
         journal: Arc::new(journal),
@@ -222,6 +242,11 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
         target,
         is_detached: args.detached_output,
     };
+    if is_share {
+        let member = builder.subscription(share::handlers::subscribe(worker, args.index)).start().await?;
+        println!("{:?}", member.run_until_terminated().await?);
+        return Ok(());
+    }
     let (journal, other) = (Arc::clone(&worker.journal), Arc::clone(&worker.journal));
     let builder = builder
         .rebalance_listener(worker.clone().start())

@@ -26,7 +26,11 @@ pub struct Slot {
 
 impl Slot {
     pub fn new(index: usize, mode: Mode) -> Self {
-        let coordination = if mode.uses_zookeeper() { "zookeeper" } else { "kafka" };
+        let coordination = match mode {
+            Mode::Zookeeper | Mode::Moving => "zookeeper",
+            Mode::Classic | Mode::Consumer => "kafka",
+            Mode::Share => "share",
+        };
         Self { index, coordination, starts: 0, started: Instant::now(), program: None, memory: Vec::new() }
     }
 

@@ -7,7 +7,9 @@ use troupe_cluster::secure::Resource;
 use troupe_cluster::{Client, Cluster, Operation, Proxy};
 use troupe_killed::storage::{Storage, Store};
 
-use crate::{Args, MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, output_topic};
+use crate::{
+    Args, MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, output_topic, share,
+};
 
 pub const PARTITIONS: usize = 8;
 /// Answers this process's lookups, and is the only controller in KRaft mode. Only its own fault disturbs it.
@@ -41,7 +43,7 @@ impl Servers {
     pub fn start(args: &Args) -> Result<Self> {
         let (mode, cluster) = (args.coordination, start_cluster(args)?);
         let client = cluster.client();
-        create_topic(&cluster, PARTITIONS)?;
+        create_topic(&cluster, mode.partitions())?;
         cluster.create_topic(OTHER_TOPIC, 1, 3)?;
         let allow = |resource: Resource<'_>, operations: &[Operation]| {
             let common = [Operation::Read, Operation::Describe, Operation::DescribeConfigs];
@@ -54,6 +56,9 @@ impl Servers {
             let mut names = (0..10).map(|number| format!("{prefix}-{number}"));
             let name = names.find(|name| client.coordinator(name).is_ok_and(|id| id == COORDINATOR as i32));
             let name = name.ok_or_else(|| format!("broker {COORDINATOR} coordinates no group"))?;
+            if mode == Mode::Share {
+                share::admin::prepare(&cluster, &name)?;
+            }
             allow(Resource::Group(&name), &[])?;
             // without unclean elections, so that no fault destroys acknowledged output
             let configs = [("message.timestamp.type", "LogAppendTime")];
@@ -109,19 +114,24 @@ impl Servers {
         let session = SESSION.as_millis();
         let mut common = format!(
             "troupe.coordination={coordination} bootstrap.servers={} \
-             auto.commit.interval.ms=1000 fetch.wait.max.ms=1000 socket.timeout.ms=10000 \
-             queued.max.message.chunks=20 troupe.drain.timeout.ms=4000 fetch.message.max.bytes=500 \
-             troupe.fetch.response.max.bytes={RESPONSE_BYTES} troupe.fetch.adaptive.max.bytes=4000",
+             socket.timeout.ms=10000 troupe.drain.timeout.ms=4000",
             addresses(self.broker_links(member))
         );
-        if coordination != "kafka" {
+        if self.mode != Mode::Share {
+            common += &format!(
+                " auto.commit.interval.ms=1000 fetch.wait.max.ms=1000 queued.max.message.chunks=20 \
+                 fetch.message.max.bytes=500 troupe.fetch.response.max.bytes={RESPONSE_BYTES} \
+                 troupe.fetch.adaptive.max.bytes=4000"
+            );
+        }
+        if !matches!(coordination, "kafka" | "share") {
             common += &format!(
                 " zookeeper.connect={}{} zookeeper.session.timeout.ms={session} zookeeper.connection.timeout.ms=90000",
                 addresses(&self.zookeeper_links[member]),
                 Cluster::CHROOT
             );
         }
-        if coordination != "zookeeper" && self.mode != Mode::Consumer {
+        if coordination != "zookeeper" && !matches!(self.mode, Mode::Consumer | Mode::Share) {
             common += &format!(" session.timeout.ms={session} heartbeat.interval.ms=1000");
         }
         if self.exactly_once {
@@ -140,7 +150,12 @@ impl Servers {
     /// the broker that it names, and lose no acknowledged write.
     pub fn check_replicas(&self) -> Result {
         let outputs = self.groups.iter().map(|it| output_topic(&it.name));
-        for topic in outputs.chain([TOPIC, "__consumer_offsets", "__transaction_state"].map(String::from)) {
+        let mut topics = vec![TOPIC, "__consumer_offsets"];
+        match self.mode {
+            Mode::Share => topics.extend(["__share_group_state", share::LETTERS, share::BROKER_LETTERS]),
+            _ => topics.push("__transaction_state"),
+        }
+        for topic in outputs.chain(topics.into_iter().map(String::from)) {
             let partitions = self.cluster.client().partitions(&topic)?;
             if let Some(it) =
                 partitions.iter().find(|it| it.isr.len() < 3 || it.replicas.first() != Some(&it.leader))
@@ -187,6 +202,7 @@ fn groups_of(mode: Mode) -> &'static [(&'static str, Storage, &'static str)] {
                 "auto.offset.reset=smallest group.protocol=consumer group.instance.id=m#",
             ),
         ],
+        Mode::Share => &[("jobs", Storage::Kafka, "auto.offset.reset=smallest")],
         Mode::Moving => &[("moving", Storage::Both, "auto.offset.reset=smallest")],
     }
 }
@@ -217,6 +233,16 @@ fn start_cluster(args: &Args) -> Result<Cluster> {
         ("group.consumer.min.session.timeout.ms", &session),
         ("group.consumer.session.timeout.ms", &session),
     ];
+    let lock = share::LOCK.as_millis().to_string();
+    let of_share_groups = [
+        ("share.coordinator.state.topic.num.partitions", "3"),
+        ("share.coordinator.state.topic.replication.factor", "3"),
+        ("share.coordinator.state.topic.min.isr", "2"),
+        ("group.share.heartbeat.interval.ms", "1000"),
+        ("group.share.session.timeout.ms", &session),
+        ("group.share.record.lock.duration.ms", &lock),
+        ("controlled.shutdown.enable", "true"),
+    ];
     let builder = Cluster::like_shared(args.kafka())
         .zookeepers(if args.coordination.uses_zookeeper() { 3 } else { 1 })
         .brokers(3)
@@ -227,6 +253,7 @@ fn start_cluster(args: &Args) -> Result<Cluster> {
         .two_log_directories();
     Ok(properties
         .into_iter()
+        .chain(of_share_groups.into_iter().filter(|_| args.coordination == Mode::Share))
         .fold(builder, |builder, (key, value)| builder.broker_property(key, value))
         .start()?)
 }

@@ -32,6 +32,17 @@ pub struct Tally {
     pub with_outsiders: Vec<Range<i64>>,
 }
 
+impl Tally {
+    pub fn print(&self) {
+        let Self { faults, recoveries, memory_growth, switches, .. } = self;
+        let slowest = recoveries.iter().max().copied().unwrap_or_default();
+        println!("{} faults: {faults:?}", faults.values().sum::<usize>());
+        println!(
+            "{switches} moves; slowest recovery {slowest:.1?} of {RECOVERY:?}; memory grew by {memory_growth} KiB"
+        );
+    }
+}
+
 /// Saves the handled records for the check of the output, before a fault destroys them or the run ends.
 pub fn end_era(world: &World<'_>, end: i64) -> Result {
     world.outcome()?;
@@ -80,12 +91,7 @@ pub fn finish(world: &World<'_>) -> Result {
         );
     }
     committed?;
-    let Tally { faults, recoveries, memory_growth, switches, .. } = &*lock(&world.tally);
-    let slowest = recoveries.iter().max().copied().unwrap_or_default();
-    println!("{} faults: {faults:?}", faults.values().sum::<usize>());
-    println!(
-        "{switches} moves; slowest recovery {slowest:.1?} of {RECOVERY:?}; memory grew by {memory_growth} KiB"
-    );
+    lock(&world.tally).print();
     let (grown, largest) = grown_fetches(world.folder)?;
     println!("{grown} fetches grew beyond {RESPONSE_BYTES} bytes, up to {largest}");
     let output =

@@ -12,7 +12,7 @@ use troupe_killed::audit::Audit;
 use troupe_killed::journal::Reader;
 
 use crate::process::Slot;
-use crate::servers::{PARTITIONS, Servers};
+use crate::servers::Servers;
 use crate::verdict::Tally;
 use crate::{Args, MEMBERS, OTHER_TOPIC, RECOVERY, Result, TOPIC, lock};
 
@@ -49,7 +49,7 @@ impl<'a> World<'a> {
             audits: Mutex::new(audits.collect::<Result<_>>()?),
             servers,
             producer: Mutex::default(),
-            ends: Mutex::new(vec![0; PARTITIONS]),
+            ends: Mutex::new(vec![0; args.coordination.partitions()]),
             tally: Mutex::default(),
             is_over: AtomicBool::new(false),
             failure: OnceLock::new(),

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 
 use troupe_cluster::JavaRecord;
 use troupe_killed::audit::{Audit, Excuse, Fenced, MEMORY_GROWTH_KIB, check_commits, check_memory};
+use troupe_killed::jobs::{Id, Job, Outcomes, Stored};
 use troupe_killed::journal::parse;
 use troupe_killed::outputs::{OF_FAILED_ATTEMPT, Outputs};
 use troupe_killed::storage::Commit;
@@ -134,6 +135,48 @@ fn check_requires_transactional_output_once_and_in_key_order() {
     fails_with(check(["0@0/0", "0@2/0", "0@10/0"]), "the output of 1 was never stored");
 }
 
+/// The end of a share group's run with 21 records, in which each job that can succeed has an output, except `missing`.
+fn stored(missing: &[i64], letters: &[Id], broker_letters: &[Id]) -> Stored {
+    let handled = (0..21).filter(|offset| !Job::of((0, *offset)).always_fails() && !missing.contains(offset));
+    let values = Vec::from_iter(handled.map(|offset| format!("0@{offset}/0")));
+    let outputs = outputs(&Vec::from_iter(values.iter().map(|it| (it.as_str(), 0))), false).unwrap();
+    Stored { outputs, letters: letters.to_vec(), broker_letters: broker_letters.to_vec() }
+}
+
+/// The jobs of [`stored`] that always fail.
+const FAILING: [Id; 2] = [(0, 13), (0, 17)];
+
+#[test]
+fn check_requires_an_output_or_a_dead_letter_for_each_job() {
+    let outcomes = Outcomes { handled: 18, dead_lettered: 2, given_up_by_brokers: 1 };
+    assert_eq!(stored(&[3], &FAILING, &[(0, 3), (0, 4), (0, 13)]).check(&[21]), Ok(outcomes));
+    fails_with(stored(&[3], &FAILING, &[(1, 3)]).check(&[21]), "no dead letter, first [(0, 3)]");
+    fails_with(stored(&[], &FAILING[..1], &[]).check(&[21]), "no dead letter, first [(0, 17)]");
+    fails_with(stored(&[], &FAILING, &[]).check(&[22, 1]), "no dead letter, first [(0, 21), (1, 0)]");
+}
+
+#[test]
+fn check_refuses_dead_letters_that_hide_a_fault() {
+    fails_with(stored(&[7], &[(0, 7), (0, 13), (0, 17)], &[]).check(&[21]), "needless dead letter");
+    fails_with(stored(&[0, 1, 2], &FAILING, &[(0, 0), (0, 1), (0, 2)]).check(&[21]), "more than a tenth");
+}
+
+#[test]
+fn check_requires_a_slow_job_that_succeeds_in_one_delivery() {
+    let check =
+        |history, missing: &[i64]| audit(history)?.jobs.unwrap().check_renewed(&stored(missing, &[], &[]));
+    assert_eq!(check("a attempted 0 20 1; a attempted 0 245 2", &[]), Ok((1, 2)));
+    fails_with(check("a attempted 0 0 1; b attempted 0 20 2; a attempted 0 20 1", &[]), "in one delivery");
+    fails_with(check("a attempted 0 20 1", &[20]), "in one delivery");
+}
+
+#[test]
+fn check_allows_a_share_group_any_order_but_no_stalled_partition() {
+    let audit = audit("a attempted 0 5 1; a handled 0 5 5/0; b attempted 1 0 2").unwrap();
+    assert_eq!(audit.check_reached(&[6, 1]), Ok(()));
+    fails_with(audit.check_reached(&[7, 1]), "partition 0 has not reached 7");
+}
+
 #[test]
 fn check_refuses_growing_memory() {
     assert_eq!(check_memory(&[5000, 5200, 4000]), Ok(200));
@@ -166,6 +209,13 @@ fn the_other_modes_keep_the_guarantees_under_faults() {
     run(&format!("--coordination zookeeper {BRIEF}")).unwrap();
     run(&format!("--coordination consumer {BRIEF}")).unwrap();
     run("--coordination moving").unwrap();
+}
+
+#[test]
+#[ignore = "long run"]
+fn a_share_group_handles_or_dead_letters_each_record_under_faults() {
+    let faults = "kill-member,restart-member,pause-member,reset-connections,move-leaders";
+    run(&format!("--coordination share --whole-round --faults {faults}")).unwrap();
 }
 
 /// `TROUPE_CHAOS_MINUTES` sets the least duration, and selects all faults.
