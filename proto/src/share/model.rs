@@ -125,7 +125,7 @@ impl World {
                     left.clear();
                 }
                 Change::Ended => {
-                    assert!(self.gates.remove(&id).unwrap().1.is_empty(), "offsets have vanished")
+                    assert!(self.gates.remove(&id).unwrap().1.is_empty(), "offsets have vanished");
                 }
             }
         }

@@ -98,7 +98,7 @@ impl GroupSettings {
         if self.start() == Some(OffsetReset::Largest) && config.expectations().0.is_none() {
             warnings.push(format!(
                 "the share group skips the records that a partition has before the group first fetches it, also in a new \
-                 partition; set auto.offset.reset=latest to accept that, or run {}",
+                 partition; set auto.offset.reset=latest to accept that, or for the partitions that are still to come run {}",
                 command(config, &format!("{START}=earliest"))
             ));
         }

@@ -17,7 +17,7 @@ use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
 use super::ports::Ports;
 #[cfg(feature = "share")]
-use super::sharing::{self, Sharing};
+use super::sharing;
 use super::writing::Writing;
 use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle, selecting};
 use crate::actors::coordinator::Selection;
@@ -380,11 +380,7 @@ impl Builder {
             sharing: None,
         };
         #[cfg(feature = "share")]
-        let parts = Parts {
-            sharing: (config.coordination == Coordination::Share)
-                .then(|| Sharing::new(&parts, &self.subscribed)),
-            ..parts
-        };
+        let parts = parts.with_sharing(&self.subscribed);
         let (control, ended) = places.thread.unzip();
         let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);
         // the address precedes the actor, so that the pending handle is set before any handler runs

@@ -388,7 +388,7 @@ impl<D: Decoder> Subscription<D> {
     /// Completes the subscription with a handler that needs whole partitions.
     fn in_mode(self, mode: Mode, handler: impl FnOnce(D, Handling) -> HandlerFactory) -> Subscribed {
         self.complete(mode, |decoder, handling, subscribed| {
-            subscribed.handler = Some(handler(decoder, handling))
+            subscribed.handler = Some(handler(decoder, handling));
         })
     }
 

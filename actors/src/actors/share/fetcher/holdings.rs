@@ -100,7 +100,7 @@ impl Holdings {
         lock.set_deadline(Duration::ZERO);
         self.member.backlog.locks_lost(partition);
         self.member.count(partition, |it| {
-            (it.locked, it.lost) = (it.locked.saturating_sub(records), it.lost + records)
+            (it.locked, it.lost) = (it.locked.saturating_sub(records), it.lost + records);
         });
         if lock.is_last && !unfinished.is_empty() {
             let kept_in = self.member.standing().settings.dead_letter_topic.clone();

@@ -46,6 +46,8 @@ const LINGER: Duration = Duration::from_millis(20);
 /// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and the broker need
 /// not track each offset.
 const MANY: usize = 2_000;
+/// What a fetch allows each partition beyond twice the last response.
+const SPARE_BYTES: usize = 32 << 10;
 const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Replaces the fetcher's partitions. Locks in other partitions are kept until their records are finished.
@@ -87,6 +89,8 @@ pub(crate) struct ShareFetcher {
     throttle: Throttle,
     /// The failures in a row of each partition, or of the connection for `None`, and when their backoff ends.
     failures: BTreeMap<Option<PartitionId>, (u32, Duration)>,
+    /// The most bytes that one partition had in the last response with records.
+    largest: usize,
     acquired_at: Duration,
     /// Until when the next fetch waits for the acknowledgements of the last.
     gathers_until: Duration,
@@ -113,6 +117,7 @@ impl ShareFetcher {
                 is_busy: false,
                 throttle: Throttle::default(),
                 failures: BTreeMap::new(),
+                largest: 0,
                 acquired_at: Duration::ZERO,
                 gathers_until: Duration::ZERO,
                 finished_at: None,
@@ -155,7 +160,7 @@ impl ShareFetcher {
                 _ if link.session.epoch == ShareSession::CLOSE => this.update(|it| it.connected = false),
                 Err(error) => this.disconnected(error.to_string()),
                 Ok(ShareResponse { result: Err(refusal), .. }) => {
-                    this.disconnected(this.explain(&refusal, ""))
+                    this.disconnected(this.explain(&refusal, ""));
                 }
                 Ok(response) => this.answered(link, &request, response, now),
             }
@@ -206,7 +211,9 @@ impl ShareFetcher {
             self.wake_at(self.gathers_until, now, ctx);
             return None;
         }
-        let wanted = self.wanted(now);
+        // the wait for a muted connection would count against the new locks
+        let is_throttled = now < self.throttle.next_fetch() || !link.connection.deaf_for().is_zero();
+        let wanted = if is_throttled { BTreeSet::new() } else { self.wanted(now) };
         let has_strays = self.locks.machine.has_acknowledgements(now, |it| !wanted.contains(it));
         if wanted.is_empty() {
             self.member.backlog.withdraw(self.id);
@@ -225,9 +232,6 @@ impl ShareFetcher {
 
     /// The partitions that may be fetched now.
     fn wanted(&self, now: Duration) -> BTreeSet<PartitionId> {
-        if now < self.throttle.next_fetch() {
-            return BTreeSet::new();
-        }
         let assigned = self.assigned.partitions.iter().filter(|(id, _)| self.may_try(Some(**id), now));
         assigned.filter(|(_, key)| self.member.backlog.wants(key)).map(|(id, _)| *id).collect()
     }
@@ -248,11 +252,15 @@ impl ShareFetcher {
         link.partitions = wanted.iter().map(|id| (*id, self.assigned.partitions[id].clone())).collect();
         self.finished_at = None;
         let config = &self.member.parts.config;
+        // a broker reads the header of each batch within this size, however few records it then locks
+        let useful =
+            (2 * self.largest + SPARE_BYTES).saturating_mul(wanted.len()).try_into().unwrap_or(u32::MAX);
+        let max_bytes = useful.max(config.fetch_min_bytes).min(config.fetch_response_max_bytes);
         ShareFetchRequest {
             session: link.session.advance(),
             max_wait_ms: wait.as_millis() as i32,
             min_bytes: config.fetch_min_bytes as i32,
-            max_bytes: config.fetch_response_max_bytes.min(self.throttle.max_bytes(now)) as i32,
+            max_bytes: max_bytes.min(self.throttle.max_bytes(now)) as i32,
             max_records: portion.records.try_into().unwrap_or(i32::MAX),
             is_exact: portion.records < MANY,
             partitions,
@@ -302,6 +310,8 @@ impl ShareFetcher {
 
     fn fetched(&mut self, link: &Link, request: &ShareFetchRequest, response: ShareResponse, took: Duration) {
         let (now, bytes) = (now(), response.partitions.iter().map(|it| it.records.len()).sum());
+        let largest = response.partitions.iter().map(|it| it.records.len()).max();
+        self.largest = largest.filter(|it| *it > 0).unwrap_or(self.largest);
         let is_withheld = response.throttle_ms > 0 && bytes == 0;
         self.throttle.fetched(bytes, is_withheld, now);
         if is_withheld {
@@ -409,7 +419,9 @@ impl Handler<Assign> for ShareFetcher {
     type Result = ();
 
     fn handle(&mut self, assigned: Assign, ctx: &mut Self::Context) {
-        self.failures.retain(|id, _| id.is_none_or(|id| assigned.partitions.contains_key(&id)));
+        // no fetch would end the failures of the other partitions
+        let is_fetched = |id| assigned.partitions.get(&id).is_some_and(|key| self.member.backlog.wants(key));
+        self.failures.retain(|id, _| id.is_none_or(is_fetched));
         let is_failing = |key| {
             assigned.partitions.iter().any(|(id, it)| *it == key && self.failures.contains_key(&Some(*id)))
         };

@@ -49,7 +49,7 @@ pub(super) fn unpack(
         let mut batches = RecordBatches::new(records.clone(), from, options);
         match unpacked.read(&mut batches, decompressor) {
             Ok(()) if records.is_empty() || batches.partial().is_some() => {
-                unpacked.pass(i64::MAX, &Absence::Truncated)
+                unpacked.pass(i64::MAX, &Absence::Truncated);
             }
             Ok(()) => unpacked.pass(i64::MAX, &Absence::Gap),
             // a damaged header hides all later batches
@@ -141,7 +141,7 @@ mod tests {
 
     fn batch(offsets: Range<i64>) -> Vec<u8> {
         let mut writer = RecordBatchWriter::new(offsets.start);
-        offsets.for_each(|_| _ = writer.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() }));
+        offsets.for_each(|_| writer.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() }));
         writer.finish().unwrap().to_vec()
     }
 

@@ -1,6 +1,7 @@
 //! Checks that the brokers can serve a share group, and that the group's settings fit the member.
 
 use kafka_troupe_proto::kafka::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
+use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use kafka_troupe_proto::kafka::share_fetch::ShareFetchRequest;
 use kafka_troupe_proto::share::GroupSettings;
 use kafka_troupe_proto::{Disposition, ErrorCode};
@@ -28,7 +29,8 @@ pub(super) async fn before_joining(member: &Member) -> Result<(), Failure> {
     let probe = |mut connection: Connection| async move {
         match connection.version_of::<ShareFetchRequest>() {
             Ok(_) => connection.metadata(Some(topics)).await.map(Some),
-            Err(_) => connection.metadata(Some(&Topics::new())).await.map(|_| None),
+            // the port of a controller is no old broker
+            Err(_) => connection.version_of::<MetadataRequest>().map(|_| None),
         }
     };
     let metadata = match client.ask_any(client.candidates(), probe).erased().await {

@@ -71,7 +71,7 @@ impl Desk {
         match self.backlog().take(stream.index, free, waker)? {
             Work::New(run) => stream.calls.turn_to(&self.run.insert(run).lock),
             Work::Again(job) if self.backlog().stop_of(&job).is_none() => {
-                self.backlog().finish_job(&job, Ack::Release)
+                self.backlog().finish_job(&job, Ack::Release);
             }
             Work::Again(job) => {
                 stream.calls.turn_to(&job.locked().lock);

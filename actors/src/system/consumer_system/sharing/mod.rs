@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::Coordination;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use refusals::check;
@@ -133,11 +134,18 @@ impl Share {
     }
 }
 
-impl Sharing {
-    pub(super) fn new(parts: &Parts, all: &[Subscribed]) -> Arc<Self> {
-        Arc::new(Self(all.iter().filter_map(|it| Share::new(parts, it)).collect()))
+impl Parts {
+    /// Adds the subscriptions' shared state, if the member belongs to a share group.
+    pub(super) fn with_sharing(mut self, all: &[Subscribed]) -> Self {
+        if self.config.coordination == Coordination::Share {
+            self.sharing =
+                Some(Arc::new(Sharing(all.iter().filter_map(|it| Share::new(&self, it)).collect())));
+        }
+        self
     }
+}
 
+impl Sharing {
     pub(crate) fn streams(&self) -> impl Iterator<Item = &Arc<Stream>> {
         self.0.iter().flat_map(|share| &share.streams)
     }

@@ -105,7 +105,7 @@ impl Share {
         let (backlog, refuse) = (&self.member.backlog, |why| Err(ActionError::Refused(why)));
         match action {
             Action::Retry(offset) if self.trouble_at(key, offset).is_ok_and(|it| it.stop.is_some()) => {
-                backlog.retry(key)
+                backlog.retry(key);
             }
             Action::Retry(offset) => return refuse(format!("{key} is not stopped at offset {offset}")),
             Action::Skip(offset, next) => match self.trouble_at(key, offset)? {

@@ -1,6 +1,6 @@
 //! What a share group cannot do, because it keeps neither order nor offsets.
 
-use crate::actors::stream_queue::Mode;
+use crate::actors::stream_queue::{HandlerFactory, Mode};
 use crate::system::subscription::subscribed::Subscribed;
 
 /// Checks that a share group can serve the subscriptions. The error gives the reason and the alternative.
@@ -12,7 +12,7 @@ pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
 }
 
 fn refusal(subscribed: &Subscribed) -> Option<&'static str> {
-    let Some(handling) = subscribed.handler.as_ref().map(|it| it.handling()) else {
+    let Some(handling) = subscribed.handler.as_ref().map(HandlerFactory::handling) else {
         return Some(
             "a pulled stream acknowledges by position, and a share group has none; use pull_with_replies",
         );
