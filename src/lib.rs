@@ -35,7 +35,7 @@
 //! }
 //! ```
 //!
-//! Every record is delivered at least once, and each partition has one reader at a time. [`committing`] states the
+//! In a consumer group, every record is delivered at least once, and each partition has one reader at a time. [`committing`] states the
 //! guarantees and their limits.
 //!
 //! # Where to look
@@ -50,6 +50,7 @@
 //! | Produce records, and use retry topics | [`Producer`], [`Output`], and `docs/producing.md` in the package |
 //! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
+//! | Use a topic as a queue, in a share group | `docs/share-groups.md` in the package |
 //! | Read without a group, look up keys in a topic, or run a job | [`Table`], [`ConsumerHandle::run_to_end`], and `docs/tables.md` in the package |
 //! | Retry, skip or dead-letter records | [`FailurePolicy`] |
 //! | Commit, seek, skip, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
@@ -63,6 +64,7 @@
 //! |---|---|
 //! | `json` (default) | The `Json` decoder |
 //! | `avro` | The module `avro`: Avro keys and values, with a schema registry |
+//! | `share` | Share groups: `troupe.coordination=share` |
 //! | `tls` (default) | TLS for brokers |
 //! | `tls-pem` | The part of `tls` that reads PEM files with unencrypted keys, which builds faster |
 //! | `tls-ring` | TLS by ring, for processors that the default provider does not support |
@@ -73,7 +75,7 @@
 //! | `opentelemetry` | A record's trace headers become the parent of its handler's span |
 //! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
 //! | `axum` | The module `web` for an axum app, without actix-web |
-//! | `cli` | The program `troupe`; in the library only `avro` |
+//! | `cli` | The program `troupe`; in the library only `avro` and `share` |
 //! | `testkit` | The module `testkit`: in-memory servers for your application's tests |
 //!
 //! # Design and stability
@@ -111,6 +113,10 @@ macro_rules! test_pages {
 
 mod manual {
     test_pages!(avro deployment handlers producing rdkafka security state tables tutorial);
+
+    #[cfg(doctest)]
+    #[doc = include_str!("../docs/share-groups.md")]
+    mod share_groups {}
 }
 
 pub use kafka_troupe_actors as actors;
