@@ -90,6 +90,13 @@ impl GroupPartition {
         self.committed_zookeeper.max(self.committed_kafka)
     }
 
+    /// The ids of the members that read a partition of a share group. Other partitions have none.
+    #[doc(hidden)]
+    pub fn shared_by(&self) -> impl Iterator<Item = &str> {
+        let is_shared = self.owner_member.is_empty() && !self.owner_is_missing;
+        self.owner_thread.iter().filter(move |_| is_shared).flat_map(|ids| ids.split(','))
+    }
+
     /// Sets `lag` from the committed offset and the log end. The lag is never negative.
     pub fn with_lag(self) -> Self {
         let lag = self.committed().zip(self.log_end).map(|(committed, end)| (end - committed).max(0));

@@ -8,9 +8,10 @@ use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
 use kafka_troupe_proto::kafka::describe_groups::{DescribeGroupsRequest, DescribedGroup, DescribedMember};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::offsets_topic::ConsumerAssignment;
+use kafka_troupe_proto::kafka::share_group_describe::ShareGroupDescribeRequest;
 
 use super::kafka::AttemptError;
-use super::kafka_groups::{CLASSIC, KafkaGroup, KafkaMember, list};
+use super::kafka_groups::{CLASSIC, KafkaGroup, KafkaMember, SHARE, list};
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::Acl;
 
@@ -33,7 +34,7 @@ pub(super) async fn consumers_at(
     }
 }
 
-/// Describes a group of any type. Only ListGroups shows share and streams groups.
+/// Describes a group of any type. A streams group has only what ListGroups reports.
 pub(super) async fn describe_at(
     connection: &mut BrokerConnection,
     group: &str,
@@ -43,6 +44,11 @@ pub(super) async fn describe_at(
     }
     let listed = list(connection).await?.into_iter().find(|listed| listed.name == group);
     let listed = listed.ok_or(AttemptError::NoSuchGroup)?;
+    if listed.group_type.as_deref() == Some(SHARE)
+        && let Some(found) = share(connection, group).await?
+    {
+        return Ok(found);
+    }
     Ok(KafkaGroup {
         name: listed.name,
         group_type: listed.group_type.unwrap_or_else(|| CLASSIC.to_owned()),
@@ -60,11 +66,29 @@ async fn consumer(
         return Ok(None);
     }
     let request = ConsumerGroupDescribeRequest { groups: vec![group.into()] };
-    let answer = connection.call(&request).await?;
-    let Some(described) = answer.groups.into_iter().next() else { return Ok(None) };
+    found(group, "consumer", connection.call(&request).await?.groups)
+}
+
+pub(super) async fn share(
+    connection: &mut BrokerConnection,
+    group: &str,
+) -> Result<Option<KafkaGroup>, AttemptError> {
+    if connection.version_of::<ShareGroupDescribeRequest>().is_err() {
+        return Ok(None);
+    }
+    let request = ShareGroupDescribeRequest { groups: vec![group.into()] };
+    found(group, SHARE, connection.call(&request).await?.groups)
+}
+
+fn found(
+    group: &str,
+    group_type: &str,
+    answer: Vec<DescribedConsumerGroup>,
+) -> Result<Option<KafkaGroup>, AttemptError> {
+    let Some(described) = answer.into_iter().next() else { return Ok(None) };
     match described.error {
-        ErrorCode::None => Ok(Some(of_consumers(described))),
-        // the group is unknown or of another type, or the broker has KIP-848 disabled
+        ErrorCode::None => Ok(Some(of_consumers(described, group_type))),
+        // the group is unknown or of another type, or the broker has this type disabled
         ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => Ok(None),
         error => Err(AttemptError::refused(
             error,
@@ -73,7 +97,7 @@ async fn consumer(
     }
 }
 
-fn of_consumers(group: DescribedConsumerGroup) -> KafkaGroup {
+fn of_consumers(group: DescribedConsumerGroup, group_type: &str) -> KafkaGroup {
     let members = group.members.into_iter().map(|member| KafkaMember {
         id: member.member.to_string(),
         client_id: member.client_id.to_string(),
@@ -84,7 +108,7 @@ fn of_consumers(group: DescribedConsumerGroup) -> KafkaGroup {
     });
     KafkaGroup {
         name: group.group.to_string(),
-        group_type: "consumer".to_owned(),
+        group_type: group_type.to_owned(),
         state: group.state.to_string(),
         assignor: group.assignor.to_string(),
         members: in_order(members.collect()),

@@ -21,6 +21,8 @@ use crate::clients::brokers::{Acl, BrokerAddress, Topics};
 /// The type of groups that use the protocol from before KIP-848.
 pub(super) const CLASSIC: &str = "classic";
 
+pub(super) const SHARE: &str = "share";
+
 /// The group types that are consumer groups.
 const TYPES: [&str; 2] = [CLASSIC, "consumer"];
 
@@ -51,7 +53,7 @@ pub struct KafkaGroup {
     pub state: String,
     /// The assignor; empty without members.
     pub assignor: String,
-    /// The members, sorted by id; always empty for share and streams groups.
+    /// The members, sorted by id; always empty for streams groups, and for share groups before Kafka 4.1.
     pub members: Vec<KafkaMember>,
 }
 

@@ -1,4 +1,4 @@
-//! The progress of share groups.
+//! The members and the progress of share groups.
 
 #[cfg(feature = "share")]
 use std::collections::BTreeMap;
@@ -12,10 +12,17 @@ use kafka_troupe_proto::kafka::describe_share_group_offsets::{
 use kafka_troupe_proto::kafka::share_fetch::Refusal;
 
 use super::kafka::AttemptError;
-use super::{AdminError, KafkaAdmin};
+use super::kafka_describe::share;
+use super::{AdminError, KafkaAdmin, KafkaGroup};
 use crate::clients::brokers::Acl;
 
 impl KafkaAdmin {
+    /// Describes a share group without listing groups. `None` if the coordinator has no such group.
+    pub(crate) async fn share_group(&self, group: &str) -> Result<Option<KafkaGroup>, AdminError> {
+        let described = async || share(&mut *self.coordinator(group).await?, group).await;
+        self.retry_for_group(format!("members of share group {group:?}"), group, described).await
+    }
+
     /// Reads a share group's start offset and lag in each partition for which the group has a state. The error of a
     /// single partition is not retried.
     #[doc(hidden)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
+use kafka_troupe_proto::config::{ConsumerConfig, Coordination, OffsetsStorage};
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 
 use super::{GroupViewError, PATIENCE, ReaderParts};
@@ -44,11 +44,28 @@ impl MembersReading {
         let kafka = &self.brokers.admin;
         let read = match self.config.zookeeper() {
             Some(_) => self.reading.read(BTreeMap::new(), Some(kafka)).await,
+            None if self.config.coordination == Coordination::Share => self.reading.read_share(kafka).await,
             None => self.reading.read_without_nodes(kafka).await,
         };
         let (mut found, known) = read.map_err(|why| GroupViewError::new(group, why))?;
         self.ask_brokers(&known, &mut found).await;
         Ok(GroupView { consumer_id: self.consumer_id.clone(), ..taking.ended(group, found, &known) })
+    }
+
+    /// Adds a share group's start offsets and lags, or the reasons why they are missing.
+    async fn ask_share_progress(&self, found: &mut Found) {
+        let partitions = match self.brokers.admin.share_progress(&self.config.group_id).await {
+            Ok(partitions) => partitions,
+            Err(error) => return found.errors.push(error.to_string()),
+        };
+        let mut first_error = None;
+        for (key, progress) in partitions {
+            match progress {
+                Ok(progress) => _ = found.share_progress.insert(key, progress),
+                Err(why) => _ = first_error.get_or_insert_with(|| format!("start offset of {key}: {why}")),
+            }
+        }
+        found.errors.extend(first_error);
     }
 
     pub(super) fn took_too_long(&self) -> GroupViewError {
@@ -62,9 +79,14 @@ impl MembersReading {
         if keys.is_empty() {
             return;
         }
+        let is_share = self.config.coordination == Coordination::Share;
+        if is_share {
+            // before the log ends, so that no start offset lies beyond its end
+            self.ask_share_progress(found).await;
+        }
         let in_kafka = async {
             match self.config.offsets_storage {
-                OffsetsStorage::Kafka => self.brokers.committed(&keys).await,
+                OffsetsStorage::Kafka if !is_share => self.brokers.committed(&keys).await,
                 _ => Ok(BTreeMap::new()),
             }
         };

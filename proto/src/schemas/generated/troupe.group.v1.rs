@@ -61,6 +61,7 @@ pub struct GroupPartition {
     pub partition: i32,
     /// The content of the owner node, normally a consumer thread id, or else the member id to which the brokers have
     /// assigned the partition; absent if the partition is unowned.
+    /// In a share group, the ids of all members that read the partition, separated by commas; owner_member is then empty.
     #[prost(string, optional, tag = "3")]
     pub owner_thread: ::core::option::Option<::prost::alloc::string::String>,
     /// The registered member that the owning thread belongs to; empty if there is none.
@@ -90,12 +91,14 @@ pub struct GroupPartition {
     #[prost(int64, optional, tag = "11")]
     pub committed_zookeeper: ::core::option::Option<i64>,
     /// The offset committed in Kafka. Absent if there is none, or if the reading member does not store offsets there.
+    /// In a share group, the start offset: the group has finished every record before it.
     #[prost(int64, optional, tag = "12")]
     pub committed_kafka: ::core::option::Option<i64>,
     /// The log end offset; absent if the leader did not report it.
     #[prost(int64, optional, tag = "13")]
     pub log_end: ::core::option::Option<i64>,
     /// The records between the larger committed offset and the log end; absent if either is unknown.
+    /// In a share group, the unfinished records, as the brokers count them.
     #[prost(int64, optional, tag = "14")]
     pub lag: ::core::option::Option<i64>,
     /// Whether the partition exists (its nodes can outlive it); absent if unknown.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use kafka_troupe_proto::group::bridge::TAG;
+use kafka_troupe_proto::kafka::describe_share_group_offsets::ShareProgress;
 use kafka_troupe_proto::schemas::group::v1::{GroupMember, GroupPartition, GroupView, SubscribedTopic};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use kafka_troupe_proto::zk::registration::{Registration, Subscription};
@@ -34,6 +35,7 @@ pub(crate) struct Found {
     pub(crate) owners: OrderedMap<TopicPartition, Result<FoundOwner, String>>,
     pub(crate) committed: OrderedMap<TopicPartition, Result<i64, String>>,
     pub(crate) committed_kafka: BTreeMap<TopicPartition, Committed>,
+    pub(crate) share_progress: OrderedMap<TopicPartition, ShareProgress>,
     pub(crate) log_ends: BTreeMap<TopicPartition, i64>,
     pub(crate) log_starts: BTreeMap<TopicPartition, i64>,
     pub(crate) errors: Vec<String>,
@@ -89,7 +91,7 @@ fn assemble(found: Found, known: &Known) -> GroupView {
     let partitions: Vec<_> =
         found.partitions.iter().map(|key| partition(key, &found, &members, known)).collect();
     for member in &mut members {
-        let owned = partitions.iter().filter(|it| it.owner_member == member.id).count();
+        let owned = partitions.iter().filter(|it| readers(it).any(|id| id == member.id)).count();
         member.owned = u32::try_from(owned).unwrap_or(u32::MAX);
     }
     GroupView { members, partitions, errors: found.errors, ..GroupView::default() }
@@ -101,9 +103,15 @@ pub(crate) fn with_own(mut view: GroupView, own: &[String]) -> GroupView {
         member.is_own = own.contains(&member.id);
     }
     for partition in &mut view.partitions {
-        partition.is_own = own.contains(&partition.owner_member);
+        let is_own = readers(partition).any(|id| own.iter().any(|it| it == id));
+        partition.is_own = is_own;
     }
     view
+}
+
+/// The partition's owner, or the members that share it.
+fn readers(partition: &GroupPartition) -> impl Iterator<Item = &str> {
+    partition.shared_by().chain([partition.owner_member.as_str()])
 }
 
 fn describe_member(found: &FoundMember) -> GroupMember {
@@ -155,6 +163,9 @@ fn partition(key: &TopicPartition, found: &Found, members: &[GroupMember], known
     };
     let committed = shown.committed_zookeeper.max(shown.committed_kafka);
     shown.lag = committed.zip(shown.log_end).map(|(committed, end)| (end - committed).max(0));
+    if let Some(progress) = found.share_progress.get(key) {
+        (shown.committed_kafka, shown.lag) = (progress.start_offset, progress.lag);
+    }
     match found.owners.get(key) {
         None => {}
         Some(Err(why)) => shown.error.clone_from(why),

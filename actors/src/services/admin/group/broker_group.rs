@@ -19,6 +19,8 @@ pub(crate) struct BrokerGroup {
     members: Vec<KafkaMember>,
     /// The member id of each assigned partition's owner.
     owners: BTreeMap<TopicPartition, String>,
+    /// The ids of the members that read each partition of a share group.
+    pub(super) readers: BTreeMap<TopicPartition, Vec<String>>,
     /// The topics that the members subscribe to.
     pub(super) topics: BTreeSet<Arc<str>>,
     is_rebalancing: bool,
@@ -47,6 +49,19 @@ impl BrokerGroup {
         Ok(read)
     }
 
+    /// Describes a share group.
+    pub(super) async fn read_share(kafka: &KafkaAdmin, group: &str) -> Result<Self, AdminError> {
+        let members = kafka.share_group(group).await?.map(|it| it.members).unwrap_or_default();
+        let mut read = Self { members, ..Self::default() };
+        for member in &read.members {
+            read.topics.extend(topics(member).into_iter().map(Arc::from));
+            for key in &member.partitions {
+                read.readers.entry(key.clone()).or_default().push(member.id.clone());
+            }
+        }
+        Ok(read)
+    }
+
     pub(super) fn members(&self) -> impl Iterator<Item = GroupMember> {
         self.members.iter().map(|member| {
             let topics = Vec::from_iter(topics(member));
@@ -64,6 +79,9 @@ impl BrokerGroup {
 
     /// Adds the group coordinator's assignment to a partition that already shows its owner node.
     pub(super) fn assign(&self, key: &TopicPartition, shown: &mut GroupPartition) {
+        if let Some(ids) = self.readers.get(key) {
+            shown.owner_thread = Some(ids.join(","));
+        }
         match (self.owners.get(key), &shown.owner_thread) {
             (Some(id), None) => (shown.owner_thread, shown.owner_member) = (Some(id.clone()), id.clone()),
             (Some(id), Some(_)) => shown.error = format!("{} {id}", GroupPartition::ALSO_ASSIGNED),

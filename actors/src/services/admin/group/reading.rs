@@ -134,6 +134,17 @@ impl Reading {
         Ok((found, known))
     }
 
+    /// Reads the members of a share group. Its partitions are the assigned ones, because a member polls no topic metadata.
+    pub(crate) async fn read_share(&self, kafka: &KafkaAdmin) -> Result<(Found, Known), String> {
+        let broker_group =
+            BrokerGroup::read_share(kafka, &self.group).await.map_err(|error| error.to_string())?;
+        let mut known = Known { wanted: broker_group.topics.clone(), ..Known::default() };
+        for key in broker_group.readers.keys() {
+            known.topics.entry(Arc::clone(&key.topic)).or_default().push(key.partition);
+        }
+        Ok((Found { partitions: known.subscribed().collect(), broker_group, ..Found::default() }, known))
+    }
+
     async fn members(&self) -> Result<Vec<FoundMember>, String> {
         let ids = self.nodes.children(&self.nodes.paths.ids()).await.map_err(|error| error.to_string())?;
         Ok(self.nodes.each(ids, async |id| self.member(id).await).await.into_iter().flatten().collect())
