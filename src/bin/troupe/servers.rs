@@ -136,7 +136,14 @@ impl Servers {
     /// Parses `--zookeeper`, which is required.
     pub fn connect_string(&self) -> Result<ConnectString, Failure> {
         let given = self.zookeeper.as_deref();
-        let given = given.ok_or_else(|| Failure::usage("--zookeeper HOSTS/CHROOT is required"))?;
+        let hint = match self.bootstrap_server {
+            Some(_) => {
+                ": this command is for groups in ZooKeeper; troupe groups describe shows the brokers' consumer groups and share groups"
+            }
+            None => "",
+        };
+        let given =
+            given.ok_or_else(|| Failure::usage(format!("--zookeeper HOSTS/CHROOT is required{hint}")))?;
         given.parse().map_err(|why| Failure::usage(format!("--zookeeper: {why}")))
     }
 

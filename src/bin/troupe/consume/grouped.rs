@@ -5,7 +5,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use kafka_troupe::proto::config::OffsetsStorage;
+use kafka_troupe::proto::config::{Coordination, OffsetsStorage};
 use kafka_troupe::proto::zk::paths::GroupPaths;
 use kafka_troupe::{
     Builder, ConsumeError, ConsumerHandle, ConsumerSystem, KafkaStream, Record, SeekError, TopicPartition,
@@ -34,6 +34,13 @@ pub async fn run(
     let named = settings.group()?.map(str::to_owned);
     let temporary = named.is_none() && !settings.has_no_coordination();
     let mut config = settings.config(named.or_else(|| temporary.then(group::temporary_name)).as_deref())?;
+    if config.coordination == Coordination::Share {
+        return Err(Failure::usage(
+            "this command does not join share groups: each exit would use up a delivery of the records that it had \
+             locked but not printed, until the brokers drop them. To read the topic and leave the group's records \
+             alone, omit --group and set --consumer-property troupe.coordination=none",
+        ));
+    }
     let filter = args.topics.filter().map_err(Failure::usage)?;
     let refusal = tokio::select! {
         refusal = group::prepare(&mut config, temporary, args) => refusal?,

@@ -20,7 +20,7 @@ pub struct Args {
     /// Only groups in these states, such as Stable,Empty
     #[arg(long, num_args = 0..=1, value_delimiter = ',', value_name = "STATE,..")]
     pub state: Option<Vec<String>>,
-    /// Only groups of these types, such as classic,consumer
+    /// Only groups of these types, such as classic,consumer,share
     #[arg(long, num_args = 0..=1, value_delimiter = ',', value_name = "TYPE,..")]
     pub r#type: Option<Vec<String>>,
 }
@@ -161,8 +161,7 @@ async fn kafka_group(admin: &KafkaAdmin, listed: KafkaGroupListing) -> (Listed, 
         Ok(described) => (described, None),
         Err(why) => (None, Some(why)),
     };
-    let members =
-        described.as_ref().filter(|group| shows_members(&group.group_type)).map(|it| it.members.len());
+    let members = described.as_ref().filter(|group| shows_members(group)).map(|it| it.members.len());
     let (group_type, state) = described.map(|group| (group.group_type, group.state)).unzip();
     let row = Listed {
         group: listed.name,

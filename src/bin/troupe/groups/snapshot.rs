@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, KafkaMember, MoveStage, ZooKeeperAdmin};
+use kafka_troupe::proto::kafka::describe_share_group_offsets::ShareProgress;
 use kafka_troupe::proto::kafka::list_offsets::LATEST;
 use kafka_troupe::proto::schemas::group::total_lag;
 use kafka_troupe::proto::schemas::group::v1::{GroupMember, GroupPartition};
@@ -61,7 +62,10 @@ impl Snapshot {
             Err(AdminError::NoSuchGroup { .. }) => return Ok(Self::absent(name, Coordination::Kafka)),
             described => described?,
         };
-        let partitions = read_partitions(admin, &group).await?;
+        let partitions = match is_share(&group) && shows_members(&group) {
+            true => read_shared_partitions(admin, &group).await?,
+            false => read_partitions(admin, &group).await?,
+        };
         let errors: BTreeSet<_> = partitions.iter().filter_map(|it| non_empty(&it.error)).collect();
         let member = |it: &KafkaMember| GroupMember { id: it.id.clone(), ..GroupMember::default() };
         let view = GroupView {
@@ -85,13 +89,31 @@ impl Snapshot {
         non_empty(&self.kafka.as_ref()?.state)
     }
 
+    /// Whether this is a share group. Its partitions have no owner, and their committed offset is the start offset.
+    pub fn is_share(&self) -> bool {
+        self.kafka.as_ref().is_some_and(is_share)
+    }
+
+    /// The ids of the members that read a partition, if this is a share group.
+    pub fn shared_by(&self, partition: &GroupPartition) -> Option<Vec<String>> {
+        let members = &self.kafka.as_ref().filter(|it| is_share(it))?.members;
+        let key = TopicPartition::new(partition.topic.as_str(), partition.partition);
+        Some(
+            members
+                .iter()
+                .filter(|it| it.partitions.binary_search(&key).is_ok())
+                .map(|it| it.id.clone())
+                .collect(),
+        )
+    }
+
     pub fn kafka_member(&self, id: &str) -> Option<&KafkaMember> {
         self.kafka.as_ref()?.members.iter().find(|it| it.id == id)
     }
 
     /// `None` for a type of group whose members cannot be described.
     pub fn member_count(&self) -> Option<usize> {
-        self.kafka.as_ref().is_none_or(|it| shows_members(&it.group_type)).then_some(self.view.members.len())
+        self.kafka.as_ref().is_none_or(shows_members).then_some(self.view.members.len())
     }
 
     pub fn lag(&self) -> Option<i64> {
@@ -120,40 +142,73 @@ async fn read_partitions(admin: &KafkaAdmin, group: &KafkaGroup) -> Result<Vec<G
     for member in group.members.iter().rev() {
         owners.extend(member.partitions.iter().map(|key| (key, Some(member.id.clone()))));
     }
+    let logs = read_logs(admin, &Vec::from_iter(owners.keys().copied())).await?;
+    let partitions = owners.into_iter().zip(logs).map(|((key, owner), log)| GroupPartition {
+        owner_member: owner.clone().unwrap_or_default(),
+        owner_thread: owner,
+        committed_kafka: committed.get(key).map(|it| it.offset),
+        ..log
+    });
+    Ok(partitions.map(GroupPartition::with_lag).collect())
+}
+
+/// Reads the partitions of a share group that have a state or a reader, in order.
+async fn read_shared_partitions(
+    admin: &KafkaAdmin,
+    group: &KafkaGroup,
+) -> Result<Vec<GroupPartition>, AdminError> {
+    let mut progress = BTreeMap::from_iter(admin.share_progress(&group.name).await?);
+    for key in group.members.iter().flat_map(|member| &member.partitions) {
+        progress.entry(key.clone()).or_insert(Ok(ShareProgress::default()));
+    }
+    let logs = read_logs(admin, &Vec::from_iter(progress.keys())).await?;
+    let partitions = progress.into_values().zip(logs).map(|(progress, log)| match progress {
+        Ok(ShareProgress { start_offset, lag }) => {
+            GroupPartition { committed_kafka: start_offset, lag, ..log }
+        }
+        Err(why) => GroupPartition { error: format!("start offset: {why}"), ..log },
+    });
+    Ok(partitions.collect())
+}
+
+/// Reads whether each partition exists and where its log ends, in the order of `keys`.
+async fn read_logs(admin: &KafkaAdmin, keys: &[&TopicPartition]) -> Result<Vec<GroupPartition>, AdminError> {
     // old brokers auto-create a topic that a request names
     let topics = admin.topics().await?;
     let exists = |key: &&TopicPartition| {
         topics.get(&key.topic).is_some_and(|topic| topic.partitions.contains(&key.partition))
     };
-    let existing: Vec<_> = owners.keys().copied().filter(exists).cloned().collect();
-    let hidden = owners.keys().map(|key| key.topic.clone()).filter(|name| !topics.contains_key(name));
+    let existing: Vec<_> = keys.iter().copied().filter(exists).cloned().collect();
+    let hidden = keys.iter().map(|key| key.topic.clone()).filter(|name| !topics.contains_key(name));
     let access = admin.check_access(Vec::from_iter(hidden)).await.map_err(|error| error.to_string());
     let mut ends = admin.log_offsets(&existing, LATEST).await;
-    let partitions = owners.into_iter().map(|(key, owner)| {
+    let partitions = keys.iter().map(|&key| {
         let end = ends.remove(key).unwrap_or_else(|| access.clone().map(|()| None));
         GroupPartition {
             topic: key.topic.to_string(),
             partition: key.partition,
-            owner_member: owner.clone().unwrap_or_default(),
-            owner_thread: owner,
-            committed_kafka: committed.get(key).map(|it| it.offset),
             exists: Some(exists(&key)).filter(|exists| *exists || access.is_ok()),
             error: end.as_ref().err().map(|why| format!("log end: {why}")).unwrap_or_default(),
             log_end: end.unwrap_or(None),
             ..GroupPartition::default()
         }
     });
-    Ok(partitions.map(GroupPartition::with_lag).collect())
+    Ok(partitions.collect())
 }
 
-/// Whether the members of this type of group can be described.
-pub fn shows_members(group_type: &str) -> bool {
-    !matches!(group_type, "share" | "streams")
+fn is_share(group: &KafkaGroup) -> bool {
+    group.group_type == "share"
 }
 
-/// The note for a type of group whose members cannot be described.
-pub fn hidden_members(KafkaGroup { group_type, .. }: &KafkaGroup) -> Option<String> {
-    (!shows_members(group_type)).then(|| format!("a {group_type} group: its members are not shown"))
+/// Whether the description has the group's members.
+pub fn shows_members(group: &KafkaGroup) -> bool {
+    // brokers that only list their share groups, such as those of Kafka 4.0, name no assignor
+    if is_share(group) { !group.assignor.is_empty() } else { group.group_type != "streams" }
+}
+
+/// The note for a group whose members cannot be described.
+pub fn hidden_members(group: &KafkaGroup) -> Option<String> {
+    (!shows_members(group)).then(|| format!("a {} group: its members are not shown", group.group_type))
 }
 
 pub fn non_empty(text: &str) -> Option<String> {

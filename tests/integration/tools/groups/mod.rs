@@ -9,6 +9,7 @@ mod odd_groups;
 mod odd_names;
 mod other_types;
 mod set_cluster;
+mod share;
 
 use crate::tools::support::*;
 

@@ -27,25 +27,33 @@ fn share_and_streams_groups_are_identified_and_never_changed(cluster: &Cluster) 
     let mut streams = cluster.streams_member(version, "typed", "typed-streams").unwrap();
     share.join().unwrap();
     streams.join().unwrap();
-    for kind in ["share", "streams"] {
+    for (kind, members) in [("share", Some("1")), ("streams", None)] {
         let group = format!("typed-{kind}");
         until(&group, || match listed(cluster, &group) {
-            Some([Some(found), Some(state), None]) if found == kind && state != "Empty" => Ok(()),
+            Some([Some(found), Some(state), count])
+                if found == kind && count.as_deref() == members && state != "Empty" =>
+            {
+                Ok(())
+            }
             other => Err(format!("{other:?}")),
         });
     }
+    until_eq(json!([{ "topic": "typed", "partitions": [0, 1] }]), || {
+        ours(cluster, Of::Kafka, "describe", &["--group", "typed-share", "--members"]).rows()[0]["partitions"]
+            .clone()
+    });
+    let (group, note) = ("typed-streams", "a streams group: its members are not shown");
+    let described = our_table(cluster, Of::Kafka, "describe", &["--group", group]);
+    is_refused(&described, 0, note);
+    let state = ours(cluster, Of::Kafka, "describe", &["--group", group, "--state"]).rows();
+    assert_eq!(["type", "members"].map(|key| field(&state[0], key)), [Some("streams".to_owned()), None]);
+    let members = ours(cluster, Of::Kafka, "describe", &["--group", group, "--members"]);
+    is_refused(&members, 0, note);
+    let arguments = ["groups", "watch", "--bootstrap-server", &servers, "--group", group];
+    let watched = troupe(&[&arguments[..], &["--iterations", "1"]].concat());
+    is_refused(&watched, 0, note);
     for kind in ["share", "streams"] {
         let group = format!("typed-{kind}");
-        let note = format!("a {kind} group: its members are not shown");
-        let described = our_table(cluster, Of::Kafka, "describe", &["--group", &group]);
-        is_refused(&described, 0, &note);
-        let state = ours(cluster, Of::Kafka, "describe", &["--group", &group, "--state"]).rows();
-        assert_eq!(["type", "members"].map(|key| field(&state[0], key)), [Some(kind.to_owned()), None]);
-        let members = ours(cluster, Of::Kafka, "describe", &["--group", &group, "--members"]);
-        is_refused(&members, 0, &note);
-        let arguments = ["groups", "watch", "--bootstrap-server", &servers, "--group", &group];
-        let watched = troupe(&[&arguments[..], &["--iterations", "1"]].concat());
-        is_refused(&watched, 0, &note);
         let reset = ["--group", &group, "--topic", "typed", "--to-earliest", "--execute"];
         let reset = ours(cluster, Of::Kafka, "reset", &reset);
         is_refused(&reset, 1, &format!("it is a {kind} group"));
@@ -56,7 +64,7 @@ fn share_and_streams_groups_are_identified_and_never_changed(cluster: &Cluster) 
     for kind in ["share", "streams"] {
         let group = format!("typed-{kind}");
         until("it is left by its member", || match listed(cluster, &group) {
-            Some([_, Some(state), None]) if state == "Empty" => Ok(()),
+            Some([_, Some(state), _]) if state == "Empty" => Ok(()),
             other => Err(format!("{other:?}")),
         });
     }

@@ -82,6 +82,7 @@ fn member(group: &Snapshot, member: &GroupMember) -> MemberRow {
 fn partition(group: &Snapshot, partition: &GroupPartition) -> PartitionRow {
     let problems = partition.problems().filter(|it| *it != PartitionProblem::Unowned);
     let store = match partition.committed_zookeeper.cmp(&partition.committed_kafka) {
+        _ if group.is_share() => Store::Share,
         Ordering::Less => Store::Kafka,
         Ordering::Equal => Store::Both,
         Ordering::Greater => Store::ZooKeeper,
@@ -99,6 +100,7 @@ fn partition(group: &Snapshot, partition: &GroupPartition) -> PartitionRow {
         lag: partition.lag,
         owner: partition.owner_thread.clone(),
         member: non_empty(&partition.owner_member),
+        shared_by: group.shared_by(partition),
         client_host: host(group, &partition.owner_member),
         since: partition.thread_since_ms.and_then(time::text),
         note: non_empty(&joined(problems, "; ")),

@@ -139,6 +139,10 @@ fn state(group: &Described, release: Release, coordinator: Option<BrokerAddress>
 
 /// Unlike Troupe's own lag, this is negative for an offset beyond the end of the log.
 fn lag(row: &PartitionRow) -> Option<i64> {
+    if row.shared_by.is_some() {
+        // a share group has also finished records after its start offset
+        return row.lag;
+    }
     Some(row.log_end?.saturating_sub(row.committed?))
 }
 

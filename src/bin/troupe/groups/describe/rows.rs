@@ -14,6 +14,8 @@ pub enum Store {
     Kafka,
     /// Both stores have the same offset.
     Both,
+    /// The offset is a share group's start offset.
+    Share,
 }
 
 impl Store {
@@ -22,6 +24,7 @@ impl Store {
             Self::ZooKeeper => "zookeeper",
             Self::Kafka => "kafka",
             Self::Both => "both",
+            Self::Share => "share",
         }
     }
 }
@@ -45,6 +48,9 @@ pub struct PartitionRow {
     /// The owner: a thread id in ZooKeeper, a member id in Kafka.
     pub owner: Option<String>,
     pub member: Option<String>,
+    /// The members that read a partition of a share group, which has no owner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared_by: Option<Vec<String>>,
     pub client_host: Option<String>,
     /// When the owner got the partition.
     pub since: Option<String>,
@@ -62,7 +68,11 @@ impl Row for PartitionRow {
         ("STORE", |row| or_dash(row.offset_store.map(Store::name))),
         ("LOG-END-OFFSET", |row| or_dash(row.log_end)),
         ("LAG", |row| or_dash(row.lag)),
-        ("OWNER", |row| or_dash(row.owner.as_ref().or(row.member.as_ref()))),
+        ("OWNER", |row| match row.shared_by.as_deref() {
+            Some([only]) => only.clone(),
+            Some(all @ [_, ..]) => format!("{} members", all.len()),
+            _ => or_dash(row.owner.as_ref().or(row.member.as_ref())),
+        }),
         ("HOST", |row| or_dash(row.client_host.as_ref())),
         ("SINCE", |row| or_dash(row.since.as_ref())),
         ("NOTE", |row| or_dash(row.note.as_ref())),

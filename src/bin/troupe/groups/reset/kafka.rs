@@ -30,7 +30,9 @@ pub async fn users(kafka: &KafkaAdmin, group: &str) -> Result<(Option<String>, V
     };
     let why = match state.as_str() {
         _ if !TYPES.contains(&group_type.as_str()) => {
-            format!("it is a {group_type} group; only classic and consumer groups can be reset")
+            format!(
+                "it is a {group_type} group; only classic and consumer groups can be reset: use kafka-{group_type}-groups.sh --reset-offsets"
+            )
         }
         "Empty" | "Dead" => return Ok((Some(state), Vec::new())),
         _ => {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kafka_troupe::admin::{AdminError, KafkaAdmin, OffsetNode, ZooKeeperAdmin};
+use kafka_troupe::admin::{AdminError, KafkaAdmin, KafkaGroup, OffsetNode, ZooKeeperAdmin};
 use kafka_troupe::proto::TopicPartition;
 use kafka_troupe::proto::group::offsets_copy::{Copying, Step};
 
@@ -195,7 +195,12 @@ async fn find(args: &Args, zookeeper: &ZooKeeperAdmin, kafka: &KafkaAdmin) -> Re
 
 /// The refusal for a group with members in Kafka: brokers reject outside commits, and the offsets keep moving.
 async fn kafka_members(kafka: &KafkaAdmin, group: &str) -> Result<Option<String>, Failure> {
-    let members = described(kafka, group).await?.map(|it| it.members).unwrap_or_default();
+    let members = match described(kafka, group).await? {
+        Some(KafkaGroup { name, group_type, .. }) if group_type == "share" => {
+            return Err(AdminError::OfAnotherType { group: name, group_type }.into());
+        }
+        described => described.map(|it| it.members).unwrap_or_default(),
+    };
     let ids = joined(members.iter().map(|member| &member.id), ", ");
     let why =
         format!("nothing was set: group {group:?} has members that brokers coordinate: stop {ids} first");
