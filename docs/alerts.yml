@@ -1,5 +1,5 @@
 # Prometheus alert rules for Troupe. List this file under `rule_files`, and adjust the limits to your service.
-# A counter can rise before its first scrape, so the last four rules also fire for a new series above zero.
+# A counter can rise before its first scrape, so the last six rules also fire for a new series above zero.
 groups:
   - name: troupe
     rules:
@@ -81,3 +81,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The failure policy has written dead letters.
+      - alert: TroupeLastDeliveries
+        expr: |
+          sum by (group, topic) (increase(troupe_share_last_deliveries_total[15m]) > 0
+            or (troupe_share_last_deliveries_total > 0 unless last_over_time(troupe_share_last_deliveries_total[1h] offset 15m)))
+        labels: {severity: critical}
+        annotations:
+          summary: Records of a share group have reached their last delivery, after which the brokers give them up.
+      - alert: TroupeLocksLost
+        expr: |
+          sum by (group, topic) (increase(troupe_share_lost_locks_total[15m]) > 0
+            or (troupe_share_lost_locks_total > 0 unless last_over_time(troupe_share_lost_locks_total[1h] offset 15m)))
+        labels: {severity: warning}
+        annotations:
+          summary: A member of a share group has lost locks, which repeats their records and uses up deliveries.

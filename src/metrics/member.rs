@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::emitter::Emitter;
+use super::share::is_share_member;
+use crate::proto::config::Coordination;
 use crate::proto::schemas::status::v1::{
     ActorStatus, Broker, Commits, DeadLetters, HealthState, OwnedPartition, RebalanceListener, Rebalances,
     Session, SessionState, Stream, TopicMetadata,
@@ -98,7 +100,9 @@ pub(super) fn emit_output(output: &OutputStatus, to: &Emitter) {
 }
 
 fn emit_membership(member: &GroupMembership, to: &Emitter) {
-    let (coordination, protocol) = (member.coordination.to_string(), member.protocol.to_string());
+    let is_share = member.coordination == Coordination::Share;
+    let coordination = member.coordination.to_string();
+    let protocol = if is_share { coordination.clone() } else { member.protocol.to_string() };
     let info = [
         ("coordination", &*coordination),
         ("protocol", &*protocol),
@@ -111,9 +115,12 @@ fn emit_membership(member: &GroupMembership, to: &Emitter) {
     if let Some(generation) = member.generation {
         to.gauge("troupe_group_generation", &[], generation.into());
     }
-    to.gauge("troupe_group_leader", &[], one_if(member.is_leader));
     to.counter("troupe_group_sessions_total", &[], member.sessions);
-    to.counter("troupe_group_lost_sessions_total", &[], member.lost_sessions);
+    // a share group has no leader, and its locks outlast a session
+    if !is_share {
+        to.gauge("troupe_group_leader", &[], one_if(member.is_leader));
+        to.counter("troupe_group_lost_sessions_total", &[], member.lost_sessions);
+    }
 }
 
 /// Emits a series for every state, so that an alert's series exists before the state first occurs.
@@ -128,7 +135,10 @@ fn emit_session(session: &Session, member: &StatusSnapshot, to: &Emitter) {
     for state in SESSION {
         to.gauge("troupe_session_state", &[("state", state.word())], one_if(session.state() == state));
     }
-    to.gauge("troupe_session_timeout_seconds", &[], f64::from(session.negotiated_timeout_ms) / 1000.0);
+    // a member of a share group does not learn its timeout
+    if !is_share_member(member) {
+        to.gauge("troupe_session_timeout_seconds", &[], f64::from(session.negotiated_timeout_ms) / 1000.0);
+    }
     if member.needs_lease() {
         to.gauge("troupe_session_lease_seconds", &[], seconds(session.lease_remaining_ms));
     }
@@ -180,11 +190,19 @@ fn emit_partition(partition: &OwnedPartition, member: &StatusSnapshot, to: &Emit
     let failing = failing.find(|it| it.topic == partition.topic && it.partition == partition.partition);
     let uncommitted = failing.map_or(0.0, |failing| since(failing.since_ms));
     gauge("troupe_partition_commit_failing_seconds", Some(uncommitted));
-    let mut stuck = member.stuck.iter();
-    let stuck = stuck.find(|it| it.topic == partition.topic && it.partition == partition.partition);
-    gauge("troupe_partition_stuck_seconds", Some(stuck.map_or(0.0, |stuck| since(stuck.since_ms))));
+    gauge(
+        "troupe_partition_stuck_seconds",
+        Some(stuck_seconds(member, &partition.topic, partition.partition)),
+    );
     to.counter("troupe_partition_records_total", &labels, partition.records);
     to.counter("troupe_partition_record_bytes_total", &labels, partition.bytes);
+}
+
+/// The longest time for which a handler has been stuck on a record of the partition, or 0.
+pub(super) fn stuck_seconds(member: &StatusSnapshot, topic: &str, partition: i32) -> f64 {
+    let stuck = member.stuck.iter().filter(|it| it.topic == topic && it.partition == partition);
+    let longest = stuck.map(|it| member.taken_ms - it.since_ms).max();
+    seconds(longest.and_then(|millis| millis.try_into().ok()).unwrap_or(0))
 }
 
 fn halted(member: &StatusSnapshot, to: &Emitter) {

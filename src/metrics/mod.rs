@@ -18,6 +18,7 @@ mod emitter;
 mod histogram;
 mod member;
 mod producer;
+pub(crate) mod share;
 
 use std::slice::from_ref;
 
@@ -98,8 +99,18 @@ fn record(snapshots: &[StatusSnapshot], details: &[Status], escapes: bool) {
     describe();
     snapshots.iter().for_each(|snapshot| emit_as(snapshot, escapes));
     for status in details.iter().flat_map(Status::members) {
-        member::emit_details(status, &Emitter::new(&status.group, &status.consumer_id, escapes));
+        let to = Emitter::new(&status.group, &status.consumer_id, escapes);
+        member::emit_details(status, &to);
+        if let Some(share) = &status.share {
+            share::emit(share, snapshot_of(status, snapshots).unwrap_or(&status.snapshot), &to);
+        }
     }
+}
+
+/// Finds the snapshot that was taken out of `status`.
+fn snapshot_of<'a>(status: &Status, snapshots: &'a [StatusSnapshot]) -> Option<&'a StatusSnapshot> {
+    let own = snapshots.iter().find(|it| it.group == status.group && it.consumer_id == status.consumer_id);
+    own.or_else(|| snapshots.iter().find_map(|it| snapshot_of(status, &it.added)))
 }
 
 /// The name, type and help text of each metric, which are kept in the tables of the metrics page.

@@ -164,3 +164,41 @@ tests:
           - exp_labels: {severity: warning, group: g, topic: t}
             exp_annotations:
               summary: A topic that the member reads, or needs for its dead letters, does not exist.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_share_last_deliveries_total{group="g",consumer_id="a",topic="rising",partition="0"}'
+        values: 0x55 1x5
+      - series: 'troupe_share_last_deliveries_total{group="g",consumer_id="a",topic="new",partition="0"}'
+        values: _x55 2x5
+      - series: 'troupe_share_last_deliveries_total{group="g",consumer_id="a",topic="past",partition="0"}'
+        values: 3x60
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeLastDeliveries}
+      - eval_time: 60m
+        alertname: TroupeLastDeliveries
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g, topic: rising}
+            exp_annotations:
+              summary: Records of a share group have reached their last delivery, after which the brokers give them up.
+          - exp_labels: {severity: critical, group: g, topic: new}
+            exp_annotations:
+              summary: Records of a share group have reached their last delivery, after which the brokers give them up.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_share_lost_locks_total{group="g",consumer_id="a",topic="rising",partition="0"}'
+        values: 0x55 1x5
+      - series: 'troupe_share_lost_locks_total{group="g",consumer_id="a",topic="new",partition="0"}'
+        values: _x55 2x5
+      - series: 'troupe_share_lost_locks_total{group="g",consumer_id="a",topic="past",partition="0"}'
+        values: 3x60
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeLocksLost}
+      - eval_time: 60m
+        alertname: TroupeLocksLost
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: rising}
+            exp_annotations:
+              summary: A member of a share group has lost locks, which repeats their records and uses up deliveries.
+          - exp_labels: {severity: warning, group: g, topic: new}
+            exp_annotations:
+              summary: A member of a share group has lost locks, which repeats their records and uses up deliveries.

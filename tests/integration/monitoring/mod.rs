@@ -6,4 +6,5 @@ mod metrics;
 mod metrics_text;
 mod output;
 mod producer;
+mod share;
 mod tables;
