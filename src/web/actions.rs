@@ -49,6 +49,8 @@ struct Query {
     /// Needed if several systems of the dashboard own the partition.
     group: Option<String>,
     cluster: Option<String>,
+    /// The consumer id. Needed if several members of a share group read the partition in this process.
+    member: Option<String>,
     topic: String,
     partition: i32,
     offset: Option<i64>,
@@ -127,9 +129,21 @@ async fn member_for(
     }
     // the dashboard may have both an added member and the one that it was added to
     owners.dedup_by(|one, other| one.address() == other.address());
+    if let Some(id) = query.member.as_ref().filter(|_| !owners.is_empty()) {
+        for owner in owners {
+            if owner.status().await.is_ok_and(|it| it.consumer_id == *id) {
+                return Ok(owner);
+            }
+        }
+        return Err((
+            StatusCode::NOT_FOUND,
+            format!("no member {id} reads {partition} in this process; check `member`"),
+        ));
+    }
     if owners.len() > 1 {
-        let why =
-            format!("several systems of this process own {partition}; add `group`, or `group` and `cluster`");
+        let why = format!(
+            "several systems of this process own {partition}; add `group`, or `group` and `cluster`, or in a share group `member` with a consumer id"
+        );
         return Err((StatusCode::BAD_REQUEST, why));
     }
     let why = "no running member of this process matches; check `group` and `cluster`, or use the owner's dashboard";
@@ -154,6 +168,10 @@ async fn elsewhere(member: &ConsumerHandle, partition: &TopicPartition) -> Strin
             member.progress_name()
         );
     };
+    let readers = Vec::from_iter(shown.shared_by());
+    if !readers.is_empty() && !shown.is_own {
+        return format!("{partition} is read by {}; use the dashboards of those members", readers.join(", "));
+    }
     match view.members.iter().find(|it| it.id == shown.owner_member && !it.is_own) {
         Some(owner) => {
             let host = owner.host(&view.group).map(|host| format!(" on {host}")).unwrap_or_default();

@@ -82,7 +82,10 @@ export function startActions(redraw) {
  * @param {Partition} partition
  * @returns {Query}
  */
-const queryOf = (group, { topic, number }) => ({ group: group.get('group'), cluster: group.get('cluster'), topic, partition: number });
+const queryOf = (group, { topic, number, it }) => {
+  const member = it.get('share')?.get('reporter');
+  return { group: group.get('group'), cluster: group.get('cluster'), topic, partition: number, ...(member && { member }) };
+};
 
 /**
  * Draws a card for each record that holds up a partition of this process.

@@ -2,6 +2,7 @@
 
 import { ageOf, byId, bytes, chip, clock, count, el, keep, lagOf, linkTo, reasons, short, span, text, trend } from './dom.js';
 import { now } from './live.js';
+import { RECORDS, readers, settingsOf } from './share.js';
 
 const MOST_LAGGARDS = 10;
 const MOST_ENTRIES = 40;
@@ -17,7 +18,9 @@ export function startLists(draw) {
 
 export function drawLists(now) {
   view = now;
-  drawLaggards();
+  byId('share-settings').hidden = !view.group.has('share');
+  if (view.group.has('share')) drawLocks();
+  else drawLaggards();
   drawTimeline();
   drawMembers(now);
   drawActors();
@@ -28,7 +31,7 @@ export function drawLists(now) {
 function table(parent, caption, columns, rows, key, cells, empty) {
   let shown = parent.querySelector('table');
   if (!rows.length) return parent.replaceChildren(el('p', { class: 'quiet' }, empty));
-  if (!shown) {
+  if (shown?.caption.textContent !== caption) {
     const head = el('tr', {}, columns.map(([name, is]) => el('th', { scope: 'col', class: is }, name)));
     shown = el('table', {}, el('caption', { class: 'unseen' }, caption), el('thead', {}, head), el('tbody'));
     parent.replaceChildren(shown);
@@ -49,10 +52,22 @@ function fill(cell, value) {
 
 const owner = id => ({ like: `${id} ${view.marks.get(id)}`, make: () => (id ? [chip(view.marks.get(id), id), el('span', { class: 'name' }, id)] : 'none') });
 
+const link = ({ topic, number }) => ({ like: '', make: () => el('a', { href: linkTo({ topic, number }) }, `${topic} ${number}`) });
+
+/** Draws the settings of a share group and its partitions, those furthest behind first. */
+function drawLocks() {
+  const rows = view.partitions.toSorted((a, b) => (b.it.get('lag') ?? 0) - (a.it.get('lag') ?? 0)).slice(0, MOST_ENTRIES);
+  const cut = rows.length < view.partitions.length ? ` Only the ${rows.length} partitions furthest behind are listed.` : '';
+  text(byId('share-settings'), `${settingsOf(view.group.get('share'))}. Locks and deliveries are those of this process.${cut}`);
+  const columns = [['Partition'], ['Members', 'number'], ['Group lag', 'number'], ...RECORDS.map(([title]) => [title, 'number'])];
+  table(byId('laggards'), 'Records and locks', columns, rows, of => `${of.topic}/${of.number}`,
+    of => [link(of), count(readers(of.it).length), lagOf(of.it), ...RECORDS.map(([, name]) => count(of.it.get('share').get(name)))],
+    'No partition is assigned.');
+}
+
 function drawLaggards() {
   const worst = view.partitions.filter(of => of.it.get('lag') > 0 && !of.it.has('due')).sort((a, b) => b.it.get('lag') - a.it.get('lag')).slice(0, MOST_LAGGARDS);
   const most = Math.max(1, worst[0]?.it.get('lag') ?? 1);
-  const link = ({ topic, number }) => ({ like: '', make: () => el('a', { href: linkTo({ topic, number }) }, `${topic} ${number}`) });
   const bar = lag => ({ like: lag / most, make: () => el('span', { class: 'bar', 'aria-hidden': 'true' }, el('span', { '--part': lag / most })) });
   const moves = (each, lag) => {
     const { is, sign, words } = trend(each);
@@ -109,6 +124,7 @@ export function note(id, words) {
 
 export function drawMembers(now) {
   view = now;
+  if (view.group.has('share')) return drawShareMembers();
   const owned = Map.groupBy(view.partitions, of => of.it.get('member'));
   // members at risk of losing their session come first
   const left = of => of.member.get('session')?.get('lease') ?? Infinity;
@@ -118,16 +134,24 @@ export function drawMembers(now) {
     'No members are known.');
 }
 
+function drawShareMembers() {
+  const assigned = Map.groupBy(view.partitions.flatMap(of => readers(of.it)), id => id);
+  table(byId('member-table'), 'Members of the share group', [['Member'], ['Session'], ['Partitions', 'number'], ['Records/s', 'number'], ['Details']], view.members, of => of.id,
+    of => [owner(of.id), of.member.get('here') ? of.member.get('session')?.get('state') ?? 'unknown' : session(of), count(assigned.get(of.id)?.length ?? 0), rate(of), about(of)],
+    'No members are known.');
+}
+
 function about({ member }) {
   if (!member.get('here')) return member.get('subscription') || member.get('error') || '';
-  const local = `${member.get('phase')}, rebalance ${member.get('generation')}`;
+  const isShare = view.group.has('share');
+  const local = isShare ? member.get('phase') : `${member.get('phase')}, rebalance ${member.get('generation')}`;
   if (!member.has('membership')) return local;
   const { coordination, protocol, state, id, instance, generation, assignor, coordinator, leader } = Object.fromEntries(member.get('membership'));
   const isBridge = coordination === 'bridge';
   if (isBridge && state === 'idle') return `${local}; bridge, assigned through ZooKeeper`;
   const lines = [
-    [member.get('phase'), generation !== undefined && `${protocol === 'classic' ? 'generation' : 'member epoch'} ${generation}`, leader && 'leader', isBridge && 'bridge'],
-    [`${protocol} protocol`, assignor, coordinator && `coordinator ${coordinator}`],
+    [member.get('phase'), generation !== undefined && `${protocol === 'classic' && !isShare ? 'generation' : 'member epoch'} ${generation}`, leader && 'leader', isBridge && 'bridge'],
+    [isShare ? 'share group' : `${protocol} protocol`, assignor, coordinator && `coordinator ${coordinator}`],
     [id && `member id ${id}`, instance && `instance ${instance}`],
   ].map(parts => parts.filter(Boolean).join(', '));
   return { like: lines.join('\n'), make: () => el('div', {}, lines.map((line, index) => el('div', { class: index ? 'quiet' : '' }, line))) };
@@ -184,7 +208,7 @@ function drawActors() {
     const answers = (name, actor) => {
       const took = actor.get('answered');
       if (took !== undefined) return took > 250 ? { like: took, make: () => el('span', { 'data-is': 'bad' }, `${count(took)} ms`) } : `${count(took)} ms`;
-      return name.startsWith('broker-fetcher') ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no response') };
+      return /^(broker|share)-fetcher/.test(name) ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no response') };
     };
     const times = number => (number ? { like: number, make: () => el('span', { 'data-is': 'bad' }, count(number)) } : '0');
     const streams = [...of.member.get('streams')].sort();

@@ -6,6 +6,7 @@ import { follow, groups, link, now, samples } from './live.js';
 import { drawDetail, drawPartitions, select, startPartitions } from './partitions.js';
 import { drawPlots, startPlots } from './plots.js';
 import { drawLists, drawMembers, startLists } from './lists.js';
+import { drawWording, readers, risksOf, total } from './share.js';
 
 let shown = null;
 
@@ -36,6 +37,7 @@ function draw(all = true) {
     drawDetail();
     return drawMembers(now);
   }
+  drawWording(now.group);
   drawTiles(now);
   drawActions(now);
   drawPartitions(now);
@@ -86,7 +88,7 @@ function lagTile(group, partitions) {
   const known = partitions.map(of => of.it).filter(it => it.has('lag'));
   const [here, elsewhere] = [known.filter(it => it.has('acked')), known.filter(isElsewhere)];
   const sum = (all, name) => (all.length && all.every(it => it.has(name)) ? all.reduce((total, it) => total + it.get(name), 0) : undefined);
-  const unowned = sum(known.filter(it => !it.has('member')), 'lag');
+  const unowned = sum(known.filter(it => !it.has('member') && !it.has('share')), 'lag');
   const bound = sum(elsewhere, 'lag') ? '≤ ' : '';
   const behind = Math.max(0, ...here.map(it => it.get('behind') ?? 0));
   // records that wait for a retry are expected to pile up
@@ -95,7 +97,7 @@ function lagTile(group, partitions) {
   const whole = sum(known.filter(isDue), 'trend');
   const { is, sign, words } = trend(whole ?? sum(here.filter(isDue), 'trend'));
   const more = words ? `${sign} ${words}${whole === undefined ? ' here' : ''}`.trim() : 'records';
-  return tile(`Lag of ${group.has('read') && !group.has('groupless') ? 'the group' : 'this process'}`, bound + short(sum(known, 'lag')), more, is, [
+  return tile(`Lag of ${group.has('share') || (group.has('read') && !group.has('groupless')) ? 'the group' : 'this process'}`, bound + short(sum(known, 'lag')), more, is, [
     here.length && `${short(sum(here, 'lag'))} here, ${ageOf(here)}`,
     elsewhere.length && `${bound}${short(sum(elsewhere, 'lag'))} elsewhere, ${ageOf(elsewhere)}`,
     behind > 0 && `oldest record here: ${span(behind * 1000)}`,
@@ -116,12 +118,15 @@ function throughputTile(totals, isShared, isGroupless) {
 /** The owned partitions or, in red, only those that are down. */
 function partitionsTile(group, partitions) {
   const states = partitions.map(of => of.it.get('state')).filter(Boolean);
-  const unowned = states.filter(state => ['unowned', 'rebalancing'].includes(state)).length;
+  const [word, unowned] = group.has('share')
+    ? ['assigned', partitions.filter(of => readers(of.it).length === 0).length]
+    : ['owned', states.filter(state => ['unowned', 'rebalancing'].includes(state)).length];
+  const locked = group.has('share') && `records locked here: ${count(total(partitions, 'locked'))}`;
   const owned = `${count(partitions.length - unowned)} of ${count(partitions.length + group.get('left_out'))}`;
   const down = states.filter(state => BAD.includes(state)).length;
   const parts = [...Map.groupBy(states, state => state)].map(([state, its]) => `${count(its.length)} ${state}`).join(', ');
-  if (down) return tile('Partitions', `${count(down)} down`, `${owned} owned`, 'failing', [parts]);
-  return tile('Partitions', owned, states.length ? 'owned' : 'owned, all active', '', [parts]);
+  if (down) return tile('Partitions', `${count(down)} down`, `${owned} ${word}`, 'failing', [parts, locked]);
+  return tile('Partitions', owned, states.length || unowned ? word : `${word}, all active`, '', [parts, locked]);
 }
 
 function tableTile(table) {
@@ -137,7 +142,7 @@ function drawTiles({ group, members, partitions }) {
     tile('Health', group.get('health'), why.length ? `${count(why.length)} fault${why.length === 1 ? '' : 's'}` : caption ?? '', group.get('health')),
     partitionsTile(group, partitions),
     lagTile(group, partitions),
-    throughputTile(group.get('totals'), here < members.length, group.has('groupless')),
+    throughputTile(group.get('totals'), here < members.length && !group.has('share'), group.has('groupless')),
     group.has('table') ? tableTile(group.get('table')) : tile('Members', count(members.length), group.has('read') ? `${count(here)} in this process` : 'other processes unknown', '', [group.has('read') && `read ${span(Math.max(1000, group.get('at') - group.get('read')))} ago`]),
   ];
   // a reason can be long, so it gets a row of its own
@@ -186,6 +191,7 @@ function drawAttention({ group, members, partitions, samples }) {
       if (its.length > 5) add(bad ? 'bad' : 'warn', `${count(its.length)} partitions are ${state}`, linkTo(its[0]));
       else for (const of of its) add(bad ? 'bad' : 'warn', describe(of, state), linkTo(of));
     }
+    if (group.has('share')) for (const words of risksOf(group.get('share'), partitions)) add('warn', words, '#share-settings');
   }
   byId('attention').parentElement.classList.toggle('calm', all.length === 0);
   text(byId('attention-title'), all.length === 0 ? 'Status' : 'Needs attention');

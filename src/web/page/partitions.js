@@ -4,6 +4,7 @@ import { drawPause } from './actions.js';
 import { ageOf, byId, chip, clock, count, el, joined, keep, lagOf, letter, linkTo, look, short, span, text, tiny, trend } from './dom.js';
 import { history, now } from './live.js';
 import { Plot } from './plots.js';
+import { RECORDS, readBy, readers } from './share.js';
 
 /** `{topic, number}`, and the rows of time and lag that are plotted. */
 let selected = null;
@@ -60,7 +61,7 @@ export function select(topic, number, focus = true) {
   if (focus) cell?.focus();
   const { it } = find(selected);
   const since = it.get('since') === undefined ? '' : `, since ${clock(it.get('since'))}`;
-  say(`${topic} ${number}: ${it.get('member') ? `owned by ${it.get('member')}` : 'not owned'}${since}, lag ${count(it.get('lag'))}`);
+  say(`${topic} ${number}: ${it.has('share') ? readBy(it) : it.get('member') ? `owned by ${it.get('member')}` : 'not owned'}${since}, lag ${count(it.get('lag'))}`);
 }
 
 async function loadLag(of) {
@@ -153,12 +154,13 @@ function drawCell(cell, of, worst, tabbed) {
   const member = it.get('member');
   const mark = view.marks.get(member);
   const state = it.get('state') ?? '';
-  const byLag = colour() === 'lag';
+  const byLag = it.has('share') || colour() === 'lag';
+  const holder = it.has('share') ? readBy(it) : member ? `owned by ${letter(mark)} ${member}` : 'not owned';
   const lag = it.get('lag');
   const heat = lag ? Math.ceil(8 * Math.sqrt(lag / worst)) : 0;
   const picked = same(selected, of);
   const faint = lit !== null && lit !== member;
-  const like = [member, mark, state, byLag && heat, byLag && lag, picked, same(tabbed, of), faint].join('|');
+  const like = [holder, mark, state, byLag && heat, byLag && lag, picked, same(tabbed, of), faint].join('|');
   if (cell.like === like) return;
   cell.like = like;
   const its = byLag ? { class: 'heat', '--heat': heat } : look(mark);
@@ -168,7 +170,7 @@ function drawCell(cell, of, worst, tabbed) {
   cell.setAttribute('aria-selected', picked);
   cell.tabIndex = same(tabbed, of) ? 0 : -1;
   text(cell.firstElementChild, byLag ? tiny(lag) : member ? letter(mark) : '–');
-  const words = `${topic} ${number}, ${member ? `owned by ${letter(mark)} ${member}` : 'not owned'}${state && state !== 'unowned' ? `, ${state}` : ''}`;
+  const words = `${topic} ${number}, ${holder}${state && state !== 'unowned' ? `, ${state}` : ''}`;
   cell.setAttribute('aria-label', words);
   cell.title = words;
 }
@@ -177,7 +179,7 @@ export function drawDetail() {
   const panel = byId('detail');
   const of = selected && find(selected);
   if (!of) {
-    if (panel.dataset.of !== '') panel.replaceChildren(el('h3', { id: 'detail-title' }, 'No partition selected'), el('p', { class: 'quiet' }, 'Select a partition in the map, or search by number, to see its owner and progress.'));
+    if (panel.dataset.of !== '') panel.replaceChildren(el('h3', { id: 'detail-title' }, 'No partition selected'), el('p', { class: 'quiet' }, 'Select a partition in the map, or search by number, to see its state and progress.'));
     panel.dataset.of = '';
     return;
   }
@@ -206,7 +208,8 @@ function facts(it) {
   const moves = trend(it.get('trend'));
   const lag = lagOf(it) + (moves.words ? `, ${moves.words}` : '');
   const state = it.get('state');
-  const all = [['Owner', member || 'none', member ? '' : 'bad', view.marks.get(member)]];
+  const share = it.get('share');
+  const all = [share ? ['Read by', readers(it).map(id => letter(view.marks.get(id))).sort().join(', ') || 'no member'] : ['Owner', member || 'none', member ? '' : 'bad', view.marks.get(member)]];
   const host = view.group.get('members').get(member)?.get('host');
   if (host) all.push(['Host', host]);
   const thread = it.get('thread');
@@ -214,12 +217,14 @@ function facts(it) {
   if (it.has('since')) all.push(['Since', `${clock(it.get('since'))}, for ${span(now() - it.get('since'))}`]);
   if (it.has('due')) all.push(['State', `delayed: waiting for a retry that is due in ${span(it.get('due') - now())}`]);
   else all.push(['State', state || 'active', state ? 'bad' : '']);
+  if (state && share?.has('reporter')) all.push(['In member', share.get('reporter'), '', view.marks.get(share.get('reporter'))]);
   if (it.has('stands_at')) all.push(['Held', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
   if (it.get('why')) all.push(['Reason', it.get('why'), 'bad']);
   all.push(['Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 && !it.has('due') ? 'warn' : '']);
   if (it.get('behind')) all.push(['Oldest record', span(it.get('behind') * 1000)]);
   if (member && it.has('lag')) all.push(['Age of lag', ageOf([it])]);
   if (it.has('acked')) all.push(['Handled up to', count(it.get('acked'))]);
-  all.push(['Committed', count(it.get('committed'))], ['Log end', count(it.get('end'))]);
+  if (share?.has('locked')) all.push(...RECORDS.map(([title, name]) => [title, count(share.get(name))]));
+  all.push(share ? ['Start offset', count(share.get('start'))] : ['Committed', count(it.get('committed'))], ['Log end', count(it.get('end'))]);
   return all;
 }

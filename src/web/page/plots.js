@@ -161,9 +161,9 @@ export function startPlots() {
 
 export function drawPlots({ group, partitions, samples }) {
   const marks = [...group.get('rebalances').values()].map(it => ({ at: it.get('at'), words: `${it.get('member')}: ${reasons(it)}` }));
-  const isShared = samples.some(row => row[1] !== row[4] || row[5] > row[2]);
+  const isShared = !group.has('share') && samples.some(row => row[1] !== row[4] || row[5] > row[2]);
   const lines = (...both) => both.slice(0, isShared ? 2 : 1).map(([index, name]) => ({ rows: samples, index, name }));
-  lag.draw(lines([4, 'lag here'], [1, 'group lag at most']), short, marks);
+  lag.draw(group.has('share') ? lines([1, 'group lag']) : lines([4, 'lag here'], [1, 'group lag at most']), short, marks);
   rate.draw(lines([2, 'records per second here'], [5, 'in the group about']), short, marks);
   const line = (index, name) => ({ rows: samples, index, name });
   calls.draw([line(6, 'ms per call')], fine, marks);
@@ -174,6 +174,6 @@ export function drawPlots({ group, partitions, samples }) {
   const age = all => (all.length ? `, ${ageOf(all)}` : '');
   text(byId('age-here'), age(known.filter(it => it.has('acked'))));
   text(byId('age-elsewhere'), age(known.filter(isElsewhere)));
-  const covers = samples.length > 1 ? `the last ${span(samples.at(-1)[0] - samples[0][0])}; rebalances are marked` : '';
+  const covers = samples.length > 1 ? `the last ${span(samples.at(-1)[0] - samples[0][0])}${group.has('share') ? '' : '; rebalances are marked'}` : '';
   text(byId('flow-span'), covers);
 }

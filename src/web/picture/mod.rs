@@ -3,6 +3,7 @@
 mod member;
 mod partition;
 mod problems;
+mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use kafka_troupe_proto::schemas::group::total_lag;
 use serde::Serialize;
 
 use super::source::Observation;
-use crate::TableStatus;
+use crate::metrics::share::is_share_member;
+use crate::{Status, TableStatus};
 pub(super) use member::{Counts, Member};
 pub(super) use partition::Partition;
 pub(super) use problems::{Problems, Reported, problems};
@@ -60,6 +62,9 @@ pub(super) struct Group {
     pub(super) groupless: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) table: Option<Table>,
+    /// Present in a share group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) share: Option<share::Settings>,
     /// When the group's last system shut down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ended: Option<i64>,
@@ -196,9 +201,8 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
     let details = known()
         .filter(|(_, it)| it.ended.is_none() || !runs.contains(&it.named()))
         .flat_map(|(_, it)| &it.observation.details);
-    let local: LocalIds<'_> = details
-        .filter_map(|it| Some((it.membership.as_ref()?.member_id.as_deref()?, &*it.consumer_id)))
-        .collect();
+    let local: LocalIds<'_> =
+        details.flat_map(|it| member_ids(it).map(|id| (id, &*it.consumer_id))).collect();
     for (number, system) in known() {
         let (cluster, group) = system.named();
         let named = (cluster.to_owned(), group.to_owned());
@@ -217,6 +221,12 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
     picture
 }
 
+/// A member's ids at the group coordinator.
+fn member_ids(status: &Status) -> impl Iterator<Item = &str> {
+    let shared = status.share.iter().flat_map(|it| &it.member_ids);
+    status.membership.iter().flat_map(|it| &it.member_id).chain(shared).map(String::as_str)
+}
+
 impl Group {
     fn add(&mut self, at: i64, system: &Observed<'_>, local: &LocalIds<'_>) {
         let Observation { status, group, details } = system.observation;
@@ -225,13 +235,20 @@ impl Group {
         (self.group, self.cluster) = (system.named().1.to_owned(), system.cluster.to_owned());
         self.groupless = !status.has_group();
         self.table = details.iter().find_map(|it| it.table.clone()).map(Into::into);
+        if is_share_member(status) {
+            let settings = self.share.get_or_insert_default();
+            details.iter().flat_map(|it| &it.share).for_each(|share| settings.add(share));
+        }
         // a group has ended once all its systems have
         self.ended = if first { system.ended } else { self.ended.zip(system.ended).map(|(a, b)| a.max(b)) };
         if let Some(view) = group {
             self.read = self.read.max(Some(view.taken_ms));
             add_new(&mut self.unread, &view.errors);
             member::add_foreign(&mut self.members, view, local);
-            partition::add_foreign(&mut self.topics, view, local);
+            match self.share {
+                Some(_) => share::add_view(&mut self.topics, view, local),
+                None => partition::add_foreign(&mut self.topics, view, local),
+            }
         }
         self.merge_health(system);
         for status in std::iter::once(status).chain(&status.added) {
@@ -241,6 +258,9 @@ impl Group {
             let writer = its.and_then(|it| it.output.clone()).map(Into::into);
             let member = Member::of(status, its.map_or(&[], |it| &it.handlers));
             self.members.insert(status.consumer_id.clone(), Member { since, membership, writer, ..member });
+            if let Some(share) = its.and_then(|it| it.share.as_ref()) {
+                share::add_own(&mut self.topics, status, share);
+            }
             partition::add_own(&mut self.topics, status);
             self.note_rebalances(status);
             self.note_given_up(status);

@@ -10,9 +10,10 @@ use kafka_troupe_proto::schemas::status::v1::{OwnedPartition, StatusSnapshot};
 use serde::Serialize;
 
 use super::LocalIds;
+use super::share::{Sharing, take_report};
 use crate::Status;
 
-type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
+pub(super) type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
 
 /// A partition's owner, progress and state.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
@@ -62,6 +63,8 @@ pub(in crate::web) struct Partition {
     /// When the next record of a delayed partition is due.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) due: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) share: Option<Sharing>,
 }
 
 impl Partition {
@@ -137,8 +140,19 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
     }
     let mut note = |topic: &str, partition: i32, state, why: &str, stands: Option<(i64, i64)>| {
         let Some(it) = topics.get_mut(topic).and_then(|all| all.get_mut(&partition)) else { return };
+        if !take_report(it, &status.consumer_id, state) {
+            return;
+        }
         (it.state, it.why) = (state, why.to_owned());
         (it.stands_at, it.stands_since) = stands.unzip();
+        if it.share.is_some() {
+            it.paused = status
+                .halted
+                .iter()
+                .any(|it| it.topic == topic && it.partition == partition && it.reason == "paused");
+            // a paused member of a share group has no position
+            it.stands_at = it.stands_at.filter(|offset| *offset >= 0);
+        }
     };
     // later states take precedence
     if status.session.as_ref().is_some_and(|session| session.lease_remaining_ms == 0) {

@@ -93,11 +93,11 @@ impl Service {
     }
 }
 
-async fn click(browser: &Browser, selector: &str) {
+pub async fn click(browser: &Browser, selector: &str) {
     browser.client.find(Locator::Css(selector)).await.unwrap().click().await.unwrap();
 }
 
-async fn unlock(browser: &Browser, token: &str) {
+pub async fn unlock(browser: &Browser, token: &str) {
     browser
         .eval("const input = document.querySelector('#action-token'); input.value = ''; input.focus()")
         .await;

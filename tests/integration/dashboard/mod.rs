@@ -4,6 +4,7 @@
 //! - [`served`]: path prefixes, proxies, and servers and systems that stop.
 //! - [`rebalance`]: a member joins a group on a real cluster.
 //! - [`actions`]: an operator clears bad records on a real cluster, in the page and by the log's command.
+//! - [`share`]: the page and the actions of a share group, on a real cluster.
 //! - [`tables`]: the page of a table, whose member has no group.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
 //!
@@ -15,5 +16,6 @@ mod fixture;
 mod rebalance;
 mod served;
 mod server;
+mod share;
 mod tables;
 mod walks;

@@ -102,7 +102,10 @@ impl Memory {
     fn note_totals(&mut self, group: &mut Group) {
         let is_first = self.counted_at.is_none();
         self.note_rates(group);
-        note_rates_elsewhere(group);
+        // a share group has no commits from which to estimate them
+        if group.share.is_none() {
+            note_rates_elsewhere(group);
+        }
         if !is_first {
             self.totals.push_back((group.at, group.totals));
             self.totals.drain(..self.totals.len().saturating_sub(TOTALS));

@@ -1,0 +1,116 @@
+//! A share group on the page. Its partitions have several readers, and neither an owner nor a committed offset.
+
+use std::collections::BTreeSet;
+
+use kafka_troupe_proto::schemas::group::v1::GroupView;
+use serde::Serialize;
+
+use super::partition::Topics;
+use super::{LocalIds, Partition};
+use crate::{SharePartitionStatus, ShareStatus, StatusSnapshot};
+
+/// The settings of a share group, as far as the brokers have reported them.
+#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+pub(in crate::web) struct Settings {
+    /// The duration of a lock in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lock: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delivery_limit: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dead_letter_topic: Option<String>,
+}
+
+impl Settings {
+    pub(super) fn add(&mut self, share: &ShareStatus) {
+        self.lock = share.lock_duration.map(|it| it.as_millis() as u64).or(self.lock);
+        self.delivery_limit = share.delivery_limit.or(self.delivery_limit);
+        self.dead_letter_topic = share.dead_letter_topic.clone().or(self.dead_letter_topic.take());
+    }
+}
+
+/// What only a partition of a share group has.
+#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+pub(in crate::web) struct Sharing {
+    /// The members to which the partition is assigned.
+    members: BTreeSet<String>,
+    /// The group's start offset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    start: Option<i64>,
+    /// The member of this process that has reported the partition's state, and that receives actions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reporter: Option<String>,
+    /// Absent if no member of this process has read the partition.
+    #[serde(flatten)]
+    records: Option<Records>,
+}
+
+/// The sums of the [`SharePartitionStatus`] of this process's members.
+#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+struct Records {
+    locked: u64,
+    accepted: u64,
+    rejected: u64,
+    released: u64,
+    redelivered: u64,
+    lost: u64,
+    last_deliveries: u64,
+}
+
+impl Records {
+    fn add(&mut self, status: &SharePartitionStatus) {
+        self.locked += status.locked;
+        self.accepted += status.accepted;
+        self.rejected += status.rejected;
+        self.released += status.released;
+        self.redelivered += status.redelivered;
+        self.lost += status.lost;
+        self.last_deliveries += status.last_deliveries;
+    }
+}
+
+/// Adds the partitions of the group view. While a page is open, their lag is newer than that of a member's status.
+pub(super) fn add_view(topics: &mut Topics, view: &GroupView, local: &LocalIds<'_>) {
+    for seen in &view.partitions {
+        let partition = entry(topics, &seen.topic, seen.partition);
+        partition.lag = seen.lag.or(partition.lag);
+        partition.end = seen.log_end.max(partition.end);
+        let sharing = partition.share.get_or_insert_default();
+        sharing.start = seen.committed_kafka.max(sharing.start);
+        sharing.members.extend(seen.shared_by().map(|id| local.get(id).copied().unwrap_or(id).to_owned()));
+    }
+}
+
+/// Adds the figures of a member of this process.
+pub(super) fn add_own(topics: &mut Topics, member: &StatusSnapshot, share: &ShareStatus) {
+    for (key, status) in &share.partitions {
+        let partition = entry(topics, &key.topic, key.partition);
+        let sharing = partition.share.get_or_insert_default();
+        sharing.records.get_or_insert_default().add(status);
+        if status.is_assigned {
+            partition.lag = partition.lag.or(status.lag.and_then(|lag| lag.try_into().ok()));
+            sharing.members.insert(member.consumer_id.clone());
+            sharing.reporter.get_or_insert_with(|| member.consumer_id.clone());
+        }
+    }
+}
+
+/// Makes `member` the one whose state a partition shows, unless another member of this process has a worse `state`.
+pub(super) fn take_report(partition: &mut Partition, member: &str, state: &str) -> bool {
+    let Some(sharing) = &mut partition.share else { return true };
+    let rank = |state: &str| match state {
+        "" => 0,
+        "paused" => 1,
+        "retrying" => 2,
+        _ => 3,
+    };
+    if sharing.reporter.as_deref() != Some(member) && rank(state) <= rank(partition.state) {
+        return false;
+    }
+    sharing.reporter = Some(member.to_owned());
+    true
+}
+
+fn entry<'a>(topics: &'a mut Topics, topic: &str, number: i32) -> &'a mut Partition {
+    topics.entry(topic.to_owned()).or_default().entry(number).or_default()
+}
