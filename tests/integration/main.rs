@@ -18,5 +18,6 @@ mod groups;
 mod monitoring;
 mod offsets;
 mod security;
+mod share;
 mod support;
 mod tools;

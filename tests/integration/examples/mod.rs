@@ -5,6 +5,7 @@
 mod databases;
 mod debezium;
 mod enrich;
+mod jobs;
 mod manual;
 mod msk_iam;
 mod pipeline;
