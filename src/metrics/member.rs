@@ -31,7 +31,7 @@ pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
         emit_partition(partition, member, to);
     }
     halted(member, to);
-    member.streams.iter().for_each(|stream| emit_stream(stream, to));
+    member.streams.iter().for_each(|stream| emit_stream(stream, member, to));
     member.dead_letters.iter().for_each(|letters| emit_dead_letters(letters, to));
     member.commits.iter().for_each(|commits| emit_commits(commits, member, to));
     member.brokers.iter().for_each(|broker| emit_broker(broker, to));
@@ -213,12 +213,15 @@ fn halted(member: &StatusSnapshot, to: &Emitter) {
     }
 }
 
-fn emit_stream(stream: &Stream, to: &Emitter) {
+fn emit_stream(stream: &Stream, member: &StatusSnapshot, to: &Emitter) {
     let labels = [("stream", &*stream.name)];
-    to.gauge("troupe_stream_queued_chunks", &labels, stream.queued_chunks.into());
-    to.gauge("troupe_stream_queued_bytes", &labels, stream.queued_bytes as f64);
+    // the streams of a share member have no queues of their own
+    if !is_share_member(member) {
+        to.gauge("troupe_stream_queued_chunks", &labels, stream.queued_chunks.into());
+        to.gauge("troupe_stream_queued_bytes", &labels, stream.queued_bytes as f64);
+        to.counter("troupe_stream_chunks_total", &labels, stream.chunks);
+    }
     to.gauge("troupe_stream_in_flight", &labels, stream.in_flight.into());
-    to.counter("troupe_stream_chunks_total", &labels, stream.chunks);
     to.counter("troupe_stream_handler_restarts_total", &labels, stream.handler_restarts);
     to.counter("troupe_stream_skipped_total", &labels, stream.skipped);
     to.counter("troupe_stream_dead_letters_total", &labels, stream.dead_letters);

@@ -215,7 +215,7 @@ function drawActors() {
     const queueOf = name => of.member.get('actors').get(`stream-queue/${name}`);
     const others = actors.filter(([, actor]) => !streams.some(([name]) => queueOf(name) === actor));
     table(child.children[1], `Streams of ${of.id}`, [['Stream'], ['Queued', 'number'], ['Mean call', 'number'], ['Errors', 'number'], ['Retries', 'number'], ['Skipped', 'number'], ['Dead letters', 'number'], ['Handler restarts', 'number'], ['Restarts', 'number']], streams, ([name]) => name,
-      ([name, stream]) => [name, `${count(stream.get('chunks'))} chunks, ${bytes(stream.get('bytes'))}`, ...calls(stream.get('handler')), count(stream.get('skipped')), count(stream.get('dead_letters')), times(stream.get('restarts')), times(queueOf(name)?.get('restarts'))], 'No streams.');
+      ([name, stream]) => [name, view.group.has('share') ? '–' : `${count(stream.get('chunks'))} chunks, ${bytes(stream.get('bytes'))}`, ...calls(stream.get('handler')), count(stream.get('skipped')), count(stream.get('dead_letters')), times(stream.get('restarts')), times(queueOf(name)?.get('restarts'))], 'No streams.');
     table(child.children[2], `Actors of ${of.id}`, [['Actor'], ['Messages', 'number'], ['Response time', 'number'], ['Restarts', 'number']], others, ([name]) => name,
       ([name, actor]) => [name === 'dead-letter-writer' ? 'writer' : name, count(actor.get('handled')), answers(name, actor), times(actor.get('restarts'))], 'No actors.');
     const brokers = [...of.member.get('brokers')].sort();

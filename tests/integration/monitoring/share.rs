@@ -87,7 +87,7 @@ async fn a_member_reports_records_that_stop_hang_or_retry_and_no_series_of_owner
     let text = scrape().await;
     assert_eq!(text.value("troupe_share_members", &[]), 3.0);
     assert_eq!(text.value("troupe_group_member_info", &[("protocol", "share")]), 1.0);
-    for word in ["_lease_", "commit", "rebalance", "owned", "leader", "lost_sessions", "timeout"] {
+    for word in ["_lease_", "commit", "rebalance", "owned", "leader", "lost_sessions", "timeout", "queued"] {
         assert_eq!(text.types.keys().find(|name| name.contains(word)), None);
     }
     member.shutdown_within(Duration::from_millis(200)).await;
