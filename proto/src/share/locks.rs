@@ -83,6 +83,8 @@ pub struct Locks {
     /// The duration of a lock, from the last response.
     duration: Duration,
     request: Request,
+    /// The last request was a renewal that took until the next was due.
+    is_slow: bool,
 }
 
 type Changes = Vec<(LockId, Change)>;
@@ -113,8 +115,12 @@ impl Locks {
 
 /// Requests. Each that is sent must be followed by [`answered`](Self::answered) or [`end`](Self::end).
 impl Locks {
-    /// Begins a request that renews locks, if one is due. Those that are nearly due join it.
+    /// Begins a request that renews locks, if one is due. Those that are nearly due join it. Slow renewals take turns
+    /// with acknowledgements, which would otherwise never be sent.
     pub fn renew(&mut self, now: Duration) -> Option<Acknowledgements> {
+        if self.is_slow && self.has_acknowledgements(now, |_| true) {
+            return None;
+        }
         let is_due = |lock: &Lock, at| lock.renew_at <= at && now < lock.until;
         self.locks.values().find(|lock| is_due(lock, now))?;
         let soon = now + self.duration / 6;
@@ -170,6 +176,7 @@ impl Locks {
         if !duration.is_zero() {
             self.duration = duration;
         }
+        self.is_slow = self.request.is_renewal && now >= self.request.sent + self.duration / 3;
         for (partition, ids) in std::mem::take(&mut self.request.locks) {
             match result_of(&partition) {
                 Ok(()) => ids.iter().for_each(|id| self.confirm(*id, now, changes)),
