@@ -54,13 +54,16 @@ pub(crate) struct MemberParts {
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
     pub(crate) parts: MemberParts,
+    /// The most calls that one stream has at once.
+    pub(super) window: usize,
     pub(crate) backlog: Backlog,
     /// The result of the first join.
     pub(crate) joined: watch::Sender<Option<Result<(), Refused>>>,
     /// Asks the session to look up the leaders, and to assign the partitions to fetchers again.
     pub(super) misplaced: Notify,
     pub(super) log: FailureLog,
-    phase: watch::Sender<Phase>,
+    /// Not a `watch`, which wakes its waiters in random order.
+    phase: Arc<(Mutex<Phase>, Notify)>,
     standing: Mutex<Standing>,
 }
 
@@ -79,7 +82,7 @@ pub(crate) struct Standing {
     pub(crate) partitions: BTreeMap<TopicPartition, SharePartitionStatus>,
     pub(crate) fetchers: BTreeMap<i32, Fetcher>,
     /// What fails now, since when, and why.
-    problems: BTreeMap<Subject, (Instant, String)>,
+    failing: BTreeMap<Subject, (Instant, String)>,
 }
 
 /// The fetcher of one broker, and the counts of all its instances.
@@ -129,10 +132,11 @@ impl Member {
             id: new_member_id().into(),
             backlog: Backlog::new(&parts.config, Arc::clone(&parts.registry), streams, window),
             parts,
+            window,
             joined: watch::Sender::new(None),
             misplaced: Notify::new(),
             log: FailureLog::default(),
-            phase: watch::Sender::new(Phase::Running),
+            phase: Arc::new((Mutex::new(Phase::Running), Notify::new())),
             standing: Mutex::default(),
         })
     }
@@ -142,12 +146,22 @@ impl Member {
     }
 
     pub(crate) fn enter(&self, phase: Phase) {
-        self.phase.send_modify(|it| *it = phase.max(*it));
+        let mut current = lock(&self.phase.0);
+        *current = phase.max(*current);
+        self.phase.1.notify_waiters();
     }
 
     pub(super) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + use<> {
-        let mut phases = self.phase.subscribe();
-        async move { _ = phases.wait_for(|it| *it >= phase).await.is_ok() }
+        let current = Arc::clone(&self.phase);
+        async move {
+            loop {
+                let changed = current.1.notified();
+                if *lock(&current.0) >= phase {
+                    return;
+                }
+                changed.await;
+            }
+        }
     }
 
     pub(super) fn count(&self, partition: &TopicPartition, count: impl FnOnce(&mut SharePartitionStatus)) {
@@ -156,36 +170,36 @@ impl Member {
 
     /// Notes the latest outcome of `subject`, and logs a failure that is new.
     pub(super) fn note(&self, subject: Subject, failure: Option<String>) {
-        let Some(why) = failure else { return drop(self.standing().problems.remove(&subject)) };
-        let since = self.standing().problems.get(&subject).map_or_else(Instant::now, |(since, _)| *since);
+        let Some(why) = failure else { return drop(self.standing().failing.remove(&subject)) };
+        let since = self.standing().failing.get(&subject).map_or_else(Instant::now, |(since, _)| *since);
         // a new cluster, a new group and a leader election each cause a short failure
         let is_lasting = since.elapsed() >= if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
         if is_lasting && self.parts.client.cluster.is_news(&subject, &why, MEMORY) {
             tracing::warn!(group = self.parts.config.group_id, why, "{subject}; retrying");
         }
-        self.standing().problems.insert(subject, (since, why));
+        self.standing().failing.insert(subject, (since, why));
     }
 
     pub(super) fn forget_problems(&self, is_over: impl Fn(&Subject) -> bool) {
-        self.standing().problems.retain(|subject, _| !is_over(subject));
+        self.standing().failing.retain(|subject, _| !is_over(subject));
     }
 }
 
 impl Standing {
     /// The problems that have lasted for too long.
     pub(crate) fn faults(&self) -> impl Iterator<Item = String> {
-        let overdue = self.problems.iter().filter(|(_, (since, _))| since.elapsed() >= GRACE);
+        let overdue = self.failing.iter().filter(|(_, (since, _))| since.elapsed() >= GRACE);
         overdue
             .map(|(subject, (since, why))| format!("for {} s, {subject}: {why}", since.elapsed().as_secs()))
     }
 
     /// Whether the member has no partitions yet, although its topics may have some.
     pub(crate) fn awaits_assignment(&self) -> bool {
-        !self.is_placed || self.problems.contains_key(&Subject::Assignment)
+        !self.is_placed || self.failing.contains_key(&Subject::Assignment)
     }
 
     /// Why the last attempt to join or the last heartbeat has failed.
     pub(crate) fn membership_problem(&self) -> Option<&str> {
-        self.problems.get(&Subject::Membership).map(|(_, why)| why.as_str())
+        self.failing.get(&Subject::Membership).map(|(_, why)| why.as_str())
     }
 }

@@ -20,6 +20,8 @@ mod record_buffers;
 #[cfg(feature = "sasl")]
 mod sasl;
 mod security;
+#[cfg(feature = "share")]
+mod share_fetch;
 mod transport;
 mod versions;
 

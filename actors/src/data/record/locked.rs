@@ -66,6 +66,15 @@ impl Lock {
 /// A record that a call has emitted. Only the writer knows its type.
 pub(crate) type Staged = Box<dyn Any + Send>;
 
+/// Where the bytes of locked records are.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum Memory {
+    #[default]
+    Copied,
+    /// In their response, which each record keeps alive.
+    InPlace,
+}
+
 /// One attempt at each of some records of a lock.
 pub(crate) struct Locked {
     pub(crate) lock: Arc<Lock>,
@@ -79,11 +88,18 @@ struct Calls {
 }
 
 impl Locked {
-    /// Copies the bytes of records within one [`SPAN`], and makes the records refer to the copy. A broker sends a whole batch
-    /// for a single acquired record, and a long call must not keep that.
-    pub(crate) fn copy(batch: &RecordBatch, records: &mut [RawRecord], lock: &Arc<Lock>) -> Arc<SharedBatch> {
-        let mut batch = batch.clone();
-        batch.payload = Bytes::copy_from_slice(RawRecord::cut_all(records, &batch.payload));
+    /// Returns the part of `batch` that has `records`, and makes them refer to it. They must lie within one [`SPAN`].
+    pub(crate) fn batch(
+        batch: &RecordBatch,
+        records: &mut [RawRecord],
+        lock: &Arc<Lock>,
+        memory: Memory,
+    ) -> Arc<SharedBatch> {
+        let (bytes, mut batch) = (RawRecord::cut_all(records, &batch.payload), batch.clone());
+        batch.payload = match memory {
+            Memory::Copied => Bytes::copy_from_slice(bytes),
+            Memory::InPlace => batch.payload.slice_ref(bytes),
+        };
         let calls = Mutex::new(Calls { has_ended: [false; SPAN], staged: Vec::new() });
         Arc::new(SharedBatch {
             batch,
@@ -120,6 +136,6 @@ impl<T> Record<T> {
     /// A copy of a locked record for its next attempt.
     pub(crate) fn for_next_attempt(&self, lock: &Arc<Lock>) -> Record {
         let mut raw = [self.raw];
-        Record::new(Locked::copy(&self.batch.batch, &mut raw, lock), raw[0])
+        Record::new(Locked::batch(&self.batch.batch, &mut raw, lock, Memory::Copied), raw[0])
     }
 }

@@ -280,7 +280,7 @@ impl Builder {
     /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
     /// or if the broker or the group refuses a setting.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
-        self.begin().await?.joined().await
+        Box::pin(self.begin()).await?.joined().await
     }
 
     /// Starts the member like [`start`](Self::start), but returns its handle without waiting for any server. Until it
@@ -292,7 +292,7 @@ impl Builder {
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is unusable.
     pub async fn spawn(self) -> Result<ConsumerHandle, StartError> {
-        Ok(self.begin().await?.hand_over())
+        Ok(Box::pin(self.begin()).await?.hand_over())
     }
 
     async fn begin(mut self) -> Result<StartGuard, StartError> {

@@ -19,7 +19,7 @@ use crate::actors::stream_queue::{Advice, PARTITION_STOPPED};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
 use crate::base::supervise::Inbox;
-use crate::data::record::locked::{Finished, Lock};
+use crate::data::record::locked::{Finished, Lock, Memory};
 use crate::data::record::{ConsumeError, ReadOptions, why_unreadable};
 
 /// The locks of one fetcher. Dropping them closes their gates.
@@ -112,7 +112,12 @@ impl Holdings {
     }
 
     /// Takes the locks that a response grants in one partition, and returns their records.
-    pub(super) fn acquire(&mut self, partition: &TopicPartition, mut response: SharePartition) -> Vec<Run> {
+    pub(super) fn acquire(
+        &mut self,
+        partition: &TopicPartition,
+        mut response: SharePartition,
+        memory: Memory,
+    ) -> Vec<Run> {
         response.acquired.retain(|(offsets, _)| !offsets.is_empty());
         response.acquired.shared_sort_by_key(|(offsets, _)| offsets.start);
         let mut acquired = Vec::new();
@@ -126,7 +131,7 @@ impl Holdings {
             self.gates.insert(id, Arc::clone(&lock));
             acquired.push((offsets, lock));
         }
-        let unpacked = unpack(&response.records, acquired, self.options, &mut self.decompressor);
+        let unpacked = unpack(&response.records, acquired, memory, self.options, &mut self.decompressor);
         for run in &unpacked.runs {
             let first = run.records[0].offset;
             self.count_acquired(&run.lock, first..first + run.records.len() as i64);

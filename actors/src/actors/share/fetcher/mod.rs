@@ -8,6 +8,8 @@
 //! # Rules
 //! * One request is in flight. A renewal goes first, and acknowledgements go with a fetch if one is due.
 //! * A fetch adds each partition that it names to the session, so it carries acknowledgements only for wanted partitions.
+//! * A broker begins a fetch at the partition whose place is the epoch modulo their number. If the step between two fetches
+//!   shared a factor with that number, a backlog could starve some partitions, so a further request then adds an epoch.
 //! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled or replaced,
 //!   and logs in again in place.
 
@@ -19,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use bytes::BytesMut;
 use kafka_troupe_proto::kafka::share_fetch::{
     Acknowledgements, PartitionId, Refusal, ShareAcknowledgeRequest, ShareFetchRequest, ShareResponse,
     ShareSession,
@@ -36,7 +39,7 @@ use crate::base::retry::backoff;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{Acl, BrokerAddress};
-use crate::data::record::locked::Finished;
+use crate::data::record::locked::{Finished, Memory};
 use holdings::Holdings;
 
 /// How often an idle fetcher checks its connection, its renewals and its backoffs.
@@ -48,6 +51,8 @@ const LINGER: Duration = Duration::from_millis(20);
 const MANY: usize = 2_000;
 /// What a fetch allows each partition beyond twice the last response.
 const SPARE_BYTES: usize = 32 << 10;
+/// The time without records after which a session frees its buffer.
+const IDLE: Duration = Duration::from_secs(1);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Replaces the fetcher's partitions. Locks in other partitions are kept until their records are finished.
@@ -66,7 +71,10 @@ pub(crate) struct Close;
 
 struct Link {
     connection: BrokerConnection,
+    buffer: BytesMut,
     session: ShareSession,
+    /// The epoch of the last fetch.
+    fetch_epoch: i32,
     /// The partitions of the session.
     partitions: BTreeMap<PartitionId, TopicPartition>,
 }
@@ -135,6 +143,9 @@ impl ShareFetcher {
         let Some(mut link) = self.link.take() else { return self.connect(ctx) };
         let now = now();
         self.locks.step(|locks, changes| locks.expire(now, changes));
+        if now > self.acquired_at + IDLE {
+            link.buffer = BytesMut::new();
+        }
         if self.closing.is_some() {
             self.locks.machine.release_all();
         }
@@ -148,7 +159,7 @@ impl ShareFetcher {
         self.is_busy = true;
         let exchange = async move {
             let response = match &request {
-                Request::Fetch(it) => link.connection.call(it).await,
+                Request::Fetch(it) => link.connection.share_fetch(it, &mut link.buffer).await,
                 Request::Acknowledge(it) | Request::Renew(it) => {
                     link.connection.call(it).await.map(|it| it.0)
                 }
@@ -184,7 +195,8 @@ impl ShareFetcher {
             let session = ShareSession { group, member, epoch: ShareSession::OPEN };
             match opened {
                 Ok(connection) => {
-                    this.link = Some(Box::new(Link { connection, session, partitions: BTreeMap::new() }));
+                    let (buffer, fetch_epoch, partitions) = Default::default();
+                    this.link = Some(Box::new(Link { connection, buffer, session, fetch_epoch, partitions }));
                     // handlers without room send no fetch that could end the problem
                     this.member.note(Subject::Connection(this.id), None);
                 }
@@ -196,6 +208,7 @@ impl ShareFetcher {
     }
 
     fn next_request(&mut self, link: &mut Link, now: Duration, ctx: &mut Context<Self>) -> Option<Request> {
+        let step = link.session.epoch.abs_diff(link.fetch_epoch) as usize;
         let mut request =
             |partitions| ShareAcknowledgeRequest { session: link.session.advance(), partitions };
         if let Some(renewals) = self.locks.machine.renew(now) {
@@ -215,8 +228,12 @@ impl ShareFetcher {
         let is_throttled = now < self.throttle.next_fetch() || !link.connection.deaf_for().is_zero();
         let wanted = if is_throttled { BTreeSet::new() } else { self.wanted(now) };
         let has_strays = self.locks.machine.has_acknowledgements(now, |it| !wanted.contains(it));
+        let is_unfair =
+            (2..=step.min(wanted.len())).any(|it| step.is_multiple_of(it) && wanted.len().is_multiple_of(it));
         if wanted.is_empty() {
             self.member.backlog.withdraw(self.id);
+        } else if is_unfair {
+            return Some(Request::Acknowledge(request(self.locks.machine.acknowledge(now, |_| true))));
         } else if !has_strays && let Some(portion) = self.member.backlog.reserve(self.id) {
             return Some(Request::Fetch(self.fetch(link, &wanted, portion, now)));
         }
@@ -250,7 +267,7 @@ impl ShareFetcher {
         wanted.iter().for_each(|id| _ = partitions.entry(*id).or_default());
         let forgotten = link.partitions.keys().filter(|id| !wanted.contains(id)).copied().collect();
         link.partitions = wanted.iter().map(|id| (*id, self.assigned.partitions[id].clone())).collect();
-        self.finished_at = None;
+        (self.finished_at, link.fetch_epoch) = (None, link.session.epoch);
         let config = &self.member.parts.config;
         // a broker reads the header of each batch within this size, however few records it then locks
         let useful =
@@ -319,6 +336,9 @@ impl ShareFetcher {
                            withheld; the member slows down; raise this client's consumer_byte_rate or request_percentage";
             log_failure!(self.member.log, warn, message, "", broker = self.id, response.throttle_ms);
         }
+        // an exact fetch can bring a whole batch for one record, and each call in flight could keep a response of its own
+        let memory =
+            if request.is_exact || self.member.window > 1 { Memory::Copied } else { Memory::InPlace };
         let mut runs = Vec::new();
         for partition in response.partitions {
             let Some(key) = link.partitions.get(&partition.id) else { continue };
@@ -330,7 +350,7 @@ impl ShareFetcher {
                     self.explain(refusal, &key.topic),
                 );
             }
-            runs.extend(self.locks.acquire(key, partition));
+            runs.extend(self.locks.acquire(key, partition, memory));
         }
         for (id, key) in &link.partitions {
             // a response omits the partitions that have nothing to report

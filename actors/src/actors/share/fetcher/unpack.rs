@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::records::{
 };
 
 use crate::actors::share::backlog::Run;
-use crate::data::record::locked::{Lock, Locked, SPAN};
+use crate::data::record::locked::{Lock, Locked, Memory, SPAN};
 
 /// The keys and values after which a run ends. A call keeps the memory of its whole run.
 const RUN_BYTES: u64 = 64 << 10;
@@ -32,6 +32,7 @@ pub(super) struct Unpacked {
     pub(super) absent: Vec<(Arc<Lock>, Range<i64>, Absence)>,
     /// The offsets that are not accounted for yet, the last first.
     open: Vec<(Range<i64>, Arc<Lock>)>,
+    memory: Memory,
     run: Vec<RawRecord>,
     run_bytes: u64,
 }
@@ -40,11 +41,12 @@ pub(super) struct Unpacked {
 pub(super) fn unpack(
     records: &Bytes,
     mut acquired: Vec<(Range<i64>, Arc<Lock>)>,
+    memory: Memory,
     options: DecodeOptions,
     decompressor: &mut Decompressor,
 ) -> Unpacked {
     acquired.reverse();
-    let mut unpacked = Unpacked { open: acquired, ..Unpacked::default() };
+    let mut unpacked = Unpacked { open: acquired, memory, ..Unpacked::default() };
     while let Some(from) = unpacked.next() {
         let mut batches = RecordBatches::new(records.clone(), from, options);
         match unpacked.read(&mut batches, decompressor) {
@@ -108,7 +110,7 @@ impl Unpacked {
 
     fn end_run(&mut self, batch: &RecordBatch) {
         if let Some((_, lock)) = self.open.last().filter(|_| !self.run.is_empty()) {
-            let batch = Locked::copy(batch, &mut self.run, lock);
+            let batch = Locked::batch(batch, &mut self.run, lock, self.memory);
             self.runs.push(Run { lock: Arc::clone(lock), batch, records: self.run.clone().into() });
             self.run.clear();
             self.run_bytes = 0;
@@ -160,6 +162,7 @@ mod tests {
         let found = unpack(
             &batches.concat().into(),
             acquired,
+            Memory::Copied,
             DecodeOptions::default(),
             &mut Decompressor::default(),
         );

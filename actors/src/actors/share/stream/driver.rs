@@ -81,7 +81,7 @@ impl Desk {
         Some(None)
     }
 
-    #[inline]
+    #[inline(always)]
     fn answered(&mut self, job: Job, result: HandlerResult) {
         let output = job.locked().end_call(job.record.offset());
         match result {
@@ -150,7 +150,7 @@ where
         if let Some(Poll::Ready((job, Outcome::Answer(result)))) = polled {
             self.desk.answered(job, result);
         }
-        let free = self.desk.life.stream.window - self.pending.calls();
+        let free = self.desk.life.stream.member.window - self.pending.calls();
         let is_overdue = has_polled && self.pending.timer.now() >= self.desk.turn_ends;
         if free == 0 || is_overdue || ctx.waiting() {
             return has_polled;

@@ -79,8 +79,6 @@ pub(crate) struct Stream {
     pub(crate) member: Arc<Member>,
     pub(crate) handling: Arc<Handling>,
     pub(crate) launch: Launch,
-    /// The most calls at once.
-    pub(crate) window: usize,
     pub(crate) letters: DeadLetters,
     pub(crate) report: StreamReport,
     pub(crate) calls: Calls,

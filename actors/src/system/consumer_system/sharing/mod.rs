@@ -68,7 +68,6 @@ impl Share {
                     ..handling.clone()
                 }),
                 launch: launch.clone(),
-                window,
                 letters: DeadLetters::of_member(
                     &parts.writing.output,
                     false,
