@@ -45,6 +45,7 @@ mod scale;
 mod seeking;
 mod settling;
 mod several_topics;
+mod share;
 mod shutdown;
 mod spans;
 mod starting;

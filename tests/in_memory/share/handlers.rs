@@ -1,0 +1,131 @@
+//! The handlers of consumer groups, unchanged.
+
+use kafka_troupe::actors::decoder::NotReady;
+use kafka_troupe::proto::NewRecord;
+
+use super::*;
+
+fn judge(record: &Record) -> HandlerResult {
+    assert_eq!(record.delivery_count(), Some(1));
+    if record.text() == "bad" { Err("bad".into()) } else { Ok(()) }
+}
+
+#[test]
+fn each_kind_of_handler_accepts_retries_and_dead_letters_within_one_delivery() {
+    let ways: [fn(Subscription) -> Subscribed; 7] = [
+        |it| it.handle_async(async |record| judge(&record)),
+        |it| it.streams(2).in_flight(InFlight::window(4)).handle_async(async |record| judge(&record)),
+        |it| it.handle(sync(|record, _| judge(&record))),
+        |it| it.handle(Script::on("bad", Action::Fail).factory()),
+        |it| it.attach_to(Script::on("bad", Action::Fail).start()),
+        |it| it.send_to(Script::on("bad", Action::Fail).start().recipient()),
+        |it| {
+            let (subscribed, replies) = it.pull_with_replies();
+            actix::spawn(replies.for_each(async |(record, reply)| reply.send(judge(&record))));
+            subscribed
+        },
+    ];
+    for (number, way) in ways.into_iter().enumerate() {
+        run(async |cluster| {
+            produce_batch(cluster, &["a", "bad", "c"]);
+            let handle = start(cluster, &[], way(topic().on_failure(to_dead(7)))).await;
+            assert_eq!(settled(cluster).await, vec![(Accepted, 1); 3], "way {number}");
+            assert_eq!(letters(cluster), [1], "way {number}");
+            let status = handle.status().await.unwrap();
+            assert_eq!(
+                (status.records, status.handlers.iter().map(|it| it.retries).sum()),
+                (3, 7_u64),
+                "way {number}"
+            );
+            assert_eq!(handle.health().await, Health::Healthy, "way {number}");
+            assert_eq!(handle.shutdown().await.cut_off, [""; 0], "way {number}");
+            assert_eq!(group(cluster).members(), [""; 0], "way {number}");
+        });
+    }
+}
+
+#[test]
+fn a_timeout_or_a_panic_fails_only_its_own_record() {
+    for (number, action) in [Action::Block, Action::Panic, Action::PanicInFuture].into_iter().enumerate() {
+        run(async |cluster| {
+            let script = Script::always(Action::Sleep(secs(3)));
+            script.set("bad", action);
+            produce_batch(cluster, &["a", "bad", "c"]);
+            start(cluster, &[], window(3).timeout(secs(40)).on_failure(to_dead(2)).handle(script.factory()))
+                .await;
+            assert_eq!(
+                (settled(cluster).await, letters(cluster)),
+                (vec![(Accepted, 1); 3], vec![1]),
+                "{number}"
+            );
+            assert_eq!(script.seen.all().iter().filter(|it| *it == "bad").count(), 3, "{number}");
+        });
+    }
+}
+
+#[test]
+fn a_decoder_can_wait_for_longer_than_a_lock_and_an_undecodable_record_is_rejected() {
+    run(async |cluster| {
+        let ready = Instant::now() + secs(100);
+        let decoder = move |record: &Record| -> anyhow::Result<u8> {
+            if Instant::now() < ready {
+                Err(NotReady::until("no schema", async move {
+                    tokio::time::sleep_until(ready).await;
+                    Ok(())
+                }))?;
+            }
+            Ok(record.text().parse()?)
+        };
+        produce_batch(cluster, &["1", "x", "3"]);
+        let subscription = topic().decoder(decoder).on_failure(retry(3).undecodable(Then::Skip));
+        let handle = start(cluster, &[], subscription.handle_async(async |_| anyhow::Ok(()))).await;
+        assert_mentions(&faults(&handle).await, &["has waited at offset 0", "no schema"]);
+        assert_eq!(settled(cluster).await, [(Accepted, 1), (Rejected, 1), (Accepted, 1)]);
+        assert_eq!(skipped(&handle).await, (1, 1, 1));
+    });
+}
+
+#[test]
+fn a_transaction_marker_is_a_gap() {
+    run(async |cluster| {
+        cluster
+            .brokers()
+            .append_in_transaction(&orders(0), &NewRecord { value: Some(b"a"), ..NewRecord::default() });
+        cluster.brokers().append_marker(&orders(0), true);
+        produce(cluster, &["b"]);
+        let (seen, make) = recording();
+        let handle = start(cluster, &[], window(3).handle(make)).await;
+        assert_eq!(settled(cluster).await, [(Accepted, 1), (Gap, 1), (Accepted, 1)]);
+        assert_eq!(seen.settled().await, ["a", "b"]);
+        let figures = figures(&handle).await;
+        assert_eq!((figures.acquired, figures.accepted, figures.locked), (2, 2, 0));
+    });
+}
+
+#[test]
+fn a_handler_that_cannot_start_takes_no_record() {
+    run(async |cluster| {
+        produce(cluster, &["a"]);
+        let handle = start(cluster, &[], topic().handle(|| -> Script { panic!("no database") })).await;
+        assert_mentions(&faults(&handle).await, &["has failed to start", "no database"]);
+        assert_eq!(figures(&handle).await.acquired, 0);
+    });
+}
+
+#[test]
+fn added_partitions_and_a_recreated_topic_are_read() {
+    run(async |cluster| {
+        let (seen, make) = recording();
+        let handle = start(cluster, &[], topic().handle(make)).await;
+        recovers(&handle).await;
+        cluster.create_topic("orders", 2);
+        produce_to(cluster, 1, &["added"]);
+        assert_eq!(seen.next().await, "added");
+        cluster.delete_topic("orders");
+        assert_mentions(&faults(&handle).await, &["a subscribed topic does not exist"]);
+        cluster.create_topic("orders", 1);
+        produce(cluster, &["new"]);
+        assert_eq!(seen.next().await, "new");
+        recovers(&handle).await;
+    });
+}

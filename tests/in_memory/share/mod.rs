@@ -1,0 +1,73 @@
+//! Members of share groups. Unless a test says otherwise, locks last 30 s, and a record has five deliveries.
+
+mod failures;
+mod handlers;
+mod locks;
+mod pace;
+mod starting;
+mod writes;
+
+use kafka_troupe::SharePartitionStatus;
+use kafka_troupe::testkit::ShareState::{self, Accepted, Available, Dropped, Gap, Rejected};
+
+use crate::*;
+
+const DEAD: &str = "dead";
+const OUT: &str = "invoices";
+
+/// Runs a test with two brokers, and one partition of each topic.
+fn run(test: impl AsyncFnOnce(&TestCluster)) {
+    let cluster = || TestCluster::without_zookeeper(2).topic(DEAD, 1).topic(OUT, 1);
+    run_on(|| cluster().property("troupe.coordination", "share").property(LONG_POLL.0, LONG_POLL.1), test);
+}
+
+/// The state and the delivery count of each offset of the first partition.
+fn records(cluster: &TestCluster) -> Vec<(ShareState, i16)> {
+    group(cluster).share_records("orders", 0).into_iter().map(|it| (it.state, it.delivery_count)).collect()
+}
+
+/// Waits until the group has no lag, and returns its [`records`].
+async fn settled(cluster: &TestCluster) -> Vec<(ShareState, i16)> {
+    group(cluster).until_handled("orders").await;
+    records(cluster)
+}
+
+fn locked(cluster: &TestCluster) -> usize {
+    records(cluster).iter().filter(|(state, _)| matches!(state, ShareState::Acquired(_))).count()
+}
+
+async fn figures(handle: &ConsumerHandle) -> SharePartitionStatus {
+    handle.status().await.unwrap().share.unwrap().partitions[&orders(0)].clone()
+}
+
+/// Waits until the member is failing, and returns why.
+async fn faults(handle: &ConsumerHandle) -> String {
+    for _ in 0..120 {
+        if let Health::Failing { why } = handle.health().await {
+            return why.join("; ");
+        }
+        sleep(secs(1)).await;
+    }
+    panic!("the member is not failing");
+}
+
+async fn recovers(handle: &ConsumerHandle) {
+    until_async("the member is healthy", async || handle.health().await == Health::Healthy).await;
+}
+
+fn window(size: usize) -> Subscription {
+    topic().in_flight(InFlight::window(size))
+}
+
+fn to_dead(times: u32) -> FailurePolicy {
+    retry(times).then(Then::DeadLetter(DEAD.into()))
+}
+
+/// The offsets of the records that have dead letters.
+fn letters(cluster: &TestCluster) -> Vec<i64> {
+    cluster.records(DEAD).iter().map(|it| it.dead_letter().unwrap().offset).collect()
+}
+
+fn warnings(log: &Log) -> String {
+    log.warnings().join("\n")
+}

@@ -1,0 +1,185 @@
+//! What a member refuses, and the remedies that it names.
+
+use kafka_troupe::actors::testkit::{ShareSupport, TopicAccess};
+use kafka_troupe::{CatchUpError, ConsumerConfig, Flush, Gather, SeekError};
+
+use super::*;
+
+fn plain(builder: Builder) -> Builder {
+    builder.handle("orders", 1, Script::default().factory())
+}
+
+async fn refusal(builder: Builder) -> String {
+    builder.start().await.unwrap_err().to_string()
+}
+
+/// Applies the settings of the `kafka-configs.sh` command in a message.
+fn follow(cluster: &TestCluster, message: &str) {
+    let settings = message.split_once("--add-config ").expect(message).1.split_whitespace().next().unwrap();
+    cluster
+        .brokers()
+        .set_group_config("g", &Vec::from_iter(settings.split(',').map(|it| it.split_once('=').unwrap())));
+}
+
+struct Stateful;
+
+impl Actor for Stateful {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Stateful {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Record, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
+    }
+}
+
+impl Handler<Flush> for Stateful {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
+    }
+}
+
+#[test]
+fn what_needs_order_or_offsets_fails_at_the_start_with_the_reason() {
+    run(async |cluster| {
+        let (new, make) = (|| builder(cluster, "a", &[]), || Script::default().factory());
+        let with = |subscribed| new().subscription(subscribed);
+        for (builder, reason) in [
+            (with(topic().in_flight(InFlight::by_key(2)).handle(make())), "by_key needs order"),
+            (with(topic().handle_partitions(async |_| anyhow::Ok(Stateful))), "needs all its records"),
+            (with(topic().handle_batches_async(2, async |_| anyhow::Ok(()))), "batches keep the order"),
+            (
+                with(topic().handle_gathered_async(Gather::records(2), async |_| anyhow::Ok(()))),
+                "batches keep the order",
+            ),
+            (
+                with(topic().on_failure(retry(0).retry_topics([("r", secs(1))])).handle(make())),
+                "remove retry_topics",
+            ),
+            (with(topic().pull()), "use pull_with_replies"),
+            (new().handle_matching(TopicFilter::white_list("o.*").unwrap(), 1, make()), "only by name"),
+            (plain(new()).co_partitioned(["orders", OUT]), "remove co_partitioned"),
+            (plain(new()).rebalance_listener(listener(async |_| {})), "owns no partitions"),
+            (plain(new()).commit_after(5), "no offsets to commit"),
+            (plain(builder(cluster, "a", &[("enable.auto.commit", "false")])), "no offsets to commit"),
+        ] {
+            assert_mentions(&refusal(builder).await, &[reason, "share group", "troupe.coordination=kafka"]);
+        }
+        let errors = cluster.config("g").exactly_once(true).build().unwrap_err();
+        assert_mentions(&errors.to_string(), &["troupe.exactly.once", "a share group has none"]);
+    });
+}
+
+#[test]
+fn calls_that_need_a_position_say_so() {
+    run(async |cluster| {
+        let (seen, sink) = Recorder::pair();
+        produce(cluster, &["a"]);
+        let keep = sync(move |record: Record, _| {
+            sink.push(record);
+            Ok(())
+        });
+        let handle = start(cluster, &[], topic().handle(keep)).await;
+        assert!(matches!(
+            handle.offsets().commit_record(&seen.next().await).await,
+            Err(CommitError::ShareGroup)
+        ));
+        assert!(matches!(handle.commit().await, Err(CommitError::ShareGroup)));
+        assert!(matches!(handle.seek("orders", 0, 0).await, Err(SeekError::ShareGroup(_))));
+        assert_eq!(handle.caught_up().await, Err(CatchUpError::ShareGroup));
+        assert_eq!(handle.run_to_end().await, Err(CatchUpError::ShareGroup));
+        recovers(&handle).await;
+    });
+}
+
+#[test]
+fn brokers_that_cannot_serve_the_group_are_named_with_the_fix() {
+    for remedy in [
+        "Kafka 4.2 or later",
+        "share.version=1",
+        "replication.factor=2",
+        "grant Read on topic orders",
+        "broker-0",
+    ] {
+        run(async |cluster| {
+            let brokers = cluster.brokers();
+            match remedy {
+                "Kafka 4.2 or later" => {
+                    (0..2).for_each(|id| brokers.set_generation(id, Generation::Kafka4_1));
+                }
+                "share.version=1" => brokers.set_share_support(ShareSupport::Off),
+                "replication.factor=2" => brokers.set_share_support(ShareSupport::NoStateTopic),
+                "broker-0" => (0..2).for_each(|id| brokers.stop(id)),
+                _ => brokers.set_topic_access("orders", TopicAccess::Nothing),
+            }
+            assert_mentions(&refusal(plain(builder(cluster, "a", &[]))).await, &[remedy]);
+        });
+    }
+}
+
+#[test]
+fn a_spawned_member_reports_a_missing_state_topic_without_the_acl_to_read_settings_and_recovers() {
+    run(async |cluster| {
+        cluster.brokers().set_share_support(ShareSupport::NoStateTopic);
+        // the resource type follows the length of the array
+        let is_of_broker = |body: &[u8]| body.get(4) == Some(&4);
+        cluster.brokers().set_script(move |it| {
+            if it.api == ApiKey::DescribeConfigs.code() && is_of_broker(&it.body) {
+                Fate::Close
+            } else {
+                Fate::Respond
+            }
+        });
+        produce(cluster, &["a"]);
+        let handle = plain(builder(cluster, "a", &[])).spawn().await.unwrap();
+        assert_mentions(
+            &faults(&handle).await,
+            &["has no partitions", "share.coordinator.state.topic.replication.factor=2"],
+        );
+        cluster.brokers().set_share_support(ShareSupport::On);
+        assert_eq!(settled(cluster).await, [(Accepted, 1)]);
+        recovers(&handle).await;
+    });
+}
+
+#[test]
+fn a_setting_of_the_group_that_contradicts_the_member_fails_the_start_or_the_health() {
+    for setting in [
+        ("share.auto.offset.reset", "latest"),
+        ("share.isolation.level", "read_uncommitted"),
+        ("share.renew.acknowledge.enable", "false"),
+    ] {
+        run(async |cluster| {
+            let member = || plain(builder(cluster, "a", &[("isolation.level", "read_committed")]));
+            produce(cluster, &["a"]);
+            cluster.brokers().set_group_config("g", &[setting]);
+            follow(cluster, &refusal(member()).await);
+            let handle = member().start().await.unwrap();
+            assert_eq!(settled(cluster).await, [(Accepted, 1)], "{setting:?}");
+            cluster.brokers().set_group_config("g", &[setting]);
+            follow(cluster, &faults(&handle).await);
+            recovers(&handle).await;
+        });
+    }
+}
+
+#[test]
+fn the_start_warns_of_each_default_that_loses_records_until_its_advice_is_followed() {
+    run(async |cluster| {
+        cluster.create_topic("dlq.share", 1);
+        for expected in [2, 0] {
+            let (log, _guard) = Log::begin();
+            let config = ConsumerConfig::builder()
+                .properties("bootstrap.servers=k:1\ngroup.id=g\ntroupe.coordination=share");
+            let handle = plain(cluster.builder(config.build().unwrap())).start().await.unwrap();
+            sleep(secs(70)).await;
+            handle.shutdown().await;
+            assert_eq!(log.warnings().len(), expected, "{}", warnings(&log));
+            log.warnings().iter().for_each(|warning| follow(cluster, warning));
+        }
+    });
+}
