@@ -15,10 +15,15 @@ pub fn cluster() -> &'static Cluster {
 pub fn run_script(cluster: &Cluster, line: &str) {
     let words = Vec::from_iter(line.split_whitespace());
     let class = match words[0] {
-        "kafka-configs.sh" => "org.apache.kafka.tools.ConfigCommand",
-        "kafka-topics.sh" => "org.apache.kafka.tools.TopicCommand",
-        "kafka-features.sh" => "org.apache.kafka.tools.FeatureCommand",
+        "kafka-configs.sh" => "ConfigCommand",
+        "kafka-topics.sh" => "TopicCommand",
+        "kafka-features.sh" => "FeatureCommand",
         script => panic!("{script} is unknown"),
     };
-    crate::tools::support::old_tool(cluster, class, &words[1..]).printed();
+    run_class(cluster, class, &words[1..]);
+}
+
+fn run_class(cluster: &Cluster, class: &str, arguments: &[&str]) {
+    let mut tool = cluster.java(V4_4_0, &format!("org.apache.kafka.tools.{class}"), arguments).unwrap();
+    assert!(tool.wait().unwrap().success(), "{}", std::fs::read_to_string(tool.log()).unwrap());
 }

@@ -231,8 +231,7 @@ impl<'a> Stage<'a> {
 fn run_tool(cluster: &Cluster, class: &str, arguments: &[&str]) {
     let servers = cluster.bootstrap();
     let arguments = [&["--bootstrap-server", &servers], arguments].concat();
-    let mut tool = cluster.java(V4_4_0, &format!("org.apache.kafka.tools.{class}"), &arguments).unwrap();
-    assert!(tool.wait().unwrap().success(), "{}", std::fs::read_to_string(tool.log()).unwrap());
+    super::run_class(cluster, class, &arguments);
 }
 
 /// A share session. Dropping it closes its connection.
