@@ -43,6 +43,8 @@ pub(super) struct Shares {
     pub(super) support: ShareSupport,
     /// The settings that a test has made, by group.
     configs: BTreeMap<Arc<str>, settings::Configs>,
+    /// The same settings, parsed.
+    settings: BTreeMap<Arc<str>, Arc<Settings>>,
     partitions: BTreeMap<(Arc<str>, PartitionId), SharePartition>,
     sessions: BTreeMap<sessions::Key, sessions::Session>,
     write_error: Option<Error>,
@@ -127,6 +129,6 @@ impl State {
         let (name, _) =
             self.topic_ids.iter().find(|(_, id)| u128::from(**id) == topic).ok_or(Error::UnknownTopicId)?;
         let partition = self.topics[name].get(number as usize).ok_or(Error::UnknownTopicOrPartition)?;
-        Ok((TopicPartition::new(&**name, number), partition))
+        Ok((TopicPartition::new(Arc::clone(name), number), partition))
     }
 }

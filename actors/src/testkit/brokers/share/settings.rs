@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use kafka_troupe_proto::config::{ConsumerConfig, OffsetReset};
@@ -58,10 +59,7 @@ impl MemoryBrokers {
             assert!(known.contains(&key), "a share group has no setting {key}: use one of {known:?}");
             configs.insert(key.to_owned(), value.to_owned());
         }
-        if let Err((key, value)) = Settings::parse(values(Some(&configs))) {
-            panic!("{value:?} is not a valid value of {key}");
-        }
-        shares.configs.insert(group.into(), configs);
+        shares.configure(group, configs);
     }
 
     /// Gives a member's group the start and the isolation level of its configuration, unless the group has its own.
@@ -73,9 +71,10 @@ impl MemoryBrokers {
             _ => "latest".to_owned(),
         };
         let shares = &mut self.state().shares;
-        let configs = shares.configs.entry(member.group_id.as_str().into()).or_default();
+        let mut configs = shares.configs.get(member.group_id.as_str()).cloned().unwrap_or_default();
         configs.entry(RESET.to_owned()).or_insert(reset);
         configs.entry(ISOLATION.to_owned()).or_insert(member.isolation_level.to_string());
+        shares.configure(&member.group_id, configs);
     }
 }
 
@@ -128,8 +127,18 @@ impl Settings {
 }
 
 impl Shares {
-    pub(in super::super) fn settings(&self, group: &str) -> Settings {
-        Settings::parse(values(self.configs.get(group))).expect("only valid settings are stored")
+    pub(in super::super) fn settings(&self, group: &str) -> Arc<Settings> {
+        let defaults = || Arc::new(Settings::parse(values(None)).expect("the defaults are valid"));
+        self.settings.get(group).cloned().unwrap_or_else(defaults)
+    }
+
+    #[track_caller]
+    fn configure(&mut self, group: &str, configs: Configs) {
+        match Settings::parse(values(Some(&configs))) {
+            Ok(settings) => self.settings.insert(group.into(), Arc::new(settings)),
+            Err((key, value)) => panic!("{value:?} is not a valid value of {key}"),
+        };
+        self.configs.insert(group.into(), configs);
     }
 }
 
