@@ -5,6 +5,7 @@
 //! Adding [`SERVICE_SEEDS`] selects error marks, timeouts, actors per partition and gathered batches.
 //! Adding [`PIPELINE_SEEDS`] instead makes those handlers emit their results.
 //! The seeds from [`COMBINATION_SEEDS`] on combine all features of an application, in the module `combinations`.
+//! Those from [`SHARE_SEEDS`] on run a share group, in the module `sharing`.
 //!
 //! | Purpose | Modules |
 //! |---|---|
@@ -31,6 +32,7 @@ mod plan;
 mod progress;
 mod run;
 mod service;
+mod sharing;
 mod sink;
 mod skips;
 mod stateful;
@@ -47,3 +49,4 @@ pub use coordination::BROKER_SEEDS;
 pub use history::Counts;
 pub use run::{Report, replay, run};
 pub use service::{PIPELINE_SEEDS, SERVICE_SEEDS};
+pub use sharing::SHARE_SEEDS;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use troupe_simulation::{
-    BROKER_SEEDS, COMBINATION_SEEDS, Choice, choices_of, fresh_seed, replay, run, unmet_pairs,
+    BROKER_SEEDS, COMBINATION_SEEDS, Choice, SHARE_SEEDS, choices_of, fresh_seed, replay, run, unmet_pairs,
 };
 
 /// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
@@ -16,7 +16,8 @@ struct Args {
     seeds: u64,
     /// The first seed. Small seeds use ZooKeeper. Add 10000000000 for broker coordination, 20000000000 for changes
     /// to topics and their owners, and 40000000000 for the handlers of services or 80000000000 for pipelines. Seeds from
-    /// 120000000000 on combine features. By default, seeds are derived from the current time and rotate through all ranges.
+    /// 120000000000 on combine features, and those from 130000000000 on run share groups.
+    /// By default, seeds are derived from the current time and rotate through all ranges.
     #[arg(long)]
     from: Option<u64>,
     /// Run only fresh seeds that combine features.
@@ -25,6 +26,9 @@ struct Args {
     /// Of those seeds, run only the combinations with this choice.
     #[arg(long, value_name = "CHOICE", hide_possible_values = true)]
     with: Option<Choice>,
+    /// Run only fresh seeds of share groups.
+    #[arg(long, conflicts_with_all = ["from", "combinations", "with"])]
+    share: bool,
     /// Print the event log of every run.
     #[arg(long)]
     trace: bool,
@@ -41,7 +45,8 @@ fn main() -> ExitCode {
         let seed = match args.from {
             Some(_) => seed,
             None if args.combinations => COMBINATION_SEEDS + seed,
-            None => seed + seed % 13 * BROKER_SEEDS,
+            None if args.share => SHARE_SEEDS + seed,
+            None => seed + seed % 14 * BROKER_SEEDS,
         };
         if args.with.is_some_and(|choice| !choices_of(seed).contains(&choice)) {
             continue;
@@ -64,7 +69,10 @@ fn main() -> ExitCode {
         println!("no seed was run; raise --seeds");
         return ExitCode::FAILURE;
     }
-    if args.seeds > 1 && args.with.is_none() && (args.combinations || from >= COMBINATION_SEEDS) {
+    if args.seeds > 1
+        && args.with.is_none()
+        && (args.combinations || (COMBINATION_SEEDS..SHARE_SEEDS).contains(&from))
+    {
         let unmet = unmet_pairs(&met);
         println!("{} supported pairs of choices never met: {unmet:?}", unmet.len());
     }

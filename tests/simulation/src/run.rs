@@ -11,12 +11,13 @@ use futures_util::future::join;
 use kafka_troupe_actors::testkit::clock::on_paused_clock;
 use tokio::time::{Instant, sleep};
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::layer::{Identity, SubscriberExt as _};
 use tracing_subscriber::{Layer, Registry};
 
 use crate::combinations::{COMBINATION_SEEDS, Choice, Reports, Scene};
 use crate::history::Counts;
 use crate::service::Kind;
+use crate::sharing::{self, SHARE_SEEDS};
 use crate::skips::Warnings;
 use crate::storage;
 use crate::trace::Trace;
@@ -103,7 +104,11 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
         let trace = Trace::new(traced);
         let began = Instant::now();
         let lines = traced.then(|| trace.clone());
-        let (wrong, violation, counts, met) = if seed >= COMBINATION_SEEDS {
+        let (wrong, violation, counts, met) = if seed >= SHARE_SEEDS {
+            let scene = sharing::Scene::new(seed, trace.clone());
+            let _log = read_logs(Identity::new(), LevelFilter::WARN, lines);
+            (scene.run().await.err(), None, scene.journal().counts.clone(), BTreeSet::new())
+        } else if seed >= COMBINATION_SEEDS {
             let scene = Scene::new(seed, trace.clone());
             let _log = read_logs(Reports(Arc::clone(&scene)), LevelFilter::INFO, lines);
             let (wrong, journal) = (scene.run().await.err(), scene.journal());

@@ -2,7 +2,7 @@
 
 use troupe_simulation::{
     BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, Choice, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS,
-    choices_of, replay, run, unmet_pairs,
+    SHARE_SEEDS, choices_of, replay, run, unmet_pairs,
 };
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
@@ -280,6 +280,57 @@ fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
 }
 
 #[test]
+fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
+    let counts = sum([4, 11, 19, 21, 28].map(|seed| check(SHARE_SEEDS + seed)));
+    let events = [
+        "calm runs",
+        "troubled runs",
+        "closures",
+        "actors",
+        "replies",
+        "windows",
+        "several streams",
+        "several subscriptions",
+        "records",
+        "outputs",
+        "dead letters",
+        "skipped",
+        "gaps",
+        "redelivered",
+        "dropped",
+        "renewed locks",
+        "slow calls",
+        "hung calls",
+        "failing calls",
+        "panicking calls",
+        "jobs longer than a lock",
+        "slow writes",
+        "write outages",
+        "backlogs",
+        "pauses",
+        "shutdowns",
+        "evictions",
+        "coordinator moves",
+        "kills",
+        "panics of actors",
+        "cut connections",
+        "lost responses",
+        "failing state writes",
+        "leader moves",
+        "broker restarts",
+    ];
+    assert_occurred(&counts, &events);
+}
+
+#[test]
+#[ignore = "long run"]
+fn many_more_share_groups_pass() {
+    for seed in (troupe_audit::seed(1_000)..).take(200) {
+        check(SHARE_SEEDS + seed);
+    }
+}
+
+#[test]
 #[ignore = "long run"]
 fn many_more_seeds_pass() {
     for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((troupe_audit::seed(31)..).take(30)) {
@@ -304,7 +355,7 @@ fn many_more_combinations_pass() {
 
 #[test]
 fn a_seed_reproduces_its_run() {
-    for seed in [3, 55, BROKER_SEEDS + 52, COMBINATION_SEEDS + 33] {
+    for seed in [3, 55, BROKER_SEEDS + 52, COMBINATION_SEEDS + 33, SHARE_SEEDS + 18] {
         let (first, second) = (run(seed), replay(seed));
         assert_eq!(first.fingerprint, second.fingerprint, "{first}\n{second}");
         assert!(!second.trace.is_empty());

@@ -127,7 +127,8 @@ fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
 
 /// The choices of a seed that combines features, without running it. Other seeds have none.
 pub fn choices_of(seed: u64) -> BTreeSet<Choice> {
-    if seed < COMBINATION_SEEDS { BTreeSet::new() } else { draw(seed, &Chance::new(seed, 0)) }
+    let combines = (COMBINATION_SEEDS..crate::SHARE_SEEDS).contains(&seed);
+    if combines { draw(seed, &Chance::new(seed, 0)) } else { BTreeSet::new() }
 }
 
 impl Scene {

@@ -1,0 +1,217 @@
+//! What happened in a run, and the checks of each record's fate.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_actors::testkit::{LockEnd, ShareLock, ShareRecord, ShareState, StoredRecord};
+use kafka_troupe_proto::TopicPartition;
+use tokio::time::Instant;
+
+use super::{DEAD_LETTERS, Feature, GROUP, OUTPUT, Scene, TROUBLED};
+use crate::history::Counts;
+
+/// A fetch that is waiting when its member fails can acquire records for this long.
+const LAST_FETCH: Duration = Duration::from_secs(1);
+
+/// A partition and an offset.
+type Id = (TopicPartition, i64);
+
+#[derive(Default)]
+pub struct Journal {
+    pub counts: Counts,
+    /// By the call's number, which is also the value of its output.
+    pub(super) calls: BTreeMap<u64, Call>,
+    pub(super) faults: Vec<LockFault>,
+    /// When the batch that begins at an offset was stored.
+    writes: BTreeMap<Id, Instant>,
+}
+
+pub struct Call {
+    pub record: Id,
+    pub process: String,
+    pub delivery_count: Option<u16>,
+    pub began: Instant,
+    pub succeeded: Option<Instant>,
+}
+
+/// An injected fault that may use up one delivery of each record.
+pub struct LockFault {
+    /// `None` for all processes.
+    pub process: Option<String>,
+    pub from: Instant,
+    pub until: Instant,
+}
+
+impl LockFault {
+    fn explains(&self, lock: &ShareLock) -> bool {
+        self.process.as_ref().is_none_or(|it| **it == *lock.process)
+            && self.from <= lock.until
+            && lock.from <= self.until + LAST_FETCH
+    }
+}
+
+impl Journal {
+    /// Counts an event, and returns its number.
+    pub(super) fn count(&mut self, event: &'static str) -> u64 {
+        let count = self.counts.entry(event).or_default();
+        *count += 1;
+        *count
+    }
+
+    /// When a topic first stored a record with each key.
+    fn stored<K: Ord>(
+        &self,
+        scene: &Scene,
+        topic: &str,
+        key: impl Fn(&StoredRecord) -> Option<K>,
+    ) -> BTreeMap<K, Instant> {
+        let partition = TopicPartition::new(topic, 0);
+        let mut stored = BTreeMap::new();
+        for record in scene.brokers.records(&partition).expect("the members write valid batches") {
+            let batch = self.writes.range(..=(partition.clone(), record.offset)).next_back();
+            let (_, at) = batch.expect("every write is observed");
+            stored.entry(key(&record).expect("the members write only results and letters")).or_insert(*at);
+        }
+        stored
+    }
+}
+
+pub fn observe_writes(scene: &Arc<Scene>) {
+    let weak = Arc::downgrade(scene);
+    scene.brokers.observe_produced(move |partition, offset| {
+        if let Some(scene) = weak.upgrade() {
+            scene.journal().writes.entry((partition.clone(), offset)).or_insert_with(Instant::now);
+        }
+    });
+}
+
+/// Everything that is known about one offset.
+struct Evidence<'a> {
+    scene: &'a Scene,
+    record: &'a ShareRecord,
+    /// Each call, with the time at which its output was stored.
+    calls: Vec<(&'a Call, Option<Instant>)>,
+    letter: Option<Instant>,
+}
+
+impl Evidence<'_> {
+    /// The final state is the one that the handlers have earned, and was not reported early.
+    fn check_state(&self, is_job: bool) -> Result<&'static str, &'static str> {
+        let settled = self.record.locks.last().map(|it| it.until);
+        let is_in_time = |at: Option<Instant>| at.is_some() && at <= settled;
+        let is_done = |(call, output): &(&Call, _)| {
+            is_in_time(call.succeeded) && (is_in_time(*output) || !self.scene.has(Feature::Output))
+        };
+        let has_failed = self.calls.iter().any(|(call, _)| call.succeeded.is_none());
+        match self.record.state {
+            _ if !is_job && self.calls.is_empty() => Ok("gaps"),
+            _ if !is_job => Err("a marker or an aborted record was delivered"),
+            _ if self.letter.is_some() && !has_failed => Err("a record that never failed has a dead letter"),
+            ShareState::Accepted if self.calls.iter().any(is_done) => Ok("records"),
+            ShareState::Accepted if is_in_time(self.letter) => Ok("dead letters"),
+            ShareState::Accepted => Err("a record was accepted before its result or its letter was stored"),
+            ShareState::Rejected if has_failed && self.scene.has(Feature::Skips) => Ok("skipped"),
+            ShareState::Rejected => Err("a record was rejected that no policy has skipped"),
+            // `check_locks` finds a fault for each of its deliveries
+            ShareState::Dropped => Ok("dropped"),
+            _ => Err("a record was never handled"),
+        }
+    }
+
+    /// Each delivery that was used up has a fault of its own. Without faults, a record therefore has one lock.
+    fn check_locks(&self, faults: &[LockFault]) -> Result<(), &'static str> {
+        let mut unused = Vec::from_iter(faults);
+        unused.sort_by_key(|it| it.until);
+        for lock in &self.record.locks {
+            if !matches!(lock.end, Some(LockEnd::Acknowledged | LockEnd::LeaderMoved)) {
+                let fault = unused.iter().position(|it| it.explains(lock));
+                unused.remove(fault.ok_or("a delivery was used up without a fault")?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Each call belongs to a delivery, and each delivery has at most one success.
+    fn check_calls(&self) -> Result<(), &'static str> {
+        let locks = &self.record.locks;
+        for (call, output) in &self.calls {
+            // a member finishes a last delivery even without its lock
+            let is_last = call.delivery_count.map(u32::from) == Some(self.scene.plan.delivery_limit);
+            let is_its = |(index, lock): (usize, &ShareLock)| {
+                let earlier = locks[..index].iter().filter(|it| it.end != Some(LockEnd::LeaderMoved)).count();
+                *lock.process == call.process && lock.from <= call.began && call.delivery_count == Some(earlier as u16 + 1)
+                    // a member knows when a lock expires, but learns of its other ends only later
+                    && (lock.end != Some(LockEnd::Expired) || call.began <= lock.until || is_last)
+            };
+            if !locks.iter().enumerate().any(is_its) {
+                return Err("a call had no lock with its delivery count");
+            }
+            if output.is_some() && call.succeeded.is_none() {
+                return Err("the output of a failed call was stored");
+            }
+        }
+        let successes = self.calls.iter().filter(|(call, _)| call.succeeded.is_some()).count();
+        // the crash of an actor can lose a result and keep the lock
+        if successes > locks.len() && !self.scene.has(Feature::Crashes) {
+            return Err("one delivery was handled twice");
+        }
+        Ok(())
+    }
+}
+
+/// Checks every offset of the inputs, and counts their fates.
+pub fn check(scene: &Scene) -> Result<(), String> {
+    let mut journal = scene.journal();
+    let outputs = journal.stored(scene, OUTPUT, |it| it.text().parse::<u64>().ok());
+    let letters = journal.stored(scene, DEAD_LETTERS, |it| {
+        it.dead_letter().map(|it| (TopicPartition::new(it.topic, it.partition), it.offset))
+    });
+    let mut calls = BTreeMap::<_, Vec<_>>::new();
+    for (number, call) in &journal.calls {
+        calls.entry(call.record.clone()).or_default().push((call, outputs.get(number).copied()));
+    }
+    let mut events =
+        vec![if scene.plan.is_calm() && journal.faults.is_empty() { "calm runs" } else { "troubled runs" }];
+    for partition in scene.partitions() {
+        let jobs = scene.brokers.records(&partition).expect("the inputs are valid");
+        let jobs = BTreeSet::from_iter(jobs.iter().map(|it| it.offset));
+        for record in &scene.brokers.share_records(GROUP, &partition) {
+            let id = (partition.clone(), record.offset);
+            let evidence = Evidence {
+                scene,
+                record,
+                calls: calls.remove(&id).unwrap_or_default(),
+                letter: letters.get(&id).copied(),
+            };
+            let explain = |wrong| format!("{wrong}: {partition}{}", describe(scene, record));
+            events.push(evidence.check_state(jobs.contains(&record.offset)).map_err(explain)?);
+            evidence.check_locks(&journal.faults).map_err(explain)?;
+            evidence.check_calls().map_err(explain)?;
+            events.extend((record.locks.len() > 1).then_some("redelivered"));
+            events.extend(
+                record
+                    .locks
+                    .iter()
+                    .filter(|it| it.until - it.from > scene.plan.lock)
+                    .map(|_| "renewed locks"),
+            );
+        }
+    }
+    events.into_iter().for_each(|event| _ = journal.count(event));
+    Ok(())
+}
+
+/// The offset, state and locks of a record, with the times of the event log.
+pub fn describe(scene: &Scene, record: &ShareRecord) -> String {
+    let time = |at: Instant| (at + TROUBLED - scene.calm_at).as_secs_f64();
+    let lock = |it: &ShareLock| {
+        format!("{} from {:.3} to {:.3} ({:?})", it.process, time(it.from), time(it.until), it.end)
+    };
+    format!(
+        "@{} is {:?}, after the locks {:?}",
+        record.offset,
+        record.state,
+        Vec::from_iter(record.locks.iter().map(lock))
+    )
+}

@@ -1,0 +1,100 @@
+//! What a seed chooses.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::chance::Chance;
+use Feature::*;
+
+/// A part of the application, of its load or of its faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    Closures,
+    Actors,
+    Replies,
+    /// Without this or dead letters, a record is retried until it succeeds.
+    Skips,
+    DeadLetters,
+    Windows,
+    SeveralStreams,
+    SeveralSubscriptions,
+    Output,
+    SlowCalls,
+    HungCalls,
+    FailingCalls,
+    PanickingCalls,
+    LongJobs,
+    SlowWrites,
+    WriteOutages,
+    Backlog,
+    Markers,
+    Pauses,
+    Shutdowns,
+    CoordinatorFaults,
+    Kills,
+    Crashes,
+    Cuts,
+    LostResponses,
+    StateOutages,
+    LeaderMoves,
+    BrokerRestarts,
+}
+
+/// What a member must bear without losing a lock.
+const HARMLESS: [Feature; 16] = [
+    Windows,
+    SeveralStreams,
+    SeveralSubscriptions,
+    Output,
+    SlowCalls,
+    HungCalls,
+    FailingCalls,
+    PanickingCalls,
+    LongJobs,
+    SlowWrites,
+    WriteOutages,
+    Backlog,
+    Markers,
+    Pauses,
+    Shutdowns,
+    CoordinatorFaults,
+];
+const LOCK_ENDING: [Feature; 7] =
+    [Kills, Crashes, Cuts, LostResponses, StateOutages, LeaderMoves, BrokerRestarts];
+
+#[derive(Debug)]
+pub struct Plan {
+    pub features: BTreeSet<Feature>,
+    pub members: usize,
+    pub partitions: usize,
+    pub lock: Duration,
+    pub delivery_limit: u32,
+    pub lock_limit: u32,
+}
+
+impl Plan {
+    pub fn is_calm(&self) -> bool {
+        !LOCK_ENDING.iter().any(|it| self.features.contains(it))
+    }
+
+    pub fn draw(chance: &Chance) -> Self {
+        let mut features = BTreeSet::from_iter(HARMLESS.into_iter().filter(|_| chance.once_in(2)));
+        features.extend(chance.one_of(&[Closures, Actors, Replies]));
+        features.extend(chance.one_of(&[Some(Skips), Some(DeadLetters), None]).flatten());
+        if features.contains(&Replies) {
+            // a timeout cannot cancel such calls
+            features.remove(&HungCalls);
+        }
+        if !chance.once_in(3) {
+            features.extend(LOCK_ENDING.into_iter().filter(|_| chance.once_in(3)));
+        }
+        chance.draw(|rng| Self {
+            features,
+            members: rng.usize(1..=3),
+            partitions: rng.usize(1..=3),
+            lock: Duration::from_secs(if rng.bool() { 6 } else { 15 }),
+            delivery_limit: if rng.bool() { 2 } else { 5 },
+            lock_limit: if rng.bool() { 100 } else { 2_000 },
+        })
+    }
+}
