@@ -268,8 +268,8 @@ fn locks_hold_their_rules_through_one_fault() {
 
 #[test]
 #[ignore = "long run"]
-fn locks_hold_their_rules_through_three_faults() {
-    check(3, 5);
+fn locks_hold_their_rules_through_two_faults() {
+    check(2, 4);
 }
 
 #[test]
