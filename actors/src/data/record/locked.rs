@@ -116,7 +116,7 @@ impl Locked {
     }
 
     /// Ends the call with the record at `offset`, and returns its output.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn end_call(&self, offset: i64) -> Vec<Staged> {
         let mut calls = lock(&self.calls);
         calls.has_ended[offset as usize % SPAN] = true;

@@ -29,6 +29,8 @@ const REVIEW: Duration = Duration::from_secs(1);
 pub(super) struct Driver<H: Actor<Context = Context<H>>, D> {
     decoder: Arc<D>,
     pending: Pending<H, Job>,
+    /// The record whose call is being made.
+    current: Option<Job>,
     desk: Desk,
     review: Option<Pin<Box<Sleep>>>,
 }
@@ -81,11 +83,17 @@ impl Desk {
         Some(None)
     }
 
+    /// Empties `place`. The usual record is not moved, because a copy of freshly written memory stalls the processor.
     #[inline(always)]
-    fn answered(&mut self, job: Job, result: HandlerResult) {
+    fn answered(&mut self, place: &mut Option<Job>, result: HandlerResult) {
+        let Some(job) = place else { return };
         let output = job.locked().end_call(job.record.offset());
+        if result.is_ok() && output.is_empty() {
+            self.finish(job, Ack::Accept);
+            *place = None;
+        }
+        let Some(job) = place.take() else { return };
         match result {
-            Ok(()) if output.is_empty() => self.finish(&job, Ack::Accept),
             Ok(()) => Aftermath::new(&self.life, job).succeeded(output),
             Err(error) => {
                 Aftermath::new(&self.life, job).failed(Some(&error));
@@ -138,7 +146,7 @@ where
     pub(super) fn new(life: Life, decoder: Arc<D>) -> Self {
         let pending = Pending::new(&life.stream.handling);
         let desk = Desk { life, run: None, done: Vec::new(), turn_ends: 0, alarm: None, is_counted: false };
-        Self { decoder, pending, desk, review: None }
+        Self { decoder, pending, current: None, desk, review: None }
     }
 
     /// Polls a call or begins one. Returns `false` if there is nothing to do.
@@ -148,29 +156,33 @@ where
         let polled = self.pending.poll_next(act, ctx);
         let has_polled = polled.is_some();
         if let Some(Poll::Ready((job, Outcome::Answer(result)))) = polled {
-            self.desk.answered(job, result);
+            self.desk.answered(&mut Some(job), result);
         }
         let free = self.desk.life.stream.member.window - self.pending.calls();
         let is_overdue = has_polled && self.pending.timer.now() >= self.desk.turn_ends;
         if free == 0 || is_overdue || ctx.waiting() {
             return has_polled;
         }
-        let Some(job) = self.desk.next_job(free, waker) else { return has_polled };
+        self.current = self.desk.next_job(free, waker);
+        let Some(job) = &self.current else { return has_polled };
         let now = self.pending.timer.now();
         if !job.locked().lock.is_open_at(now) {
-            self.desk.finish(&job, Ack::Release);
+            self.desk.finish(job, Ack::Release);
+            self.current = None;
             return true;
         }
         self.desk.life.stream.calls.begin(job.record.offset(), now);
-        let answer = match decode(|| job.record.clone().decode_with(&*self.decoder)) {
-            Ok(record) => self.pending.call(job, record, act, ctx),
+        match decode(|| job.record.clone().decode_with(&*self.decoder)) {
+            Ok(record) => {
+                if let Some(result) = self.pending.call_in_place(&mut self.current, record, act, ctx) {
+                    self.pending.timer.end_at_once();
+                    self.desk.answered(&mut self.current, result);
+                }
+            }
             Err(error) => {
                 self.pending.timer.interrupt();
-                Some((job, Err(error)))
+                self.desk.answered(&mut self.current, Err(error));
             }
-        };
-        if let Some((job, result)) = answer {
-            self.desk.answered(job, result);
         }
         true
     }
@@ -247,10 +259,12 @@ where
 
 impl<H: Actor<Context = Context<H>>, D> Drop for Driver<H, D> {
     fn drop(&mut self) {
-        for (job, part) in self.pending.cancel() {
+        for (job, part) in
+            self.current.take().map(|job| (job, Part::Cause)).into_iter().chain(self.pending.cancel())
+        {
             // dropping an aftermath returns its record to the backlog
             let aftermath = Aftermath::new(&self.desk.life, job);
-            if part == Part::Cause {
+            if part == Part::Cause && !self.desk.life.is_explained {
                 self.desk.life.is_explained = true;
                 aftermath.failed(None);
             }

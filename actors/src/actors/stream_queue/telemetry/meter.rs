@@ -105,11 +105,19 @@ pub(crate) struct CallTimer {
     meter: Meter,
     /// When a call has just ended, which also serves as the beginning of the call that takes its place.
     ended: Option<u64>,
+    /// How many more calls may count as instant, while the coarse clock shows this time.
+    #[cfg(feature = "share")]
+    instant: (u8, Tick),
 }
 
 impl CallTimer {
     pub(crate) fn new(meter: &Meter) -> Self {
-        Self { meter: meter.clone(), ended: None }
+        Self {
+            meter: meter.clone(),
+            ended: None,
+            #[cfg(feature = "share")]
+            instant: (0, Tick::NEVER),
+        }
     }
 
     /// The time at which the next call will begin.
@@ -129,6 +137,21 @@ impl CallTimer {
     #[inline]
     pub(crate) fn end(&mut self, began: u64) {
         self.ended = Some(self.meter.ended(began));
+    }
+
+    /// Counts a call that began at [`now`](Self::now), and has answered at once. While such calls are [brief](BRIEF), only a
+    /// sample of them reads the precise clock, and takes the time of the others.
+    #[cfg(feature = "share")]
+    #[inline]
+    pub(crate) fn end_at_once(&mut self) {
+        let tick = clock::tick();
+        if self.instant.0 > 0 && self.instant.1 == tick {
+            self.instant.0 -= 1;
+            return add(&self.meter.0.buckets[0], 1);
+        }
+        let began = self.begin();
+        self.end(began);
+        self.instant = (if self.now().saturating_sub(began) < BRIEF { COARSE_POLLS } else { 0 }, tick);
     }
 
     /// Notes that other work or a wait may take time before the next call begins.

@@ -128,11 +128,7 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
     {
         let (slot, began) = (self.slots.insert((records, State::Calling)), self.timer.begin());
         self.active = Some(slot);
-        let answer = match handler_span::is_wanted() {
-            true => handler_span::in_span(act, message, ctx, &self.handling),
-            false => Answer::of(act.handle(message, ctx), ctx),
-        };
-        let polled = match answer {
+        let polled = match self.ask(message, act, ctx) {
             Answer::Now(result) => Poll::Ready(result),
             Answer::Later(later) => {
                 let ((_, state), waker) = self.slots.get_mut(slot);
@@ -156,6 +152,52 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         };
         self.timer.end(began);
         Some((self.slots.take(slot).0, result))
+    }
+
+    /// Like [`call`](Self::call), but takes `records` only if the result is pending. Otherwise the caller counts the call, and
+    /// knows that it is the cause of a panic.
+    #[cfg(feature = "share")]
+    #[inline(always)]
+    pub(crate) fn call_in_place<M>(
+        &mut self,
+        records: &mut Option<T>,
+        message: M,
+        act: &mut H,
+        ctx: &mut Context<H>,
+    ) -> Option<HandlerResult>
+    where
+        M: Message<Result = HandlerResult> + Spanned,
+        H: Handler<M, Result: 'static>,
+    {
+        let mut later = match self.ask(message, act, ctx) {
+            Answer::Now(result) => return Some(result),
+            Answer::Later(later) => later.within(self.handling.timeout),
+        };
+        let may_run = !ctx.waiting();
+        if may_run
+            && let Poll::Ready(result) =
+                later.poll_inline(act, ctx, &mut Task::from_waker(self.slots.next_waker()))
+        {
+            return Some(result);
+        }
+        let slot = self.slots.insert((records.take()?, State::Called(later, self.timer.begin())));
+        if !may_run {
+            self.slots.poll_soon(slot);
+        }
+        self.calls += 1;
+        None
+    }
+
+    #[inline(always)]
+    fn ask<M>(&self, message: M, act: &mut H, ctx: &mut Context<H>) -> Answer<H>
+    where
+        M: Message<Result = HandlerResult> + Spanned,
+        H: Handler<M, Result: 'static>,
+    {
+        match handler_span::is_wanted() {
+            true => handler_span::in_span(act, message, ctx, &self.handling),
+            false => Answer::of(act.handle(message, ctx), ctx),
+        }
     }
 
     pub(crate) fn wait(&mut self, records: T, what: Awaited) {

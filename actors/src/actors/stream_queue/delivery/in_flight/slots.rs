@@ -76,11 +76,25 @@ impl<S> Slots<S> {
     #[inline]
     pub(super) fn insert(&mut self, value: S) -> usize {
         let slot = self.values.insert(value);
+        self.provide_waker(slot);
+        slot
+    }
+
+    /// The waker that the next inserted value will have.
+    #[cfg(feature = "share")]
+    #[inline]
+    pub(super) fn next_waker(&mut self) -> &Waker {
+        let slot = self.values.vacant_key();
+        self.provide_waker(slot);
+        &self.wakers[slot]
+    }
+
+    #[inline]
+    fn provide_waker(&mut self, slot: usize) {
         if slot == self.wakers.len() {
             lock(&self.shared.woken).is_queued.push(false);
             self.wakers.push(Arc::new(SlotWaker { slot, shared: Arc::clone(&self.shared) }).into());
         }
-        slot
     }
 
     /// Makes [`next_woken`](Self::next_woken) return a new slot before those of older values. The task is not woken.
