@@ -75,7 +75,7 @@ struct Request {
     is_renewal: bool,
 }
 
-/// The locks of a session, which has one request in flight at a time. See the [module documentation](self).
+/// The locks of a session, which has one request in flight at a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Locks {
     locks: BTreeMap<LockId, Lock>,

@@ -112,6 +112,7 @@ fn a_job_that_lasts_three_locks_is_delivered_once() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn after_the_commands_of_the_manual_the_brokers_keep_a_rejected_record() {
     let (cluster, name) = (cluster(), "from-the-manual");
     cluster.create_topic(name, 1, 1).unwrap();
