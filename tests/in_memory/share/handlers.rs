@@ -129,3 +129,50 @@ fn added_partitions_and_a_recreated_topic_are_read() {
         recovers(&handle).await;
     });
 }
+
+#[test]
+fn a_record_that_stops_its_actor_beside_another_call_meets_the_policy() {
+    run(async |cluster| {
+        let script = Script::always(Action::Sleep(secs(20)));
+        script.set("bad", Action::Stop);
+        produce_batch(cluster, &["a", "bad"]);
+        start(cluster, &[], window(2).on_failure(to_dead(2)).handle(script.factory())).await;
+        assert_eq!((settled(cluster).await, letters(cluster)), (vec![(Accepted, 1); 2], vec![1]));
+    });
+}
+
+/// Ends a second after it has received the record `bad`, outside any call.
+struct Fragile;
+
+impl Actor for Fragile {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Fragile {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, record: Record, ctx: &mut Context<Self>) -> Self::Result {
+        if record.text() == "bad" {
+            ctx.run_later(secs(1), |_, ctx| ctx.stop());
+        }
+        Box::pin(async {
+            sleep(secs(3)).await;
+            Ok(())
+        })
+    }
+}
+
+#[test]
+fn calls_that_keep_ending_with_their_actor_are_reported_and_can_be_skipped() {
+    run(async |cluster| {
+        produce_batch(cluster, &["bad", "b"]);
+        let handle = start(cluster, &[], window(2).on_failure(to_dead(0)).handle(|| Fragile)).await;
+        assert_mentions(
+            &faults(&handle).await,
+            &["ended while it had this and other records", "skip(\"orders\", 0, 0)"],
+        );
+        handle.skip("orders", 0, 0).await.unwrap();
+        assert_eq!((settled(cluster).await, letters(cluster)), (vec![(Rejected, 1), (Accepted, 1)], vec![]));
+        recovers(&handle).await;
+    });
+}

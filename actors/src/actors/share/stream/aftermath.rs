@@ -100,6 +100,15 @@ impl Aftermath {
         self.continue_with(step);
     }
 
+    /// Reports a call that has ended with its handler for no known cause. No policy applies, so this can repeat forever.
+    pub(super) fn interrupted(mut self) {
+        self.report(
+            "the handler ended while it had this and other records".to_owned(),
+            self.attempts(),
+            None,
+        );
+    }
+
     /// Skips the record, or sends its letter to `topic`, unless that exceeds the policy's limit.
     fn give_up(&mut self, topic: Option<Arc<str>>) -> Step {
         let (key, allowances) =

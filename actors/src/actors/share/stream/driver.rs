@@ -8,6 +8,7 @@ use std::time::Duration;
 use actix::fut::ActorFuture;
 use actix::prelude::*;
 use kafka_troupe_proto::kafka::share_fetch::Ack;
+use kafka_troupe_proto::share::LockId;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
 
@@ -31,6 +32,8 @@ pub(super) struct Driver<H: Actor<Context = Context<H>>, D> {
     pending: Pending<H, Job>,
     /// The record whose call is being made.
     current: Option<Job>,
+    /// The lock and the offset of the last pending call, if that has stopped the handler.
+    stopper: Option<(LockId, i64)>,
     desk: Desk,
     review: Option<Pin<Box<Sleep>>>,
 }
@@ -146,7 +149,7 @@ where
     pub(super) fn new(life: Life, decoder: Arc<D>) -> Self {
         let pending = Pending::new(&life.stream.handling);
         let desk = Desk { life, run: None, done: Vec::new(), turn_ends: 0, alarm: None, is_counted: false };
-        Self { decoder, pending, current: None, desk, review: None }
+        Self { decoder, pending, current: None, stopper: None, desk, review: None }
     }
 
     /// Polls a call or begins one. Returns `false` if there is nothing to do.
@@ -172,11 +175,14 @@ where
             return true;
         }
         self.desk.life.stream.calls.begin(job.record.offset(), now);
+        let place = (job.locked().lock.id, job.record.offset());
         match decode(|| job.record.clone().decode_with(&*self.decoder)) {
             Ok(record) => {
                 if let Some(result) = self.pending.call_in_place(&mut self.current, record, act, ctx) {
                     self.pending.timer.end_at_once();
                     self.desk.answered(&mut self.current, result);
+                } else {
+                    self.stopper = (!ctx.state().alive()).then_some(place);
                 }
             }
             Err(error) => {
@@ -259,14 +265,18 @@ where
 
 impl<H: Actor<Context = Context<H>>, D> Drop for Driver<H, D> {
     fn drop(&mut self) {
-        for (job, part) in
-            self.current.take().map(|job| (job, Part::Cause)).into_iter().chain(self.pending.cancel())
-        {
+        let current = self.current.take().map(|job| (job, Part::Cause));
+        let calls = Vec::from_iter(current.into_iter().chain(self.pending.cancel()));
+        let is_stopper = |job: &Job| self.stopper == Some((job.locked().lock.id, job.record.offset()));
+        let cause = calls.iter().position(|(job, part)| *part == Part::Cause || is_stopper(job));
+        self.desk.life.is_explained = cause.is_some();
+        for (at, (job, _)) in calls.into_iter().enumerate() {
             // dropping an aftermath returns its record to the backlog
             let aftermath = Aftermath::new(&self.desk.life, job);
-            if part == Part::Cause && !self.desk.life.is_explained {
-                self.desk.life.is_explained = true;
-                aftermath.failed(None);
+            match cause {
+                Some(cause) if cause == at => aftermath.failed(None),
+                Some(_) => {}
+                None => aftermath.interrupted(),
             }
         }
         self.desk.clear();
