@@ -7,6 +7,7 @@
 //! |---|---|
 //! | A stand-alone producer | A [`Buffer`], whose records belong to no input |
 //! | A member | A buffer, and the [`Collector`] of the claims' outboxes |
+//! | A member of a share group | The same, but its output and letters go through the buffer, because it has no claims |
 //! | A member with `troupe.exactly.once` | The offset committer's open transaction; a second writer has the buffer |
 //!
 //! - *Mailbox*: `Announced` (a source has records), `Answered`, [`Stop`], and the messages of `dead_letters`. Records cost

@@ -8,7 +8,7 @@
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic; only the cache is lost.
 //! - *Talks to*: the `ZkSession` (the group's nodes); `TopicMetadata` if `bootstrap.servers` is set; brokers (log end
 //!   offsets, committed offsets with `offsets.storage=kafka`, and the members of a group that they coordinate), through
-//!   the member's cluster client.
+//!   the member's cluster client. A share group has start offsets and lags instead of committed offsets.
 //!
 //! # Rules
 //! - The actor reads only on request and at most once a second, so a dashboard without viewers costs nothing.

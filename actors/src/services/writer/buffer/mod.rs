@@ -1,4 +1,4 @@
-//! The records that belong to no input, from the call that enqueues one until its outcome.
+//! The records that belong to no claim, from the call that enqueues one until its outcome.
 //!
 //! Callers encode their records into shared blocks, so the writer gets a message per linger and not per record. A record
 //! fails when its topic refuses it, or at its delivery timeout. It then leaves the producer, unless a broker may have it.
