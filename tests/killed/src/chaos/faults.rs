@@ -20,35 +20,65 @@ const QUOTA: u32 = 16_000;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Fault {
+    /// `kill -9` of a member
     KillMember,
+    /// SIGSTOP of a member, past its session
     PauseMember,
+    /// All of a member's requests are delayed until it is replaced
     IsolateMember,
+    /// A member cannot reach the group coordinator
     CutMemberFromCoordinator,
+    /// A member cannot reach a partition's leader
     CutMemberFromLeader,
+    /// A member cannot reach ZooKeeper
     CutMemberFromZookeeper,
+    /// A broker cannot reach the controller
     CutBrokerFromController,
+    /// The other brokers cannot reach a broker
     CutBrokerFromPeers,
+    /// A ZooKeeper follower is cut off from its ensemble
     CutZookeeperFollower,
+    /// `kill -9` of the group coordinator
     KillCoordinator,
+    /// `kill -9` of a partition's leader
     KillLeader,
+    /// `kill -9` of a transaction coordinator
     KillTransactionCoordinator,
+    /// SIGSTOP of a transaction coordinator
     PauseTransactionCoordinator,
+    /// An EndTxn request arrives after its member has timed out
     DelayEndTxn,
+    /// An EndTxn request arrives after its member was killed
     KillMemberInCommit,
+    /// `kill -9` of the KRaft controller, while a member is replaced
     KillController,
+    /// `kill -9` of ZooKeeper's leader
     KillZookeeperLeader,
+    /// A broker's log directory fails
     FailLogDirectory,
+    /// The groups' Read ACL is removed and restored
     RemoveGroupAcl,
+    /// The topic's Read ACL is removed and restored
     RemoveTopicAcl,
+    /// A partition is added
     GrowTopic,
+    /// The topic is deleted and recreated; not in `moving`
     RecreateTopic,
+    /// An unclean election truncates a log; not in `moving` or with transactions
     TruncateLog,
+    /// A produce quota allows about half of the output, and a member restarts under it
     SlowWrites,
+    /// Handlers outlast the drain timeout during a restart
     SlowHandlers,
+    /// Handlers panic
     PanickingHandlers,
+    /// A member of a share group restarts gracefully
     RestartMember,
+    /// All connections of a share group are reset eight times, which can use up a slow job's deliveries
     ResetConnections,
+    /// A reassignment moves each leader of a share group's topic
     MoveLeaders,
+    /// A broker restarts gracefully under a share group
     RestartBroker,
 }
 

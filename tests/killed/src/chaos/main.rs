@@ -1,5 +1,5 @@
 //! `cargo chaos`: five member processes consume from real servers under faults, while this process audits their
-//! journals, their output and the offset stores. `docs/contributing.md` lists the faults and the checks.
+//! journals, their output and the offset stores. `docs/contributing.md` lists the checks, and `--help` the faults.
 
 mod changes;
 mod faults;
@@ -66,7 +66,7 @@ struct Args {
     /// Inject only these faults
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,
-    /// Combine the changes to the topic only with these changes of owner
+    /// Combine the changes to the topic only with these changes of owner; each pair occurs once a round, within 3 s
     #[arg(long, value_enum, value_delimiter = ',')]
     owners: Vec<OfOwner>,
     /// Disable the members' leases, to show that the checks fail
