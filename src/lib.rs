@@ -47,12 +47,12 @@
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
 //! | Keep state per partition, and query it | [`Subscription::handle_partitions`], and `docs/state.md` in the package |
-//! | Produce records, and use retry topics | [`Producer`], [`Output`], and `docs/producing.md` in the package |
+//! | Produce records, also exactly once | [`Producer`], [`Output`], and `docs/producing.md` and `docs/exactly-once.md` in the package |
 //! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
 //! | Use a topic as a queue, in a share group | `docs/share-groups.md` in the package |
 //! | Read without a group, look up keys in a topic, or run a job | [`Table`], [`ConsumerHandle::run_to_end`], and `docs/tables.md` in the package |
-//! | Retry, skip or dead-letter records | [`FailurePolicy`] |
+//! | Retry, skip or dead-letter records | [`FailurePolicy`], and `docs/failures.md` in the package |
 //! | Commit, seek, skip, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
 //! | Monitor health, metrics and traces | [`observing`] |
 //! | Inspect or reset a group without joining it | [`admin`] |
@@ -82,8 +82,8 @@
 //!
 //! This crate is a facade over [`actors`] (mailboxes, sockets, timers and supervision) and [`proto`] (wire codecs,
 //! znode formats and the group protocol, without I/O). Their pages hold the less common types that appear in this
-//! crate's signatures. Three pure step functions decide every rebalance, and a model checker runs the same ones as
-//! production.
+//! crate's signatures. Pure state machines decide every rebalance and commit, and a model checker runs the same ones
+//! as production.
 //!
 //! Programs written for any 0.1 release keep working, including those that use items which are now hidden from the
 //! documentation. An item that is hidden from its first release on is public only for Troupe's own crates, and may
@@ -112,7 +112,11 @@ macro_rules! test_pages {
 }
 
 mod manual {
-    test_pages!(avro deployment handlers producing rdkafka security state tables tutorial);
+    test_pages!(avro configuration deployment failures handlers producing rdkafka security state tables tutorial);
+
+    #[cfg(doctest)]
+    #[doc = include_str!("../README.md")]
+    mod readme {}
 
     #[cfg(doctest)]
     #[doc = include_str!("../docs/share-groups.md")]

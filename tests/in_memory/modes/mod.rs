@@ -1,8 +1,8 @@
-//! The manual's table of modes and features, in one thread.
+//! The manual's table of ways to consume, in one thread.
 
 mod table;
 
-use table::{INPUT, RECORDS};
+use table::{Cell, INPUT, RECORDS};
 
 use crate::*;
 
@@ -15,18 +15,25 @@ fn each_mode_has_the_features_that_the_manual_lists() {
                 cluster.create_topic(&cell.name, 1);
             }
             (0..RECORDS).for_each(|_| _ = cluster.produce(INPUT, "order"));
-            let config = cluster.config(&cell.name).exactly_once(cell.has_transactions());
+            let coordination = if cell.has_share_group() { "share" } else { "kafka" };
+            let config = cluster.config(&cell.name).property("troupe.coordination", coordination);
+            let config = config.exactly_once(cell.has_transactions());
             let Some(member) = cell.start(cluster.builder(config.build().unwrap())).await else { return };
             until(&cell.to_string(), || cell.has_handled_all()).await;
+            cluster.group(&cell.name).until_handled(INPUT).await;
             member.shutdown().await;
-            assert_eq!(cluster.group(&cell.name).committed(INPUT, 0), Some(RECORDS as i64), "{cell}");
+            assert!(cell.has_handled_all(), "{cell}");
+            let committed = (!cell.has_share_group()).then_some(RECORDS as i64);
+            assert_eq!(cluster.group(&cell.name).committed(INPUT, 0), committed, "{cell}");
         });
     }
 }
 
 #[test]
 fn each_mode_runs_to_the_end_without_a_group() {
-    for cell in table::cells().into_iter().filter(|it| !it.has_retry_topic() && !it.has_transactions()) {
+    let needs_group =
+        |cell: &Cell| cell.has_retry_topic() || cell.has_transactions() || cell.has_share_group();
+    for cell in table::cells().into_iter().filter(|cell| !needs_group(cell)) {
         groupless::without_group(async |cluster| {
             cluster.create_topic(INPUT, 1);
             (0..RECORDS).for_each(|_| _ = cluster.produce(INPUT, "order"));

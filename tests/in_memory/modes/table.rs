@@ -1,4 +1,4 @@
-//! Tries each cell of the manual's table of modes and features. The integration tests include this file too.
+//! Tries each cell of the manual's table of ways to consume. The integration tests include this file too.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -8,8 +8,8 @@ use std::time::Duration;
 use actix::prelude::*;
 use futures_util::StreamExt as _;
 use kafka_troupe::{
-    Attach, Builder, ConsumerHandle, FailurePolicy, Flush, Gather, HandlerResult, InFlight, Record,
-    StartError, Subscribed, Subscription,
+    Attach, Builder, ConsumerHandle, FailurePolicy, Flush, Gather, Gathered, HandlerResult, InFlight, Record,
+    RecordBatch, StartError, Subscribed, Subscription, Then,
 };
 
 /// The topic that each cell reads. Its only partition must have [`RECORDS`] records.
@@ -26,22 +26,19 @@ pub struct Cell {
 }
 
 pub fn cells() -> Vec<Cell> {
-    let lines =
-        include_str!("../../../docs/handlers.md").lines().skip_while(|line| !line.starts_with("| Mode |"));
-    let rows = lines.take_while(|line| line.starts_with('|'));
+    let page = include_str!("../../../docs/handlers.md");
+    let rows =
+        page.lines().skip_while(|line| !line.starts_with("| Job |")).take_while(|line| line.starts_with('|'));
     let rows: Vec<Vec<_>> =
         rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect()).collect();
     let mut cells = Vec::new();
     for row in &rows[2..] {
-        for (&feature, &verdict) in rows[0].iter().zip(row).skip(1) {
-            let worker = Worker { hangs: feature == "`timeout`", ..Worker::default() };
-            cells.push(Cell {
-                mode: row[0],
-                feature,
-                verdict,
-                name: format!("modes-{}", cells.len()),
-                worker,
-            });
+        for mode in row[1].split(", ") {
+            // the features follow the job, the modes and the cost
+            for (&feature, &verdict) in rows[0].iter().zip(row).skip(3) {
+                let worker = Worker { hangs: feature == "`timeout`", ..Worker::default() };
+                cells.push(Cell { mode, feature, verdict, name: format!("modes-{}", cells.len()), worker });
+            }
         }
     }
     cells
@@ -54,6 +51,10 @@ impl Cell {
 
     pub fn has_retry_topic(&self) -> bool {
         self.feature == "Retry topics"
+    }
+
+    pub fn has_share_group(&self) -> bool {
+        self.feature == "Share group"
     }
 
     /// Starts a member, unless the table says that the start refuses it.
@@ -70,8 +71,10 @@ impl Cell {
         Some(member)
     }
 
+    /// Whether each record has succeeded, except the one that a failure policy skips.
     pub fn has_handled_all(&self) -> bool {
-        self.worker.handled.lock().unwrap().len() == RECORDS
+        let skipped = usize::from((self.feature, self.verdict) == ("Failure policy", "Yes"));
+        self.worker.handled.lock().unwrap().len() == RECORDS - skipped
     }
 
     fn subscribed(&self) -> Subscribed {
@@ -81,27 +84,39 @@ impl Cell {
             "`timeout`" => topic.timeout(soon),
             "`flush_after`" => topic.flush_after(soon),
             "Retry topics" => topic.on_failure(FailurePolicy::retry(0).retry_topics([(&*self.name, soon)])),
-            "Exactly once" => topic,
+            "Failure policy" => topic.on_failure(FailurePolicy::retry(0).then(Then::Skip)),
+            "Exactly once" | "Share group" => topic,
             other => panic!("the manual has the unknown feature {other}"),
         };
         let (worker, gather) = (self.worker.clone(), Gather::records(2).in_flight(2));
         match self.mode {
             "`handle`" => topic.handle(move || worker.clone()),
             "`handle_async`" => topic.handle_async(async move |record| worker.call(vec![record]).await),
-            "`handle_batches`" => {
+            "`handle_batches`" => topic.handle_batches(2, move || worker.clone()),
+            "`handle_batches_async`" => {
                 topic.handle_batches_async(2, async move |it| worker.call(it.records().collect()).await)
             }
-            "`handle_gathered`" => {
+            "`handle_gathered`" => topic.handle_gathered(gather, move || worker.clone()),
+            "`handle_gathered_async`" => {
                 topic.handle_gathered_async(gather, async move |it| worker.call(it.to_vec()).await)
             }
-            "`handle_gathered` with reordering" => topic
+            "`handle_gathered_async` with reordering" => topic
                 .handle_gathered_async(gather.allow_reordering(), async move |it| {
                     worker.call(it.to_vec()).await
                 }),
             "`handle_partitions`" => topic.handle_partitions(async move |_| anyhow::Ok(worker.clone())),
             "`attach_to`" => topic.attach_to(worker.start()),
             "`send_to`" => topic.send_to(worker.start().recipient()),
+            "`send_batches_to`" => topic.send_batches_to(2, worker.start().recipient()),
             "`pull`" => topic.pull(),
+            "`pull_with_replies`" => {
+                let (subscribed, stream) = topic.pull_with_replies();
+                actix::spawn(stream.for_each(move |(record, reply)| {
+                    let worker = worker.clone();
+                    async move { reply.send(worker.call(vec![record]).await) }
+                }));
+                subscribed
+            }
             other => panic!("the manual has the unknown mode {other}"),
         }
     }
@@ -145,6 +160,24 @@ impl Handler<Record> for Worker {
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
         let worker = self.clone();
         Box::pin(async move { worker.call(vec![record]).await })
+    }
+}
+
+impl Handler<RecordBatch> for Worker {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> Self::Result {
+        let worker = self.clone();
+        Box::pin(async move { worker.call(batch.records().collect()).await })
+    }
+}
+
+impl Handler<Gathered> for Worker {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, batch: Gathered, _: &mut Context<Self>) -> Self::Result {
+        let worker = self.clone();
+        Box::pin(async move { worker.call(batch.to_vec()).await })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The manual's table of modes and features, on real threads and a real broker.
+//! The manual's table of ways to consume, on real threads and a real broker.
 
 #[path = "../../in_memory/modes/table.rs"]
 mod table;
@@ -10,7 +10,9 @@ use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, until_async};
 
 #[actix::test]
 async fn each_mode_has_the_features_that_the_manual_lists() {
-    let (cluster, cells) = (Cluster::shared(KafkaVersion::V3_9_1), table::cells());
+    let cluster = Cluster::shared(KafkaVersion::V3_9_1);
+    // this release has no share groups
+    let cells = Vec::from_iter(table::cells().into_iter().filter(|cell| !cell.has_share_group()));
     for topic in cells.iter().filter(|cell| cell.has_retry_topic()).map(|cell| &*cell.name).chain([INPUT]) {
         cluster.create_topic(topic, 1, 1).unwrap();
     }

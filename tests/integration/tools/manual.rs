@@ -4,7 +4,7 @@ use crate::tools::support::*;
 
 /// The new commands, in the order of the table, each with its words.
 fn commands() -> Vec<Vec<&'static str>> {
-    let text = include_str!("../../../docs/tools.md");
+    let text = include_str!("../../../docs/old-scripts.md");
     let from = text.find("<!-- old scripts").expect("the table's mark");
     let table = &text[from..from + text[from..].find("<!-- end of old scripts").expect("its end")];
     let commands = table.lines().filter_map(|row| row.split_once("`troupe "));

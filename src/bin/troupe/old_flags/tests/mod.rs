@@ -221,7 +221,7 @@ fn unsupported_options_are_refused_with_an_alternative() {
 
 /// Both columns of a row of the manual's table.
 fn manual() -> Vec<(String, String)> {
-    let text = include_str!("../../../../../docs/tools.md");
+    let text = include_str!("../../../../../docs/old-scripts.md");
     let from = text.find("<!-- old scripts").unwrap();
     let table = &text[from..from + text[from..].find("<!-- end of old scripts").unwrap()];
     let rows = table.lines().filter(|line| line.contains("`troupe "));
