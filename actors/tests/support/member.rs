@@ -287,6 +287,18 @@ impl Member {
         move || drop(registry.retire(&partition()))
     }
 
+    /// Returns an action that replaces the claim, as the restart of its stream does.
+    pub fn renewing(&self, claimed: &Arc<OwnedPartition>) -> impl FnOnce() + Send + use<> {
+        let (registry, claimed) = (self.registry.clone(), claimed.clone());
+        move || assert!(registry.renew(&claimed, Arc::new(claimed.renewed())))
+    }
+
+    /// Returns an action that marks the topic of partition 0 as recreated.
+    pub fn recreating(&self) -> impl FnOnce() + Send + use<> {
+        let registry = self.registry.clone();
+        move || registry.topic_remade(&partition())
+    }
+
     /// Revokes a claim and makes its final commit, which may be retried for `time`.
     pub async fn revoke(&self, claimed: &Arc<OwnedPartition>, time: Duration) {
         self.retire(claimed);

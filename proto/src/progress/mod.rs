@@ -24,6 +24,8 @@ mod given_up;
 mod model;
 mod released;
 mod staging;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::mem::take;

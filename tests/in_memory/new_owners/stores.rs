@@ -26,6 +26,24 @@ fn a_member_that_stores_only_in_kafka_uses_an_offset_that_only_zookeeper_has() {
 }
 
 #[test]
+fn an_old_offset_in_zookeeper_does_not_replace_a_later_commit_that_kafka_has_lost() {
+    Setup::InKafka.run(async |cluster| {
+        let seen = Recorder::default();
+        let values = write(cluster, 0, "x", 10);
+        cluster.zookeeper().put(OFFSET, b"4");
+        let handle = member(cluster, "a", &[], &seen).await;
+        assert_eq!(seen.settled().await, values[4..]);
+        handle.commit().await.unwrap().all().unwrap();
+        cluster.brokers().store_offset("g", &orders(0), -1);
+        cluster.expire_session(&handle).await;
+        let later = write(cluster, 0, "later", 1);
+        assert_eq!(seen.next().await, later[0]);
+        handle.shutdown().await;
+        assert_eq!(in_kafka(cluster), Some(11));
+    });
+}
+
+#[test]
 fn dual_commit_copies_the_offset_of_a_quiet_partition_without_automatic_commits() {
     Setup::Dual.run(async |cluster| {
         write(cluster, 0, "x", 10);

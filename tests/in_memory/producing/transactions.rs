@@ -131,6 +131,49 @@ fn a_commit_that_was_never_confirmed_is_looked_up() {
     });
 }
 
+/// Taking the unknown outcome for an abort would repeat the output.
+#[test]
+fn an_outcome_that_cannot_be_looked_up_stays_unknown_until_the_coordinator_responds() {
+    run_exactly_once(async |cluster| {
+        let (handle, _) = owning(cluster, &[ON, ("offsets.commit.max.retries", "0")]).await;
+        cluster.brokers().set_script(|it| match it.api {
+            api if api == ApiKey::EndTxn.code() => Fate::LoseResponse,
+            api if api == ApiKey::OffsetFetch.code() => Fate::Close,
+            _ => Fate::Respond,
+        });
+        produce(cluster, &["0"]);
+        sleep(secs(20)).await;
+        assert_eq!(status(&handle).await.partitions[0].committed, Some(0));
+        cluster.brokers().set_script(|_| Fate::Respond);
+        sleep(secs(10)).await;
+        assert_eq!((output(cluster).len(), transactions(&handle).await.aborted), (1, 0));
+        assert_eq!(status(&handle).await.partitions[0].committed, Some(1));
+    });
+}
+
+/// A process that has replaced the member would have the same transactional id.
+#[test]
+fn a_static_member_takes_no_new_epoch_while_it_is_outside_its_group() {
+    run_exactly_once(async |cluster| {
+        let (handle, _) = owning(cluster, &[ON, ("group.instance.id", "i")]).await;
+        let new_epochs = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+        let counter = Arc::clone(&new_epochs);
+        cluster.brokers().set_script(move |it| {
+            counter.fetch_add((it.api == ApiKey::InitProducerId.code()).into(), SeqCst);
+            let is_ignored = [ApiKey::EndTxn.code(), ApiKey::JoinGroup.code()].contains(&it.api);
+            if is_ignored { Fate::Close } else { Fate::Respond }
+        });
+        produce(cluster, &["0"]);
+        sleep(secs(1)).await;
+        cluster.expire_session(&handle).await;
+        sleep(secs(60)).await;
+        assert_eq!(new_epochs.load(SeqCst), 0);
+        cluster.brokers().set_script(|_| Fate::Respond);
+        group(cluster).until_committed("orders").await;
+        assert_eq!(output(cluster).len(), 1);
+    });
+}
+
 #[test]
 fn a_delayed_end_cannot_commit_half_of_a_later_transaction() {
     run_exactly_once(async |cluster| {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::group::start::InKafka;
 use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
@@ -218,4 +219,18 @@ fn a_partition_knows_since_when_it_cannot_be_fetched_until_it_can() {
     assert_eq!(partition.problems.fetch_failure(), Some((since, "no answer".to_owned())));
     partition.problems.clear_fetch_failure();
     assert_eq!(partition.problems.fetch_failure(), None);
+}
+
+#[test]
+fn an_offset_from_a_former_coordinator_is_raised_to_the_last_commit_of_the_same_topic() {
+    let (partition, _) = claim(Some(0));
+    partition.commits.set_in_kafka(20);
+    let corrected = |offset| {
+        let mut read = InKafka { offset: Some(offset), ..InKafka::default() };
+        partition.correct_stale(&mut read);
+        read.offset
+    };
+    assert_eq!([corrected(10), corrected(30)], [Some(20), Some(30)]);
+    partition.topic_recreated();
+    assert_eq!(corrected(10), Some(10));
 }

@@ -169,3 +169,14 @@ async fn a_commit_writes_over_the_offset_of_an_earlier_topic_in_zookeeper() {
     assert_eq!(member.commit_again().await, Ok(1));
     assert_eq!((other.offset(), brokers.stored(0)), (Some(8), Some(8)));
 }
+
+#[actix_macros::test(system = "Paused")]
+async fn a_refresh_does_not_undo_a_backward_seek_whose_response_was_lost() {
+    let (member, brokers, other, claimed) = in_both(Some(20), Some(20)).await;
+    (1..100).for_each(|step| brokers.fate(step, Fate::LoseResponse));
+    assert!(member.seek(&claimed, 7).await.is_err());
+    member.renew(&claimed);
+    brokers.begin();
+    until_async("a refresh", async || brokers.seen().iter().any(|it| it.starts_with("commit"))).await;
+    assert_eq!((other.offset(), brokers.stored(0)), (Some(7), Some(7)));
+}

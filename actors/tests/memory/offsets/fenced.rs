@@ -110,6 +110,18 @@ async fn a_commit_fails_without_writing_under_constant_conflicts() {
 }
 
 #[actix_macros::test(system = "Paused")]
+async fn an_owner_that_cannot_be_read_is_neither_overwritten_nor_taken_for_another() {
+    let (member, partition, other) = in_zookeeper(Some(5)).await;
+    other.commit(7);
+    member.fail_at(3, MemoryZooKeeper::suspend);
+    let failed = member.commit(&partition, 10).await;
+    assert!(matches!(failed, Err(CommitError::Store { .. })), "{failed:?}");
+    assert_eq!(other.stored(), Some((7, 1)));
+    member.reconnect();
+    assert_eq!((member.commit_again().await, other.offset()), (Ok(1), Some(10)));
+}
+
+#[actix_macros::test(system = "Paused")]
 async fn a_commit_never_overwrites_another_owner() {
     type Change = fn(&Other);
     let changes: [(Change, &str); 4] = [

@@ -100,3 +100,20 @@ async fn a_flush_is_not_retried_after_the_partition_is_lost() {
     member.flush_until(settled, Instant::now() + Duration::from_secs(20)).await;
     assert_eq!((brokers.seen(), brokers.stored(0)), (vec!["commit 0=30".to_owned()], Some(20)));
 }
+
+/// Each further request would make the next owner wait longer.
+#[actix_macros::test(system = "Paused")]
+async fn a_commit_that_is_still_queued_at_the_drain_deadline_fails_without_a_request() {
+    let (member, brokers, claimed) = at_20("").await;
+    brokers.store(1, 40);
+    let _kept = member.claim_number(1).await;
+    assert_eq!(member.commit_again().await, Ok(2));
+    brokers.begin();
+    brokers.fate(1, Fate::Ignore);
+    acknowledge(&claimed, 30);
+    let flush = member.revoke(&claimed, Duration::from_millis(100));
+    let (_, queued, ()) = tokio::join!(member.commit_offset(25), member.commit_again(), flush);
+    let refused = why(queued);
+    assert!(refused.contains("while the commit was queued"), "{refused}");
+    assert!(brokers.seen().iter().all(|it| !it.contains("1=40")), "{:?}", brokers.seen());
+}

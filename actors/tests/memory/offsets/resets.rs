@@ -216,3 +216,24 @@ async fn no_position_is_stored_for_a_claim_that_is_closed() {
     assert!(matches!(member.reset(&claimed, 3).await, Err(CommitError::Store { .. })));
     assert_eq!(other.stored(), Some((500, 0)));
 }
+
+#[actix_macros::test(system = "Paused")]
+async fn no_position_is_stored_while_fetched_records_are_unhandled() {
+    let (member, claimed, other) = in_zookeeper(Some(5)).await;
+    FetchedChunk::new(claimed.clone(), 5, 9, Default::default(), Vec::new()).take_in();
+    assert!(member.reset(&claimed, 50).await.is_err());
+    assert_eq!(other.offset(), Some(5));
+    acknowledge(&claimed, 9);
+    assert_eq!(member.reset(&claimed, 50).await, Ok(50));
+}
+
+/// The stream's reader would keep its old position, and acknowledge it after the reset.
+#[actix_macros::test(system = "Paused")]
+async fn no_position_is_stored_while_the_stream_holds_the_partition() {
+    let (member, claimed, other) = in_zookeeper(Some(500)).await;
+    claimed.enter(claimed.round());
+    assert!(member.reset(&claimed, 3).await.is_err());
+    assert_eq!(other.offset(), Some(500));
+    claimed.leave();
+    assert_eq!(member.reset(&claimed, 3).await, Ok(3));
+}

@@ -123,3 +123,33 @@ async fn the_final_commit_does_not_overwrite_a_concurrent_seek() {
     member.flush(vec![claimed]).await;
     assert_eq!(other.stored(), Some((7, 1)));
 }
+
+#[actix_macros::test(system = "Paused")]
+async fn an_explicit_commit_does_not_overwrite_a_seek_that_met_a_revocation() {
+    let (member, claimed, other) = committed_20(true).await;
+    acknowledge(&claimed, 30);
+    member.zk.begin();
+    member.zk.before(1, member.retiring());
+    sought(&member, &claimed, 7).await;
+    let refused = why(member.commit_offset(30).await.all());
+    assert!(refused.contains("repositioned"), "{refused}");
+    assert_eq!(other.stored(), Some((7, 1)));
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_seek_whose_claim_is_replaced_during_the_write_must_be_retried() {
+    let (member, claimed, _) = committed_20(true).await;
+    member.zk.begin();
+    member.zk.before(1, member.renewing(&claimed));
+    assert!(member.seek(&claimed, 7).await.expect("nothing fails").is_none());
+}
+
+/// The target is a position in the deleted topic, and so is all progress from it.
+#[actix_macros::test(system = "Paused")]
+async fn nothing_is_committed_after_a_seek_that_met_a_recreation() {
+    let (member, claimed, other) = committed_20(true).await;
+    member.zk.begin();
+    member.zk.before(1, member.recreating());
+    let sought = sought(&member, &claimed, 7).await;
+    assert_eq!((member.commit(&sought, 9).await, other.offset()), (Ok(0), Some(7)));
+}
