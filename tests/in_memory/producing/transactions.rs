@@ -174,6 +174,37 @@ fn a_static_member_takes_no_new_epoch_while_it_is_outside_its_group() {
     });
 }
 
+/// Under steady traffic, every later transaction has output of the claim that has replaced the aborted one.
+#[test]
+fn a_commit_that_an_abort_has_overtaken_fails_without_waiting_for_a_pause_in_the_traffic() {
+    run_exactly_once(async |cluster| {
+        let (handle, _) = owning(cluster, &[ON]).await;
+        let is_over = AtomicBool::new(false);
+        cluster.brokers().set_script(move |it| match it.api {
+            api if api == ApiKey::TxnOffsetCommit.code() && !is_over.swap(true, SeqCst) => Fate::Ignore,
+            api if api == ApiKey::InitProducerId.code() => Fate::RespondLate(millis(500)),
+            api if api == ApiKey::EndTxn.code() => Fate::RespondLate(millis(300)),
+            _ => Fate::Respond,
+        });
+        let traffic = async {
+            for _ in 0..500 {
+                produce(cluster, &["x"]);
+                sleep(millis(50)).await;
+            }
+        };
+        let commit = async {
+            sleep(secs(1)).await;
+            // the transaction is aborted after 10 s, and the traffic lasts for 25 s
+            let outcome = timeout(secs(15), handle.commit()).await.expect("the commit ends with the abort");
+            outcome.unwrap().all().unwrap_err().to_string()
+        };
+        let ((), refused) = tokio::join!(traffic, commit);
+        assert_mentions(&refused, &["was aborted"]);
+        group(cluster).until_committed("orders").await;
+        assert_eq!(output(cluster).len(), 500);
+    });
+}
+
 #[test]
 fn a_delayed_end_cannot_commit_half_of_a_later_transaction() {
     run_exactly_once(async |cluster| {

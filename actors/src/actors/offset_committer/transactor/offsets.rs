@@ -61,7 +61,8 @@ impl Transactor {
             let claim = &commit.claim;
             if commit.purpose == Purpose::Proof || open.cut(ledger, claim, 0).is_some() {
                 requests.push((commit, reply));
-            } else if open.claims.contains_key(&claim.topic_partition) {
+            } else if open.claims.contains_key(&claim.topic_partition) && self.is_current(claim) {
+                // the transaction has the claim's predecessor
                 self.waiting.push((commit, reply));
             } else {
                 let why =
@@ -91,6 +92,11 @@ impl Transactor {
             open.machine.seal();
             self.setup.shared.collector.wake();
         }
+    }
+
+    /// Whether no other claim has replaced this one. Under steady traffic, a successor would be in every transaction.
+    fn is_current(&self, claim: &Arc<OwnedPartition>) -> bool {
+        self.registry.committable_one(&claim.topic_partition).is_some_and(|it| Arc::ptr_eq(&it, claim))
     }
 
     pub(super) async fn send_offsets(&mut self) -> Result<(), Trouble> {
