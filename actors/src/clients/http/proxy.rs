@@ -33,7 +33,7 @@ impl HttpProxy {
         } else {
             // an unescaped delimiter in the password would turn the credentials into a host
             let is_plain = |(_, rest): (&str, &str)| !rest.trim_end_matches('/').contains(['/', '?', '#']);
-            let proxy = Matcher::builder().all(setting).build().intercept(server);
+            let proxy = Matcher::builder().all(setting).build_lossy().intercept(server);
             let proxy =
                 proxy.filter(|it| is_supported(it) && setting.split_once("://").is_some_and(is_plain));
             proxy.ok_or_else(|| format!("expected env, {EXPECTED}"))?
