@@ -52,7 +52,8 @@ fn postgres_stores_every_valid_row_through_an_outage_invalid_rows_and_kill_9() {
 
     database.crash();
     produce((1_000..2_000).chain([-1]).chain(2_000..3_000));
-    example.wait_for_line("six attempts", |line| line.contains("tried 6 times"));
+    // the log counts the repeats of a cause after 30 s
+    example.wait_for_line("further attempts", |line| line.contains("more in the last"));
     database.restart();
     wait_for_amounts(&database, 0..3_000);
 
