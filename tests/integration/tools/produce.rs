@@ -106,10 +106,15 @@ fn a_second_interrupt_names_the_lines_that_a_silent_broker_may_have_stored() {
     let (running, mut stdin) = start(cluster, "unanswered");
     stdin.write_all(&b"opens the window\n".repeat(2_000)).unwrap();
     until_eq(vec![2_000], || cluster.log_end_offsets("unanswered").unwrap());
+    // only responses open the window, and at most five batches are unanswered
+    for end in 2_001..=2_005 {
+        stdin.write_all(b"a batch\n").unwrap();
+        until_eq(vec![end], || cluster.log_end_offsets("unanswered").unwrap());
+    }
     let broker = cluster.broker(0).proxy().unwrap();
     broker.freeze();
     // more than the pipe and the reader hold, so some lines are sent when this returns
-    stdin.write_all(format!("{}\n", "x".repeat(999)).repeat(2_000).as_bytes()).unwrap();
+    stdin.write_all(format!("{}\n", "x".repeat(1_999)).repeat(1_000).as_bytes()).unwrap();
     until("the exit", || running.process.signal(Signal::INT).is_err() || stdin.write_all(b"x").is_err());
     broker.heal();
     running.end().assert(3, "possibly stored: ");

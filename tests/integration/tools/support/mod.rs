@@ -5,7 +5,7 @@ mod program;
 
 pub use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
 pub use serde_json::{Value, json};
 pub use troupe_cluster::KafkaVersion::{self, *};
@@ -65,7 +65,12 @@ fn builder(version: KafkaVersion, properties: &str) -> troupe_cluster::ClusterBu
 pub fn exclusive() -> (&'static Cluster, MutexGuard<'static, ()>) {
     clusters! { cluster: builder(V1_1_1, "").proxied_brokers(); }
     static LOCK: Mutex<()> = Mutex::new(());
-    (cluster(), LOCK.lock().unwrap_or_else(PoisonError::into_inner))
+    let lock = LOCK.lock().unwrap_or_else(|poisoned| {
+        // a test that has failed may have left the proxy frozen
+        cluster().broker(0).proxy().unwrap().heal();
+        poisoned.into_inner()
+    });
+    (cluster(), lock)
 }
 
 #[track_caller]
