@@ -94,9 +94,9 @@ error_codes! {
     10 MessageTooLarge Fatal "A produced batch is above `max.message.bytes`.";
     12 OffsetMetadataTooLarge Fatal "Commit metadata is above `offset.metadata.max.bytes`.";
     13 NetworkException Reconnect "The broker lost its connection before it could respond.";
-    14 CoordinatorLoadInProgress Retry "The group coordinator is still loading offsets.";
-    15 CoordinatorNotAvailable Reconnect "The group coordinator is not available.";
-    16 NotCoordinator Reconnect "The group coordinator has moved.";
+    14 CoordinatorLoadInProgress Retry "The coordinator is still loading its state.";
+    15 CoordinatorNotAvailable Reconnect "The coordinator is not available.";
+    16 NotCoordinator Reconnect "The coordinator has moved.";
     17 InvalidTopic Fatal "The topic name is invalid.";
     18 RecordListTooLarge Fatal "The produced batch is larger than a log segment (`segment.bytes`).";
     19 NotEnoughReplicas Retry "Fewer in-sync replicas than `min.insync.replicas`.";
