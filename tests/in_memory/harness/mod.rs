@@ -113,6 +113,13 @@ pub fn requests(cluster: &TestCluster, api: ApiKey) -> Recorder<(Instant, Reques
     seen
 }
 
+/// Gives the next request of this API a fate.
+pub fn once(cluster: &TestCluster, api: ApiKey, fate: Fate) {
+    let is_over = AtomicBool::new(false);
+    let is_next = move |its| its == api.code() && !is_over.swap(true, SeqCst);
+    cluster.brokers().set_script(move |it| if is_next(it.api) { fate } else { Fate::Respond });
+}
+
 /// The properties with which a member finds brokers through `bootstrap.servers`, or else in ZooKeeper.
 pub fn discovery(bootstrap: bool) -> &'static [Property<'static>] {
     if bootstrap { &[("bootstrap.servers", "broker-0:9092")] } else { &[] }

@@ -7,7 +7,7 @@ use kafka_troupe::LetterFormat;
 use super::attempts::KINDS;
 use super::letters::{DEAD, lettering, letters};
 use super::progress::{actors, emit, emitted};
-use super::transactions::{ON, once, run_exactly_once, transactions};
+use super::transactions::{ON, run_exactly_once, transactions};
 use super::*;
 
 /// Refuses each Produce request whose first batch `is_refused`, and records those.

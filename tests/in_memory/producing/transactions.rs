@@ -27,13 +27,6 @@ pub(super) async fn transactions(handle: &ConsumerHandle) -> TransactionStatus {
     handle.status().await.unwrap().output.unwrap().transactions.unwrap()
 }
 
-/// Gives the next request of this API a fate.
-pub(super) fn once(cluster: &TestCluster, api: ApiKey, fate: Fate) {
-    let is_over = AtomicBool::new(false);
-    let is_next = move |its| its == api.code() && !is_over.swap(true, SeqCst);
-    cluster.brokers().set_script(move |it| if is_next(it.api) { fate } else { Fate::Respond });
-}
-
 #[test]
 fn a_transaction_covers_an_interval_and_a_revocation_ends_it() {
     each_protocol(async |cluster, _| {
@@ -203,6 +196,84 @@ fn a_commit_that_an_abort_has_overtaken_fails_without_waiting_for_a_pause_in_the
         group(cluster).until_committed("orders").await;
         assert_eq!(output(cluster).len(), 500);
     });
+}
+
+/// The open transaction has the output of the claim that the stream's restart has replaced.
+#[test]
+fn a_commit_of_a_renewed_claim_waits_for_the_transaction_of_its_predecessor() {
+    run_exactly_once(async |cluster| {
+        let (handle, _) = owning(cluster, &HOURLY).await;
+        produce(cluster, &["before"]);
+        sleep(secs(1)).await;
+        // with output of its own, the renewed claim would wait before it requests the commit
+        handle.pause([orders(0)]).await.unwrap();
+        crash(&handle, "stream-queue/orders-0");
+        sleep(secs(1)).await;
+        assert_eq!(output(cluster), [""; 0], "the transaction is still open");
+        once(cluster, ApiKey::TxnOffsetCommit, Fate::Refuse(ErrorCode::InvalidProducerEpoch.code()));
+        handle.commit().await.unwrap().all().unwrap();
+        assert_eq!((committed(cluster, 0), transactions(&handle).await.aborted), (Some(0), 1));
+        handle.resume([orders(0)]).await.unwrap();
+        group(cluster).until_committed("orders").await;
+        assert_eq!(output(cluster), ["before"]);
+    });
+}
+
+/// The renewed claim starts before the offset that its predecessor then commits, so it must be renewed again. The other
+/// partition's commits end a transaction within every interval.
+#[test]
+fn a_claim_that_is_renewed_during_a_commit_continues_although_the_application_keeps_committing() {
+    run_exactly_once(async |cluster| {
+        cluster.create_topic("orders", 2);
+        let builder = builder(cluster, "a", &[ON]);
+        let (out, offsets) = (builder.output(), builder.offsets());
+        let copying = topic().streams(2).handle_async(async move |record| match record.partition() {
+            0 => copy(&out, &record),
+            _ => Ok(offsets.commit_record(&record).await.map(drop)?),
+        });
+        let handle = builder.subscription(copying).start().await.unwrap();
+        group(cluster).until_owned("orders").await;
+        once(cluster, ApiKey::EndTxn, Fate::RespondLate(secs(2)));
+        produce(cluster, &["before"]);
+        sleep(millis(500)).await;
+        crash(&handle, "stream-queue/orders-0");
+        produce(cluster, &["after"]);
+        for _ in 0..200 {
+            produce_to(cluster, 1, &["traffic"]);
+            sleep(millis(50)).await;
+        }
+        assert_eq!(output(cluster), ["before", "after"]);
+        assert_eq!((committed(cluster, 0), transactions(&handle).await.aborted), (Some(2), 0));
+    });
+}
+
+/// The commits that renew the lease end a transaction within every interval.
+#[test]
+fn a_claim_that_is_renewed_during_a_long_interval_continues() {
+    run_exactly_once(async |cluster| {
+        let long = [ON, ("troupe.transaction.interval.ms", "20000"), ("transaction.timeout.ms", "60000")];
+        let (handle, _) = owning(cluster, &long).await;
+        produce(cluster, &["before"]);
+        sleep(secs(1)).await;
+        crash(&handle, "stream-queue/orders-0");
+        produce(cluster, &["after"]);
+        group(cluster).until_committed("orders").await;
+        assert_eq!(output(cluster), ["before", "after"]);
+    });
+}
+
+#[test]
+fn an_error_of_the_transaction_coordinator_does_not_blame_the_group_coordinator() {
+    for error in [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator] {
+        run_exactly_once(async |cluster| {
+            let (log, _logging) = Log::begin();
+            once(cluster, ApiKey::InitProducerId, Fate::Refuse(error.code()));
+            owning(cluster, &[ON]).await;
+            let warnings = log.warnings().concat();
+            assert_mentions(&warnings, &["transaction coordinator", &format!("{error:?}")]);
+            assert!(!warnings.contains("group coordinator"), "{warnings}");
+        });
+    }
 }
 
 #[test]

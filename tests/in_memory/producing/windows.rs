@@ -2,7 +2,7 @@
 
 use kafka_troupe::{Flush, PartitionClaim, Receipt, SeekError};
 
-use super::transactions::{ON, once, run_exactly_once};
+use super::transactions::{ON, run_exactly_once};
 use super::*;
 
 /// Emits the values of its records every 20 s, and before the value `next`. The first attempt at a `next` then fails.

@@ -155,7 +155,8 @@ impl Transactor {
                 Ok(()) => {
                     failures = 0;
                     shared.with(|ledger, open| self.advance(step, ledger, open));
-                    if matches!(step, Step::Fence | Step::Resolve) {
+                    // each outcome restarts the interval, so frequent commits would postpone its check for ever
+                    if matches!(step, Step::Fence | Step::Resolve | Step::End) {
                         self.rewind_void_claims();
                     }
                     continue;

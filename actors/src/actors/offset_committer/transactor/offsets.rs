@@ -66,7 +66,8 @@ impl Transactor {
                 self.waiting.push((commit, reply));
             } else {
                 let why =
-                    "not committed, the partition is lost or its last transaction was aborted".to_owned();
+                    "not committed, the partition is lost or restarted, or its last transaction was aborted"
+                        .to_owned();
                 let _ = reply.send(Err(CommitError::Store { partition: claim.topic_partition.clone(), why }));
             }
         }
