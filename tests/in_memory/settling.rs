@@ -104,6 +104,22 @@ fn restarts_of_the_stream_and_new_claims_clear_neither_the_report_nor_its_cause(
 }
 
 #[test]
+fn a_partition_behind_the_retried_batch_of_another_names_its_cause() {
+    on_brokers(async |cluster| {
+        cluster.create_topic("orders", 2);
+        let insert = async |_| HandlerResult::Err(HandlerError::transient("the database is down"));
+        let member = start(cluster, &[], topic().handle_gathered_async(Gather::records(2), insert)).await;
+        produce_batch(cluster, &["one", "two"]);
+        sleep(secs(10)).await;
+        produce_to(cluster, 1, &["three"]);
+        sleep(secs(60)).await;
+        let [_, waiting] = status(&member).await.retried.try_into().unwrap();
+        assert_eq!(waiting.partition, 1);
+        assert_mentions(&waiting.why, &["retries records of orders-0", "the database is down"]);
+    });
+}
+
+#[test]
 fn a_stream_that_nobody_pulls_is_reported() {
     run(async |cluster| {
         let (log, _logging) = Log::begin();

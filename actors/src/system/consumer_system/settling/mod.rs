@@ -85,6 +85,8 @@ struct Stream {
     partitions: u32,
     /// A partition whose handler is running.
     calling: Option<TopicPartition>,
+    /// A partition whose records are retried, and their error. A gathered batch holds up the whole stream meanwhile.
+    retrying: Option<(TopicPartition, String)>,
 }
 
 /// The failures that concern all partitions with output.
@@ -173,16 +175,17 @@ impl Followed {
 
     fn explain(&self, parts: &Parts, claim: &OwnedPartition, stream: &Stream) -> String {
         let (name, restarts) = (parts.stream_name(claim), self.watch.restarts());
-        let why = match (&self.cause, &stream.calling) {
-            (Some(cause), _) => format!("the last cause: {cause}"),
+        let why = match (&self.cause, &stream.calling, &stream.retrying) {
+            (Some(cause), ..) => format!("the last cause: {cause}"),
             _ if self.watch.last().is_writing => "its output or its transaction is not complete".to_owned(),
             _ if restarts > 1 => format!("its claim or its actor has restarted {}", times(restarts)),
-            (_, Some(other)) if *other != claim.topic_partition => {
+            (_, Some(other), _) if *other != claim.topic_partition => {
                 format!("stream {name} is busy with {other}")
             }
-            (_, None) if parts.handling_of(claim).is_none() => {
+            (_, None, _) if parts.handling_of(claim).is_none() => {
                 format!("the application does not pull stream {name}")
             }
+            (_, None, Some((other, why))) => format!("stream {name} retries records of {other}: {why}"),
             _ => "no cause is known".to_owned(),
         };
         format!("it has work and settles no record; {why}")
@@ -204,6 +207,9 @@ impl Settling {
             stream.partitions += 1;
             if is_with_handler(claim) {
                 stream.calling = Some(claim.topic_partition.clone());
+            }
+            if stream.retrying.is_none() {
+                stream.retrying = claim.retried().map(|it| (claim.topic_partition.clone(), it.why));
             }
         }
         let writes = self.writes(parts);
