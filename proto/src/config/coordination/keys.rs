@@ -68,6 +68,12 @@ pub const DEFAULTS: &[(&str, &str)] = &[
     ("troupe.drain.timeout.ms", "20000"),
 ];
 
+/// The defaults of a bridge that differ from those in the property table.
+pub const BRIDGE_DEFAULTS: &[(&str, &str)] = &[("bootstrap.servers", "required"), (STORAGE, "kafka")];
+
+/// The default `client.id` of a member without a group.
+pub const CLIENT_WITHOUT_GROUP: &str = "troupe";
+
 /// The keys of the Java consumer and librdkafka that Kafka coordination ignores, grouped by the reason.
 const IGNORED: &[(&str, &str)] = &[
     ("key.deserializer value.deserializer", "set a decoder on the subscription"),
@@ -138,7 +144,7 @@ const IGNORED: &[(&str, &str)] = &[
     ),
 ];
 
-/// The value of `key` in [`ALIASES`] or [`DEFAULTS`].
+/// The value of `key` in a table such as [`ALIASES`] or [`DEFAULTS`].
 pub fn lookup(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {
     table.iter().find(|(known, _)| *known == key).map(|(_, value)| *value)
 }

@@ -236,7 +236,7 @@ impl ConsumerConfigBuilder {
             self.ignore(key, "troupe.coordination=none joins no group and stores no offsets");
         }
         self.group_id = Some(String::new());
-        self.client_id.get_or_insert_with(|| "troupe".to_owned());
+        self.client_id.get_or_insert_with(|| CLIENT_WITHOUT_GROUP.to_owned());
         self.offsets_storage = Some(OffsetsStorage::Kafka);
         self.dual_commit_enabled = Some(false);
         // a restarted actor resumes at the position that was committed to memory

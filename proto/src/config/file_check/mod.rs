@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::coordination::keys::{ALIASES, DEFAULTS, MEMBERSHIP, OF_GROUPS, lookup};
+use super::coordination::keys::{
+    ALIASES, BRIDGE_DEFAULTS, CLIENT_WITHOUT_GROUP, DEFAULTS, MEMBERSHIP, OF_GROUPS, OF_POSITIONS, lookup,
+};
 use super::errors::{BACKSLASH, alternative, of_0_7};
 use super::java_properties;
 use super::old_consumer::{DIFFERENT, is_old};
@@ -138,14 +140,17 @@ fn with_defaults(property: CheckedProperty, coordination: Coordination) -> Check
         let mut known = properties().chain(security_properties()).chain(super::registry_properties());
         known.find(|it| it.key == key && it.effect == Effect::Full).map(|it| it.default)
     };
+    let old = Known::in_table(key).filter(|_| is_old(key)).map(|it| it.default);
     let (default, old_default) = match coordination {
         Coordination::None if MEMBERSHIP.contains(&key) || OF_GROUPS.contains(&key) => (None, None),
-        Coordination::Share if MEMBERSHIP.contains(&key) => (None, None),
+        Coordination::None if key == "client.id" => (Some(CLIENT_WITHOUT_GROUP), None),
+        Coordination::Share if MEMBERSHIP.contains(&key) || OF_POSITIONS.contains(&key) => (None, None),
         Coordination::Kafka | Coordination::None | Coordination::Share => {
             (lookup(DEFAULTS, key).or_else(|| ours(lookup(ALIASES, key).unwrap_or(key))), None)
         }
         Coordination::Zookeeper if MEMBERSHIP.contains(&key) => (None, None),
-        _ => (ours(key), Known::in_table(key).filter(|_| is_old(key)).map(|it| it.default)),
+        Coordination::Zookeeper => (ours(key), old),
+        Coordination::Bridge => (lookup(BRIDGE_DEFAULTS, key).or_else(|| ours(key)), old),
     };
     CheckedProperty { default, old_default, ..property }
 }

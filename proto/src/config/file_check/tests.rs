@@ -277,3 +277,21 @@ fn the_old_keys_and_the_table_agree() {
         }
     }
 }
+
+#[test]
+fn each_default_is_the_one_of_the_kind_of_group() {
+    for (kind, key, value, default) in [
+        ("zookeeper", "offsets.storage", "kafka", Some("zookeeper")),
+        ("bridge", "offsets.storage", "kafka", Some("kafka")),
+        ("bridge", "bootstrap.servers", "broker:9092", Some("required")),
+        ("bridge", "auto.commit.interval.ms", "1000", Some("60000")),
+        ("kafka", "client.id", "app", Some("group.id")),
+        ("none", "client.id", "app", Some("troupe")),
+        ("none", "auto.commit.interval.ms", "1000", Some("5000")),
+        ("share", "auto.commit.interval.ms", "1000", None),
+        ("share", "troupe.drain.timeout.ms", "1000", Some("20000")),
+    ] {
+        let text = format!("{BASE}troupe.coordination={kind}\n{key}={value}");
+        assert_eq!(found(&text, key).default, default, "{key} with {kind}");
+    }
+}
