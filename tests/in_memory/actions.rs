@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe::actors::consumer_system::actions::{Action as Click, ActionError};
-use kafka_troupe::{Decoder, Gather};
+use kafka_troupe::{Decoder, Gather, SkipError};
 
 use crate::partition_actors::counter::Store;
 use crate::*;
@@ -284,4 +284,22 @@ fn an_unreadable_batch_is_skipped_only_if_the_action_names_its_end() {
         member.act(orders(0), Click::Skip(0, 3)).await.unwrap();
         assert_eq!((seen.settled().await, skipped(&member).await.0), (vec!["d".to_owned()], 3));
     });
+}
+
+#[test]
+fn a_record_that_succeeds_while_its_skip_waits_is_not_given_up() {
+    // with transactions, delivery restarts at the committed offset
+    for (once, handled) in [("false", &["slow", "next"][..]), ("true", &["slow", "slow", "next"])] {
+        on_brokers(async |cluster| {
+            produce_batch(cluster, &["slow", "next"]);
+            let script = Script::on("slow", Action::Sleep(secs(5)));
+            let member =
+                start(cluster, &[("troupe.exactly.once", once)], topic().handle(script.factory())).await;
+            script.seen.next().await;
+            let outcome = member.skip("orders", 0, 0).await;
+            assert!(matches!(outcome, Err(SkipError::NotBlocking { offset: 0, .. })), "{outcome:?}");
+            assert_eq!(script.done.settled().await, handled, "exactly once {once}");
+            assert_eq!((status(&member).await.streams[0].skipped, committed(cluster, 0)), (0, Some(2)));
+        });
+    }
 }

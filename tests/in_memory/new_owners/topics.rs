@@ -122,6 +122,61 @@ fn an_offset_of_a_deleted_topic_is_not_applied_to_its_successor() {
     }
 }
 
+/// The member has read the offset of the old topic, and the listener may seek to the same offset from its own store.
+#[test]
+fn a_topic_that_is_recreated_while_the_listener_prepares_is_read_from_its_beginning() {
+    for (setup, seeks) in Setup::all().flat_map(|it| [(it, false), (it, true)]) {
+        setup.run(async |cluster| {
+            having_read_ten(cluster, &Recorder::default()).await.shutdown().await;
+            let (calls, called) = Recorder::pair();
+            let preparing = listener(move |notice| {
+                let Notice::Start(starting) = notice else { return sleep(Duration::ZERO) };
+                if seeks {
+                    starting.seek(&orders(0), 10).unwrap();
+                }
+                called.push(());
+                sleep(secs(3))
+            });
+            let script = Script::default();
+            let builder =
+                builder(cluster, "b", &[("metadata.max.age.ms", "500")]).rebalance_listener(preparing);
+            let second = builder.handle("orders", 1, script.factory()).start().await.unwrap();
+            calls.next().await;
+            recreate(cluster, 1);
+            let new = write(cluster, 0, "new", 20);
+            assert_eq!(script.done.settled().await, new, "seeks: {seeks}");
+            assert_eq!(shut_down(cluster, &second).await, Some(20));
+        });
+    }
+}
+
+/// Each request takes 10 ms, so the recreation falls before, between and after the reads of the group and the offset.
+#[test]
+fn a_topic_that_is_recreated_during_a_start_is_read_from_its_beginning() {
+    for setup in [Setup::ZooKeeper, Setup::Dual, Setup::InKafka, Setup::Consumer] {
+        for delay in (5..400).step_by(20).map(millis) {
+            setup.run(async |cluster| {
+                let seen = Recorder::default();
+                having_read_ten(cluster, &seen).await.shutdown().await;
+                cluster.zookeeper().set_pace(Arc::new(|| millis(10)));
+                cluster.brokers().set_pace(Arc::new(|| millis(10)));
+                let recreating = async {
+                    sleep(delay).await;
+                    // like Kafka 0.9, a group coordinator that is moving keeps the offsets of a deleted topic
+                    cluster.brokers().set_generation(0, Generation::Kafka0_9);
+                    recreate(cluster, 1);
+                    cluster.brokers().set_generation(0, Generation::Latest);
+                    write(cluster, 0, "new", 20)
+                };
+                let (second, new) = tokio::join!(biased; member(cluster, "b", &[], &seen), recreating);
+                let handled = seen.settled().await;
+                assert!(handled.ends_with(&new), "after {delay:?}: {handled:?}");
+                assert_eq!(shut_down(cluster, &second).await, Some(20), "after {delay:?}");
+            });
+        }
+    }
+}
+
 /// Other clients cannot tell such an offset from a valid one.
 #[test]
 fn a_final_commit_for_a_deleted_topic_is_not_retried_until_its_successor_accepts_it() {

@@ -190,3 +190,16 @@ fn renewals_that_take_a_third_of_a_lock_leave_room_for_acknowledgements() {
         assert_eq!(settled(cluster).await, [(Accepted, 1)]);
     });
 }
+
+#[test]
+fn a_record_that_the_response_cuts_off_is_released_and_delivered_again() {
+    run(async |cluster| {
+        produce(cluster, &["whole", "cut off"]);
+        once(cluster, ApiKey::ShareFetch, Fate::TruncateBatches);
+        let (script, began) = (Script::default(), Instant::now());
+        start(cluster, &[], window(2).handle(script.factory())).await;
+        assert_eq!(settled(cluster).await, [(Accepted, 1), (Accepted, 2)]);
+        assert_eq!(script.done.all(), ["whole", "cut off"]);
+        assert!(began.elapsed() < secs(30), "the lock has expired");
+    });
+}

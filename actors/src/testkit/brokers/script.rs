@@ -66,6 +66,8 @@ pub enum Fate {
     RefuseProduce(i16, &'static str),
     /// Responds with this many spare bytes at the end of the frame.
     Pad(usize),
+    /// Applies a ShareFetch, and omits the last byte of each partition's batches.
+    TruncateBatches,
 }
 
 impl Fate {

@@ -1,7 +1,7 @@
 //! How long an unavailable group coordinator may delay a member.
 
 use kafka_troupe_actors::lease::BootInstant;
-use kafka_troupe_actors::offset_committer::CommitSeek;
+use kafka_troupe_actors::offset_committer::{CommitSeek, ToCommit};
 
 use super::*;
 
@@ -21,6 +21,42 @@ async fn a_flush_does_not_wait_for_every_queued_commit() {
     let errors: Vec<String> = outcomes.into_iter().map(|outcome| why(outcome.all())).collect();
     let untried = errors.iter().filter(|error| error.contains("deadline of a rebalance")).count();
     assert!(untried >= 10, "{errors:?}");
+}
+
+/// The refresh is due after 30 s, and waits behind a commit that ends after the drain deadline.
+#[actix_macros::test(system = "Paused")]
+async fn a_flush_does_not_wait_for_a_queued_refresh() {
+    let (member, brokers, kept) = at_20("offsets.channel.socket.timeout.ms=20000").await;
+    brokers.store(1, 5);
+    let revoked = member.claim_number(1).await;
+    sleep(Duration::from_secs(25)).await;
+    brokers.begin();
+    brokers.fate(1, Fate::RespondLate(Duration::from_secs(10)));
+    let flush = async {
+        sleep(Duration::from_secs(7)).await;
+        acknowledge(&revoked, 6);
+        member.revoke(&revoked, Duration::from_secs(1)).await;
+    };
+    assert_eq!(join(member.commit(&kept, 30), flush).await.0, Ok(2));
+    assert_eq!(brokers.seen(), ["commit 0=30 1=5", "commit 1=6"]);
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn the_requests_of_a_large_commit_share_one_timeout() {
+    const PARTITIONS: i32 = 2_000;
+    let (member, brokers, _) = alone("offsets.commit.max.retries=0").await;
+    brokers.cluster.create_topic("t", PARTITIONS as usize);
+    (0..PARTITIONS).for_each(|number| brokers.store(number, 20));
+    let claims = join_all((0..PARTITIONS).map(|number| member.claim_number(number))).await;
+    claims.iter().for_each(|claim| acknowledge(claim, 30));
+    let commits = || brokers.seen().iter().filter(|it| it.starts_with("commit")).count();
+    brokers.begin();
+    brokers.fate(1, Fate::Ignore);
+    let outcome = member.commit_what(ToCommit::Acknowledged).await;
+    assert_eq!((outcome.iter().filter(|(_, it)| it.is_err()).count(), commits()), (claims.len(), 1));
+    brokers.begin();
+    assert_eq!((member.commit_again().await, commits()), (Ok(claims.len()), 2));
+    assert!((0..PARTITIONS).all(|number| brokers.stored(number) == Some(30)));
 }
 
 #[actix_macros::test(system = "Paused")]

@@ -221,7 +221,10 @@ impl Call<'_> {
             is_exact: limits.is_exact,
         };
         for id in partitions {
-            let acquired = self.load(&mut state, id).map(|(it, log)| it.acquire(log, &demand, &settings));
+            let mut acquired = self.load(&mut state, id).map(|(it, log)| it.acquire(log, &demand, &settings));
+            if let (Ok(acquired), Fate::TruncateBatches) = (&mut acquired, self.fate) {
+                acquired.batches.pop();
+            }
             let ranges = acquired.iter().flat_map(|it| &it.ranges);
             demand.records -= ranges.map(|(it, _)| it.end - it.start).sum::<i64>();
             results.push((id, acquired));
