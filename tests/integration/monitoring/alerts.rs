@@ -6,9 +6,10 @@ const RULES: &str = include_str!("../../../docs/alerts.yml");
 
 #[test]
 fn each_rule_fires_for_its_fault_and_not_before() {
-    for name in RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+    for rule in RULES.split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap();
         assert!(include_str!("alerts_test.yml").contains(name), "{name} has no test");
-        assert!(include_str!("../../../docs/operations.md").contains(name), "{name} is not in the manual");
+        assert!(rule.contains("summary: "), "{name} has no summary");
     }
     troupe_cluster::debian_program("promtool", "prometheus").unwrap();
     let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/monitoring/alerts_test.yml");
