@@ -17,6 +17,8 @@ struct Args {
     /// The first seed. Small seeds use ZooKeeper. Add 10000000000 for broker coordination, 20000000000 for changes
     /// to topics and their owners, and 40000000000 for the handlers of services or 80000000000 for pipelines. Seeds from
     /// 120000000000 on combine features, and those from 130000000000 on run share groups.
+    /// A change grows, recreates or truncates a topic, or removes an ACL, within 3 s of a change of owner. Services add
+    /// marked errors, timeouts, outages, gathered batches and partition actors, and pipelines add faults of the writer.
     /// By default, seeds are derived from the current time and rotate through all ranges.
     #[arg(long)]
     from: Option<u64>,

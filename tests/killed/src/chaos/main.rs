@@ -69,13 +69,13 @@ struct Args {
     /// Combine the changes to the topic only with these changes of owner; each pair occurs once a round, within 3 s
     #[arg(long, value_enum, value_delimiter = ',')]
     owners: Vec<OfOwner>,
-    /// Disable the members' leases, to show that the checks fail
+    /// Disable the members' leases, to show that the check for one reader fails
     #[arg(long)]
     without_lease: bool,
-    /// Send the output without making commits wait for it, to show that the checks fail
+    /// Send the output without making commits wait for it, to show that the check of the output fails
     #[arg(long)]
     detached_output: bool,
-    /// Send plain offset commits beside the transactions, to show that the checks fail
+    /// Send plain offset commits beside the transactions, to show that the check of exactly once fails
     #[arg(long, requires = "exactly_once")]
     plain_commits: bool,
 }
@@ -98,9 +98,9 @@ enum Mode {
     Classic,
     /// Two KIP-848 groups, with dynamic and with static members
     Consumer,
-    /// One group that keeps moving from ZooKeeper to the brokers and back
+    /// One group that keeps moving from ZooKeeper to the brokers and back, with interruptions
     Moving,
-    /// One share group, with slow and failing jobs
+    /// One share group, with locks of 6 s and jobs of up to 13 s, of which 1% fail
     Share,
 }
 
