@@ -43,6 +43,13 @@ pub async fn load(
 }
 
 impl State {
+    fn check_is_new(&self, record: &Record) {
+        let Self { shared, partition, next, .. } = self;
+        if record.offset() < next.get() && !shared.history.is_rewritten(partition) {
+            shared.history.violated(format!("the state of {} already includes {record:?}", shared.member));
+        }
+    }
+
     fn store(&self) {
         self.buffer.take().iter().for_each(|record| self.shared.done(record));
     }
@@ -57,18 +64,17 @@ impl Handler<Record> for Stateful {
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
         let it = Rc::clone(&self.0);
-        let State { shared, partition, next, .. } = &*self.0;
+        let shared = &self.0.shared;
         if !shared.is_alive() {
             return Box::pin(std::future::pending());
         }
-        if record.offset() < next.get() && !shared.history.is_rewritten(partition) {
-            shared.history.violated(format!("the state of {} already includes {record:?}", shared.member));
-        }
+        it.check_is_new(&record);
         // buffered records are not handled yet
         shared.take(&record, InFlight::window(2));
         let call = shared.work(vec![record.clone()]);
         Box::pin(async move {
             call.await?;
+            it.check_is_new(&record);
             let receipt = it.claim.defer(&record);
             it.next.set(record.offset() + 1);
             it.buffer.borrow_mut().push(record);
@@ -102,7 +108,7 @@ impl Handler<Flush> for Stateful {
     }
 }
 
-/// Asks whether the record at an offset has been handled or is in the actor's state.
+/// Asks whether the record at an offset has been handled or given up, or is in the actor's state.
 #[derive(Message)]
 #[rtype(result = "bool")]
 struct Includes(i64);
@@ -112,6 +118,10 @@ impl Handler<Includes> for Stateful {
 
     fn handle(&mut self, Includes(offset): Includes, _: &mut Context<Self>) -> bool {
         let State { shared, partition, next, .. } = &*self.0;
+        // a record is given up before its letter is stored; the answer is early only if this actor still handles it
+        if shared.history.has_failed(partition, offset) {
+            next.set(next.get().max(offset + 1));
+        }
         offset < next.get() || shared.output.get().is_some() || shared.history.is_handled(partition, offset)
     }
 }

@@ -243,6 +243,12 @@ fn an_interrupted_start_offset_does_not_lower_the_committed_offset() {
     check(SERVICE_SEEDS + 44);
 }
 
+/// The question waits for a record whose dead letter the broker refuses at first.
+#[test]
+fn an_actor_answers_while_a_dead_letter_is_written() {
+    check(SERVICE_SEEDS + CHANGE_SEEDS + BROKER_SEEDS + 29);
+}
+
 /// A partition gets its first offset while Kafka refuses commits, and its next owner commits only to Kafka.
 #[test]
 fn the_last_step_of_a_migration_uses_an_offset_that_only_zookeeper_has() {

@@ -221,6 +221,11 @@ impl History {
         self.audit(partition, |audit| audit.is_handled(partition, offset))
     }
 
+    /// Whether the record may be dead-lettered.
+    pub fn has_failed(&self, partition: &TopicPartition, offset: i64) -> bool {
+        self.inner().partitions.get(partition).is_some_and(|it| it.failed.contains(&offset))
+    }
+
     /// Records a failure after which the record may be dead-lettered.
     pub fn failed(&self, partition: &TopicPartition, offset: i64) {
         self.inner().partitions.entry(partition.clone()).or_default().failed.insert(offset);
