@@ -80,7 +80,7 @@ impl Generator<'_> {
     fn changed(&mut self, old: &Type) -> Type {
         let mut branches = match old {
             Type::Union(all) if self.rng.one_in(30) => return self.rng.pick(all),
-            Type::Union(all) if self.rng.one_in(3) => return old.clone(),
+            Type::Union(_) if self.rng.one_in(3) => return old.clone(),
             Type::Union(all) => all.iter().map(|it| self.changed_branch(it)).collect(),
             _ if self.rng.one_in(8) => vec![self.changed_branch(old), Type::primitive("null")],
             _ => return self.changed_branch(old),

@@ -92,7 +92,8 @@ impl Chooser<'_> {
                 Typed::Decimal(Decimal::new(unscaled).unwrap())
             }
             Datum::Decimal(_, text) | Datum::BigDecimal(text) => {
-                self.rng.pick(&[Typed::String, Typed::AnyText])(text.clone())
+                let variants: [fn(String) -> Typed; 2] = [Typed::String, Typed::AnyText];
+                self.rng.pick(&variants)(text.clone())
             }
             Datum::Duration(bytes) => Typed::Duration(bytes.into()),
             Datum::Enum(symbols, index) if self.rng.one_in(4) => Typed::String(symbols[*index].clone()),
