@@ -14,7 +14,7 @@ use crate::kafka::error_code::ErrorCode;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Coordinator {
-    /// The id of the broker. The former coordinator's is one less.
+    /// The id of the broker. Each replacement has the next one.
     pub broker: u8,
     pub loading_until: u64,
     pub partitions: i32,
@@ -36,9 +36,10 @@ impl Coordinator {
 impl World {
     /// The broker that the member's group session (0) or committer (1) regards as the coordinator.
     fn address(&self, name: usize, actor: usize) -> Arc<str> {
-        (self.coordinator.broker - u8::from(self.now < self.members[name].misled_until[actor]))
-            .to_string()
-            .into()
+        let member = &self.members[name];
+        let broker =
+            if self.now < member.misled_until[actor] { member.misled_by } else { self.coordinator.broker };
+        broker.to_string().into()
     }
 
     pub fn execute(&mut self, scenario: &Scenario, name: usize, track: Track, request: Request) {

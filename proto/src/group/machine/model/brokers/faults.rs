@@ -135,6 +135,7 @@ impl World {
             Fault::Load(time) => self.load(time),
             Fault::Isolate(name, commits, time) => {
                 let end = self.lasting(time);
+                self.members[name].misled_by = self.coordinator.broker;
                 self.coordinator.broker += 1;
                 // a former coordinator refuses a member that it evicted itself, as the new one does
                 let is_evicted = |(id, _): &(_, _)| !self.coordinator.consumer.members.contains_key(id);

@@ -74,6 +74,8 @@ pub struct Member {
     pub cut_until: [u64; 3],
     /// Until when the group session and the committer find an isolated former coordinator.
     pub misled_until: [u64; 2],
+    /// The id of that broker, which stays the same if its successor is replaced too.
+    pub misled_by: u8,
 }
 
 impl Member {
@@ -121,6 +123,7 @@ impl Member {
             handlers_busy_until: 0,
             cut_until: [0; 3],
             misled_until: [0; 2],
+            misled_by: 0,
         }
     }
 

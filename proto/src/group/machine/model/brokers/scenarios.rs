@@ -88,8 +88,8 @@ fn walks(seeds: impl Iterator<Item = u64>) {
 
 #[test]
 fn random_groups_settle_after_faults() {
-    // the last seed replaces the coordinator again just after it has evicted a misled member
-    walks((0..500).chain([257_287]));
+    // the last two seeds replace the coordinator again just after it has evicted a misled member
+    walks((0..500).chain([257_287, 309_121_644]));
 }
 
 #[test]
