@@ -152,6 +152,52 @@ fn a_table_loads_a_log_that_begins_and_ends_with_a_gap() {
 }
 
 #[test]
+fn a_gap_at_the_end_is_accepted_once_the_cleanup_policy_can_be_read() {
+    with_topic(async |cluster| {
+        write(cluster, "a=1 b");
+        cluster.brokers().clean(&orders(0), [1]);
+        let is_hidden = |api| api == ApiKey::DescribeConfigs.code();
+        cluster.brokers().set_script(move |it| if is_hidden(it.api) { Fate::Close } else { Fate::Respond });
+        let table = table(cluster).spawn().await.unwrap();
+        sleep(secs(60)).await;
+        assert_eq!(table.get("a").unwrap_err().problem(), TableProblem::Loading);
+        cluster.brokers().set_script(|_| Fate::Respond);
+        assert_eq!(current(&table).await, "a=1");
+        until_async("the stall has ended", async || table.member().health().await == Health::Healthy).await;
+    });
+}
+
+#[test]
+fn a_gap_at_the_end_is_accepted_although_it_has_grown_during_an_outage() {
+    with_topic(async |cluster| {
+        write(cluster, "a=1 b");
+        cluster.brokers().clean(&orders(0), [1]);
+        let table = table(cluster).start().await.unwrap();
+        cluster.stop_broker(0);
+        write(cluster, "c");
+        sleep(RETENTION * 2).await;
+        cluster.brokers().clean(&orders(0), [2]);
+        cluster.start_broker(0);
+        assert_eq!(current(&table).await, "a=1");
+    });
+}
+
+#[test]
+fn a_gap_at_the_end_is_accepted_although_a_recreation_has_shortened_it() {
+    with_topic(async |cluster| {
+        write(cluster, "a b");
+        cluster.brokers().clean(&orders(0), [0, 1]);
+        let table = table(cluster).start().await.unwrap();
+        cluster.delete_topic("orders");
+        cluster.create_topic("orders", 1);
+        write(cluster, "c");
+        cluster.brokers().clean(&orders(0), [0]);
+        sleep(secs(10)).await;
+        assert_eq!(current(&table).await, "");
+    });
+}
+
+#[test]
 fn a_table_ends_with_its_last_clone_and_answers_nothing_after_its_member() {
     with_topic(async |cluster| {
         let member = table(cluster).start().await.unwrap().member().clone();

@@ -138,7 +138,8 @@ fn storm(seed: u64) {
 
 #[test]
 fn a_table_equals_its_topic_after_any_faults() {
-    (0..20).for_each(storm);
+    // in the last seed, an outage begins just after a recreation, and the cleaner empties a partition
+    (0..20).chain([309_108_712]).for_each(storm);
 }
 
 #[test]

@@ -46,8 +46,12 @@ struct Waiting {
     end: i64,
     began: Instant,
     since: SystemTime,
-    /// Whether the topic is compacted; `None` until its configuration is requested.
-    is_compacted: Option<bool>,
+    /// Whether the topic's configuration has shown that it is compacted.
+    is_compacted: bool,
+    /// When to read that configuration next. An outage or a missing ACL may have failed the last read.
+    read_at: Instant,
+    /// When a check last found that all fetches fail.
+    outage_at: Option<Instant>,
     /// The report, while the wait counts as a stall.
     stall: Option<String>,
 }
@@ -66,11 +70,30 @@ impl Waiting {
     fn of(claim: Arc<OwnedPartition>) -> Option<Self> {
         let (position, end) = (waits_at(&claim)?, claim.log.high_watermark());
         let (began, since, moves) = (Instant::now(), clock::now(), claim.queue.moves());
-        Some(Self { claim, position, moves, end, began, since, is_compacted: None, stall: None })
+        Some(Self {
+            claim,
+            position,
+            moves,
+            end,
+            began,
+            since,
+            is_compacted: false,
+            read_at: began + GRACE / 2,
+            outage_at: None,
+            stall: None,
+        })
     }
 
     fn continues(&self) -> bool {
-        waits_at(&self.claim) == Some(self.position) && self.claim.queue.moves() == self.moves
+        waits_at(&self.claim) == Some(self.position)
+            && self.claim.queue.moves() == self.moves
+            && !self.is_outdated()
+    }
+
+    /// Whether the log must be judged anew, because it has shrunk, or could grow and be cleaned during an outage.
+    fn is_outdated(&self) -> bool {
+        let log = &self.claim.log;
+        log.high_watermark() < self.end || self.outage_at.is_some_and(|at| log.last_fetch() >= Some(at))
     }
 
     fn is_fetched(&self, limit: Duration) -> bool {
@@ -78,9 +101,7 @@ impl Waiting {
     }
 
     fn is_compacted_tail(&self, limit: Duration) -> bool {
-        self.is_fetched(limit)
-            && self.claim.log.high_watermark() == self.end
-            && self.is_compacted == Some(true)
+        self.is_fetched(limit) && self.claim.log.high_watermark() == self.end && self.is_compacted
     }
 
     /// Why the wait is a stall, if it is one.
@@ -172,14 +193,16 @@ impl ConsumerSystem {
             waiting.report(waiting.diagnose(limit).filter(|_| continues));
             continues
         });
-        let mut asked = BTreeSet::new();
+        let (mut asked, now) = (BTreeSet::new(), Instant::now());
         for waiting in
             self.parts.registry.matching(|it| waits_at(it).is_some()).into_iter().filter_map(Waiting::of)
         {
             let key = waiting.claim.topic_partition.clone();
             let waiting = self.stalls.0.entry(key.clone()).or_insert(waiting);
-            if waiting.is_compacted.is_none() && waiting.began.elapsed() >= GRACE / 2 {
-                waiting.is_compacted = Some(false);
+            if !waiting.is_fetched(limit) && waiting.claim.problems.fetch_failure().is_some() {
+                waiting.outage_at = Some(now);
+            } else if !waiting.is_compacted && waiting.read_at <= now {
+                waiting.read_at = now + GRACE;
                 if asked.insert(Arc::clone(&key.topic)) {
                     self.read_cleanup_policy(key, ctx);
                 }
@@ -201,7 +224,8 @@ impl ConsumerSystem {
         ctx.spawn(is_compacted.into_actor(self).map(move |is_compacted, this, _| {
             // one request serves all partitions of the topic
             for (_, waiting) in this.stalls.0.iter_mut().filter(|(it, _)| it.topic == key.topic) {
-                waiting.is_compacted = Some(is_compacted);
+                waiting.is_compacted |= is_compacted;
+                waiting.read_at = Instant::now() + GRACE;
             }
         }));
     }

@@ -7,6 +7,7 @@
 mod watch;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -198,6 +199,12 @@ impl Settling {
         self.partitions.remove(partition);
     }
 
+    /// Forgets the partitions whose only lag is a compacted tail, in which no record could end a report.
+    fn forget_finished(&mut self, tails: &OrderedMap<TopicPartition, Range<i64>>) {
+        self.partitions
+            .retain(|key, it| tails.get(key).is_none_or(|tail| it.watch.last().settled < tail.start));
+    }
+
     fn check(&mut self, parts: &Parts, stalls: &Stalls) {
         let is_followed = |it: &OwnedPartition| self.partitions.contains_key(&it.topic_partition);
         let claims = parts.registry.matching(|it| is_followed(it) || positions(it).has_work());
@@ -347,6 +354,7 @@ impl ConsumerSystem {
         ctx.run_interval(CHECK, |this, _| {
             if !this.stopping {
                 this.settling.check(&this.parts, &this.stalls);
+                this.settling.forget_finished(&this.compacted_tails());
             }
         });
     }
