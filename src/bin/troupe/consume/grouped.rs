@@ -41,6 +41,8 @@ pub async fn run(
              alone, omit --group and set --consumer-property troupe.coordination=none",
         ));
     }
+    // each printed record is finished, whatever the file of an application says
+    config.auto_offset_store = true;
     let filter = args.topics.filter().map_err(Failure::usage)?;
     let refusal = tokio::select! {
         refusal = group::prepare(&mut config, temporary, args) => refusal?,

@@ -21,6 +21,22 @@ fn a_group_resumes_after_the_printed_records(cluster: &Cluster) {
 test_on!(a_group_resumes_after_the_printed_records: on_4_1_1; long on_1_1_1 on_3_9_1);
 
 #[test]
+fn printed_records_are_committed_even_if_a_file_turns_off_the_offset_store() {
+    let (cluster, name) = (on_4_1_1(), "no-offset-store");
+    topic(cluster, name, 1, 10);
+    let line = format!(
+        "--bootstrap-server {} --topic {name} --group {name} --from-beginning --consumer-property \
+         enable.auto.offset.store=false --consumer-property auto.commit.interval.ms=100",
+        cluster.bootstrap()
+    );
+
+    let running = start(&words(&line));
+    running.next_lines(10);
+    until("the printed records are committed", || committed_in_kafka(cluster, name) == 10);
+    running.leave();
+}
+
+#[test]
 fn a_java_consumers_file_applies_but_joins_its_group_only_on_request() {
     let (cluster, name) = (on_4_1_1(), "java-file");
     topic(cluster, name, 2, 10);
