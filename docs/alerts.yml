@@ -1,5 +1,5 @@
 # Prometheus alert rules for Troupe. List this file under `rule_files`, and adjust the limits to your service.
-# A counter can rise before its first scrape, so the last six rules also fire for a new series above zero.
+# A counter can rise before its first scrape, so the last seven rules also fire for a new series above zero.
 groups:
   - name: troupe
     rules:
@@ -27,6 +27,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A record has waited for over five minutes.
+      - alert: TroupeStreamNotPulled
+        expr: max by (group, topic) (troupe_partition_unpulled_seconds) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: The application has not pulled a partition's records for over five minutes.
       - alert: TroupeHandlerErrors
         expr: |
           sum by (group) (rate(troupe_handler_errors_total[5m]))
@@ -74,6 +79,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The failure policy or the application has skipped records.
+      - alert: TroupeOutputDiscarded
+        expr: |
+          sum by (group) (increase(troupe_output_discarded_records_total[15m]) > 0
+            or (troupe_output_discarded_records_total > 0 unless last_over_time(troupe_output_discarded_records_total[1h] offset 15m)))
+        labels: {severity: warning}
+        annotations:
+          summary: The failure policy or an operator has discarded totals that their topic rejected.
       - alert: TroupeDeadLetters
         expr: |
           sum by (group) (increase(troupe_stream_dead_letters_total[15m]) > 0

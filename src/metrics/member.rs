@@ -51,6 +51,7 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
         ("troupe_partition_lag_seconds", &details.time_lags),
         ("troupe_partition_lag_age_seconds", &details.lag_ages),
         ("troupe_partition_retry_due_seconds", &details.delayed),
+        ("troupe_partition_unpulled_seconds", &details.unpulled),
     ] {
         for (partition, age) in ages {
             let number = partition.partition.to_string();
@@ -68,7 +69,10 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
         to.counter("troupe_operator_actions_total", &[("action", action), ("outcome", outcome)], *count);
     }
     details.table.iter().for_each(|table| emit_table(table, to));
-    details.output.iter().for_each(|output| emit_output(output, to));
+    if let Some(output) = &details.output {
+        emit_output(output, to);
+        to.counter("troupe_output_discarded_records_total", &[], output.discarded_records);
+    }
     details.membership.iter().for_each(|membership| emit_membership(membership, to));
 }
 

@@ -29,16 +29,18 @@ pub(super) enum Operation {
     Retry,
     Skip,
     DeadLetter,
+    DiscardOutput,
     Pause,
     Resume,
 }
 
-pub(super) const OPERATIONS: [(&str, Operation); 7] = [
+pub(super) const OPERATIONS: [(&str, Operation); 8] = [
     ("check", Operation::Check),
     ("record", Operation::Preview),
     ("retry", Operation::Retry),
     ("skip", Operation::Skip),
     ("dead-letter", Operation::DeadLetter),
+    ("discard-output", Operation::DiscardOutput),
     ("pause", Operation::Pause),
     ("resume", Operation::Resume),
 ];
@@ -91,6 +93,7 @@ impl Operation {
             Self::Retry => Some(Action::Retry(offset.clone()?)),
             Self::Skip => Some(offset.clone().map(|it| Action::Skip(it, query.next.unwrap_or(it + 1)))?),
             Self::DeadLetter => Some(Action::DeadLetter(offset.clone()?)),
+            Self::DiscardOutput => Some(Action::DiscardOutput(offset.clone()?)),
             Self::Pause => Some(Action::Pause),
             Self::Resume => Some(Action::Resume),
             Self::Check | Self::Preview => None,
@@ -182,9 +185,13 @@ async fn elsewhere(member: &ConsumerHandle, partition: &TopicPartition) -> Strin
 }
 
 fn describe(blocking: BlockingRecord) -> Value {
-    let BlockingRecord { why, attempts, next, is_stopped, dead_letter_topic, record, .. } = blocking;
+    let BlockingRecord { why, attempts, next, is_stopped, is_total, dead_letter_topic, record, .. } =
+        blocking;
     let why = kafka_troupe_proto::letters::shortened(&why, ERROR);
     let mut body = json!({ "why": why, "attempts": attempts, "next": next, "stopped": is_stopped });
+    if is_total {
+        body["total"] = true.into();
+    }
     match record {
         Ok(record) => {
             body["key"] = preview(record.key(), PREVIEW.0);

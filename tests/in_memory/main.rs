@@ -19,6 +19,7 @@ mod harness;
 mod health;
 mod idle;
 mod in_flight;
+mod intent;
 mod jobs;
 mod kafka_offsets;
 mod lag;

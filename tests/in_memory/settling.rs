@@ -127,12 +127,16 @@ fn a_stream_that_nobody_pulls_is_reported() {
         stays_ready(&member, 60).await;
         produce(cluster, &["order"]);
         stays_ready(&member, 44).await;
-        sleep(secs(4)).await;
-        assert_mentions(&keeps_failing(&member).await[0], &["the application does not pull stream orders-0"]);
+        assert_eq!(status(&member).await.retried, []);
+        stays_ready(&member, 4).await;
+        assert_mentions(
+            &status(&member).await.retried[0].why,
+            &["the application does not pull stream orders-0"],
+        );
         assert_eq!(log.warnings().len(), 1, "{:?}", log.warnings());
         next(&mut stream).await;
         stream.ack();
-        assert_eq!(member.health().await, Health::Healthy, "the report ends before the next check");
+        assert_eq!(status(&member).await.retried, [], "the report ends before the next check");
     });
 }
 

@@ -176,6 +176,12 @@ impl PropertyValue for bool {
     }
 }
 
+impl PropertyValue for Option<bool> {
+    fn parse(text: &str) -> Result<Self, String> {
+        bool::parse(text).map(Some)
+    }
+}
+
 impl PropertyValue for String {
     fn parse(text: &str) -> Result<Self, String> {
         Ok(text.to_owned())

@@ -155,6 +155,10 @@ declare! {
             "troupe.actions.dead.letter.topic", "name", default "none" => None, check checks::optional_topic;
             "The topic for an operator's action Dead-letter, if the failure policy names none."
         }
+        dead_letters_wait: Option<bool>, set by bool {
+            "troupe.dead.letters.wait", "true or false", default "true, or false with troupe.exactly.once" => None;
+            "Whether later records wait until a dead letter or a retry is stored, and with transactions committed. Set `true` if the application stores offsets itself. `false` is faster, but a partition's actor, a rebalance listener, manual commits and a member without a group still wait without transactions. If unset, a partition also waits with transactions once a listener has chosen its start."
+        }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;
             "How long a handler may spend on one record or batch before health reports it, without interrupting it. 0 disables the check."
@@ -169,7 +173,7 @@ declare! {
         }
         auto_offset_store: bool {
             "enable.auto.offset.store", "true or false", default "true";
-            "Whether a pull acknowledges the record before it. With `false`, pulled records stay open until `ack()` or their `AckToken` acknowledges them."
+            "Whether a pull acknowledges the record before it. With `false`, pulled records stay open until `ack()` or their `AckToken` acknowledges them, but a loop that has not used either falls back to `true` at `troupe.pull.max.open.records`. `pull_with_acks` never does."
         }
         pull_max_open_records: u32 {
             "troupe.pull.max.open.records", "count", default "10000", check checks::at_least::<1>;

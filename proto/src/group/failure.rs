@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::LetterFormat;
+use crate::{LetterFormat, OutputProblem};
 
 /// The default delay before the first retry.
 const FIRST: Duration = Duration::from_millis(100);
@@ -58,6 +58,30 @@ impl From<&Then> for Decision {
     }
 }
 
+/// The kind of a record that could not be written.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unstored<'a> {
+    /// Output that a handler has emitted for one input.
+    Result,
+    /// An input's dead letter or retry, for this topic.
+    Letter(&'a str),
+    /// Output that may be the result of several inputs.
+    Total,
+}
+
+/// What follows a failed write.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// The write is retried, and its input is not finished meanwhile.
+    Wait,
+    SkipInput,
+    DeadLetterInput(Arc<str>),
+    /// The record is dropped, and its inputs count as handled.
+    DiscardOutput,
+}
+
 /// How a failed record is retried, and what happens when the retries run out.
 ///
 /// The default retries 10 times, with a delay that doubles from 100 ms up to 10 s, and then stops the partition
@@ -75,6 +99,8 @@ pub struct FailurePolicy {
     keeps_retrying: bool,
     undecodable: Option<Then>,
     rejected: Then,
+    discards_rejected_totals: bool,
+    timeouts_are_transient: bool,
     /// The most records that are given up, and among how many consecutive offsets.
     limit: Option<(u32, u32)>,
     retry_topics: Vec<(Arc<str>, Duration)>,
@@ -100,6 +126,8 @@ impl FailurePolicy {
             keeps_retrying: false,
             undecodable,
             rejected: Then::StopPartition,
+            discards_rejected_totals: false,
+            timeouts_are_transient: false,
             limit: None,
             retry_topics,
             allows_reordering,
@@ -134,6 +162,16 @@ impl FailurePolicy {
         self
     }
 
+    /// Treats a call that exceeds the subscription's timeout like a transient error: the record is retried without a limit,
+    /// and is never skipped or dead-lettered for that. By default, a timeout uses up a retry.
+    ///
+    /// Set this if an outage can make calls hang, as it does with most connection pools. A record that always hangs then
+    /// holds up its partition until an operator acts, and health names it.
+    pub fn transient_timeouts(mut self) -> Self {
+        self.timeouts_are_transient = true;
+        self
+    }
+
     /// Sets the action for a decode error, which is never retried. The default is that of [`then`](Self::then).
     pub fn undecodable(mut self, then: Then) -> Self {
         self.undecodable = Some(then);
@@ -147,8 +185,21 @@ impl FailurePolicy {
     /// Without transactions, the record's other output can still be stored. A batch handler or a partition's actor, and any
     /// handler with transactions, receives the partition's other uncommitted records again. A missing topic or ACL is no
     /// fault of a record, and always makes the partition wait.
+    ///
+    /// This never applies to a total, which is the output of several records. See
+    /// [`discard_rejected_totals`](Self::discard_rejected_totals).
     pub fn rejected_output(mut self, then: Then) -> Self {
         self.rejected = then;
+        self
+    }
+
+    /// Drops a total that its topic rejects, and logs and counts it. **The records in that total are committed without it.**
+    /// By default the partition waits, until the topic accepts the total or an operator discards it.
+    ///
+    /// A total is output of `PartitionClaim::emit` or `Output::emit_total`, or other output of a partition's actor that may
+    /// be the result of several deferred records. Other totals of the same window are still stored.
+    pub fn discard_rejected_totals(mut self) -> Self {
+        self.discards_rejected_totals = true;
         self
     }
 
@@ -233,6 +284,30 @@ impl FailurePolicy {
     /// The action for a record whose output is rejected.
     pub fn on_rejection(&self) -> &Then {
         &self.rejected
+    }
+
+    /// Decides on a failed write, in a consumer group and in a share group.
+    ///
+    /// Only a topic that has examined a record and refuses it leads to anything but waiting. A missing topic, partition or
+    /// ACL would fail all other records too.
+    pub fn remedy(&self, record: Unstored<'_>, problem: &OutputProblem) -> Remedy {
+        if !problem.is_rejection() {
+            return Remedy::Wait;
+        }
+
+        match (record, &self.rejected) {
+            (Unstored::Total, _) if self.discards_rejected_totals => Remedy::DiscardOutput,
+            (Unstored::Total, _) => Remedy::Wait,
+            (_, Then::Skip) => Remedy::SkipInput,
+            // that topic has just refused a letter of the same input
+            (Unstored::Letter(topic), Then::DeadLetter(same)) if *topic == **same => Remedy::Wait,
+            (_, Then::DeadLetter(topic)) => Remedy::DeadLetterInput(Arc::clone(topic)),
+            (_, Then::StopPartition | Then::StopStream) => Remedy::Wait,
+        }
+    }
+
+    pub fn has_transient_timeouts(&self) -> bool {
+        self.timeouts_are_transient
     }
 
     /// The arguments of [`give_up_at_most`](Self::give_up_at_most).

@@ -37,6 +37,8 @@ pub mod verify;
 
 pub use assignor::Strategy;
 pub use failure::{Decision, FailurePolicy, Then};
+#[doc(hidden)]
+pub use failure::{Remedy, Unstored};
 pub use in_flight::{Gather, InFlight, Lanes, OffsetTracker};
 pub use machine::{
     ClaimAnswer, Effect, Generation, Grant, Input, Machine, Owner, Phase, Progress, Reason, SessionNumber,

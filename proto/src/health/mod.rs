@@ -13,6 +13,11 @@ use crate::schemas::status::v1::{
 /// How long a normally transient problem, such as a leader election, may last before the member counts as failing.
 pub const GRACE: Duration = Duration::from_secs(15);
 
+/// Why a stream is stopped whose handler is an actor of the application, which has ended.
+#[doc(hidden)]
+pub const ACTOR_ENDED: &str = "the actor that handles the records has ended, and its mailbox is closed; no record is at \
+                               fault, so restart the process";
+
 const ZK_SESSION: &str = "zk-session";
 const GROUP_SESSION: &str = "group-session";
 /// Followed by the topic of a subscription.
@@ -216,11 +221,23 @@ pub fn skip_advice(topic: &str, partition: i32, offset: i64) -> String {
     )
 }
 
+/// Tells an operator how to give up a rejected total.
+#[doc(hidden)]
+pub fn discard_advice(topic: &str, partition: i32, offset: i64) -> String {
+    format!(
+        "no single record is at fault; to give up this total, use Discard output in the dashboard, or call \
+         discard_output({topic:?}, {partition}, {offset})"
+    )
+}
+
 fn halted(halted: &HaltedPartition) -> Option<String> {
     let HaltedPartition { topic, partition, offset, why, attempts, .. } = halted;
     match (&*halted.reason, attempts) {
         // the message already contains the offset and where to seek
         ("unreadable", _) => Some(why.clone()),
+        ("failed", _) if why == ACTOR_ENDED => {
+            Some(format!("{topic}-{partition} is stopped at offset {offset}: {why}"))
+        }
         ("failed", 0) => Some(format!(
             "{topic}-{partition} is stopped at offset {offset}: {why}; to continue, resume the partition"
         )),

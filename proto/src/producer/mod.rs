@@ -326,9 +326,10 @@ impl Producer {
         self.topics.values().map(Topic::depth).max().unwrap_or(0)
     }
 
-    /// Drops a record that its topic has rejected. Returns `false` if that is not so, or another attempt has begun.
+    /// Drops a record that its topic has rejected, or has no partition for. Returns `false` if that is not so, or another
+    /// attempt has begun.
     pub fn drop_rejected(&mut self, ticket: Ticket) -> bool {
-        self.topics.values_mut().flat_map(|it| &mut it.partitions).any(|it| it.drop_rejected(ticket))
+        self.topics.values_mut().any(|topic| topic.drop_rejected(ticket))
     }
 
     /// Makes the next poll try all rejected records again.

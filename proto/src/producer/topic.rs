@@ -149,6 +149,17 @@ impl Topic {
         }
     }
 
+    pub(super) fn drop_rejected(&mut self, ticket: Ticket) -> bool {
+        let is_unrouted = self.unrouted.queue.iter().flat_map(Batch::tickets).any(|other| other == ticket);
+        if !is_unrouted {
+            return self.partitions.iter_mut().any(|partition| partition.drop_rejected(ticket));
+        }
+
+        self.unrouted.retain(&|other| other != ticket, BATCH_BYTES);
+        self.backoff = Backoff::default();
+        true
+    }
+
     pub(super) fn retain(&mut self, is_waiting: &dyn Fn(Ticket) -> bool, shared: &mut Shared) {
         self.partitions.iter_mut().for_each(|it| it.retain(is_waiting, shared));
         self.unrouted.retain(is_waiting, BATCH_BYTES);

@@ -14,6 +14,7 @@
 //! - A *cut* hands the released records to a transaction, with the position before which they are exactly the output.
 //! - A *replay* delivers finished records again, and drops their output.
 //! - A record that is *given up* is not delivered again. Its dead letter or retry is its output.
+//! - A *total* is output that may be the result of several inputs, so that none of them is at fault if it is rejected.
 //!
 //! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A handler that
 //! neither emits nor defers therefore never needs the machine.
@@ -35,7 +36,7 @@ pub use attempts::Attempt;
 use attempts::EndedAttempts;
 pub use given_up::{GivenUp, Omission};
 pub use released::Released;
-use staging::Staging;
+use staging::{Role, Staging};
 
 /// The bytes that the machine and the writer need to track one output record.
 const OVERHEAD: usize = 64;
@@ -71,7 +72,7 @@ pub struct Taken {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Action {
     /// A record, and its input if it has one.
-    Emit(Option<i64>, Vec<u8>),
+    Emit(Option<i64>, Role, Vec<u8>),
     Receipt(i64),
 }
 
@@ -106,6 +107,8 @@ pub struct Progress {
     /// With transactions: where the acknowledgements end that wait for an earlier one. A cut may fall at each.
     closed: BTreeSet<i64>,
     actions: Vec<Action>,
+    /// The inputs whose output counts as a total, although it was emitted for them alone. See [`Self::is_total`].
+    summarising: BTreeSet<i64>,
     /// With transactions: output without an input, which waits for the next receipt.
     unbound: Vec<Vec<u8>>,
     /// The memory of the records in `actions` and `unbound`.
@@ -146,6 +149,7 @@ impl Progress {
     /// Moves to a position at which the same offsets may hold other records.
     pub fn reset(&mut self, position: i64) {
         self.given_up = GivenUp::default();
+        self.summarising.clear();
         self.restart(position);
         self.released.hold_at(position);
         if self.cuts.is_some() {
@@ -192,6 +196,32 @@ impl Progress {
         caller: impl FnOnce() -> Caller,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), Refusal> {
+        self.emit_as(Role::Result, input, attempt, caller, encode)
+    }
+
+    /// Like [`emit`](Self::emit), for output that is the result of other records too.
+    ///
+    /// # Errors
+    /// Those of `emit`.
+    pub fn emit_total(
+        &mut self,
+        input: i64,
+        attempt: Attempt,
+        caller: impl FnOnce() -> Caller,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), Refusal> {
+        self.emit_as(Role::Total, input, attempt, caller, encode)
+    }
+
+    #[inline]
+    fn emit_as(
+        &mut self,
+        mut role: Role,
+        input: i64,
+        attempt: Attempt,
+        caller: impl FnOnce() -> Caller,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), Refusal> {
         let is_deferred = input < self.acked && !self.open.contains(&input);
         if self.is_cut_after(input) || (is_deferred && (input < self.finished() || !self.open.is_empty())) {
             return Err(Refusal::Acknowledged);
@@ -202,11 +232,16 @@ impl Progress {
         if input < self.replayed() {
             return Ok(());
         }
+
+        if is_deferred && self.deferred.is_some_and(|(first, last)| first < last) {
+            role = Role::Total;
+        }
+
         let must_wait = if is_deferred { caller() == Caller::Call } else { !self.actions.is_empty() };
         if must_wait {
-            self.postpone(Some(input), encode);
+            self.postpone(Some(input), role, encode);
         } else {
-            self.staging.stage(input, encode);
+            self.staging.stage(input, role, encode);
             if is_deferred {
                 self.release(self.finished());
             }
@@ -217,7 +252,7 @@ impl Progress {
     /// Stages output of a partition's actor that has no input. It belongs to the records of the next receipt or flush.
     pub fn emit_unbound(&mut self, caller: Caller, encode: impl FnOnce(&mut Vec<u8>)) {
         if caller == Caller::Call {
-            return self.postpone(None, encode);
+            return self.postpone(None, Role::Total, encode);
         }
         let mut record = Vec::new();
         encode(&mut record);
@@ -506,6 +541,29 @@ impl Progress {
         self.staged_memory() > 0 || !self.actions.is_empty()
     }
 
+    /// Whether the running call has settled what a partition's actor holds in memory: it has acknowledged a receipt, or has
+    /// emitted the result of deferred records. If the call fails, that is undone here, but not in the actor.
+    pub fn call_has_closed_window(&self) -> bool {
+        self.actions.iter().any(|action| match action {
+            Action::Receipt(_) => true,
+            Action::Emit(..) => self.deferred.is_some() && self.is_for_deferred_records(action),
+        })
+    }
+
+    /// Whether the released record with this number may be the result of several inputs. With records 0 to 8 deferred,
+    /// that holds for:
+    ///
+    /// - output without an input, and that of [`emit_total`](Self::emit_total);
+    /// - output that a timer or a later call emits for one of them, such as record 8;
+    /// - output that the call of record 9 emits for 9, if it also acknowledges any of them and emits no other total.
+    pub fn is_total(&self, number: u64) -> bool {
+        let is_letter = self.released.letters().contains_key(&number);
+        let may_summarise =
+            self.released.input_of(number).is_some_and(|input| self.summarising.contains(&input));
+
+        self.released.was_emitted_as_total(number) || (may_summarise && !is_letter)
+    }
+
     /// The first input whose staged output another input has overtaken.
     pub fn first_overtaken(&self) -> Option<i64> {
         self.staging.first_overtaken()
@@ -542,16 +600,16 @@ impl Progress {
 }
 
 impl Progress {
-    fn postpone(&mut self, input: Option<i64>, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn postpone(&mut self, input: Option<i64>, role: Role, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut record = Vec::new();
         encode(&mut record);
         self.waiting_bytes += record.len() + OVERHEAD;
-        self.actions.push(Action::Emit(input, record));
+        self.actions.push(Action::Emit(input, role, record));
     }
 
     fn take_actions(&mut self) -> Vec<Action> {
         for action in &self.actions {
-            if let Action::Emit(_, record) = action {
+            if let Action::Emit(.., record) = action {
                 self.waiting_bytes -= record.len() + OVERHEAD;
             }
         }
@@ -565,13 +623,34 @@ impl Progress {
 
     /// Lets the actions of the running call stand. `last` is the last record that the actor has handled.
     fn apply_actions(&mut self, last: i64) {
+        if last >= self.acked && self.call_may_have_emitted_total_as_its_own() {
+            self.summarising = self.summarising.split_off(&self.settled());
+            self.summarising.insert(last);
+        }
+
         for action in self.take_actions() {
             match action {
-                Action::Emit(Some(input), record) => self.staging.stage(input, |out| out.extend(record)),
-                Action::Emit(None, record) => self.stage_unbound(last, record),
+                Action::Emit(Some(input), role, record) => {
+                    self.staging.stage(input, role, |out| out.extend(record));
+                }
+                Action::Emit(None, _, record) => self.stage_unbound(last, record),
                 Action::Receipt(offset) => self.end_deferral(offset),
             }
         }
+    }
+
+    /// Whether the running call acknowledges deferred records, and has emitted nothing for them.
+    fn call_may_have_emitted_total_as_its_own(&self) -> bool {
+        let Some((first_deferred, _)) = self.deferred else { return false };
+
+        let is_their_receipt =
+            |action: &Action| matches!(action, Action::Receipt(last) if *last >= first_deferred);
+        self.actions.iter().any(is_their_receipt)
+            && !self.actions.iter().any(|action| self.is_for_deferred_records(action))
+    }
+
+    fn is_for_deferred_records(&self, action: &Action) -> bool {
+        matches!(action, Action::Emit(input, ..) if input.is_none_or(|input| input < self.acked))
     }
 
     fn stage_unbound(&mut self, last: i64, record: Vec<u8>) {
@@ -579,14 +658,14 @@ impl Progress {
             self.waiting_bytes += record.len() + OVERHEAD;
             self.unbound.push(record);
         } else {
-            self.staging.stage(last, |out| out.extend(record));
+            self.staging.stage(last, Role::Total, |out| out.extend(record));
         }
     }
 
     /// Makes the output without an input that of `input`.
     fn bind(&mut self, input: i64, is_replayed: bool) {
         for record in self.take_unbound().into_iter().filter(|_| !is_replayed) {
-            self.staging.stage(input, |out| out.extend(record));
+            self.staging.stage(input, Role::Total, |out| out.extend(record));
         }
     }
 
@@ -629,7 +708,6 @@ impl Progress {
 
     #[inline]
     fn release_inputs(&mut self, inputs: Range<i64>, held: i64) {
-        self.staging
-            .release(inputs, |input, size, is_letter| self.released.push(input, held, size, is_letter));
+        self.staging.release(inputs, |record| self.released.push(record, held));
     }
 }

@@ -1,9 +1,10 @@
 //! The output that is released and not stored yet.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use super::OVERHEAD;
+use super::staging::{Role, Staged};
 
 /// The capacity that an idle claim keeps, in records.
 const IDLE_CAPACITY: usize = 64;
@@ -16,6 +17,8 @@ pub struct Released {
     sizes: VecDeque<u32>,
     /// The inputs of the unstored dead letters and retries, by their numbers.
     letters: BTreeMap<u64, i64>,
+    /// The numbers of the unstored records that were emitted as totals.
+    totals: BTreeSet<u64>,
     first: u64,
     /// The number of the first record that the writer has not taken.
     taken: u64,
@@ -86,14 +89,21 @@ impl Released {
     }
 
     #[inline]
-    pub(super) fn push(&mut self, input: i64, holds: i64, size: usize, is_letter: bool) {
-        if is_letter {
-            self.letters.insert(self.numbers().end, input);
+    pub(super) fn push(&mut self, Staged { input, size, role }: Staged, holds: i64) {
+        match role {
+            Role::Result => {}
+            Role::Letter => _ = self.letters.insert(self.numbers().end, input),
+            Role::Total => _ = self.totals.insert(self.numbers().end),
         }
+
         self.records.push_back(Entry { input, holds });
-        self.sizes.push_back(size as u32);
-        self.untaken_bytes += size;
-        self.memory += size + OVERHEAD;
+        self.sizes.push_back(size);
+        self.untaken_bytes += size as usize;
+        self.memory += size as usize + OVERHEAD;
+    }
+
+    pub(super) fn was_emitted_as_total(&self, number: u64) -> bool {
+        self.totals.contains(&number)
     }
 
     pub(super) fn hold_at(&mut self, position: i64) {
@@ -150,6 +160,9 @@ impl Released {
             self.memory -= std::mem::take(&mut self.sizes[(number - self.first) as usize]) as usize;
             if !self.letters.is_empty() {
                 letters.extend(self.letters.remove(&number));
+            }
+            if !self.totals.is_empty() {
+                self.totals.remove(&number);
             }
         }
         let done = self.sizes.iter().take_while(|size| **size == 0).count();

@@ -16,28 +16,53 @@ const LETTER: u32 = 0;
 /// The input offset of a record, and its order within that input.
 type Place = (i64, u32);
 
+/// What an output record is to its input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Role {
+    /// The handler has emitted the record for this input.
+    Result,
+    /// The input's dead letter or retry.
+    Letter,
+    /// The result of several inputs, which is only filed under this one.
+    Total,
+}
+
+/// An output record without its bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Staged {
+    pub(super) input: i64,
+    pub(super) size: u32,
+    pub(super) role: Role,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Overtaken {
+    role: Role,
+    bytes: Box<[u8]>,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Staging {
     full: VecDeque<Vec<u8>>,
     /// Released records, followed by those of `tail`.
     buffer: Vec<u8>,
     released: usize,
-    /// The input offset and the size of each staged record in `buffer`.
-    tail: Vec<(i64, usize)>,
+    /// The staged records in `buffer`.
+    tail: Vec<Staged>,
     /// Staged records that another input has overtaken, and letters.
-    overtaken: BTreeMap<Place, Box<[u8]>>,
+    overtaken: BTreeMap<Place, Overtaken>,
     overtaken_bytes: usize,
 }
 
 impl Staging {
     #[inline]
-    pub(super) fn stage(&mut self, input: i64, encode: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn stage(&mut self, input: i64, role: Role, encode: impl FnOnce(&mut Vec<u8>)) {
         if self.released >= BLOCK && self.tail.is_empty() {
             self.next_block();
         }
         let start = self.buffer.len();
         encode(&mut self.buffer);
-        self.tail.push((input, self.buffer.len() - start));
+        self.tail.push(Staged { input, size: (self.buffer.len() - start) as u32, role });
     }
 
     fn next_block(&mut self) {
@@ -47,22 +72,25 @@ impl Staging {
 
     pub(super) fn stage_letter(&mut self, input: i64, letter: &[u8]) {
         self.overtaken_bytes += letter.len();
-        self.overtaken_bytes -=
-            self.overtaken.insert((input, LETTER), letter.into()).map_or(0, |it| it.len());
+
+        let letter = Overtaken { role: Role::Letter, bytes: letter.into() };
+        if let Some(replaced) = self.overtaken.insert((input, LETTER), letter) {
+            self.overtaken_bytes -= replaced.bytes.len();
+        }
     }
 
-    /// Releases the records of these inputs. `released` gets the input and the size of each, and whether it is a letter.
+    /// Releases the records of these inputs, and passes each to `released`.
     #[inline]
-    pub(super) fn release(&mut self, inputs: Range<i64>, mut released: impl FnMut(i64, usize, bool)) {
-        if self.overtaken.is_empty() && self.tail.iter().all(|(input, _)| inputs.contains(input)) {
-            self.tail.drain(..).for_each(|(input, size)| released(input, size, false));
+    pub(super) fn release(&mut self, inputs: Range<i64>, mut released: impl FnMut(Staged)) {
+        if self.overtaken.is_empty() && self.tail.iter().all(|staged| inputs.contains(&staged.input)) {
+            self.tail.drain(..).for_each(released);
         } else {
-            for ((input, index), record) in self.remove(inputs, &|_| false) {
-                released(input, record.len(), index == LETTER);
+            for ((input, _), Overtaken { role, bytes }) in self.remove(inputs, &|_| false) {
+                released(Staged { input, size: bytes.len() as u32, role });
                 if self.buffer.len() >= BLOCK {
                     self.next_block();
                 }
-                self.buffer.extend_from_slice(&record);
+                self.buffer.extend_from_slice(&bytes);
             }
         }
         self.released = self.buffer.len();
@@ -76,17 +104,18 @@ impl Staging {
     /// Empties the tail, so that the staged records are released in the order of their inputs.
     pub(super) fn sort(&mut self) {
         let mut at = self.released;
-        for (input, size) in self.tail.drain(..) {
+        for Staged { input, size, role } in self.tail.drain(..) {
             let last = self.overtaken.range((input, 0)..(input + 1, 0)).next_back();
             let index = last.map_or(LETTER, |((_, index), _)| *index) + 1;
-            self.overtaken.insert((input, index), self.buffer[at..at + size].into());
-            at += size;
+            let end = at + size as usize;
+            self.overtaken.insert((input, index), Overtaken { role, bytes: self.buffer[at..end].into() });
+            at = end;
         }
         self.overtaken_bytes += at - self.released;
         self.buffer.truncate(self.released);
     }
 
-    fn remove(&mut self, inputs: Range<i64>, is_kept: &dyn Fn(i64) -> bool) -> Vec<(Place, Box<[u8]>)> {
+    fn remove(&mut self, inputs: Range<i64>, is_kept: &dyn Fn(i64) -> bool) -> Vec<(Place, Overtaken)> {
         self.sort();
         let (mut removed, mut from) = (Vec::new(), (inputs.start, 0));
         while let Some((&key, _)) = self.overtaken.range(from..(inputs.end, 0)).find(|(it, _)| !is_kept(it.0))
@@ -94,7 +123,7 @@ impl Staging {
             removed.extend(self.overtaken.remove(&key).map(|record| (key, record)));
             from = key;
         }
-        self.overtaken_bytes -= removed.iter().map(|(_, record)| record.len()).sum::<usize>();
+        self.overtaken_bytes -= removed.iter().map(|(_, record)| record.bytes.len()).sum::<usize>();
         removed
     }
 
@@ -118,7 +147,7 @@ impl Staging {
     /// The last input that `counts` and has staged a record.
     pub(super) fn last_input(&self, counts: impl Fn(i64) -> bool) -> Option<i64> {
         let overtaken = self.overtaken.keys().map(|(input, _)| *input).rfind(|input| counts(*input));
-        self.tail.iter().map(|(input, _)| *input).filter(|input| counts(*input)).chain(overtaken).max()
+        self.tail.iter().map(|staged| staged.input).filter(|input| counts(*input)).chain(overtaken).max()
     }
 
     /// Removes the first `bytes` of the released records.

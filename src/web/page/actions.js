@@ -14,6 +14,7 @@ import { route } from './live.js';
  * @property {number} attempts
  * @property {number} next
  * @property {boolean} stopped
+ * @property {boolean} [total] A rejected total holds up the partition, and no single record.
  * @property {Preview} [key]
  * @property {Preview} [value]
  * @property {number | null} [timestamp]
@@ -141,7 +142,13 @@ function facts(held) {
  * @param {Query} query
  * @param {string} place
  */
-function buttons({ next, stopped, dead_letter_topic: topic }, query, place) {
+function buttons({ next, stopped, total, dead_letter_topic: topic }, query, place) {
+  if (total) {
+    const question = `Discard the rejected total of ${place}? Its records will be committed without it.`;
+    const discard = button('Discard output', 'discard-output', query, `The rejected total of ${place} is discarded.`, question);
+    return el('div', { class: 'buttons' }, discard);
+  }
+
   const records = next - Number(query.offset) > 1 ? `the whole batch, up to offset ${next - 1},` : 'the record';
   return el('div', { class: 'buttons' },
     stopped ? button('Retry', 'retry', query, `${place} is being retried.`) : null,

@@ -64,9 +64,14 @@ impl Cell {
             (Ok(member), "Yes" | "Ignored") => member,
             (other, _) => panic!("{self}: {other:?}"),
         };
-        if self.mode == "`pull`" {
+        if ["`pull`", "`pull_with_acks`"].contains(&self.mode) {
             let (handled, stream) = (Arc::clone(&self.worker.handled), member.streams(INPUT).remove(0));
-            actix::spawn(stream.map(move |it| handled.lock().unwrap().insert(it.unwrap().offset())).count());
+            let handle = move |record: Record| {
+                handled.lock().unwrap().insert(record.offset());
+                // the next pull acknowledges a record without a token
+                record.ack_token().into_iter().for_each(kafka_troupe::AckToken::ack);
+            };
+            actix::spawn(stream.map(Result::unwrap).map(handle).count());
         }
         Some(member)
     }
@@ -109,6 +114,7 @@ impl Cell {
             "`send_to`" => topic.send_to(worker.start().recipient()),
             "`send_batches_to`" => topic.send_batches_to(2, worker.start().recipient()),
             "`pull`" => topic.pull(),
+            "`pull_with_acks`" => topic.pull_with_acks(),
             "`pull_with_replies`" => {
                 let (subscribed, stream) = topic.pull_with_replies();
                 actix::spawn(stream.for_each(move |(record, reply)| {

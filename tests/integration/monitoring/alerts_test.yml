@@ -202,3 +202,29 @@ tests:
           - exp_labels: {severity: warning, group: g, topic: new}
             exp_annotations:
               summary: A member of a share group has lost locks, which repeats their records and uses up deliveries.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_partition_unpulled_seconds{group="g",consumer_id="a",topic="t",partition="0"}'
+        values: 200x30 400x30
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeStreamNotPulled}
+      - eval_time: 60m
+        alertname: TroupeStreamNotPulled
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t}
+            exp_annotations:
+              summary: The application has not pulled a partition's records for over five minutes.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_output_discarded_records_total{group="rising",consumer_id="a"}'
+        values: 0x55 1x5
+      - series: 'troupe_output_discarded_records_total{group="past",consumer_id="a"}'
+        values: 3x60
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeOutputDiscarded}
+      - eval_time: 60m
+        alertname: TroupeOutputDiscarded
+        exp_alerts:
+          - exp_labels: {severity: warning, group: rising}
+            exp_annotations:
+              summary: The failure policy or an operator has discarded totals that their topic rejected.

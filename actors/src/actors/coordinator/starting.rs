@@ -147,7 +147,9 @@ impl Core {
         }
         let mut position = *position;
         let mut decided = *decided;
-        let mut target = self.parts.listener.as_ref().and_then(|listener| listener.pending.end(partition));
+        let chosen = self.parts.listener.as_ref().map(|listener| listener.pending.start(partition));
+        let chosen = chosen.unwrap_or_default();
+        let mut target = chosen.target;
         if self.begin_under(partition, *incarnation) {
             position.earlier_topic |= position.offset.is_some_and(|at| at > 0);
             let stamp = start::Stamp { partitions: 0, ..self.stamp_now(&partition.topic) };
@@ -167,6 +169,7 @@ impl Core {
         };
         let owned = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let mut owned = owned.starting_as(&decided);
+        owned.start = chosen.start;
         owned.follows_recreation |= self.parts.registry.history.is_new_log(partition);
         if let Some(offset) = target.take_if(|offset| owned.may_be_of_old_log(*offset)) {
             tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");

@@ -150,7 +150,7 @@ impl State {
         partition.is_held_back = is_stopped || partition.troubles.len() >= places;
         if is_stopped || self.is_stopped {
             let mut all = self.partitions.values().flat_map(|it| it.troubles.values());
-            self.is_stopped = all.any(|it| it.stop == Some(Stop::Subscription));
+            self.is_stopped = all.any(|it| matches!(it.stop, Some(Stop::Subscription | Stop::ActorEnded)));
         }
         self.wake_drivers();
         self.fetchers.values().for_each(|fetcher| fetcher.do_send(RoomFreed));

@@ -7,11 +7,11 @@ use actix::{Handler, Message};
 use kafka_troupe_proto::group::FailurePolicy;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
-use super::delivery::answer::is_cancellable;
+use super::delivery::answer::{TimedOut, is_cancellable};
 use super::delivery::mode::Mode;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
-use crate::data::record::Record;
+use crate::data::record::{ErrorKind, HandlerError, Record};
 use crate::data::registry::{Allowances, OwnedPartition};
 
 /// The delivery settings of a subscription.
@@ -42,6 +42,14 @@ impl Handling {
     pub(crate) fn answered_by<H: Handler<M, Result: 'static>, M: Message>(mut self) -> Self {
         self.uncancellable |= !is_cancellable::<H, H::Result>();
         self
+    }
+
+    /// The mark of an error. Under `FailurePolicy::transient_timeouts`, a timeout counts as transient.
+    pub(crate) fn kind_of(&self, error: &HandlerError) -> Option<ErrorKind> {
+        if self.on_failure.has_transient_timeouts() && error.is::<TimedOut>() {
+            return Some(ErrorKind::Transient);
+        }
+        error.kind()
     }
 
     /// Counts records that the policy is about to skip or dead-letter.

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::ACTOR_ENDED;
 
 use crate::data::record::decoder::{DecodeError, NotReady, with_causes};
 use crate::data::record::{ErrorKind, MarkedError, Record};
@@ -180,5 +181,5 @@ impl fmt::Display for HandlerError {
 
 /// The recipient has stopped permanently. No record is at fault, so the failure policy does not apply.
 #[derive(Debug, thiserror::Error)]
-#[error("the actor that handles the records has ended, and its mailbox is closed")]
+#[error("{ACTOR_ENDED}")]
 pub(crate) struct Detached;

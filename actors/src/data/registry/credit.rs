@@ -1,9 +1,10 @@
 //! Backpressure: a slow handler limits the fetches for its own stream only.
 
-use std::sync::atomic::{AtomicUsize, Ordering::*};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::*};
 use std::sync::{Mutex, OnceLock};
 
 use actix::{Message, Recipient};
+use kafka_troupe_proto::FailurePolicy;
 
 use super::Puller;
 use super::unit_limit::UnitLimit;
@@ -31,10 +32,14 @@ pub struct Credit {
     output_bytes: AtomicUsize,
     /// The pulled records that wait for their acknowledgement.
     open_records: AtomicUsize,
-    /// Set if the stream is pulled with `enable.auto.offset.store=false`.
+    /// Set if the stream is pulled with explicit acknowledgements.
     pub(crate) puller: OnceLock<Puller>,
     /// Each of the stream's partitions has its own actor.
     pub(crate) has_partition_actors: bool,
+    /// The policy of the stream's handler, which the writer applies to totals.
+    pub(crate) failure_policy: FailurePolicy,
+    /// The stream's handler is an actor of the application, which has ended.
+    has_lost_actor: AtomicBool,
     pub(crate) unit_limit: UnitLimit,
     /// Fetchers that found no room.
     waiting: Mutex<Vec<Recipient<CreditGranted>>>,
@@ -61,9 +66,20 @@ impl Credit {
             open_records: AtomicUsize::new(0),
             puller: OnceLock::new(),
             has_partition_actors: false,
+            failure_policy: FailurePolicy::default(),
+            has_lost_actor: AtomicBool::new(false),
             unit_limit: UnitLimit::default(),
             waiting: Mutex::default(),
         }
+    }
+
+    /// Whether the stream's handler is an actor of the application that has ended. No record is then at fault.
+    pub(crate) fn has_lost_actor(&self) -> bool {
+        self.has_lost_actor.load(SeqCst)
+    }
+
+    pub(crate) fn actor_lost(&self) {
+        self.has_lost_actor.store(true, SeqCst);
     }
 
     /// Replaces what a claim is `charged` with its current `usage`.

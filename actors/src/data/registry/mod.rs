@@ -30,8 +30,8 @@ use history::History;
 pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::Allowances;
 pub(crate) use partition::{
-    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, NO_RESPONSE, Outbox, Pass,
-    Rejection, Unanswered,
+    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, ListenerAnswer,
+    ListenerStart, NO_RESPONSE, Outbox, Pass, Rejection, Unanswered,
 };
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,

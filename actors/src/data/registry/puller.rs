@@ -1,7 +1,8 @@
-//! What a member knows of an application that pulls a stream with `enable.auto.offset.store=false`.
+//! What a member knows of an application that pulls a stream with explicit acknowledgements.
 //!
-//! Earlier releases ignored that property, so a program may set it and never acknowledge. Wherever open records would
-//! block such a program, its pulls count as acknowledgements.
+//! With `pull_with_acks`, the application has said that it acknowledges. With only `enable.auto.offset.store=false` that
+//! is unknown, because earlier releases ignored the property. Wherever open records would block a program that has not
+//! acknowledged any, its pulls count as acknowledgements.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::Ordering::SeqCst;
@@ -27,7 +28,7 @@ pub(crate) enum Habit {
     Unknown,
     /// The stream has reached a limit without any acknowledgement, so each pull acknowledges.
     Pulls,
-    /// The application calls `ack()` on the stream.
+    /// The application calls `ack()` on the stream, or has subscribed with `pull_with_acks`.
     Acks,
     Tokens,
 }
@@ -74,6 +75,11 @@ impl Puller {
         *known = habit.max(*known);
     }
 
+    /// Whether the application has acknowledged a record, or has said that it will.
+    pub(crate) fn acknowledges(&self) -> bool {
+        self.state().habit >= Habit::Acks
+    }
+
     /// Warns once if the application has `open` records for long, or many of them, and has never acknowledged one.
     pub(crate) fn warn_if_silent(&self, open: usize) {
         let mut state = self.state();
@@ -87,7 +93,7 @@ impl Puller {
             tracing::warn!(
                 stream = self.stream,
                 open,
-                "no pulled record has been acknowledged, so none is committed; call ack(), or remove enable.auto.offset.store=false"
+                "no pulled record has been acknowledged, so none is committed; call ack(), or remove enable.auto.offset.store=false; if the loop acknowledges later, subscribe with pull_with_acks"
             );
         }
     }

@@ -14,11 +14,20 @@ use super::{DeadLetterError, DeadLetterWriter, EncodedLetter, Route, Written};
 use crate::base::clock;
 use crate::base::supervise::Slot;
 use crate::data::record::{Record, TimestampType};
-use crate::data::registry::{LetterNote, OwnedPartition};
+use crate::data::registry::{LetterNote, ListenerAnswer, OwnedPartition};
 use crate::services::writer::{Collector, Output};
 
 /// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
 pub(crate) const REASON: usize = 8 << 10;
+
+/// Whether the later records of a partition wait for a dead letter or a retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LetterWait {
+    Always,
+    Never,
+    /// Only in a partition whose start the rebalance listener has chosen, or may still choose.
+    IfListenerSought,
+}
 
 /// The handle through which a member's streams reach its [`DeadLetterWriter`]. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -29,8 +38,7 @@ pub struct DeadLetters {
     writer: Slot<DeadLetterWriter>,
     /// No member has introduced the collector to the writer.
     is_standalone: bool,
-    /// A partition delivers nothing while one of its letters is not stored.
-    waits: bool,
+    wait: LetterWait,
     group: Arc<str>,
     consumer_id: Arc<str>,
 }
@@ -40,17 +48,17 @@ impl DeadLetters {
     pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
         let collector = Collector::new(writer.clone(), Duration::ZERO, usize::MAX);
         let (group, consumer_id) = (group.into(), consumer_id.into());
-        Self { collector, writer, is_standalone: true, waits: true, group, consumer_id }
+        Self { collector, writer, is_standalone: true, wait: LetterWait::Always, group, consumer_id }
     }
 
-    /// The handle of a member, whose letters go where its output goes. With `waits`, a partition waits for each.
-    pub(crate) fn of_member(output: &Output, waits: bool, group: &str, consumer_id: &str) -> Self {
+    /// The handle of a member, whose letters go where its output goes.
+    pub(crate) fn of_member(output: &Output, wait: LetterWait, group: &str, consumer_id: &str) -> Self {
         let (collector, writer) = (Arc::clone(output.collector()), output.buffer().writer().clone());
         Self {
             collector,
             writer,
             is_standalone: false,
-            waits,
+            wait,
             group: group.into(),
             consumer_id: consumer_id.into(),
         }
@@ -109,9 +117,15 @@ impl DeadLetters {
             self.writer.do_send(AddSource(Arc::clone(&self.collector) as _));
         }
         let epoch = claim.evidence.epoch_before(input + 1);
+        let is_awaited = match self.wait {
+            LetterWait::Always => true,
+            LetterWait::Never => false,
+            LetterWait::IfListenerSought => claim.start.answer() != ListenerAnswer::NoSeek,
+        };
+
         claim.positions.with(|outbox| {
-            outbox.bind_letters(self.collector.id(), || self.collector.bind(claim), self.waits);
-            outbox.stage_letter(input, epoch, &letter.bytes, note)
+            outbox.bind_letters(self.collector.id(), || self.collector.bind(claim));
+            outbox.stage_letter(input, epoch, &letter.bytes, note, is_awaited)
         })
     }
 }

@@ -18,8 +18,8 @@ pub struct DeadLetterError {
     pub offset: i64,
     /// What went wrong.
     pub problem: DeadLetterProblem,
-    /// The letter itself is the cause, and not its topic or a broker.
-    pub(crate) is_of_record: bool,
+    /// The problem as the failure policy judges it.
+    pub(crate) cause: Box<OutputProblem>,
 }
 
 /// What went wrong with a dead letter.

@@ -7,8 +7,8 @@
 //! # Rules
 //! * **At least once.** A record that is delivered again can get a second letter, unless transactions are used. The
 //!   original topic, partition and offset identify duplicates.
-//! * The partition continues while its letters are written, unless the application may store offsets itself. Such an
-//!   offset would not wait for the letter.
+//! * Later records wait for a letter, because an offset that the application stores itself would pass it. The property
+//!   `troupe.dead.letters.wait` has the exceptions.
 //! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's partition count,
 //!   which preserves order.
 //! * A letter's timestamp is the time of dead-lettering. With the record's timestamp, retention might delete it at
@@ -31,7 +31,7 @@ use kafka_troupe_proto::schemas::status::v1 as status;
 
 pub use crate::services::writer::{Stop, Writer as DeadLetterWriter, Written};
 pub use envelope::DeadLetters;
-pub(crate) use envelope::REASON;
+pub(crate) use envelope::{LetterWait, REASON};
 pub use error::{DeadLetterError, DeadLetterProblem};
 pub(crate) use writing::{Address, EncodedLetter, Route};
 

@@ -41,14 +41,8 @@ pub(crate) struct Address {
 impl Address {
     pub(crate) fn error(&self, problem: OutputProblem) -> DeadLetterError {
         let Self { topic, partition, offset, .. } = self.clone();
-        let is_of_record = problem.is_of_record();
-        DeadLetterError {
-            problem: DeadLetterProblem::of(problem, &topic),
-            topic,
-            partition,
-            offset,
-            is_of_record,
-        }
+        let cause = Box::new(problem.clone());
+        DeadLetterError { problem: DeadLetterProblem::of(problem, &topic), topic, partition, offset, cause }
     }
 }
 

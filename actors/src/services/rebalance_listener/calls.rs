@@ -19,6 +19,10 @@ use crate::base::sync::lock;
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
+const FAILED: &str = "the listener panicked or stopped";
+/// What health advises for a listener that has failed.
+const RESTART: &str = "unless a Supervisor restarts the listener, restart the process";
+
 /// A member's listener and its call history, which survive a restart of the rebalance coordinator.
 pub(crate) struct RebalanceListener {
     /// The actor's type, for logs.
@@ -92,6 +96,7 @@ impl RebalanceListener {
         let CallContext { consumer_id, generation } = call_context;
         let (names, limit) = (partitions.keys().cloned().collect::<Vec<_>>(), self.start_limit);
         self.history().started.extend(names.iter().map(|tp| (tp.clone(), generation)));
+        let call = self.pending.begin(self.name, &partitions);
         let message = BeforeStartingPartitions {
             consumer_id,
             generation,
@@ -99,9 +104,21 @@ impl RebalanceListener {
             assignment,
             answer_within: limit,
             pending: Arc::clone(&self.pending),
-            call: self.pending.begin(&names),
+            call,
         };
-        let (this, answer) = (Arc::clone(self), self.starting.send(message));
+
+        let request = self.starting.send(message);
+        let pending = Arc::clone(&self.pending);
+        let answer = async move {
+            let answer = request.await;
+            match answer {
+                Ok(()) => pending.replied(call),
+                Err(_) => pending.failed(call),
+            }
+            answer
+        };
+
+        let this = Arc::clone(self);
         async move { this.wait("start", &names, limit, answer).await }
     }
 
@@ -128,7 +145,7 @@ impl RebalanceListener {
     fn stopping(&self, which: impl Fn(&TopicPartition) -> bool) -> Started {
         let mut started = self.history().started.clone();
         started.retain(|tp, _| which(tp));
-        started.keys().for_each(|tp| _ = self.pending.end(tp));
+        started.keys().for_each(|tp| self.pending.end(tp));
         started
     }
 
@@ -155,13 +172,14 @@ impl RebalanceListener {
             }
             Ok(Err(_)) => {
                 calls.failed += 1;
-                "the listener panicked or stopped".to_owned()
+                FAILED.to_owned()
             }
         };
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
         let partitions = partitions.join(", ");
         let error = format!("before the {step} of {partitions}: {why}");
-        (calls.last_error, calls.failing) = (error.clone(), error.clone());
+        calls.last_error = error.clone();
+        calls.failing = if in_time.is_ok() { format!("{error}; {RESTART}") } else { error.clone() };
         drop(history);
         if in_time.is_err() {
             tasks::spawn_local(Arc::clone(self).await_late_reply(error, answer));
@@ -174,7 +192,7 @@ impl RebalanceListener {
         );
     }
 
-    /// Clears the failure when a late reply arrives, unless a later call has failed too.
+    /// Updates the failure when a late call ends, unless a later call has ended too.
     async fn await_late_reply(
         self: Arc<Self>,
         error: String,
@@ -182,8 +200,10 @@ impl RebalanceListener {
     ) {
         let answered = answer.await.is_ok();
         let calls = &mut self.history().calls;
-        if answered && calls.failing == error {
-            calls.failing.clear();
+
+        if calls.failing == error {
+            calls.failing =
+                if answered { String::new() } else { format!("{error}, and then {FAILED}; {RESTART}") };
         }
     }
 

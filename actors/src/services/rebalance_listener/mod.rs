@@ -16,8 +16,12 @@
 //! The listener can [choose where a partition starts](BeforeStartingPartitions::seek), and
 //! [prevent the final commit](BeforeReleasingPartitions::fail) if it could not store its state.
 //!
-//! If the listener times out, panics or has stopped, the release or start proceeds. The failure is logged and counted
-//! in the [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the old consumer, an exception
+//! If the listener times out, panics or has stopped, a release proceeds, and so does the start of a partition with a valid
+//! committed offset. **An offset reset waits for the listener** if it would skip records, or if commits are not
+//! automatic. That wait ends with the listener's late seek or reply, or with a seek through the member's handle. After a
+//! panic no reply can come, so restart the process.
+//!
+//! The failure is logged and counted in the [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the old consumer, an exception
 //! failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a stopped listener. A
 //! listener must not wait for the member to finish a rebalance or to shut down, because both wait for the listener.
 //!
@@ -100,6 +104,7 @@ use kafka_troupe_proto::group::assignor::Plan;
 use crate::base::sync::lock;
 pub(crate) use calls::{CallContext, RebalanceListener, ReleaseCall};
 use replies::{Flush, PendingStarts};
+pub(crate) use replies::{LateSeek, ListeningMember};
 
 /// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the listener
 /// replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with `auto.commit.enable`)
@@ -156,8 +161,8 @@ pub enum ReleaseReason {
     StartFailed,
 }
 
-/// Announces claimed partitions and their positions. Delivery begins once the listener replies or
-/// [`answer_within`](Self::answer_within) elapses. Partitions start independently, so one rebalance may send several of
+/// Announces claimed partitions and their positions. Delivery begins once the listener replies. After
+/// [`answer_within`](Self::answer_within), it also begins where no offset reset could skip records. Partitions start independently, so one rebalance may send several of
 /// these messages concurrently.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]

@@ -1,39 +1,154 @@
 //! What the application decides during a listener call: where partitions start, and whether their flush failed.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
+use actix::Message;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
+use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{ListenerAnswer, ListenerStart, OwnedPartition};
 
-/// The partitions whose start waits for the listener, each with the number of its call and the target of its last seek.
-#[derive(Debug, Default)]
+/// The listener has sought in a partition that has started without its reply. `start` has the offset.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct LateSeek {
+    pub(crate) partition: TopicPartition,
+    pub(crate) start: Arc<ListenerStart>,
+}
+
+/// What the listener's calls need to know of their member.
+pub(crate) struct ListeningMember {
+    pub(crate) has_manual_commits: bool,
+    pub(crate) late_seeks: Inbox<LateSeek>,
+}
+
+/// The partitions whose start the listener can still choose.
+#[derive(Default)]
 pub(crate) struct PendingStarts {
-    starts: Mutex<OrderedMap<TopicPartition, (u64, Option<i64>)>>,
+    starts: Mutex<OrderedMap<TopicPartition, PendingStart>>,
     calls: AtomicU64,
+    /// Empty if the listener belongs to no member.
+    member: OnceLock<ListeningMember>,
+}
+
+struct PendingStart {
+    /// The number of the call that has announced the partition.
+    call: u64,
+    start: Arc<ListenerStart>,
+    /// The target of the last seek before the partition started.
+    target: Option<i64>,
+    has_replied: bool,
+    has_started: bool,
+}
+
+/// How a partition starts, as far as the listener has decided that.
+#[derive(Default)]
+pub(crate) struct ChosenStart {
+    pub(crate) target: Option<i64>,
+    pub(crate) start: Arc<ListenerStart>,
+}
+
+impl fmt::Debug for PendingStarts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PendingStarts").finish_non_exhaustive()
+    }
 }
 
 impl PendingStarts {
-    /// Registers the partitions of a call, and returns its number.
-    pub(super) fn begin(&self, partitions: &[TopicPartition]) -> u64 {
+    pub(crate) fn set_member(&self, member: ListeningMember) {
+        self.member.get_or_init(|| member);
+    }
+
+    /// Registers the partitions of a call with their stored positions, and returns the call's number.
+    pub(super) fn begin(
+        &self,
+        listener: &'static str,
+        positions: &BTreeMap<TopicPartition, Option<i64>>,
+    ) -> u64 {
         let call = self.calls.fetch_add(1, Relaxed);
-        lock(&self.starts).extend(partitions.iter().map(|partition| (partition.clone(), (call, None))));
+        let has_manual_commits = self.member.get().is_some_and(|member| member.has_manual_commits);
+
+        let mut starts = lock(&self.starts);
+        for (partition, position) in positions {
+            let start = Arc::new(ListenerStart::awaited(listener, has_manual_commits, *position));
+            let pending = PendingStart { call, start, target: None, has_replied: false, has_started: false };
+            starts.insert(partition.clone(), pending);
+        }
         call
     }
 
-    /// Sets the start offset. Returns `false` unless the partition waits for `call`, or for any call if that is `None`.
-    pub(crate) fn seek(&self, partition: &TopicPartition, call: Option<u64>, offset: i64) -> bool {
+    /// Notes the reply to a call. Those of its partitions that have started accept no further seek from it.
+    pub(super) fn replied(&self, call: u64) {
         let mut starts = lock(&self.starts);
-        let start = starts.get_mut(partition).filter(|(its, _)| call.is_none_or(|call| call == *its));
-        start.map(|(_, target)| *target = Some(offset)).is_some()
+
+        for pending in starts.values_mut().filter(|pending| pending.call == call) {
+            pending.has_replied = true;
+            pending.start.replace_answer(ListenerAnswer::Awaited, ListenerAnswer::NoSeek);
+        }
+        starts.retain(|_, pending| !(pending.has_replied && pending.has_started));
     }
 
-    /// Ends the wait, and returns the target of its last seek.
-    pub(crate) fn end(&self, partition: &TopicPartition) -> Option<i64> {
-        lock(&self.starts).remove(partition)?.1
+    /// Notes that a call will never get its reply.
+    pub(super) fn failed(&self, call: u64) {
+        for pending in lock(&self.starts).values().filter(|pending| pending.call == call) {
+            pending.start.replace_answer(ListenerAnswer::Awaited, ListenerAnswer::Failed);
+        }
+    }
+
+    /// Takes a seek through the message of `call`. Returns `false` unless the partition still accepts that.
+    pub(crate) fn seek_in_call(&self, partition: &TopicPartition, call: u64, offset: i64) -> bool {
+        let mut starts = lock(&self.starts);
+        let Some(pending) = starts.get_mut(partition).filter(|pending| pending.call == call) else {
+            return false;
+        };
+
+        if !pending.has_started {
+            pending.target = Some(offset);
+            return true;
+        }
+
+        let Some(member) = self.member.get() else { return false };
+        pending.start.set_answer(ListenerAnswer::Seeking(offset));
+        (member.late_seeks)(LateSeek { partition: partition.clone(), start: Arc::clone(&pending.start) });
+        true
+    }
+
+    /// Takes a seek through the member's handle. Returns `false` unless the partition waits for the listener.
+    pub(crate) fn seek_before_start(&self, partition: &TopicPartition, offset: i64) -> bool {
+        let mut starts = lock(&self.starts);
+        let Some(pending) = starts.get_mut(partition).filter(|pending| !pending.has_started) else {
+            return false;
+        };
+
+        pending.target = Some(offset);
+        true
+    }
+
+    /// Notes that the partition starts now. If the listener has not replied, it can still seek.
+    pub(crate) fn start(&self, partition: &TopicPartition) -> ChosenStart {
+        let mut starts = lock(&self.starts);
+        let Some(pending) = starts.get_mut(partition) else { return ChosenStart::default() };
+
+        pending.has_started = true;
+        if pending.target.is_some() {
+            pending.start.set_answer(ListenerAnswer::Sought);
+        }
+
+        let chosen = ChosenStart { target: pending.target, start: Arc::clone(&pending.start) };
+        if pending.has_replied {
+            starts.remove(partition);
+        }
+        chosen
+    }
+
+    /// Refuses further seeks, because the partition is released or lost.
+    pub(super) fn end(&self, partition: &TopicPartition) {
+        lock(&self.starts).remove(partition);
     }
 }
 

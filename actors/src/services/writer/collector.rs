@@ -112,14 +112,29 @@ impl Collector {
         ledger.producer.retain(|it| it.sender >> 32 != u64::from(self.id) || claims.contains_key(&it.sender));
     }
 
-    /// Drops a rejected record that the failure policy has given up, unless another attempt may just be storing it.
-    fn drop_rejected(&self, ledger: &mut Ledger, claim: &OwnedPartition) {
-        let ticket = claim.positions.with(|it| it.given_up_output(self.id));
-        if let Some(ticket) = ticket.filter(|it| ledger.producer.drop_rejected(*it)) {
-            // an outbox remembers only its first failure
-            ledger.producer.retry_rejected();
-            claim.positions.report(|it| it.stored([ticket.number].into_iter()));
+    /// Drops a rejected record that is given up, unless another attempt may just be storing it.
+    pub(crate) fn drop_rejected(&self, ledger: &mut Ledger, claim: &OwnedPartition) {
+        let Some(ticket) = claim.positions.with(|outbox| outbox.given_up_output(self.id)) else { return };
+        if !ledger.producer.drop_rejected(ticket) {
+            return;
         }
+
+        if let Some(total) = claim.positions.with(|outbox| outbox.discarded_total()) {
+            ledger.status.discarded_records += 1;
+            tracing::error!(partition = %claim.topic_partition, from = total.offset, why = total.why, "a rejected total is discarded");
+        }
+
+        // an outbox remembers only its first failure
+        ledger.producer.retry_rejected();
+        claim.positions.report(|outbox| outbox.stored([ticket.number].into_iter()));
+    }
+
+    /// Whether all these failed records are totals that will be dropped.
+    pub(crate) fn discards(&self, tickets: &[Ticket], problem: &OutputProblem) -> bool {
+        tickets.iter().all(|ticket| {
+            let claim = self.claim_of(ticket.sender);
+            claim.is_some_and(|claim| claim.positions.with(|outbox| outbox.discards(ticket.number, problem)))
+        })
     }
 }
 
@@ -161,7 +176,10 @@ impl Source for Collector {
             };
             for letter in claim.positions.report(|it| it.stored(numbers)) {
                 ledger.letter_stored(letter.is_retry());
-                letter.stored(&claim);
+                letter.count(&claim);
+                if !claim.is_transactional() {
+                    letter.log(&claim);
+                }
             }
         }
     }

@@ -10,6 +10,8 @@ pub struct OutputStatus {
     pub bytes: u64,
     /// How many of those records went to retry topics.
     pub retry_records: u64,
+    /// The rejected totals that the failure policy or an operator has discarded.
+    pub discarded_records: u64,
     /// Failed attempts to write a batch or to find its leader.
     pub failures: u64,
     /// The records that the writer has taken and brokers have not confirmed.
@@ -30,6 +32,7 @@ impl OutputStatus {
         self.records += other.records;
         self.bytes += other.bytes;
         self.retry_records += other.retry_records;
+        self.discarded_records += other.discarded_records;
         self.failures += other.failures;
         self.unstored_records += other.unstored_records;
         self.unstored_bytes += other.unstored_bytes;

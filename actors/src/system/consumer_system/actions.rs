@@ -1,5 +1,5 @@
 //! What an operator does through the dashboard: looks at the record that holds up a partition, retries, skips or
-//! dead-letters it, and pauses or resumes the partition.
+//! dead-letters it, discards a rejected total, and pauses or resumes the partition.
 //!
 //! An action on a record names its offset, and applies only while that record holds up the partition. A partition has one
 //! action at a time, so a repeated request cannot write a second letter.
@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
-use super::rejections::without;
-use super::skipping::Loss;
+use super::recovery::{Fate, Outcome, Reason, Recovery};
 use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
@@ -31,6 +31,8 @@ pub enum Action {
     Pause,
     /// Ends the partition's pause, but not a stop at a record.
     Resume,
+    /// Gives up the rejected total that holds up the partition at this offset.
+    DiscardOutput(i64),
 }
 
 impl Action {
@@ -40,6 +42,7 @@ impl Action {
             Self::Retry(_) => "retry",
             Self::Skip(..) => "skip",
             Self::DeadLetter(_) => "dead-letter",
+            Self::DiscardOutput(_) => "discard-output",
             Self::Pause => "pause",
             Self::Resume => "resume",
         }
@@ -47,7 +50,10 @@ impl Action {
 
     fn offset(self) -> Option<i64> {
         match self {
-            Self::Retry(offset) | Self::Skip(offset, _) | Self::DeadLetter(offset) => Some(offset),
+            Self::Retry(offset)
+            | Self::Skip(offset, _)
+            | Self::DeadLetter(offset)
+            | Self::DiscardOutput(offset) => Some(offset),
             Self::Pause | Self::Resume => None,
         }
     }
@@ -80,6 +86,8 @@ pub struct BlockingRecord {
     pub next: i64,
     /// Whether [`Action::Retry`] applies.
     pub is_stopped: bool,
+    /// A rejected total holds up the partition instead of a record, so only [`Action::DiscardOutput`] applies.
+    pub is_total: bool,
     /// The topic of [`Action::DeadLetter`].
     pub dead_letter_topic: Option<Arc<str>>,
     /// The record, or why it cannot be read.
@@ -139,6 +147,10 @@ impl Handler<Inspect> for ConsumerSystem {
                 return share.inspect(&partition, offset);
             }
             let claim = parts.registry.get(&partition).ok_or(ActionError::NotOwned)?;
+            if let Some(total) = rejected_total_at(&claim, offset) {
+                return Ok(total);
+            }
+
             let Blocker { offsets, why, attempts, .. } = blocker_at(&claim, offset)?;
             let record = match offsets.end == offset + 1 {
                 true => parts.read_again(&claim, offset).await,
@@ -146,7 +158,15 @@ impl Handler<Inspect> for ConsumerSystem {
             };
             let (is_stopped, dead_letter_topic) =
                 (is_stopped_at(&claim, offset), parts.operator_topic(&claim));
-            Ok(BlockingRecord { why, attempts, next: offsets.end, is_stopped, dead_letter_topic, record })
+            Ok(BlockingRecord {
+                why,
+                attempts,
+                next: offsets.end,
+                is_stopped,
+                is_total: false,
+                dead_letter_topic,
+                record,
+            })
         })
     }
 }
@@ -176,9 +196,6 @@ impl Handler<Act> for ConsumerSystem {
         let performed = perform(Arc::clone(&self.parts), Arc::clone(&claim), action);
         Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
             this.actions.running.remove(&partition);
-            if claim.gate.is_closed() {
-                this.restart_delivery(&partition);
-            }
             if outcome.is_ok() {
                 this.continue_after(&claim, action);
             }
@@ -191,7 +208,9 @@ impl ConsumerSystem {
     /// Makes an action the only one of its partition.
     fn begin_action(&mut self, partition: &TopicPartition) -> Result<(), ActionError> {
         match () {
-            () if self.stopping => Err(ActionError::Failed("the member is shutting down".to_owned())),
+            () if self.parts.is_stopping() => {
+                Err(ActionError::Failed("the member is shutting down".to_owned()))
+            }
             () if self.actions.running.insert(partition.clone()) => Ok(()),
             () => Err(ActionError::Refused(format!("another action on {partition} is still running"))),
         }
@@ -207,7 +226,7 @@ impl ConsumerSystem {
         let mut changed = self.parts.registry.matching(is_stopped_with_it);
         changed.iter().for_each(|it| it.retry());
         changed.extend(self.parts.registry.get(&claim.topic_partition));
-        self.notify_halts(changed);
+        self.parts.notify_halts(changed);
         if matches!(action, Action::Skip(..) | Action::DeadLetter(_)) {
             self.settling.forget(&claim.topic_partition);
         }
@@ -242,14 +261,16 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
         Action::Retry(offset) => refuse(format!("{partition} is not stopped at offset {offset}")),
         Action::Skip(offset, next) => {
             let blocker = blocker_at(&claim, offset)?;
-            match blocker.offsets.end {
-                end if end == next => {
-                    given_up(parts.end_and_give_up(claim, &blocker, Loss::Skipped).await, offset)
-                }
-                end => Err(wrong_next(offset, end)),
+            if blocker.offsets.end != next {
+                return Err(wrong_next(offset, blocker.offsets.end));
             }
+            give_up(&parts, claim, blocker, Fate::Skipped).await
         }
         Action::DeadLetter(offset) => dead_letter(&parts, claim, offset).await,
+        Action::DiscardOutput(offset) => {
+            let is_discarded = claim.positions.with(|outbox| outbox.discard_totals(offset));
+            if is_discarded { Ok(()) } else { Err(no_total(offset)) }
+        }
         Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
         Action::Pause => {
             parts.registry.pause(partition, "paused by an operator").map(drop).ok_or(ActionError::NotOwned)
@@ -267,14 +288,13 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
 }
 
 /// Stores the letter before the record is given up. With transactions, both take effect in one.
-async fn dead_letter(parts: &Parts, mut claim: Arc<OwnedPartition>, offset: i64) -> Result<(), ActionError> {
+async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> Result<(), ActionError> {
     let (blocker, unset) = (blocker_at(&claim, offset)?, Handling::default());
     let handling = parts.handling_of(&claim).unwrap_or(&unset);
     let (Some(topic), Some(letters)) = (parts.operator_topic(&claim), parts.dead_letters(handling)) else {
         return Err(no_letter_topic());
     };
-    let stream = parts.streams.of(&claim.topic_partition.topic, claim.thread.index());
-    let queue = stream.and_then(|it| it.queue.get()).ok_or_else(shut_down)?;
+    let queue = parts.stream_of(&claim).and_then(|stream| stream.queue.get()).ok_or_else(shut_down)?;
     if blocker.offsets.end != offset + 1 {
         return Err(ActionError::Refused(format!(
             "the batch at offset {offset} is unreadable, and can only be skipped"
@@ -289,30 +309,32 @@ async fn dead_letter(parts: &Parts, mut claim: Arc<OwnedPartition>, offset: i64)
     };
     let letter = Destination::new(handling, &letters, Arc::clone(&topic)).letter(&record, &failure, &queue);
     let letter = letter.map_err(|error| ActionError::Failed(error.to_string()))?;
-    if !claim.is_transactional() || blocker.is_replayed() {
-        letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
-        return match parts.end_and_give_up(claim, &blocker, Loss::Lettered).await {
-            Some(true) => Ok(()),
-            _ => Err(ActionError::Failed(format!(
-                "the letter is stored in {topic}, but the record has finished or its partition has moved meanwhile"
-            ))),
-        };
+
+    if claim.is_transactional() && !blocker.is_replayed() {
+        return give_up(parts, claim, blocker, Fate::Replaced(Arc::new(letter))).await;
     }
-    let letter = Arc::new(letter);
-    loop {
-        parts.end_claim(&claim).await;
-        let is_blocking = claim.is_held_up_by(&blocker) && !claim.has_given_up(&blocker);
-        let renewed =
-            if is_blocking { without(&claim, &blocker, Some(Arc::clone(&letter))) } else { claim.renewed() };
-        if parts.registry.renew(&claim, Arc::new(renewed)) {
-            return given_up(Some(is_blocking), offset);
-        }
-        claim = parts.registry.get(&claim.topic_partition).ok_or(ActionError::NotOwned)?;
-    }
+
+    letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
+    give_up(parts, claim, blocker, Fate::Settled).await.map_err(|_| {
+        ActionError::Failed(format!(
+            "the letter is stored in {topic}, but the record has finished or its partition has moved meanwhile"
+        ))
+    })
 }
 
-fn given_up(outcome: Option<bool>, offset: i64) -> Result<(), ActionError> {
-    outcome.ok_or(ActionError::NotOwned)?.then_some(()).ok_or_else(|| not_blocking(offset))
+async fn give_up(
+    parts: &Parts,
+    claim: Arc<OwnedPartition>,
+    record: Blocker,
+    fate: Fate,
+) -> Result<(), ActionError> {
+    let offset = record.offsets.start;
+
+    match Recovery::new(parts, claim, Reason::GiveUp(record, fate)).run().await {
+        Outcome::Done => Ok(()),
+        Outcome::NotOwned => Err(ActionError::NotOwned),
+        Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking(offset)),
+    }
 }
 
 /// Why a skip that does not end at `end` is refused.
@@ -334,10 +356,39 @@ pub(super) fn not_blocking(offset: i64) -> ActionError {
     ActionError::Refused(format!("the record at offset {offset} does not hold up the partition"))
 }
 
+pub(super) fn no_total(offset: i64) -> ActionError {
+    ActionError::Refused(format!("no rejected total holds up the partition at offset {offset}"))
+}
+
+fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingRecord> {
+    let total = claim.positions.with(|outbox| outbox.rejected_total())?;
+
+    (total.offset == offset).then(|| BlockingRecord {
+        why: total.why,
+        attempts: total.attempts,
+        next: offset + 1,
+        is_stopped: false,
+        is_total: true,
+        dead_letter_topic: None,
+        record: Err("the output is the total of several records, none of which is at fault".to_owned()),
+    })
+}
+
 /// The record that the status names, or else the first that a handler has not acknowledged.
 fn blocker_at(claim: &OwnedPartition, offset: i64) -> Result<Blocker, ActionError> {
-    let is_first = claim.positions.handled() == offset;
+    if claim.credit.has_lost_actor() {
+        return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
+    }
+
     let named = claim.blockers().find(|it| it.offsets.start == offset);
+    if named.is_none()
+        && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
+    {
+        let TopicPartition { topic, partition, .. } = &claim.topic_partition;
+        return Err(ActionError::Refused(discard_advice(topic, *partition, total.offset)));
+    }
+
+    let is_first = claim.positions.handled() == offset;
     let blocker = named.or_else(|| is_first.then(|| claim.unacknowledged(offset))?);
     blocker.filter(|it| !claim.has_given_up(it)).ok_or_else(|| not_blocking(offset))
 }

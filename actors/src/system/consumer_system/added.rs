@@ -18,7 +18,7 @@ impl Handler<Added> for ConsumerSystem {
     type Result = Result<(), StartError>;
 
     fn handle(&mut self, Added(member): Added, _: &mut Self::Context) -> Self::Result {
-        if self.stopping {
+        if self.parts.is_stopping() {
             return Err(StartError::Group("the consumer system has shut down".to_owned()));
         }
         self.forget_ended();

@@ -33,7 +33,7 @@ use crate::data::lease::Lease;
 use crate::data::record::Record;
 use crate::data::registry::{Credit, TopicRegistry};
 use crate::services::rebalance_listener::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, RebalanceListener,
+    BeforeReleasingPartitions, BeforeStartingPartitions, ListeningMember, OwnershipLost, RebalanceListener,
 };
 use crate::services::writer::Output;
 use crate::system::subscription::subscribed::{self, Subscribed};
@@ -206,6 +206,8 @@ impl Builder {
     /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway, with a
     /// warning. A longer timeout leaves more time to load state, but lets a hung listener block the partitions for
     /// longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for them.
+    ///
+    /// An offset reset keeps waiting for the listener if it would skip records, or if commits are not automatic.
     pub fn rebalance_listener_timeout(mut self, before_start: Duration) -> Self {
         self.listener_start_limit = before_start;
         self
@@ -376,9 +378,15 @@ impl Builder {
             brokers,
             connect,
             security_check: Arc::default(),
+            stopping: false.into(),
             #[cfg(feature = "share")]
             sharing: None,
         };
+        if let Some(listener) = &parts.listener {
+            let has_manual_commits = !parts.commits_automatically();
+            let late_seeks = parts.offsets.system().inbox();
+            listener.pending.set_member(ListeningMember { has_manual_commits, late_seeks });
+        }
         #[cfg(feature = "share")]
         let parts = parts.with_sharing(&self.subscribed);
         let (control, ended) = places.thread.unzip();
@@ -453,6 +461,9 @@ impl Builder {
                 let mut credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
                 credit.has_partition_actors =
                     handler.as_ref().is_some_and(|it| it.handling().mode.is_per_partition());
+                if let Some(handler) = handler {
+                    credit.failure_policy = handler.handling().on_failure.clone();
+                }
                 let name = streams.add(topics.name(), index, credit);
                 let place = match handler {
                     Some(handler) => {

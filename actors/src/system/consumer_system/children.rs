@@ -10,7 +10,8 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 use kafka_troupe_proto::zk::registration::Subscription;
 
 use super::co_partitioned::CoPartitioned;
-use super::{ConsumerSystem, Shutdown};
+use super::recovery::{Reason, Recovery};
+use super::{ConsumerSystem, Parts, Shutdown};
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
 use crate::actors::coordinator::{ActorRestarted, CoordinatorParts, RebalanceCoordinator};
 use crate::actors::fetcher_manager::{FetcherManager, ResetStore, StartFetching};
@@ -18,7 +19,7 @@ use crate::actors::group_session::{GroupSession, GroupSessionParts};
 use crate::actors::offset_committer::{
     ChannelSettings, CommitterSetup, GroupMember, OffsetCommitter, TransactorSetup,
 };
-use crate::actors::stream_queue::{Claimed, StreamHandle, StreamParts, StreamQueue};
+use crate::actors::stream_queue::{StreamHandle, StreamParts, StreamQueue};
 use crate::actors::zk_session::ZkSession;
 use crate::base::supervise::ExitGuard;
 use crate::clients::zookeeper::SessionConfig;
@@ -86,7 +87,7 @@ impl ConsumerSystem {
             COORDINATOR => self.start_coordinator(ctx),
             FETCHERS => {
                 self.start_fetchers(ctx);
-                self.fetch_again(|_| true);
+                self.parts.fetch_again(self.parts.registry.all());
                 self.parts.coordinator.do_send(ActorRestarted);
             }
             COMMITTER => self.start_committer(ctx),
@@ -318,13 +319,14 @@ impl ConsumerSystem {
             return;
         }
         self.start_stream(stream, ctx);
-        let is_its = |partition: &OwnedPartition| Arc::ptr_eq(&partition.credit, &stream.credit);
-        for partition in self.parts.registry.all().iter().filter(|partition| is_its(partition)) {
-            partition.gate.close();
-            self.parts.registry.renew(partition, Arc::new(partition.renewed()));
-            stream.queue.do_send(Claimed(partition.topic_partition.clone()));
-        }
-        self.fetch_again(is_its);
+
+        let claims = self.parts.registry.matching(|claim| Arc::ptr_eq(&claim.credit, &stream.credit));
+        let parts = Arc::clone(&self.parts);
+        ctx.wait(fut::wrap_future(async move {
+            for claim in claims {
+                Recovery::new(&parts, claim, Reason::StreamRestart).run().await;
+            }
+        }));
     }
 
     /// Shuts the member down if the arbiter of the stream's handler has stopped, and returns whether it has. An actor started
@@ -338,14 +340,15 @@ impl ConsumerSystem {
         }
         has_ended
     }
+}
 
-    /// Restarts fetching for the owned partitions that `which` selects.
-    pub(super) fn fetch_again(&self, which: impl Fn(&OwnedPartition) -> bool) {
-        let assigned = self.parts.registry.matching(which).into_iter().filter_map(|partition| {
-            let stream = self.parts.streams.of(&partition.topic_partition.topic, partition.thread.index())?;
-            let stream = stream.queue.get()?.recipient();
+impl Parts {
+    /// Restarts fetching for these claims.
+    pub(super) fn fetch_again(&self, claims: Vec<Arc<OwnedPartition>>) {
+        let assigned = claims.into_iter().filter_map(|partition| {
+            let stream = self.stream_of(&partition)?.queue.get()?.recipient();
             Some(Assigned { partition, stream })
         });
-        self.parts.fetchers.do_send(StartFetching(assigned.collect()));
+        self.fetchers.do_send(StartFetching(assigned.collect()));
     }
 }

@@ -50,7 +50,7 @@ impl Handler<WatchJoin> for ConsumerSystem {
             let life = this.alive.life();
             if let Err(error) = &joined {
                 // a shutdown interrupts the join, which is no failure
-                if this.stopping {
+                if this.parts.is_stopping() {
                     return;
                 }
                 let error = StartError::from(error.clone());

@@ -22,7 +22,7 @@ use crate::actors::stream_queue::{
 };
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
-use crate::data::registry::{Puller, TopicRegistry};
+use crate::data::registry::{Habit, Puller, TopicRegistry};
 use crate::system::group_view::GroupViewError;
 use crate::system::subscription::subscribed::Subscribed;
 
@@ -141,18 +141,22 @@ impl ConsumerHandle {
 
     fn pulled(&self, topic: Option<&str>) -> Vec<KafkaStream> {
         let asked = self.pulled.iter().filter(|it| it.topics.name() == topic);
+        let needs_acks = asked.clone().any(|subscribed| subscribed.needs_acks);
         let indices = asked.flat_map(|it| 0..it.streams);
         let streams = indices.filter_map(|index| self.streams.get(topic, index));
         let options = ReadOptions::from(&*self.config);
         let stream = |stream: &StreamHandle| {
             let tally = Tally::new(self.commit_after.clone());
             let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout);
-            if self.config.auto_offset_store {
+            if self.config.auto_offset_store && !needs_acks {
                 return pulled;
             }
             let after = self.commit_after.clone();
             let count = Box::new(move |records| after.iter().for_each(|it| it.add(records as u32)));
             let puller = Puller::new(stream.name.clone(), self.config.pull_max_open_records as usize, count);
+            if needs_acks {
+                puller.shows(Habit::Acks);
+            }
             pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))
         };
         streams.map(stream).collect()
@@ -234,6 +238,7 @@ impl ConsumerHandle {
     ///
     /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so unfinished
     /// records before it are still delivered. The same holds for an [unreadable](crate::ConsumeError) batch.
+    /// [`seek_exactly`](Self::seek_exactly) always moves.
     ///
     /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. With a
     /// [`KafkaStream`], call [`ack`](KafkaStream::ack) first.

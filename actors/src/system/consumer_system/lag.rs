@@ -47,7 +47,7 @@ impl ConsumerSystem {
     pub(super) fn keep_lag_fresh(ctx: &mut Context<Self>) {
         ctx.run_interval(CHECK, |this, ctx| {
             let is_due = |claim: &OwnedPartition| claim.log.high_watermark_age() >= REFRESH_AFTER;
-            if !this.stopping && !this.parts.registry.matching(is_due).is_empty() {
+            if !this.parts.is_stopping() && !this.parts.registry.matching(is_due).is_empty() {
                 this.refresh_leaders(ctx);
                 this.refresh_ends(ctx);
             }

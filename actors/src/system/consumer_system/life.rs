@@ -3,11 +3,13 @@
 //! A runtime that ends drops all its tasks in any order, so the member runs on its own threads and puts only a
 //! [`Guard`] there. The guard's drop blocks the application's thread, so the shutdown must never need that thread.
 
+use std::collections::BTreeMap;
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use actix::{Addr, ArbiterHandle, System};
+use kafka_troupe_proto::TopicPartition;
 use tokio::sync::watch;
 
 use super::application::Application;
@@ -26,6 +28,9 @@ pub struct ShutdownOutcome {
     /// One line for each step that did not finish in time, with its partition and offset if any. Each is also logged.
     /// If the member failed to start or was refused by its group, the first line says why.
     pub cut_off: Vec<String>,
+    /// For each partition, how many pulled records the application had not acknowledged. The next owner receives them again.
+    /// A loop may leave records open on purpose, so these do not make the shutdown [incomplete](Self::is_complete).
+    pub open_records: BTreeMap<TopicPartition, u64>,
 }
 
 impl ShutdownOutcome {
@@ -62,7 +67,7 @@ pub(super) struct Life {
 struct State {
     /// All threads except the control thread, which stops the others.
     threads: Vec<Thread>,
-    cut_off: Vec<String>,
+    outcome: ShutdownOutcome,
 }
 
 /// How long threads are waited for when the shutdown has used up its time.
@@ -105,7 +110,11 @@ impl Life {
     }
 
     pub(super) fn add_to_outcome(&self, what: String) {
-        self.state().cut_off.push(what);
+        self.state().outcome.cut_off.push(what);
+    }
+
+    pub(super) fn add_open_records(&self, partition: TopicPartition, count: u64) {
+        *self.state().outcome.open_records.entry(partition).or_default() += count;
     }
 
     pub(super) fn outcome(&self) -> Option<ShutdownOutcome> {
@@ -129,8 +138,8 @@ impl Life {
         for name in threads.into_iter().filter_map(|thread| thread.join(until).err()) {
             self.cut_off(format!("{name}: the thread is still busy and will stop when its work finishes"));
         }
-        let cut_off = std::mem::take(&mut self.state().cut_off);
-        self.over.send_replace(Some(ShutdownOutcome { cut_off }));
+        let outcome = std::mem::take(&mut self.state().outcome);
+        self.over.send_replace(Some(outcome));
     }
 }
 

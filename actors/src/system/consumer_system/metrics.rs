@@ -67,7 +67,8 @@ impl Handler<GetStatus> for ConsumerSystem {
         self.stalls.describe(&mut snapshot.partitions);
         let (missing, unsettled) = (self.topics.fault(), self.settling.describe(parts));
         let (missing_topics, actions) = (self.topics.missing(), self.actions.counts.clone());
-        let (is_leaving, is_starting) = (self.stopping, self.alive.life().joined.borrow().is_none());
+        let (is_leaving, is_starting) =
+            (self.parts.is_stopping(), self.alive.life().joined.borrow().is_none());
         let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
         let life = Arc::clone(self.alive.life());
@@ -90,6 +91,7 @@ impl Handler<GetStatus> for ConsumerSystem {
                 snapshot.failing = missing.unwrap_or_default();
             }
             describe_unwritten(&mut snapshot, &registry);
+            let unpulled = unsettled.unpulled.clone();
             unsettled.add_to(&mut snapshot);
             (snapshot.records, snapshot.bytes) = registry.counted();
             snapshot.added = added.iter().map(|it| it.snapshot.clone()).collect();
@@ -101,7 +103,8 @@ impl Handler<GetStatus> for ConsumerSystem {
             }
             let membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
             let output = asked.letters.map(|(writer, _)| writer.output);
-            let mut status = Status { snapshot, membership, output, added, missing_topics, actions, ..own };
+            let mut status =
+                Status { snapshot, membership, output, added, missing_topics, unpulled, actions, ..own };
             #[cfg(feature = "share")]
             if let Some(sharing) = sharing {
                 sharing.describe(&mut status).await;

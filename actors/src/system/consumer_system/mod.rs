@@ -2,7 +2,7 @@
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,
-//!   `GetOutput`, `LogEnd`; events `ChildExited`, `CommitDue`, `MemberRefused`, `Rewind`, `Added` (a second member, for
+//!   `GetOutput`, `LogEnd`; events `ChildExited`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek`, `Added` (a second member, for
 //!   subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing or separated topics
@@ -15,7 +15,7 @@
 //! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched
 //!   or that must catch up, and the metadata and settings of retry and dead-letter topics). It also applies the failure policy to rejected output
 //!   (`rejections.rs`), and reads a record again for that or for an operator's preview or dead letter. It warns of the
-//!   rate of skipped and dead-lettered records (`given_up.rs`).
+//!   rate of skipped and dead-lettered records (`given_up.rs`). Whenever it replaces a claim, it does so in `recovery.rs`.
 //!
 //! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit partitions.
 //!
@@ -33,11 +33,13 @@ mod builder;
 pub(crate) mod catching_up;
 pub(crate) mod children;
 mod co_partitioned;
+mod discarding;
 mod first_join;
 mod given_up;
 mod group;
 mod handle;
 mod lag;
+mod late_seeks;
 mod life;
 mod metrics;
 mod named_topics;
@@ -45,6 +47,7 @@ mod offsets;
 mod partition_status;
 mod pausing;
 mod ports;
+mod recovery;
 mod rejections;
 mod rewinding;
 mod seeking;
@@ -61,6 +64,7 @@ mod stuck;
 mod terminated;
 mod writing;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -77,6 +81,7 @@ pub use crate::system::subscription::Subscribed;
 pub use asking::{Ask, AskError};
 pub use builder::{Builder, StartError};
 pub use catching_up::CatchUpError;
+pub use discarding::DiscardError;
 pub use group::Group;
 pub use handle::{ConsumerHandle, PendingHandle};
 pub use life::ShutdownOutcome;
@@ -94,7 +99,9 @@ use crate::actors::coordinator::{RebalanceCoordinator, Selection};
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
-use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Handling, StreamStatus, Streams};
+use crate::actors::stream_queue::{
+    CommitAfter, HandlerFactory, Handling, StreamHandle, StreamStatus, Streams,
+};
 use crate::actors::zk_session::{ClientHolder, ZkSession};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
@@ -102,7 +109,7 @@ use crate::clients::brokers::{Cluster, ClusterClient};
 use crate::data::lease::Lease;
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
-use crate::services::dead_letters::DeadLetters;
+use crate::services::dead_letters::{DeadLetters, LetterWait};
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
@@ -184,9 +191,25 @@ pub(crate) struct Parts {
     connect: ConnectOptions,
     /// The outcome of the rebalance coordinator's security check.
     security_check: Arc<OnceLock<Result<(), String>>>,
+    /// A shutdown has begun.
+    stopping: AtomicBool,
 }
 
 impl Parts {
+    fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    /// Notes that a shutdown begins. Returns `false` if one has already begun.
+    fn begin_stopping(&self) -> bool {
+        !self.stopping.swap(true, Ordering::Relaxed)
+    }
+
+    /// The stream that delivers the claim's records.
+    fn stream_of(&self, claim: &OwnedPartition) -> Option<&StreamHandle> {
+        self.streams.of(&claim.topic_partition.topic, claim.thread.index())
+    }
+
     /// A new handle to the member's cluster client.
     fn client(&self) -> ClusterClient {
         ClusterClient::new(&self.brokers, self.connect.clone())
@@ -211,20 +234,34 @@ impl Parts {
 
     /// The settings of the claim's subscription, unless that is pulled.
     fn handling_of(&self, claim: &OwnedPartition) -> Option<&Handling> {
-        let stream = self.streams.of(&claim.topic_partition.topic, claim.thread.index())?;
+        let stream = self.stream_of(claim)?;
         self.handlers.get(&stream.name).map(HandlerFactory::handling)
     }
 
     /// A stream's handle for dead letters, if a failure policy needs one.
     fn dead_letters(&self, handling: &Handling) -> Option<DeadLetters> {
-        // An offset that the application stores itself would pass an unstored letter. With transactions, none skips records.
-        let may_store_offsets = handling.mode.is_per_partition()
+        let wait = self.letter_wait(handling);
+        let group = &self.config.group_id;
+
+        self.writing
+            .has_letters
+            .then(|| DeadLetters::of_member(&self.writing.output, wait, group, self.consumer_id.as_str()))
+    }
+
+    /// Applies `troupe.dead.letters.wait`.
+    fn letter_wait(&self, handling: &Handling) -> LetterWait {
+        // each of these exists so that the application can keep its own position
+        let keeps_own_position = handling.mode.is_per_partition()
             || self.listener.is_some()
             || !self.commits_automatically()
             || !self.config.has_group();
-        let waits = may_store_offsets && self.writing.transactions.is_none();
-        let (group, id) = (&self.config.group_id, self.consumer_id.as_str());
-        self.writing.has_letters.then(|| DeadLetters::of_member(&self.writing.output, waits, group, id))
+
+        match (self.config.dead_letters_wait, self.config.exactly_once) {
+            (Some(true), _) | (None, false) => LetterWait::Always,
+            (None, true) => LetterWait::IfListenerSought,
+            (Some(false), false) if keeps_own_position => LetterWait::Always,
+            (Some(false), _) => LetterWait::Never,
+        }
     }
 }
 
@@ -241,7 +278,6 @@ pub struct ConsumerSystem {
     topics: NamedTopics,
     actions: Actions,
     lag: LagRefresh,
-    stopping: bool,
     alive: Alive,
 }
 
@@ -263,7 +299,6 @@ impl ConsumerSystem {
             settling: Settling::default(),
             topics: NamedTopics::default(),
             actions: Actions::default(),
-            stopping: false,
             alive,
         }
     }
@@ -292,7 +327,7 @@ impl Handler<ChildExited> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, ChildExited { child, life }: ChildExited, ctx: &mut Self::Context) {
-        if self.stopping || self.lives.get(&child) != Some(&life) {
+        if self.parts.is_stopping() || self.lives.get(&child) != Some(&life) {
             return;
         }
         let budget = self.budgets.entry(child.clone()).or_default();
@@ -305,7 +340,7 @@ impl Handler<ChildExited> for ConsumerSystem {
             "restarting actor"
         );
         ctx.run_later(delay, move |this, ctx| {
-            if !this.stopping {
+            if !this.parts.is_stopping() {
                 this.restart(&child, ctx);
             }
         });

@@ -105,7 +105,7 @@ impl ConsumerSystem {
         let for_retries = self.parts.writing.delays.keys().cloned();
         let topics: BTreeSet<Arc<str>> =
             for_letters.iter().map(|it| it.as_str().into()).chain(for_retries).collect_tree();
-        if topics.is_empty() || self.stopping {
+        if topics.is_empty() || self.parts.is_stopping() {
             return;
         }
         // a member of a ZooKeeper group can join before it has read the brokers

@@ -1,6 +1,6 @@
 //! Describes the owned partitions, from the registry alone.
 
-use kafka_troupe_proto::health::{GRACE, skip_advice};
+use kafka_troupe_proto::health::{GRACE, discard_advice, skip_advice};
 use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};
 
 use super::Parts;
@@ -55,7 +55,10 @@ pub(super) fn describe_retried(parts: &Parts, partition: &OwnedPartition) -> Opt
     let of_output = partition.positions.with(|outbox| {
         let ((mut report, is_stuck), key) =
             (outbox.report().filter(|_| !outbox.reports_letter())?, &partition.topic_partition);
-        if outbox.blames_record() {
+        if outbox.rejected_total().is_some() {
+            report.why =
+                format!("{}; {}", report.why, discard_advice(&key.topic, key.partition, report.offset));
+        } else if outbox.blames_record() {
             report.why = format!("{}; {}", report.why, skip_advice(&key.topic, key.partition, report.offset));
         }
         Some((is_stuck, report))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 
-use super::{ConsumerHandle, ConsumerSystem};
+use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::stream_queue::HaltsChanged;
 use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
@@ -102,7 +102,7 @@ impl ConsumerHandle {
     }
 }
 
-impl ConsumerSystem {
+impl Parts {
     /// Notifies the streams of these claims that their halts have changed.
     pub(super) fn notify_halts(&self, claims: Vec<Arc<OwnedPartition>>) {
         let mut by_stream: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -111,12 +111,14 @@ impl ConsumerSystem {
             by_stream.entry((topic, claim.thread.index())).or_default().push(claim);
         }
         for ((topic, index), claims) in by_stream {
-            if let Some(stream) = self.parts.streams.of(&topic, index) {
+            if let Some(stream) = self.streams.of(&topic, index) {
                 stream.queue.do_send(HaltsChanged(claims));
             }
         }
     }
+}
 
+impl ConsumerSystem {
     /// Applies `change` to the partitions that this member owns, and returns the others.
     fn change(
         &self,
@@ -130,7 +132,7 @@ impl ConsumerSystem {
                 None => others.push(partition),
             }
         }
-        self.notify_halts(claims);
+        self.parts.notify_halts(claims);
         others
     }
 
@@ -213,7 +215,7 @@ impl Handler<PauseTopic> for ConsumerSystem {
 
     fn handle(&mut self, pause: PauseTopic, _: &mut Self::Context) -> Self::Result {
         tracing::info!(topic = pause.0, why = "the application", "paused");
-        self.notify_halts(self.parts.registry.pause_topic(&pause.0));
+        self.parts.notify_halts(self.parts.registry.pause_topic(&pause.0));
         self.forward_to_added(&pause)
     }
 }
@@ -223,7 +225,7 @@ impl Handler<ResumeTopic> for ConsumerSystem {
 
     fn handle(&mut self, resume: ResumeTopic, _: &mut Self::Context) -> Self::Result {
         tracing::info!(topic = resume.0, why = "the application", "resumed");
-        self.notify_halts(self.parts.registry.resume_topic(&resume.0));
+        self.parts.notify_halts(self.parts.registry.resume_topic(&resume.0));
         #[cfg(feature = "share")]
         self.parts.sharing.iter().for_each(|it| it.retry_topic(&resume.0));
         self.forward_to_added(&resume)

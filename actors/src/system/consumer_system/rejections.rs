@@ -2,122 +2,172 @@
 //!
 //! The stream no longer has that record, so its dead letter is made from a second read. If the rejected output is the
 //! result of that record alone, the writer drops it. If it may summarise others, or has aborted a transaction, the
-//! partition is delivered again without the record, as after a skip.
+//! partition is delivered again without the record, as after a skip. Totals cost no input, and never get here.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::Then;
+use kafka_troupe_proto::group::{Remedy, Unstored};
 
+use super::recovery::{Fate, Outcome, Reason, Recovery};
 use super::{ConsumerSystem, Parts};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
 use crate::base::tasks;
 use crate::clients::brokers::MEMORY;
-use crate::data::registry::{Blocker, OwnedPartition, Rejection};
+use crate::data::record::Record;
+use crate::data::registry::{OwnedPartition, Rejection};
 
-/// The time between two looks for rejected output, and after a letter that could not be written.
-const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// The time between two looks for rejected output.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The time until the next look, after a record that could not be given up.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 impl ConsumerSystem {
     pub(super) fn watch_for_rejections(&self, ctx: &mut Context<Self>) {
-        if self
-            .parts
-            .handlers
-            .values()
-            .any(|it| *it.handling().on_failure.on_rejection() != Then::StopPartition)
-        {
-            ctx.run_later(INTERVALS.0, Self::settle_rejections);
+        let mut policies = self.parts.handlers.values().map(|handler| &handler.handling().on_failure);
+
+        if policies.any(|policy| *policy.on_rejection() != Then::StopPartition) {
+            ctx.run_later(POLL_INTERVAL, Self::settle_rejections);
         }
     }
 
     fn settle_rejections(&mut self, ctx: &mut Context<Self>) {
         let parts = Arc::clone(&self.parts);
-        let claims = parts.registry.matching(|it| it.positions.is_full() && !it.gate.is_closed());
-        let settled =
-            async move { (tasks::join_all(claims.iter().map(|claim| settle(&parts, claim))).await, claims) };
-        ctx.spawn(settled.into_actor(self).map(|(results, claims), this, ctx| {
-            let delay = if results.iter().all(Result::is_ok) { INTERVALS.0 } else { INTERVALS.1 };
-            for (result, claim) in results.into_iter().zip(claims) {
+        let claims = parts.registry.matching(|claim| claim.positions.is_full() && !claim.gate.is_closed());
+
+        let settled = async move {
+            let results = tasks::join_all(claims.iter().map(|claim| settle(&parts, claim))).await;
+
+            let mut delay = POLL_INTERVAL;
+            for (result, claim) in results.into_iter().zip(&claims) {
+                let Err(why) = result else { continue };
+                delay = RETRY_DELAY;
+
                 let partition = &claim.topic_partition;
-                match result {
-                    Ok(true) => this.restart_delivery(partition),
-                    Err(why) if this.parts.brokers.is_news(partition, &why, MEMORY) => {
-                        tracing::error!(%partition, why, "a record with rejected output is not given up yet; retrying");
-                    }
-                    _ => {}
+                if parts.brokers.is_news(partition, &why, MEMORY) {
+                    tracing::error!(%partition, why, "a record with rejected output is not given up yet; retrying");
                 }
             }
+            delay
+        };
+
+        ctx.spawn(settled.into_actor(self).map(|delay, _, ctx| {
             ctx.run_later(delay, Self::settle_rejections);
         }));
     }
 }
 
-/// Returns whether the claim was replaced.
-async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<bool, String> {
-    let (Some(rejection), Some((handling, queue))) = (claim.rejection(), stream_of(parts, claim)) else {
-        return Ok(false);
-    };
-    let Rejection { blocker, topic, is_letter } = rejection;
-    let offset = blocker.offsets.start;
-    let is_alone = !claim.is_transactional() && (is_letter || !handling.mode.may_summarise());
-    // an earlier output of the same record was rejected too
-    if is_alone && !is_letter && claim.omits(offset).is_some() {
-        claim.drop_rejected_output(offset);
-        return Ok(false);
-    }
-    let failure = Failure { partition: Arc::clone(claim), offset, why: blocker.why.clone(), attempts: 1 };
-    let limit =
-        |record| handling.count_given_up(claim, &[record]).map_err(|it| format!("{}; {it}", blocker.why));
-    let letter = match (handling.on_failure.on_rejection(), parts.dead_letters(handling)) {
-        // a timer's output counts as that of the last record, whose omission would not change it
-        _ if !is_letter && claim.omits(offset).is_some() => return Ok(false),
-        (Then::Skip, _) if handling.on_failure.limit().is_none() => None,
-        (Then::Skip, _) => limit(parts.read_again(claim, offset).await?).map(|()| None)?,
-        (Then::DeadLetter(to), Some(letters)) if !is_letter || *to != topic => {
-            let record = parts.read_again(claim, offset).await?;
-            limit(record.clone())?;
-            let destination = Destination::new(handling, &letters, Arc::clone(to));
-            Some(destination.letter(&record, &failure, &queue).map_err(|it| it.to_string())?)
-        }
-        _ => return Ok(false),
-    };
-    if claim.gate.is_closed() {
-        return Ok(false);
-    }
-    let is_skipped = letter.is_none();
-    let unwritten = match letter {
-        Some(letter) if !claim.is_transactional() => {
-            letter.write(claim).await.map(|()| None).map_err(|it| it.to_string())?
-        }
-        letter => letter,
-    };
-    let is_replaced = if is_alone {
-        claim.drop_rejected_output(offset);
-        false
-    } else {
-        parts.end_claim(claim).await;
-        parts.registry.renew(claim, Arc::new(without(claim, &blocker, unwritten.map(Arc::new))))
-    };
-    if is_skipped && (is_alone || is_replaced) {
-        queue.do_send(Skipped(failure));
-    }
-    Ok(is_replaced)
+async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<(), String> {
+    let Some(rejection) = claim.rejection() else { return Ok(()) };
+    let Some(handling) = parts.handling_of(claim) else { return Ok(()) };
+    let Some(queue) = parts.stream_of(claim).and_then(|stream| stream.queue.get()) else { return Ok(()) };
+
+    RejectedInput { parts, claim, handling, queue, rejection }.settle().await
 }
 
-/// Copies a closed claim. The copy omits the record, and has `letter` as its output.
-pub(super) fn without(
-    claim: &OwnedPartition,
-    record: &Blocker,
-    letter: Option<Arc<Letter>>,
-) -> OwnedPartition {
-    match letter {
-        Some(letter) => claim.renewed().replacing(record, Arc::new(move |claim| _ = letter.stage(claim))),
-        None => claim.renewed().omitting(record),
-    }
+/// A record whose output, dead letter or retry cannot be stored.
+struct RejectedInput<'a> {
+    parts: &'a Parts,
+    claim: &'a Arc<OwnedPartition>,
+    handling: &'a Handling,
+    queue: Addr<StreamQueue>,
+    rejection: Rejection,
 }
 
-fn stream_of<'a>(parts: &'a Parts, claim: &OwnedPartition) -> Option<(&'a Handling, Addr<StreamQueue>)> {
-    let stream = parts.streams.of(&claim.topic_partition.topic, claim.thread.index())?;
-    Some((parts.handling_of(claim)?, stream.queue.get()?))
+impl RejectedInput<'_> {
+    async fn settle(&self) -> Result<(), String> {
+        let Rejection { topic, problem, is_letter, .. } = &self.rejection;
+        let record = if *is_letter { Unstored::Letter(topic) } else { Unstored::Result };
+
+        let letter_topic = match self.handling.on_failure.remedy(record, problem) {
+            Remedy::SkipInput => None,
+            Remedy::DeadLetterInput(topic) => Some(topic),
+            Remedy::Wait | Remedy::DiscardOutput => return Ok(()),
+        };
+
+        // an earlier output of the same record was rejected too
+        if !is_letter && self.claim.omits(self.offset()).is_some() {
+            if self.affects_no_other_record() {
+                self.claim.drop_rejected_output(self.offset());
+            }
+            return Ok(());
+        }
+
+        match letter_topic {
+            Some(topic) => self.dead_letter(topic).await,
+            None => self.skip().await,
+        }
+    }
+
+    async fn skip(&self) -> Result<(), String> {
+        if self.handling.on_failure.limit().is_some() {
+            self.read_and_count().await?;
+        }
+
+        if !self.claim.gate.is_closed() && self.give_up(Fate::Settled).await {
+            self.queue.do_send(Skipped(self.failure()));
+        }
+        Ok(())
+    }
+
+    async fn dead_letter(&self, topic: Arc<str>) -> Result<(), String> {
+        let Some(letter) = self.letter(topic).await? else { return Ok(()) };
+        if self.claim.gate.is_closed() {
+            return Ok(());
+        }
+
+        if self.claim.is_transactional() {
+            self.give_up(Fate::Replaced(Arc::new(letter))).await;
+        } else {
+            letter.write(self.claim).await.map_err(|error| error.to_string())?;
+            self.give_up(Fate::Settled).await;
+        }
+        Ok(())
+    }
+
+    async fn letter(&self, topic: Arc<str>) -> Result<Option<Letter>, String> {
+        let Some(letters) = self.parts.dead_letters(self.handling) else { return Ok(None) };
+        let record = self.read_and_count().await?;
+
+        let letter =
+            Destination::new(self.handling, &letters, topic).letter(&record, &self.failure(), &self.queue);
+        letter.map(Some).map_err(|error| error.to_string())
+    }
+
+    /// Reads the record again, and counts it towards `give_up_at_most`.
+    async fn read_and_count(&self) -> Result<Record, String> {
+        let record = self.parts.read_again(self.claim, self.offset()).await?;
+
+        match self.handling.count_given_up(self.claim, std::slice::from_ref(&record)) {
+            Ok(()) => Ok(record),
+            Err(limit) => Err(format!("{}; {limit}", self.rejection.blocker.why)),
+        }
+    }
+
+    /// Returns whether this call has given up the record.
+    async fn give_up(&self, fate: Fate) -> bool {
+        if self.affects_no_other_record() {
+            self.claim.drop_rejected_output(self.offset());
+            return true;
+        }
+
+        let reason = Reason::GiveUp(self.rejection.blocker.clone(), fate);
+        matches!(Recovery::new(self.parts, Arc::clone(self.claim), reason).run().await, Outcome::Done)
+    }
+
+    /// Whether the writer can drop the rejected output, so that the claim continues.
+    fn affects_no_other_record(&self) -> bool {
+        !self.claim.is_transactional() && (self.rejection.is_letter || !self.handling.mode.may_summarise())
+    }
+
+    fn offset(&self) -> i64 {
+        self.rejection.blocker.offsets.start
+    }
+
+    fn failure(&self) -> Failure {
+        let why = self.rejection.blocker.why.clone();
+        Failure { partition: Arc::clone(self.claim), offset: self.offset(), why, attempts: 1 }
+    }
 }

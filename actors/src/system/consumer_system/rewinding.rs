@@ -4,32 +4,18 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 
+use super::recovery::{Reason, Recovery};
 use super::{ConsumerSystem, Parts, Shutdown};
 use crate::actors::offset_committer::Rewind;
-use crate::actors::stream_queue::Clear;
-use crate::data::registry::HaltReason;
 
 impl Handler<Rewind> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, Rewind(claims): Rewind, ctx: &mut Self::Context) {
         for claim in claims {
-            let (key, limit) = (claim.topic_partition.clone(), self.parts.config.drain_timeout);
-            let Some(stream) = self.parts.streams.of(&key.topic, claim.thread.index()) else { continue };
-            let queue = stream.queue.clone();
-            queue.do_send(Clear(vec![key.clone()]));
-            // a record must not be delivered again while its handler is still running
-            let drained = async move { (claim.gate.drained(limit).await, claim) };
-            ctx.spawn(drained.into_actor(self).map(move |(_, claim), this, _| {
-                let renewed = Arc::new(claim.renewed());
-                // the records before one that has stopped the partition must be delivered again too
-                renewed.gate.lift(&[HaltReason::Failed]);
-                if !this.stopping && this.parts.registry.renew(&claim, Arc::clone(&renewed)) {
-                    tracing::debug!(partition = %key, offset = renewed.positions.acked(), "rewound after an abort");
-                    queue.do_send(Clear(vec![key.clone()]));
-                    this.notify_halts(vec![renewed]);
-                    this.fetch_again(|it| it.topic_partition == key);
-                }
+            let parts = Arc::clone(&self.parts);
+            ctx.spawn(fut::wrap_future(async move {
+                Recovery::new(&parts, claim, Reason::Abort).run().await;
             }));
         }
     }

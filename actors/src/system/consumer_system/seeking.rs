@@ -7,11 +7,10 @@ use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::IsolationLevel;
 
-use super::skipping::Loss;
+use super::recovery::{Outcome, Reason, Recovery};
 use super::{ConsumerHandle, ConsumerSystem, Parts};
-use crate::actors::offset_committer::{CommitError, CommitSeek};
+use crate::actors::offset_committer::CommitError;
 use crate::base::clock;
-use crate::data::registry::OwnedPartition;
 use crate::services::admin::KafkaAdmin;
 use crate::services::rebalance_listener::BeforeStartingPartitions;
 
@@ -104,6 +103,15 @@ impl Parts {
     }
 }
 
+/// A seek, and how to read it.
+#[derive(Message, Clone)]
+#[rtype(result = "Result<(), SeekError>")]
+struct SeekRequest {
+    seek: Seek,
+    /// A seek to just past a record that holds up the partition gives up that record alone.
+    may_skip: bool,
+}
+
 /// Looks up the offset for a time in epoch milliseconds.
 #[derive(Message)]
 #[rtype(result = "Result<i64, String>")]
@@ -119,8 +127,26 @@ impl Handler<OffsetAt> for ConsumerSystem {
 }
 
 impl ConsumerHandle {
-    /// [Seeks](Self::seek) to the first record whose timestamp is at or after `time`, or to the end of the log if all
-    /// records are older. Returns the new offset.
+    /// Moves a partition like [`seek`](Self::seek), but is never a [`skip`](Self::skip): no record before `offset` is
+    /// delivered afterwards.
+    ///
+    /// For example, records 8 and 9 are both being retried. `seek` to 10 gives up only record 9, and delivers 8 again.
+    /// `seek_exactly` to 10 drops both.
+    ///
+    /// # Errors
+    /// The errors of [`seek`](Self::seek).
+    pub async fn seek_exactly(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
+        let seek = Seek { partition: TopicPartition::new(topic, partition), offset };
+        self.request_seek(SeekRequest { seek, may_skip: false }).await
+    }
+
+    async fn request_seek(&self, request: SeekRequest) -> Result<(), SeekError> {
+        let partition = request.seek.partition.clone();
+        self.system.send(request).await.unwrap_or(Err(SeekError::NotRunning(partition)))
+    }
+
+    /// [Seeks exactly](Self::seek_exactly) to the first record whose timestamp is at or after `time`, or to the end of the
+    /// log if all records are older. Returns the new offset.
     ///
     /// # Errors
     /// The errors of [`seek`](Self::seek), and [`SeekError::TimeNotFound`] if the leader does not answer within
@@ -136,7 +162,7 @@ impl ConsumerHandle {
             Ok(found) => found.map_err(|why| SeekError::TimeNotFound { partition: key, why })?,
             Err(_) => return Err(SeekError::NotRunning(key)),
         };
-        self.seek(topic, partition, offset).await.map(|()| offset)
+        self.seek_exactly(topic, partition, offset).await.map(|()| offset)
     }
 }
 
@@ -149,14 +175,17 @@ impl BeforeStartingPartitions {
     /// seek is ignored with a warning if the member sees that the topic was recreated, and knows of no progress in the new
     /// log, because the offset may be one of the old log.
     ///
+    /// A listener that is late can still seek. If the partition has started at its committed offset meanwhile, it moves to
+    /// `offset`, unless it has already delivered that record.
+    ///
     /// # Errors
-    /// [`SeekError::Negative`]; [`SeekError::NotOwned`] if the partition does not wait for this message, because the
-    /// listener is late, or the partition was revoked or lost meanwhile.
+    /// [`SeekError::Negative`]; [`SeekError::NotOwned`] if the message does not list the partition, the listener has replied,
+    /// or the partition was revoked or lost meanwhile.
     pub fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<(), SeekError> {
         if offset < 0 {
             return Err(SeekError::Negative { partition: partition.clone(), offset });
         }
-        let is_set = self.pending.seek(partition, Some(self.call), offset);
+        let is_set = self.pending.seek_in_call(partition, self.call, offset);
         is_set.then_some(()).ok_or_else(|| SeekError::NotOwned(partition.clone()))
     }
 }
@@ -164,27 +193,39 @@ impl BeforeStartingPartitions {
 impl Handler<Seek> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), SeekError>>;
 
-    fn handle(&mut self, seek: Seek, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, seek: Seek, ctx: &mut Self::Context) -> Self::Result {
+        self.handle(SeekRequest { seek, may_skip: true }, ctx)
+    }
+}
+
+impl Handler<SeekRequest> for ConsumerSystem {
+    type Result = ResponseActFuture<Self, Result<(), SeekError>>;
+
+    fn handle(&mut self, request: SeekRequest, _: &mut Self::Context) -> Self::Result {
+        let partition = request.seek.partition.clone();
+
         #[cfg(feature = "share")]
         if let Some(sharing) = &self.parts.sharing {
-            let added = self.added.iter().filter_map(|it| it.sharing.upgrade());
+            let added = self.added.iter().filter_map(|member| member.sharing.upgrade());
             let mut all = std::iter::once(Arc::clone(sharing)).chain(added);
-            let is_skip = all.any(|it| {
-                it.of(&seek.partition).is_some_and(|share| share.skip_to(&seek.partition, seek.offset))
-            });
-            return Box::pin(fut::ready(is_skip.then_some(()).ok_or(SeekError::ShareGroup(seek.partition))));
+            let is_skip = request.may_skip
+                && all.any(|sharing| {
+                    sharing.of(&partition).is_some_and(|share| share.skip_to(&partition, request.seek.offset))
+                });
+            return Box::pin(fut::ready(is_skip.then_some(()).ok_or(SeekError::ShareGroup(partition))));
         }
+
         self.forget_ended();
-        let (own, added) = (seek_own(Arc::clone(&self.parts), seek.clone()), self.added.clone());
-        let partition = seek.partition.clone();
+        let parts = Arc::clone(&self.parts);
+        let added = self.added.clone();
         let sought = async move {
-            match own.await {
-                Err(SeekError::NotOwned(_)) => seek_in(&added, seek).await,
+            match seek_own(&parts, request.clone()).await {
+                Err(SeekError::NotOwned(_)) => seek_in(&added, request).await,
                 outcome => outcome,
             }
         };
+
         Box::pin(sought.into_actor(self).map(move |outcome, this, _| {
-            this.restart_delivery(&partition);
             if outcome.is_ok() {
                 this.settling.forget(&partition);
             }
@@ -194,77 +235,36 @@ impl Handler<Seek> for ConsumerSystem {
 }
 
 /// Forwards the seek to the added member that owns the partition.
-async fn seek_in(added: &[ConsumerHandle], Seek { partition, offset }: Seek) -> Result<(), SeekError> {
+async fn seek_in(added: &[ConsumerHandle], request: SeekRequest) -> Result<(), SeekError> {
     for member in added {
-        match member.seek(&partition.topic, partition.partition, offset).await {
+        match member.request_seek(request.clone()).await {
             Err(SeekError::NotOwned(_) | SeekError::NotRunning(_)) => {}
             outcome => return outcome,
         }
     }
-    Err(SeekError::NotOwned(partition))
+    Err(SeekError::NotOwned(request.seek.partition))
 }
 
-/// Replaces the claim with one at the new position, so that chunks and records of the old claim have no effect.
-async fn seek_own(parts: Arc<Parts>, Seek { partition, offset }: Seek) -> Result<(), SeekError> {
+async fn seek_own(parts: &Parts, request: SeekRequest) -> Result<(), SeekError> {
+    let Seek { partition, offset } = request.seek;
     if offset < 0 {
         return Err(SeekError::Negative { partition, offset });
     }
+
     // no claim exists until the listener has replied, and the listener may be waiting for this seek
-    if parts.listener.as_ref().is_some_and(|listener| listener.pending.seek(&partition, None, offset)) {
+    if parts.listener.as_ref().is_some_and(|listener| listener.pending.seek_before_start(&partition, offset))
+    {
         return Ok(());
     }
-    // a seek to just past a record that holds up the partition gives up that record alone
-    let mut blocker = None;
-    // retry if a stream restart renewed the claim meanwhile
-    loop {
-        let claim = parts.registry.get(&partition).ok_or_else(|| SeekError::NotOwned(partition.clone()))?;
-        let named = || claim.blockers().find(|it| it.offsets.end == offset);
-        blocker = blocker.or_else(named);
-        match &blocker {
-            Some(blocker) if claim.has_given_up(blocker) => return Ok(()),
-            Some(_) => {}
-            None => claim.require_finish(),
-        }
-        let is_stuck = !parts.end_claim(&claim).await && claim.positions.handled() == offset - 1;
-        blocker = blocker.or_else(named).or_else(|| claim.unacknowledged(offset - 1).filter(|_| is_stuck));
-        let is_done = match &blocker {
-            Some(blocker) => parts.give_up(&claim, blocker, Loss::Skipped).await.is_some(),
-            // after an error the partition continues at its old position
-            None => reposition(&parts, &claim, offset)
-                .await
-                .inspect_err(|_| _ = parts.registry.renew(&claim, Arc::new(claim.renewed())))?,
-        };
-        if is_done {
-            return Ok(());
-        }
-    }
-}
+    let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
 
-/// Moves a closed claim, unless that loses the results of handled records. Returns `false` if it is no longer current.
-async fn reposition(parts: &Parts, claim: &Arc<OwnedPartition>, offset: i64) -> Result<bool, SeekError> {
-    let partition = claim.topic_partition.clone();
-    // in this order, because a late handler may still advance both
-    let (handled, deferred) = (claim.positions.handled(), claim.positions.finished());
-    if let Some(held) = claim.positions.held_by_output().filter(|held| *held < offset) {
-        let skips_only_letters =
-            offset >= handled && claim.positions.progress(|it| it.released().has_only_letters());
-        if !skips_only_letters && !claim.positions.with(|it| it.is_rejected()) {
-            return Err(SeekError::OutputNotStored { partition, offset: held });
+    let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
+    match Recovery::new(parts, Arc::clone(&claim), reason).run().await {
+        Outcome::Done | Outcome::NotBlocking => {
+            claim.start.sought_by_application();
+            Ok(())
         }
-        let letters = claim.positions.progress(|it| it.released().letters().len());
-        tracing::warn!(%partition, from = held, letters, "the seek skips handled records whose output or letters are not stored");
-    }
-    if deferred < handled.min(offset) {
-        return Err(SeekError::NotFlushed { partition, deferred });
-    }
-    let sought = parts.committer.send(CommitSeek { claim: Arc::clone(claim), offset }).await;
-    match sought.unwrap_or(Err(CommitError::NotRunning)) {
-        Ok(Some(_)) => {
-            parts.registry.named.forget(&partition);
-            tracing::info!(%partition, old = handled, new = offset, why = "seek", "position set");
-            Ok(true)
-        }
-        Ok(None) => Ok(false),
-        Err(source) => Err(SeekError::NotStored { partition, offset, source }),
+        Outcome::NotOwned => Err(SeekError::NotOwned(partition)),
+        Outcome::SeekFailed(error) => Err(error),
     }
 }

@@ -46,7 +46,7 @@ impl Handler<Shutdown> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, shutdown: Shutdown, ctx: &mut Self::Context) {
-        if !std::mem::replace(&mut self.stopping, true) {
+        if self.parts.begin_stopping() {
             let leaving = self.leave(shutdown);
             ctx.spawn(leaving);
         } else if let Some(within) = shutdown.within {
@@ -89,8 +89,12 @@ impl ConsumerSystem {
         let own = leave_group(Arc::clone(&self.parts), within, Arc::clone(self.alive.life()));
         let all = async move { tokio::join!(own, others) };
         Box::pin(all.into_actor(self).map(|((), others), this, ctx| {
-            for what in others.into_iter().flat_map(|outcome| outcome.cut_off) {
-                this.alive.life().cut_off(what);
+            let life = this.alive.life();
+            for outcome in others {
+                outcome.cut_off.into_iter().for_each(|what| life.cut_off(what));
+                for (partition, count) in outcome.open_records {
+                    life.add_open_records(partition, count);
+                }
             }
             // last, because the added members' handlers may emit through this member
             this.parts.writing.stop();
@@ -145,6 +149,7 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
     let claims = parts.registry.committable();
     let released = life.released.bound(parts.coordinator.send(coordinator::Shutdown { drain })).await;
     report_unfinished(&parts, &claims, &life);
+    report_open_records(&claims, &life);
     // a mailbox error means that the rebalance coordinator panicked and released nothing
     if !matches!(released, Some(Ok(_))) && !claims.is_empty() {
         life.cut_off(format!("{} partitions were not released in time", claims.len()));
@@ -201,6 +206,30 @@ fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life)
     }
 }
 
+/// Adds the pulled records that are not acknowledged to the outcome. Warns if their loop has never acknowledged one.
+fn report_open_records(claims: &[Arc<OwnedPartition>], life: &Life) {
+    let mut never_acknowledged = 0;
+
+    for claim in claims {
+        let open = claim.positions.progress(|progress| progress.open_records().len()) as u64;
+        if open == 0 {
+            continue;
+        }
+
+        life.add_open_records(claim.topic_partition.clone(), open);
+        if claim.credit.puller.get().is_some_and(|puller| !puller.acknowledges()) {
+            never_acknowledged += open;
+        }
+    }
+
+    if never_acknowledged > 0 {
+        tracing::warn!(
+            open = never_acknowledged,
+            "pulled records were not acknowledged, and will be delivered again; with enable.auto.offset.store=false, the loop must call ack()"
+        );
+    }
+}
+
 impl ConsumerHandle {
     /// Leaves the group, together with any added members. Stops delivery, waits up to `troupe.drain.timeout.ms` for
     /// handlers, commits offsets if commits are automatic, releases the partitions, closes the session and stops the
@@ -225,6 +254,7 @@ impl ConsumerHandle {
         let over = timeout(deadline + DESCRIBE, self.life.over()).await;
         over.unwrap_or_else(|_| ShutdownOutcome {
             cut_off: vec!["the shutdown is still in progress".to_owned()],
+            ..ShutdownOutcome::default()
         })
     }
 }

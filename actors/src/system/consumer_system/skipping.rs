@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 use tokio::time::timeout;
 
+use super::recovery::{Fate, Outcome, Reason, Recovery};
 use super::{ConsumerHandle, ConsumerSystem, Parts};
-use crate::actors::offset_committer::CommitSkip;
-use crate::actors::stream_queue::{Clear, Failure};
 use crate::data::record::{ReadOptions, Record};
-use crate::data::registry::{Blocker, OwnedPartition};
+use crate::data::registry::OwnedPartition;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
 
 /// Why [`ConsumerHandle::skip`] has given up no record.
@@ -44,6 +44,18 @@ pub enum SkipError {
         /// The offset after the batch.
         resume_at: i64,
     },
+    /// The partition waits for a rejected total, at which no single record is at fault.
+    #[error("skip {partition}: {}", discard_advice(&partition.topic, partition.partition, *offset))]
+    #[non_exhaustive]
+    RejectedTotal {
+        /// The total's input partition.
+        partition: TopicPartition,
+        /// The offset to pass to [`ConsumerHandle::discard_output`].
+        offset: i64,
+    },
+    /// The application's actor, to which the partition's stream delivers, has ended. Any later record would fail too.
+    #[error("skip {0}: {ACTOR_ENDED}")]
+    ActorEnded(TopicPartition),
     /// The system has shut down.
     #[error("skip {0}: the consumer system has shut down")]
     NotRunning(TopicPartition),
@@ -90,12 +102,8 @@ impl Handler<Skip> for ConsumerSystem {
                 owner.skip(&partition.topic, partition.partition, offset).await
             }));
         }
-        let before = self.parts.registry.get(&partition);
         let skipped = skip(Arc::clone(&self.parts), partition.clone(), offset);
         Box::pin(skipped.into_actor(self).map(move |outcome, this, _| {
-            if before.is_some_and(|claim| claim.gate.is_closed()) {
-                this.restart_delivery(&partition);
-            }
             if outcome.is_ok() {
                 this.settling.forget(&partition);
             }
@@ -104,57 +112,33 @@ impl Handler<Skip> for ConsumerSystem {
     }
 }
 
-impl ConsumerSystem {
-    /// Starts a claim that a seek or a skip has put in the registry. This also resumes a stopped stream.
-    pub(super) fn restart_delivery(&mut self, partition: &TopicPartition) {
-        self.notify_halts(self.parts.registry.get(partition).into_iter().collect());
-        self.fetch_again(|owned| owned.topic_partition == *partition);
-    }
-}
-
 async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
     let not_blocking = || SkipError::NotBlocking { partition: partition.clone(), offset };
     let claim = parts.registry.get(&partition).ok_or_else(|| SkipError::NotOwned(partition.clone()))?;
-    let blocker =
-        claim.blockers().find(|it| it.offsets.start == offset).or_else(|| claim.unacknowledged(offset));
-    let blocker = blocker.ok_or_else(not_blocking)?;
+    if claim.credit.has_lost_actor() {
+        return Err(SkipError::ActorEnded(partition));
+    }
+
+    let named = claim.blockers().find(|blocker| blocker.offsets.start == offset);
+    if named.is_none()
+        && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
+    {
+        return Err(SkipError::RejectedTotal { partition, offset: total.offset });
+    }
+
+    let blocker = named.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
     if blocker.offsets.end != offset + 1 {
         return Err(SkipError::UnreadableBatch { partition, offset, resume_at: blocker.offsets.end });
     }
-    match parts.end_and_give_up(claim, &blocker, Loss::Skipped).await {
-        Some(true) => Ok(()),
-        Some(false) => Err(not_blocking()),
-        None => Err(SkipError::NotOwned(partition.clone())),
-    }
-}
 
-/// What becomes of a record that is given up.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loss {
-    Skipped,
-    /// Its dead letter is stored.
-    Lettered,
+    match Recovery::new(&parts, claim, Reason::GiveUp(blocker, Fate::Skipped)).run().await {
+        Outcome::Done => Ok(()),
+        Outcome::NotOwned => Err(SkipError::NotOwned(partition.clone())),
+        Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking()),
+    }
 }
 
 impl Parts {
-    /// Gives up a record under the partition's current claim. Returns `false` if the record has finished or is already
-    /// given up, and `None` if the partition is no longer owned.
-    pub(super) async fn end_and_give_up(
-        &self,
-        mut claim: Arc<OwnedPartition>,
-        blocker: &Blocker,
-        loss: Loss,
-    ) -> Option<bool> {
-        while !claim.has_given_up(blocker) {
-            self.end_claim(&claim).await;
-            match self.give_up(&claim, blocker, loss).await {
-                None => claim = self.registry.get(&claim.topic_partition)?,
-                outcome => return outcome,
-            }
-        }
-        Some(false)
-    }
-
     /// Fetches a record that the stream may no longer have.
     pub(super) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
         let read = ReadOptions::from(&*self.config);
@@ -179,49 +163,5 @@ impl Parts {
             Err(_) => "its leader has not responded".to_owned(),
         };
         Err(format!("the record at offset {offset} cannot be read: {why}"))
-    }
-
-    /// Closes a claim that is about to be replaced. Returns whether its handler has finished in time.
-    pub(super) async fn end_claim(&self, claim: &OwnedPartition) -> bool {
-        let partition = &claim.topic_partition;
-        claim.gate.begin_drain();
-        if let Some(stream) = self.streams.of(&partition.topic, claim.thread.index()) {
-            stream.queue.do_send(Clear(vec![partition.clone()]));
-        }
-        let has_finished = claim.wound_up(self.config.drain_timeout).await;
-        if !has_finished {
-            tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
-        }
-        claim.gate.close();
-        has_finished
-    }
-
-    /// Replaces a closed claim with one that omits the record. Returns `false` if the record has finished meanwhile, and
-    /// `None` if the claim is no longer current.
-    pub(super) async fn give_up(
-        &self,
-        claim: &Arc<OwnedPartition>,
-        blocker: &Blocker,
-        loss: Loss,
-    ) -> Option<bool> {
-        if !claim.is_held_up_by(blocker) {
-            return self.registry.renew(claim, Arc::new(claim.renewed())).then_some(false);
-        }
-        let commit = || self.committer.send(CommitSkip(Arc::clone(claim), blocker.clone()));
-        let is_committed = claim.has_reached(blocker) && matches!(commit().await, Ok(Ok(Some(_))));
-        if !is_committed && !self.registry.renew(claim, Arc::new(claim.renewed().omitting(blocker))) {
-            return None;
-        }
-        claim.name(blocker.clone());
-        if loss == Loss::Lettered {
-            return Some(true);
-        }
-        let Blocker { offsets, why, attempts, .. } = blocker.clone();
-        let failure = Failure { partition: Arc::clone(claim), offset: offsets.start, why, attempts };
-        tracing::warn!(%failure, next = offsets.end, "the record is skipped by the application or an operator");
-        if let Some(stream) = self.streams.of(&claim.topic_partition.topic, claim.thread.index()) {
-            self.streams.report_of(&stream.name).count_skipped(offsets.end.abs_diff(offsets.start), failure);
-        }
-        Some(true)
     }
 }

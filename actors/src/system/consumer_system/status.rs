@@ -43,6 +43,9 @@ pub struct Status {
     pub output: Option<OutputStatus>,
     /// The owned partitions of retry topics whose next record is not due, with the time that is left.
     pub delayed: BTreeMap<TopicPartition, Duration>,
+    /// The owned partitions whose records the application has not pulled for over `troupe.handler.stuck.ms` + 15 s, with the
+    /// time since their last progress. These do not affect health.
+    pub unpulled: BTreeMap<TopicPartition, Duration>,
     /// The dead-letter topics that do not exist, and the subscribed topics whose absence makes the member fail.
     pub missing_topics: Vec<String>,
     /// The number of operators' actions, by action and outcome.

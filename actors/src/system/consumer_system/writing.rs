@@ -107,7 +107,7 @@ impl Handler<GetOutput> for ConsumerSystem {
 
     fn handle(&mut self, _: GetOutput, ctx: &mut Self::Context) -> Self::Result {
         if !self.lives.contains_key(self.parts.writing.name) {
-            if self.stopping {
+            if self.parts.is_stopping() {
                 return None;
             }
             self.start_writer(ctx);

@@ -139,7 +139,7 @@ impl<D: Decoder> Subscription<D> {
     }
 
     /// Limits the time of one call of the handler (default: no limit). When the time is up, the call's future is dropped,
-    /// and the call counts as a failed attempt. A call that blocks its thread is not interrupted.
+    /// and the call counts as a failed attempt, unless the policy has [`FailurePolicy::transient_timeouts`]. A call that blocks its thread is not interrupted.
     ///
     /// The handler must be async: a closure, or an actor that returns `ResponseFuture` or `ResponseActFuture`. `start`
     /// rejects other result types and [`send_to`](Self::send_to), whose calls cannot be cancelled, and a limit of zero.
@@ -160,6 +160,9 @@ impl<D: Decoder> Subscription<D> {
     /// or decoded from [`ConsumerHandle::decoded_streams`](crate::ConsumerHandle::decoded_streams). The failure policy,
     /// the timeout and the in-flight limit do not apply, and setting one logs a warning.
     /// [`pull_with_replies`](Self::pull_with_replies) applies a policy.
+    ///
+    /// Each pull acknowledges the record before it. If the loop finishes records later, use
+    /// [`pull_with_acks`](Self::pull_with_acks).
     pub fn pull(self) -> Subscribed {
         let Self { topics, streams, decoder, handling, in_flight, .. } = self;
         if handling.has_policy || handling.timeout.is_some() || !in_flight.is_one() {
@@ -168,6 +171,16 @@ impl<D: Decoder> Subscription<D> {
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
         let decoder = Some((Box::new(decoder) as _, std::any::type_name::<D::Output>()));
         Subscribed { decoder, ..Subscribed::new(topics, streams) }
+    }
+
+    /// Like [`pull`](Self::pull), but only [`KafkaStream::ack`](crate::KafkaStream::ack) or a record's
+    /// [token](Record::ack_token) acknowledges it. Commits stop at the first record that is not acknowledged, whatever
+    /// `enable.auto.offset.store` says.
+    ///
+    /// A pull waits while `troupe.pull.max.open.records` are unacknowledged, so keep that property at or above the number of
+    /// records that the loop collects.
+    pub fn pull_with_acks(self) -> Subscribed {
+        Subscribed { needs_acks: true, ..self.pull() }
     }
 
     /// Handles each record with an actor. `make` creates one actor per stream, on the stream's thread, and a

@@ -21,6 +21,8 @@ pub struct Subscribed {
     pub(crate) handler: Option<HandlerFactory>,
     /// For pulled streams, an `Arc<dyn Decoder<Output = T>>` and the name of `T`.
     pub(crate) decoder: Option<(Box<dyn Any + Send + Sync>, &'static str)>,
+    /// Only `ack()` or a token acknowledges a pulled record.
+    pub(crate) needs_acks: bool,
     /// Set if the handler can serve a share group.
     #[cfg(feature = "share")]
     pub(crate) share: Option<crate::actors::share::Launch>,
@@ -33,6 +35,7 @@ impl Subscribed {
             streams,
             handler: None,
             decoder: None,
+            needs_acks: false,
             #[cfg(feature = "share")]
             share: None,
         }

@@ -42,6 +42,7 @@ pub const OF_POSITIONS: &[&str] = &[
     "auto.commit.interval.ms",
     "offsets.commit.max.retries",
     "troupe.new.partitions.reset",
+    "troupe.dead.letters.wait",
     "num.consumer.fetchers",
     "queued.max.message.chunks",
 ];

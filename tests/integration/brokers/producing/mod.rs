@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod intent;
 mod producer;
 mod progress;
 mod refusals;

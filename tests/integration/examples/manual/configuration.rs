@@ -25,7 +25,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     (
         "Handlers and shutdown",
         "troupe.drain.timeout.ms troupe.shutdown.timeout.ms troupe.handler.stuck.ms troupe.actions.dead.letter.topic \
-         enable.auto.offset.store troupe.pull.max.open.records consumer.timeout.ms",
+         troupe.dead.letters.wait enable.auto.offset.store troupe.pull.max.open.records consumer.timeout.ms",
     ),
     (
         "Output",

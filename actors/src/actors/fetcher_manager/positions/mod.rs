@@ -134,6 +134,13 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, 
         let time = rule.time(clock::since_1970()).filter(|_| !keeps);
         let is_held =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
+        let listener_wait =
+            partition.start.postponed_reset(old).and_then(|_| partition.start.why_reset_waits(old));
+        if let Some(why) = listener_wait {
+            refused.push(Resolution { partition, outcome: Err((Disposition::Retry, why)) });
+            continue;
+        }
+
         let outcome = match unhandled(&partition) {
             _ if !partition.evidence.is_granted() => Err((Disposition::Retry, NOT_GRANTED.to_owned())),
             _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
@@ -196,7 +203,10 @@ async fn settle(store: &ResetStore, open: Pending, answers: &Answers) -> Resolut
             Ok(Outcome::Postponed)
         }
         Ok(Outcome::Reset(position)) => {
-            persist(store, &partition, open.topic, position).await.map(|()| Outcome::Good)
+            match partition.start.postpone_reset(position.old, position.offset, position.passes_records) {
+                Some(why) => Err((Disposition::Retry, why)),
+                None => persist(store, &partition, open.topic, position).await.map(|()| Outcome::Good),
+            }
         }
         other => other,
     };
@@ -226,8 +236,9 @@ fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
         }
     }
     let by_policy = time.map(|_| listed_offset(answers.ends.asked.get(key), key, *rule)).transpose()?;
-    // the records that have arrived while the partition's actor was loading are not skipped
-    let postponed = partition.actor.postponed_reset().filter(|_| old == NO_OFFSET);
+    // the records that have arrived while the partition's actor or the listener was loading are not skipped
+    let for_actor = partition.actor.postponed_reset().filter(|_| old == NO_OFFSET);
+    let postponed = partition.start.postponed_reset(old).or(for_actor);
     let by_policy = by_policy.map(|now| postponed.map_or(now, |then| then.min(now)));
     // an offset that may belong to another topic must not skip what the policy would read
     let resume = candidate.filter(|it| !it.may_be_recreated || by_policy.is_some_and(|at| it.offset <= at));
@@ -246,6 +257,7 @@ fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
         why,
         was_read: *was_read,
         skipped,
+        passes_records: resume.is_none() && begin.is_none_or(|begin| begin < offset),
         lost: None,
         epoch: it.epoch.filter(|_| answers.current.contains(key)).unwrap_or(NO_EPOCH),
     }))
@@ -289,6 +301,7 @@ fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) 
         why,
         was_read: true,
         skipped: None,
+        passes_records: false,
         lost: Some(old - end),
         epoch,
     }))

@@ -51,6 +51,8 @@ pub(in super::super) struct NewPosition {
     pub(super) was_read: bool,
     /// How many offsets are skipped, if that is known, including those that retention deleted unread.
     pub(super) skipped: Option<i64>,
+    /// The log may still have unread records before the position.
+    pub(super) passes_records: bool,
     /// After a truncation, the number of fetched offsets that the log has lost.
     pub(super) lost: Option<i64>,
     /// The latest leader epoch that a record before the position can have, or `NO_EPOCH`.
@@ -64,7 +66,7 @@ pub(super) async fn persist(
     topic: u64,
     position: NewPosition,
 ) -> Result<(), Failure> {
-    let NewPosition { old, offset, ref why, was_read, skipped, lost, epoch } = position;
+    let NewPosition { old, offset, ref why, was_read, skipped, lost, epoch, .. } = position;
     let tp = &partition.topic_partition;
     // an earlier attempt wins if its target is lower
     let new = partition.commits.unanswered_reset(old).map_or(offset, |made| made.min(offset));

@@ -3,8 +3,8 @@
 //! A task in the committer's context, which performs the steps of
 //! [`Transaction`](kafka_troupe_proto::producer::transaction::Transaction) one at a time.
 //!
-//! - The writer adds each claim's output to the open transaction as fast as the brokers store it. At every interval, and
-//!   for every request, the transactor makes a last cut of all claims and commits the positions of those cuts.
+//! - The writer adds each claim's output to the open transaction as fast as the brokers store it. At every interval, for
+//!   every request and for a letter that later records wait for, the transactor makes a last cut of all claims and commits the positions of those cuts.
 //! - Every write of an offset is such a request: commits, resets, seeks and the lease's proofs. A plain commit that
 //!   landed before the commit marker would discard the transaction's offset.
 //! - A claim whose last cut did not commit is [void](OwnedPartition::is_void), and is [rewound](Rewind). That also
@@ -197,7 +197,8 @@ impl Transactor {
             self.seal_at = Instant::now() + self.setup.interval;
             self.rewind_void_claims();
         }
-        if (is_due || !self.waiting.is_empty()) && self.with(|_, open| open.machine.is_open()) {
+        let is_requested = !self.waiting.is_empty() || self.with(|_, open| open.is_awaited);
+        if (is_due || is_requested) && self.with(|_, open| open.machine.is_open()) {
             Arc::clone(&self.setup.shared).with(|ledger, open| self.seal(ledger, open));
         }
         self.with(|ledger, open| {

@@ -144,7 +144,7 @@ impl Transactor {
         self.seal_at = Instant::now() + self.setup.interval;
         ledger.producer.next_transaction();
         if has_committed {
-            claims.values().for_each(|claim| claim.cut_committed());
+            claims.values().for_each(OwnedPartition::cut_committed);
             (status.committed, self.aborts) = (status.committed + 1, 0);
         } else if let Some(why) = &cause {
             log_failure!(

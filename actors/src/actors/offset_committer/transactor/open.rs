@@ -43,6 +43,8 @@ pub(super) struct Open {
     pub(super) began: Option<Instant>,
     /// Why the writer cannot store the transaction's output.
     pub(super) failure: Option<String>,
+    /// The transaction has a letter that later records wait for, so it commits before its interval has passed.
+    pub(super) is_awaited: bool,
     collector: Arc<Collector>,
     pace: Pace,
     /// The bytes of this transaction that brokers have stored.
@@ -77,6 +79,7 @@ impl Transacting {
             claims: OrderedMap::new(),
             began: None,
             failure: None,
+            is_awaited: false,
             collector: Arc::clone(collector),
             pace: Pace::new(timeout),
             stored: 0,
@@ -162,6 +165,7 @@ impl Open {
         if claim.is_void() {
             self.claims.entry(key.clone()).or_insert_with(|| Arc::clone(claim));
             self.began.get_or_insert_with(Instant::now);
+            self.is_awaited |= claim.positions.with(|outbox| outbox.awaits_commit());
         }
         let Some((sender, taken)) = taken else { return Some(0) };
         self.collector.push(ledger, claim, sender, &taken);
@@ -200,16 +204,19 @@ impl Open {
     /// Prepares for the next transaction, and returns the claims of the last.
     pub(super) fn end(&mut self) -> OrderedMap<TopicPartition, Arc<OwnedPartition>> {
         (self.began, self.stored, self.largest) = (None, 0, None);
+        self.is_awaited = false;
         std::mem::take(&mut self.claims)
     }
 }
 
-/// A transaction needs all its records or else is aborted, so it drops none when a claim ends.
+/// A transaction needs all its records or else is aborted, so it drops none when a claim ends. Only a discarded total is
+/// left out.
 impl Source for Transacting {
     fn collect(&self, ledger: &mut Ledger) -> Option<Duration> {
         let mut claims = self.collector.review(drop);
         let again = (!claims.is_empty()).then_some(REVIEW);
         claims.retain(|it| it.gate.is_leased());
+        claims.iter().for_each(|claim| self.collector.drop_rejected(ledger, claim));
         lock(&self.open).fill(ledger, claims);
         again
     }
@@ -229,7 +236,7 @@ impl Source for Transacting {
 
     fn failed(&self, ledger: &mut Ledger, topic: &Arc<str>, tickets: &[Ticket], problem: &OutputProblem) {
         let is_of_epoch = matches!(problem, OutputProblem::Refused { error, .. } if error.ends_transaction());
-        if is_of_epoch || problem.is_lasting() {
+        if is_of_epoch || (problem.is_lasting() && !self.collector.discards(tickets, problem)) {
             lock(&self.open).failure.get_or_insert(ledger.status.last_error.clone().unwrap_or_default());
         }
         if !is_of_epoch {
@@ -239,8 +246,12 @@ impl Source for Transacting {
 
     fn polled(&self, ledger: &mut Ledger) -> Option<Duration> {
         let open = lock(&self.open);
-        let needs_step =
-            || !open.machine.is_open() || open.failure.is_some() || !ledger.producer.wanted().is_empty();
+        let needs_step = || {
+            !open.machine.is_open()
+                || open.failure.is_some()
+                || open.is_awaited
+                || !ledger.producer.wanted().is_empty()
+        };
         if open.began.is_some() && needs_step() {
             self.changed.notify_one();
         }

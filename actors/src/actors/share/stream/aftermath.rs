@@ -5,9 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::health::{GRACE, times};
+use kafka_troupe_proto::group::{Remedy, Unstored};
+use kafka_troupe_proto::health::{ACTOR_ENDED, GRACE, times};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
-use kafka_troupe_proto::{Decision, Then};
+use kafka_troupe_proto::{Decision, OutputProblem};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
@@ -20,7 +21,7 @@ use crate::base::failure_log::log_failure;
 use crate::base::tasks;
 use crate::data::record::decoder::NotReady;
 use crate::data::record::locked::Staged;
-use crate::data::record::{HandlerError, Record};
+use crate::data::record::{Detached, HandlerError, Record};
 use crate::services::dead_letters::{DeadLetterError, Route};
 use crate::services::writer::{Delivery, Emitted, OutputError};
 
@@ -94,6 +95,9 @@ impl Aftermath {
             }
             Decision::Skip => self.give_up(None),
             Decision::DeadLetter(topic) => self.give_up(Some(topic)),
+            Decision::StopStream if error.is_some_and(HandlerError::is::<Detached>) => {
+                self.stop_for_ended_actor()
+            }
             Decision::StopStream => self.stop(Stop::Subscription, Duration::MAX),
             _ => self.stop(Stop::Partition, Duration::MAX),
         };
@@ -126,15 +130,25 @@ impl Aftermath {
         })
     }
 
-    /// Applies `FailurePolicy::rejected_output`. Returns `None` if the write to `topic` must be repeated.
-    fn rejected(&mut self, topic: &str, why: String) -> Option<Step> {
-        let to = match self.stream.handling.on_failure.on_rejection() {
-            Then::Skip => None,
-            Then::DeadLetter(to) if **to != *topic => Some(Arc::clone(to)),
-            _ => return None,
+    /// Applies `FailurePolicy::rejected_output`. Returns `None` if the write must be repeated.
+    fn rejected(&mut self, record: Unstored<'_>, problem: &OutputProblem, why: String) -> Option<Step> {
+        let letter_topic = match self.stream.handling.on_failure.remedy(record, problem) {
+            Remedy::SkipInput => None,
+            Remedy::DeadLetterInput(topic) => Some(topic),
+            // a share group has no totals
+            Remedy::Wait | Remedy::DiscardOutput => return None,
         };
+
         self.why = why;
-        Some(self.give_up(to))
+        Some(self.give_up(letter_topic))
+    }
+
+    fn stop_for_ended_actor(&mut self) -> Step {
+        let (handling, stream) = (&self.stream.handling, &self.stream.name);
+        log_failure!(handling.log, error, "the stream is stopped", ACTOR_ENDED, stream, why = ACTOR_ENDED);
+
+        self.report(ACTOR_ENDED.to_owned(), 0, Some(Stop::ActorEnded));
+        Step::Wait(Duration::MAX)
     }
 
     fn stop(&mut self, stop: Stop, until_retry: Duration) -> Step {
@@ -248,9 +262,7 @@ impl Aftermath {
         let mut has_waited = false;
         for (mut write, record) in writes {
             while let Err(error) = self.delivered(write, &record).await? {
-                if error.problem.is_of_record()
-                    && let Some(step) = self.rejected("", error.to_string())
-                {
+                if let Some(step) = self.rejected(Unstored::Result, &error.problem, error.to_string()) {
                     return Ok(step);
                 }
                 let (message, why) = ("output is not stored yet; retrying", error.to_string());
@@ -285,9 +297,8 @@ impl Aftermath {
 
     async fn write_letter(&mut self, topic: &Arc<str>) -> Result<Step, Step> {
         while let Err(error) = self.stream.write_letter(topic, &self.job.record, self.passed_over()).await {
-            if error.is_of_record
-                && let Some(step) = self.rejected(topic, format!("{}; {error}", self.why))
-            {
+            let why = format!("{}; {error}", self.why);
+            if let Some(step) = self.rejected(Unstored::Letter(topic), &error.cause, why) {
                 return Ok(step);
             }
             self.report(error.to_string(), 0, None);

@@ -153,6 +153,9 @@ impl ShareStream {
         let panic = panic_of(|| launched = (stream.launch.0)(life));
         let mut reported = stream.report.lock();
         reported.endings.made(handled, panic);
+        if let Err(detached) = &launched {
+            reported.endings.set_cause(detached.to_string());
+        }
         reported.status.stopped = launched.err().map(|error| error.to_string());
     }
 }

@@ -28,8 +28,8 @@ pub struct HandlerEnding {
 pub(crate) struct Endings {
     /// When the current handler was created, and the stream's record count at that time.
     made: Option<(Instant, u64)>,
-    /// The message of the factory's panic.
-    panicked: Option<String>,
+    /// Why the current handler could not be created.
+    cause: Option<String>,
     last: Option<HandlerEnding>,
 }
 
@@ -37,7 +37,13 @@ impl Endings {
     /// Notes that a handler was created, or that its factory panicked with this text.
     pub(crate) fn made(&mut self, delivered: u64, panic: Option<String>) {
         self.made = Some((Instant::now(), delivered));
-        self.panicked = panic.map(|panic| format!("the handler factory panicked: {panic}"));
+        self.cause = panic.map(|panic| format!("the handler factory panicked: {panic}"));
+    }
+
+    /// Says why the handler that was just created will end.
+    #[cfg(feature = "share")]
+    pub(crate) fn set_cause(&mut self, why: String) {
+        self.cause = Some(why);
     }
 
     /// Notes that the handler ended with no record at fault.
@@ -46,7 +52,7 @@ impl Endings {
         if self.made.take().is_some_and(did_well) {
             self.last = None;
         }
-        let why = self.panicked.take().unwrap_or_else(|| "the handler panicked or stopped".to_owned());
+        let why = self.cause.take().unwrap_or_else(|| "the handler panicked or stopped".to_owned());
         let last = self.last.get_or_insert_with(|| HandlerEnding {
             since: clock::now(),
             times: 0,

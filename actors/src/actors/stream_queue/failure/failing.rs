@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::times;
+use kafka_troupe_proto::health::{ACTOR_ENDED, times};
 
 use super::advice::Advice;
 use super::policy::PARTITION_STOPPED;
@@ -119,8 +119,16 @@ impl StreamQueue {
     fn stop_partition(&mut self, failure: &Failure, partition: &Arc<OwnedPartition>, why: String) {
         let Failure { offset, attempts, .. } = *failure;
         let its_own = Arc::ptr_eq(partition, &failure.partition);
-        let (offset, attempts) = if its_own { (Some(offset), attempts) } else { (None, 0) };
-        partition.gate.halt(HaltReason::Failed, Halt { offset, attempts, ..Halt::now(&why) });
+
+        let halt = if self.parts.credit.has_lost_actor() {
+            Halt::now(ACTOR_ENDED)
+        } else if its_own {
+            Halt { offset: Some(offset), attempts, ..Halt::now(&why) }
+        } else {
+            Halt::now(&why)
+        };
+
+        partition.gate.halt(HaltReason::Failed, halt);
         self.known.forget(partition);
         self.drop_stale();
     }
@@ -224,7 +232,11 @@ impl Handler<StreamFailed> for StreamQueue {
             return;
         }
         let stream = &self.parts.name;
-        tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
+        if self.parts.credit.has_lost_actor() {
+            tracing::error!(stream, why = ACTOR_ENDED, "the stream is stopped");
+        } else {
+            tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
+        }
         for partition in self.assigned_partitions() {
             let its_own = Arc::ptr_eq(&partition, &failure.partition);
             let why = if its_own { failure.why.clone() } else { stopped_with(&failure) };

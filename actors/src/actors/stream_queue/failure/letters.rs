@@ -97,7 +97,11 @@ impl Letter {
 
     /// Writes the letter outside the claim's output and its transactions.
     pub(crate) async fn write(&self, claim: &Arc<OwnedPartition>) -> Result<(), DeadLetterError> {
-        self.letters.write_encoded(self.encoded.clone()).await.map(|_| self.note.stored(claim))
+        self.letters.write_encoded(self.encoded.clone()).await?;
+
+        self.note.count(claim);
+        self.note.log(claim);
+        Ok(())
     }
 
     /// No commit can wait for this letter any more, so the partition and its drain do.
@@ -150,17 +154,29 @@ impl LetterNote for Note {
         self.address.error(problem.clone()).to_string()
     }
 
-    fn stored(&self, claim: &Arc<OwnedPartition>) {
-        let Self { address, offset, why, attempts, .. } = self;
-        let failure =
-            Failure { partition: Arc::clone(claim), offset: *offset, why: why.clone(), attempts: *attempts };
+    fn count(&self, claim: &Arc<OwnedPartition>) {
+        if !self.is_retry()
+            && let Some(queue) = self.queue.upgrade()
+        {
+            queue.do_send(DeadLettered(self.failure(claim)));
+        }
+    }
+
+    fn log(&self, claim: &Arc<OwnedPartition>) {
+        let Self { address, why, .. } = self;
+        let failure = self.failure(claim);
+
         if let Some(delay) = address.delay {
             let message = "the record could not be handled, and was moved to a retry topic";
             return log_failure!(self.log, warn, message, why, %failure, topic = %address.topic, ?delay);
         }
         log_failure!(self.log, warn, "dead letter written", why, %failure, topic = %address.topic);
-        if let Some(queue) = self.queue.upgrade() {
-            queue.do_send(DeadLettered(failure));
-        }
+    }
+}
+
+impl Note {
+    fn failure(&self, claim: &Arc<OwnedPartition>) -> Failure {
+        let partition = Arc::clone(claim);
+        Failure { partition, offset: self.offset, why: self.why.clone(), attempts: self.attempts }
     }
 }

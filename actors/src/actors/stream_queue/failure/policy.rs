@@ -30,6 +30,15 @@ pub(crate) struct Marks {
     excused: u32,
     /// The last error that the handler returned was permanent.
     is_permanent: bool,
+    /// The last error that the handler returned, if it was transient or the record's own decode error.
+    last: Option<MarkedAttempt>,
+}
+
+/// An attempt whose error takes precedence over the number of retries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MarkedAttempt {
+    Transient(u32),
+    Undecodable(u32),
 }
 
 /// What has become of a failed record or batch.
@@ -69,6 +78,10 @@ impl Executor {
         marks: &mut Marks,
         records: &mut dyn FnMut() -> Vec<Record>,
     ) -> Verdict {
+        if error.is_some_and(HandlerError::is::<Detached>) {
+            failure.partition.credit.actor_lost();
+        }
+
         match (self.resolve(&failure, error, marks), &self.letters) {
             (Decision::RetryAfter(delay), _) => Verdict::RetryAfter(delay),
             (Decision::Skip, _) => {
@@ -153,18 +166,50 @@ impl Marks {
         self.excused = self.excused.max(attempts);
     }
 
-    /// Adds the failure of a record's last attempt. Returns the decision, and whether the partition must be reported as
-    /// stopped although the record is retried.
-    pub(crate) fn decide(
+    /// Adds the error of a record's attempt with this number.
+    pub(crate) fn add(
         &mut self,
         handling: &Handling,
         (key, offset): (&TopicPartition, i64),
+        attempt: u32,
+        error: &HandlerError,
+    ) {
+        let kind = handling.kind_of(error);
+        self.is_permanent = kind == Some(ErrorKind::Permanent);
+
+        if kind == Some(ErrorKind::Transient) {
+            self.excused = self.excused.saturating_add(1);
+            self.last = Some(MarkedAttempt::Transient(attempt));
+        } else {
+            // a handler may also return the decode error of an unrelated record
+            let is_undecodable = error.undecodable_offset(key) == Some(offset);
+            self.last = is_undecodable.then_some(MarkedAttempt::Undecodable(attempt));
+        }
+    }
+
+    /// Whether [`decide`](Self::decide) would retry the record, whose last error is already added.
+    pub(crate) fn would_retry(
+        mut self,
+        handling: &Handling,
+        place: (&TopicPartition, i64),
+        attempts: u32,
+    ) -> bool {
+        let (decision, _) = self.decide(handling, place, attempts, None);
+        matches!(decision, Decision::RetryAfter(_))
+    }
+
+    /// Decides on a record's last attempt, after adding its error. Without an error, the attempt has ended the handler, or
+    /// its error was added before that. Returns the decision, and whether the partition must be reported as stopped although
+    /// the record is retried.
+    pub(crate) fn decide(
+        &mut self,
+        handling: &Handling,
+        place: (&TopicPartition, i64),
         attempts: u32,
         error: Option<&HandlerError>,
     ) -> (Decision, bool) {
-        if let Some(kind) = error.map(HandlerError::kind) {
-            self.excused = self.excused.saturating_add((kind == Some(ErrorKind::Transient)).into());
-            self.is_permanent = kind == Some(ErrorKind::Permanent);
+        if let Some(error) = error {
+            self.add(handling, place, attempts, error);
         }
         if is_system_stopped() {
             // The actors that the handler needs are gone. The record stays unacknowledged for the next owner.
@@ -174,12 +219,16 @@ impl Marks {
             // The record is not at fault.
             return (Decision::StopStream, false);
         }
-        // A handler may also return the decode error of an unrelated record.
-        let is_undecodable = error.and_then(|it| it.undecodable_offset(key)) == Some(offset);
-        let (policy, counted) = (&handling.on_failure, attempts.saturating_sub(self.excused));
-        match error.and_then(HandlerError::kind) {
-            Some(ErrorKind::Transient) => (Decision::RetryAfter(policy.pause_after(attempts)), false),
-            _ if is_undecodable => (policy.decide(counted, true), false),
+
+        let policy = &handling.on_failure;
+        let counted = attempts.saturating_sub(self.excused);
+        match self.last {
+            Some(MarkedAttempt::Transient(attempt)) if attempt == attempts => {
+                (Decision::RetryAfter(policy.pause_after(attempts)), false)
+            }
+            Some(MarkedAttempt::Undecodable(attempt)) if attempt == attempts => {
+                (policy.decide(counted, true), false)
+            }
             _ if self.is_permanent => (policy.give_up(), false),
             _ => match (policy.decide(counted, false), policy.stages().get(handling.stage)) {
                 (decision @ Decision::RetryAfter(_), _) => (decision, false),

@@ -38,6 +38,7 @@ impl Blocker {
 pub(crate) struct Rejection {
     pub(crate) blocker: Blocker,
     pub(crate) topic: Arc<str>,
+    pub(crate) problem: OutputProblem,
     /// The output is the record's dead letter or retry.
     pub(crate) is_letter: bool,
 }
@@ -110,7 +111,7 @@ impl OwnedPartition {
         let named =
             named.into_iter().flatten().filter(|(at, _)| at.elapsed() < REMEMBERED.1).map(|(_, it)| it);
         let all = self.refused_output().into_iter().chain(stop).chain(retries.map(|it| self.blocker_of(&it)));
-        all.chain(named).filter(|it| self.is_held_up_by(it))
+        all.chain(named).filter(|blocker| self.is_held_up_by(blocker) && !self.credit.has_lost_actor())
     }
 
     /// The record at `offset`, if the application has received it and has not acknowledged it.
@@ -183,15 +184,16 @@ impl OwnedPartition {
         }
     }
 
-    /// The first record whose output is rejected, unless the failure policy has settled that.
+    /// The first record whose own output is rejected, unless the failure policy has settled that.
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         let failure = self.positions.with(|it| it.lasting_failure().cloned());
-        let failure = failure.filter(|it| it.problem.is_rejection() && !it.is_given_up)?;
+        let failure = failure.filter(|failure| failure.total_from.is_none() && !failure.is_given_up)?;
         let mut blocker = Blocker { stage: Stage::Output, ..self.blocker_of(&failure.report) };
         if let Some(letter) = &failure.letter {
             blocker.why = format!("{}; {}", letter.reason(), blocker.why);
         }
-        Some(Rejection { blocker, topic: failure.topic, is_letter: failure.letter.is_some() })
+        let is_letter = failure.letter.is_some();
+        Some(Rejection { blocker, topic: failure.topic, problem: failure.problem, is_letter })
     }
 
     /// Gives up the record at `offset`, and lets commits pass its rejected output.

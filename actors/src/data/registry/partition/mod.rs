@@ -10,6 +10,7 @@
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
 //! | [`Problems`] | failed fetches, retried records | whoever meets one |
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
+//! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
 //!
 //! No part refers to another. The methods in this file, `blockers.rs` and `transacting.rs` span several parts.
 
@@ -20,6 +21,8 @@ mod commits;
 mod evidence;
 mod gate;
 mod halt;
+mod letter_waits;
+mod listener_start;
 mod log_state;
 #[cfg(test)]
 mod loom_tests;
@@ -54,6 +57,7 @@ pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
+pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
 pub(crate) use log_state::{LogState, Pass};
 pub(crate) use outbox::{Binding, LetterNote, NO_RESPONSE, Outbox};
 pub use positions::Joint;
@@ -103,6 +107,7 @@ pub struct OwnedPartition {
     pub(crate) follows_recreation: bool,
     /// The claim began at the target of a seek.
     pub(crate) is_sought: bool,
+    pub(crate) start: Arc<ListenerStart>,
     pub(crate) problems: Problems,
     pub(crate) actor: PartitionActor,
     /// How many `AckToken`s of this claim exist.
@@ -137,6 +142,7 @@ impl OwnedPartition {
             has_history: false,
             follows_recreation: false,
             is_sought: false,
+            start: Arc::default(),
             problems: Problems::default(),
             actor: PartitionActor::default(),
             tokens: AtomicUsize::new(0),
@@ -205,6 +211,7 @@ impl OwnedPartition {
             gate: self.gate.renewed(),
             commits,
             evidence,
+            start: Arc::clone(&self.start),
             problems: self.problems.renewed(),
             actor: self.actor.renewed(),
             tokens: AtomicUsize::new(0),
@@ -393,7 +400,7 @@ impl OwnedPartition {
             () if self.actor.must_finish() => Some("a seek or an offset reset waits for them"),
             () if self.commits.incarnation.is_outdated() => Some("their topic is deleted"),
             () if self.gate.is_closed() => None,
-            () if self.positions.is_full() => {
+            () if self.positions.is_out_of_room() => {
                 Some("their output has reached troupe.output.max.bytes, or what fits a transaction")
             }
             () => is_tied.then_some("their output may be the result of acknowledged records"),

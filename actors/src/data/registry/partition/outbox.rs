@@ -7,11 +7,13 @@ use std::time::{Duration, SystemTime};
 
 use kafka_troupe_proto::OutputProblem;
 use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::group::{Remedy, Unstored};
 use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::producer::Ticket;
 use kafka_troupe_proto::progress::{Progress, Taken};
 use tokio::time::Instant;
 
+use super::letter_waits::LetterWaits;
 use super::{OwnedPartition, Retried, UnwrittenLetter};
 use crate::base::retry::backoff;
 use crate::data::registry::{Credit, Usage};
@@ -46,8 +48,10 @@ pub(crate) trait LetterNote: Send + Sync {
     fn reason(&self) -> &str;
     /// Describes a failed attempt to write the letter.
     fn error(&self, problem: &OutputProblem) -> String;
-    /// Logs and counts the stored letter.
-    fn stored(&self, claim: &Arc<OwnedPartition>);
+    /// Counts the stored letter. With transactions, an abort can still follow.
+    fn count(&self, claim: &Arc<OwnedPartition>);
+    /// Logs the letter, which is stored and committed.
+    fn log(&self, claim: &Arc<OwnedPartition>);
 }
 
 /// Stages the dead letter that takes the place of a record's rejected output.
@@ -62,8 +66,13 @@ pub(crate) struct Outbox {
     letter_binding: Option<Binding>,
     /// The unstored letters, by input.
     letters: OrderedMap<i64, Arc<dyn LetterNote>>,
-    /// The partition delivers nothing while a letter is not stored.
-    waits_for_letters: bool,
+    /// With transactions: the letters that are stored and not committed.
+    uncommitted_letters: Vec<Arc<dyn LetterNote>>,
+    pub(crate) letter_waits: LetterWaits,
+    /// An operator has given up the rejected totals that hold the commit at this position, or before it.
+    discarded_totals: Option<i64>,
+    /// The partition's output leaves no room for more, or cannot be stored.
+    is_out_of_room: bool,
     /// By input. Unlike a staged letter, these outlive aborts.
     pub(super) replacements: OrderedMap<i64, Replacement>,
     credit: Arc<Credit>,
@@ -87,8 +96,29 @@ pub(super) struct Failure {
     pub(super) problem: OutputProblem,
     pub(super) report: Retried,
     pub(super) letter: Option<Arc<dyn LetterNote>>,
-    /// The failure policy has settled the record's input, so the writer must drop the record.
+    /// Set if the record is a total: the position at which it holds the commit, which is that of its first input.
+    pub(super) total_from: Option<i64>,
+    /// The writer must drop the record, because the failure policy has settled its input, or it is a discarded total.
     pub(super) is_given_up: bool,
+}
+
+impl Failure {
+    /// Whether the record is a total that an operator can give up.
+    fn is_discardable(&self) -> bool {
+        self.total_from.is_some() && can_be_dropped(&self.problem)
+    }
+
+    /// The report for health, which names a total by its first input.
+    fn shown(&self) -> Retried {
+        let mut report = self.report.clone();
+        report.offset = self.total_from.unwrap_or(report.offset);
+        report
+    }
+}
+
+/// Whether the writer can drop a record with this problem, because no broker has stored it.
+fn can_be_dropped(problem: &OutputProblem) -> bool {
+    problem.is_rejection() || matches!(problem, OutputProblem::UnknownPartition { .. })
 }
 
 /// A record that could not be stored, and so has aborted the transaction of all partitions.
@@ -107,7 +137,10 @@ impl Outbox {
             output_binding: None,
             letter_binding: None,
             letters: OrderedMap::new(),
-            waits_for_letters: false,
+            uncommitted_letters: Vec::new(),
+            letter_waits: LetterWaits::default(),
+            discarded_totals: None,
+            is_out_of_room: false,
             replacements: OrderedMap::new(),
             credit,
             charged: Some(Usage::default()),
@@ -124,7 +157,15 @@ impl Outbox {
         let mut renewed = Self::new(self.progress.renewed(committed), Arc::clone(&self.credit));
         renewed.suspect.clone_from(&self.suspect);
         renewed.replacements.clone_from(&self.replacements);
+        renewed.discarded_totals = self.discarded_totals;
         renewed
+    }
+
+    /// Forgets what applied only to the records before an offset reset or a seek.
+    pub(super) fn position_reset(&mut self) {
+        self.forget_suspect();
+        self.letter_waits = LetterWaits::default();
+        self.discarded_totals = None;
     }
 
     /// Returns `false` if the output is bound to another collector.
@@ -136,12 +177,12 @@ impl Outbox {
         self.output_binding.as_ref().is_some_and(|it| it.collector == collector)
     }
 
-    /// Binds the letters, and says whether the partition `waits` for each.
-    pub(crate) fn bind_letters(&mut self, collector: u32, binding: impl FnOnce() -> Binding, waits: bool) {
+    /// Binds the letters to a collector, unless they have one.
+    pub(crate) fn bind_letters(&mut self, collector: u32, binding: impl FnOnce() -> Binding) {
         if self.letter_binding.is_none() {
             self.letter_binding = Some(self.binding_to(collector).cloned().unwrap_or_else(binding));
             // the new writer has missed the announcements so far
-            (self.waits_for_letters, self.announced) = (waits, 0);
+            self.announced = 0;
         }
     }
 
@@ -160,28 +201,55 @@ impl Outbox {
     }
 
     fn announce(&self, may_linger: bool) {
-        self.bindings().for_each(|it| (it.announce)(may_linger && !self.awaits_letter()));
+        let may_linger = may_linger && self.letter_waits.first().is_none();
+        self.bindings().for_each(|binding| (binding.announce)(may_linger));
     }
 
-    /// See [`Progress::stage_letter`]. Returns `false` if that refuses the letter.
+    /// See [`Progress::stage_letter`]. Later records wait for a letter that `is_awaited`. Returns `false` if the letter is
+    /// refused.
     pub(crate) fn stage_letter(
         &mut self,
         input: i64,
         epoch: Option<i32>,
         letter: &[u8],
         note: Arc<dyn LetterNote>,
+        is_awaited: bool,
     ) -> bool {
         let is_staged = self.progress.stage_letter(input, epoch, letter).is_ok();
         if is_staged && input >= self.progress.replayed() {
             self.letters.insert(input, note);
+            if is_awaited {
+                self.letter_waits.begin(input);
+                // ends the linger of earlier output
+                self.announced = 0;
+            }
         }
         is_staged
     }
 
-    /// Whether the partition must deliver nothing until a letter is stored.
+    #[inline]
+    fn is_transactional(&self) -> bool {
+        self.progress.last_cut().is_some()
+    }
+
+    /// Whether the partition must deliver nothing until a letter is stored or, with transactions, committed.
+    ///
+    /// A transaction takes the letter of record 10 only when records 0 to 9 have finished. Until then the partition
+    /// continues, because those may be deferred until a later record arrives.
     #[inline]
     pub(crate) fn awaits_letter(&self) -> bool {
-        self.waits_for_letters && !self.progress.released().letters().is_empty()
+        let can_be_written = |input: i64| !self.is_transactional() || input < self.progress.finished();
+        self.letter_waits.barrier().is_some_and(can_be_written)
+    }
+
+    /// Whether the last cut has a letter whose commit later records wait for.
+    pub(crate) fn awaits_commit(&self) -> bool {
+        self.letter_waits.first().zip(self.progress.last_cut()).is_some_and(|(input, cut)| input < cut)
+    }
+
+    /// Whether the partition had to stop for its output at the last step, apart from any wait for a letter.
+    pub(super) fn is_out_of_room(&self) -> bool {
+        self.is_out_of_room
     }
 
     /// Reports the machine's last step to the stream's budget and to the writer. Returns whether the partition must
@@ -210,10 +278,13 @@ impl Outbox {
         let counts_staged = staged > 0 && (has_calls || progress.finished() < progress.acked());
         let own = released.memory() + if counts_staged { staged } else { 0 };
         // a partition may use as much as its stream has left, so partitions whose output is stuck leave room for others
-        own > binding.max_bytes.saturating_sub(credit.output_bytes())
-            || self.lasting_failure().is_some()
-            || self.awaits_letter()
-            || (counts_staged && credit.has_partition_actors && staged > credit.unit_limit.bytes())
+        self.is_out_of_room = own > binding.max_bytes.saturating_sub(credit.output_bytes())
+            || self
+                .lasting_failure()
+                .is_some_and(|failure| !(failure.is_given_up && failure.is_discardable()))
+            || (counts_staged && credit.has_partition_actors && staged > credit.unit_limit.bytes());
+
+        self.is_out_of_room || self.awaits_letter()
     }
 
     /// Returns the budget of a claim that has ended. Its unstored records still hold the commit.
@@ -246,7 +317,7 @@ impl Outbox {
         let end = withheld.into_iter().chain(released.group_after(bytes)).min();
         if let Some((failure, number)) = suspect.zip(withheld) {
             self.waiting = self.waiting.map(|(first, _)| (first, failure.report.began));
-            self.failure = Some(Box::new(Failure { number, ..failure.clone() }));
+            self.failure = Some(Box::new(Failure { number, is_given_up: false, ..failure.clone() }));
         }
         let taken = self.progress.take(end);
         Some((self.bindings().next()?.sender, taken))
@@ -255,7 +326,15 @@ impl Outbox {
     /// Notes that the records with these numbers are stored, and returns the letters among them.
     pub(crate) fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<Arc<dyn LetterNote>> {
         let numbers = numbers.inspect(|number| _ = self.failure.take_if(|it| it.number == *number));
-        self.progress.stored(numbers).iter().filter_map(|input| self.letters.remove(input)).collect()
+        let inputs = self.progress.stored(numbers);
+        let letters: Vec<_> = inputs.iter().filter_map(|input| self.letters.remove(input)).collect();
+
+        if self.is_transactional() {
+            self.uncommitted_letters.extend(letters.iter().cloned());
+        } else {
+            inputs.into_iter().for_each(|input| self.letter_waits.end(input));
+        }
+        letters
     }
 
     /// Notes a failed attempt at the record with this number. Returns the error of a letter.
@@ -273,14 +352,73 @@ impl Outbox {
             && let Some(input) = self.progress.released().input_of(number)
         {
             let earlier = self.failure.take().filter(|it| it.report.offset == input);
-            let usual = || format!("its output is not stored: cannot write to topic {topic}: {problem}");
-            let is_given_up = earlier.as_ref().is_some_and(|it| it.is_given_up && it.number == number);
+            let total_from = self.total_from(number);
+
+            let is_given_up = match total_from {
+                Some(_) => self.discards(number, problem),
+                None => earlier.as_ref().is_some_and(|it| it.is_given_up && it.number == number),
+            };
+            if is_given_up && total_from.is_some() {
+                self.announce(false);
+            }
+
+            let what = if total_from.is_some() { "a total of its records " } else { "" };
+            let usual =
+                || format!("its output is not stored: cannot write {what}to topic {topic}: {problem}");
             let report =
                 Retried::after(earlier.map(|it| it.report), input, error.clone().unwrap_or_else(usual));
-            let (topic, problem) = (Arc::clone(topic), problem.clone());
-            self.failure = Some(Box::new(Failure { number, topic, problem, report, letter, is_given_up }));
+
+            let topic = Arc::clone(topic);
+            let problem = problem.clone();
+            let failure = Failure { number, topic, problem, report, letter, total_from, is_given_up };
+            self.failure = Some(Box::new(failure));
         }
         error
+    }
+
+    fn total_from(&self, number: u64) -> Option<i64> {
+        if self.progress.is_total(number) { self.progress.released().position_of(number) } else { None }
+    }
+
+    /// Whether the record with this number is a total that the failure policy or an operator gives up at this problem.
+    pub(crate) fn discards(&self, number: u64, problem: &OutputProblem) -> bool {
+        let Some(from) = self.total_from(number) else { return false };
+
+        let by_operator = can_be_dropped(problem) && self.discarded_totals.is_some_and(|last| from <= last);
+        by_operator || self.credit.failure_policy.remedy(Unstored::Total, problem) == Remedy::DiscardOutput
+    }
+
+    /// The failure of a total that has aborted a transaction. The actor may need a whole window to emit that total again.
+    fn aborted_total(&self) -> Option<&Failure> {
+        let failure = &self.suspect.as_ref()?.failure;
+        let is_ahead = self.progress.last_cut().is_some_and(|cut| cut <= failure.report.offset);
+
+        (failure.is_discardable() && is_ahead).then_some(failure)
+    }
+
+    /// The report on a total that holds up the partition until its topic changes, or an operator discards it.
+    pub(crate) fn rejected_total(&self) -> Option<Retried> {
+        let failure = self.failure.as_deref().or_else(|| self.aborted_total())?;
+        (failure.is_discardable() && !failure.is_given_up).then(|| failure.shown())
+    }
+
+    /// Gives up the [rejected total](Self::rejected_total) at `offset`, and any other of its window that is rejected.
+    /// Returns `false` if there is none.
+    pub(crate) fn discard_totals(&mut self, offset: i64) -> bool {
+        if self.rejected_total().is_none_or(|total| total.offset != offset) {
+            return false;
+        }
+
+        self.discarded_totals = Some(offset);
+        self.forget_suspect();
+
+        // a failure that stands for withheld records says nothing about the record with its number
+        self.failure.take_if(|failure| !self.progress.released().is_taken(failure.number));
+        if let Some(failure) = &mut self.failure {
+            failure.is_given_up = true;
+        }
+        self.announce(false);
+        true
     }
 
     fn letter(&self, number: u64) -> Option<&Arc<dyn LetterNote>> {
@@ -294,20 +432,23 @@ impl Outbox {
     /// Notes an abort. If a record of this outbox has caused it, that record waits, so that other partitions can commit.
     pub(crate) fn aborted(&mut self) {
         let taken = self.failure.as_deref().filter(|it| self.progress.released().is_taken(it.number));
-        let Some(failure) = taken.cloned() else { return };
+        let Some(failure) = taken.filter(|failure| !failure.is_given_up).cloned() else { return };
         // the input may differ each time, because a redelivery forms other batches
         let aborts = self.suspect.as_ref().map_or(0, |it| it.aborts) + 1;
         let until = Instant::now() + backoff(SUSPECT_WAITS.0, aborts, SUSPECT_WAITS.1);
         self.suspect = Some(Box::new(Suspect { failure, aborts, until }));
     }
 
-    /// Notes that the transaction with the last cut has committed.
-    pub(super) fn committed(&mut self) {
+    /// Notes that the transaction with the last cut has committed, and returns its letters.
+    pub(super) fn committed(&mut self) -> Vec<Arc<dyn LetterNote>> {
         self.progress.committed();
         self.credit.unit_limit.review();
         let position = self.progress.last_cut().unwrap_or(i64::MIN);
         self.suspect.take_if(|it| it.failure.report.offset < position && it.until <= Instant::now());
         self.replacements.retain(|input, _| *input >= position);
+        self.letter_waits.end_before(position);
+
+        std::mem::take(&mut self.uncommitted_letters)
     }
 
     pub(super) fn forget_suspect(&mut self) {
@@ -322,7 +463,11 @@ impl Outbox {
     /// The report on an input whose output cannot be stored until an operator intervenes, or whose letter health names.
     pub(super) fn refused(&self) -> Option<Retried> {
         let of_letter = || self.report().filter(|(_, is_failing)| *is_failing && self.reports_letter());
-        self.lasting_failure().map(|it| it.report.clone()).or_else(|| Some(of_letter()?.0))
+        match self.lasting_failure() {
+            Some(failure) if failure.total_from.is_some() => None,
+            Some(failure) => Some(failure.report.clone()),
+            None => Some(of_letter()?.0),
+        }
     }
 
     /// Makes the writer drop the rejected record of this input.
@@ -337,6 +482,12 @@ impl Outbox {
     pub(crate) fn given_up_output(&self, collector: u32) -> Option<Ticket> {
         let number = self.failure.as_ref().filter(|it| it.is_given_up)?.number;
         Some(Ticket { sender: self.binding_to(collector)?.sender, number })
+    }
+
+    /// The report on the record of [`given_up_output`](Self::given_up_output), if that is a total.
+    pub(crate) fn discarded_total(&self) -> Option<Retried> {
+        let failure = self.failure.as_deref()?;
+        (failure.is_given_up && failure.is_discardable()).then(|| failure.shown())
     }
 
     /// Whether the record that [`report`](Self::report) describes is a letter.
@@ -368,27 +519,39 @@ impl Outbox {
 
     /// Whether the commit stays where it is until an operator intervenes.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.lasting_failure().is_some_and(|it| it.number == self.progress.released().numbers().start)
+        let first = self.progress.released().numbers().start;
+        self.lasting_failure().is_some_and(|failure| failure.number == first)
+            && self.discarded_total().is_none()
     }
 
-    /// Whether the first unstored record is itself the reason why it is not stored.
-    pub(crate) fn is_rejected(&self) -> bool {
-        let is_its_own =
-            |it: &Failure| it.problem.is_of_record() && self.input_of(it) == Some(it.report.offset);
+    /// Whether the first unstored record is itself the reason why it is not stored, and cannot be discarded alone.
+    pub(crate) fn is_input_rejected(&self) -> bool {
+        let is_its_own = |failure: &Failure| {
+            failure.problem.is_of_record()
+                && !failure.is_discardable()
+                && self.input_of(failure) == Some(failure.report.offset)
+        };
         self.is_blocked() && self.lasting_failure().is_some_and(is_its_own)
     }
 
-    /// Whether the reported problem lies in the output record, and not in its topic or the brokers.
+    /// Whether the reported problem lies in the output of one input, and not in its topic or the brokers.
     pub(crate) fn blames_record(&self) -> bool {
-        self.failure.as_ref().is_some_and(|it| it.problem.is_of_record())
+        self.failure
+            .as_ref()
+            .is_some_and(|failure| failure.problem.is_of_record() && failure.total_from.is_none())
     }
 
     /// Why output is not stored, and whether that makes the member fail.
     pub(crate) fn report(&self) -> Option<(Retried, bool)> {
+        if let Some(total) = self.rejected_total() {
+            return Some((total, true));
+        }
+
         let (first, since) = self.waiting?;
         let is_late = since.elapsed() >= GRACE;
-        if let Some(Failure { report, problem, .. }) = self.failure.as_deref() {
-            return Some((report.clone(), problem.is_lasting() || is_late));
+        if let Some(failure) = self.failure.as_deref() {
+            let needs_operator = failure.problem.is_lasting() && self.discarded_total().is_none();
+            return Some((failure.shown(), needs_operator || is_late));
         }
         let input = self.progress.released().input_of(first).filter(|_| is_late)?;
         Some((Retried::waiting(input, since, NO_RESPONSE), true))

@@ -75,6 +75,8 @@ pub(crate) struct Positions {
     awaits_ack: AtomicBool,
     is_full: AtomicBool,
     attempt: AtomicU64,
+    /// The first input whose letter all later records wait for, or `i64::MAX`.
+    letter_barrier: AtomicI64,
     /// Notified when the writer has reported, and when the outbox has room again.
     changed: Notify,
     resets: AtomicU64,
@@ -97,6 +99,7 @@ impl Positions {
             awaits_ack: false.into(),
             is_full: false.into(),
             attempt: 0.into(),
+            letter_barrier: i64::MAX.into(),
             changed: Notify::new(),
             resets: 0.into(),
             jumps: 0.into(),
@@ -127,6 +130,7 @@ impl Positions {
         let is_full = outbox.publish(outbox.progress.acked() < self.delivered());
         self.awaits_ack.store(outbox.progress.awaits_ack(), Release);
         self.attempt.store(outbox.progress.attempt().0, Release);
+        self.letter_barrier.store(outbox.letter_waits.barrier().unwrap_or(i64::MAX), Release);
         if self.is_full() != is_full {
             self.is_full.store(is_full, Release);
             self.changed.notify_waiters();
@@ -168,7 +172,7 @@ impl Positions {
     /// See [`Progress::reset`]. If each offset `keeps_its_record`, what is known of those records stays valid.
     pub(super) fn reset(&self, offset: i64, keeps_its_record: bool) {
         self.with(|outbox| {
-            outbox.forget_suspect();
+            outbox.position_reset();
             let given_up = outbox.progress.given_up().clone();
             outbox.progress.reset(offset);
             if keeps_its_record {
@@ -257,6 +261,17 @@ impl Positions {
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Acquire)
+    }
+
+    /// Like [`is_full`](Self::is_full), unless the partition only waits for a letter.
+    pub(crate) fn is_out_of_room(&self) -> bool {
+        self.is_full() && lock(&self.outbox).is_out_of_room()
+    }
+
+    /// Whether the record at `offset` must wait for the letter of an earlier one.
+    #[inline]
+    pub(crate) fn is_behind_letter(&self, offset: i64) -> bool {
+        self.letter_barrier.load(Acquire) < offset
     }
 
     /// Brings the machine and the copies of its answers up to date.

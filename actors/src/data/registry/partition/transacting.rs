@@ -1,5 +1,7 @@
 //! What a claim does only with `troupe.exactly.once`.
 
+use std::sync::Arc;
+
 use super::{NO_OFFSET, Outbox, OwnedPartition};
 
 impl OwnedPartition {
@@ -43,9 +45,12 @@ impl OwnedPartition {
     }
 
     /// Records that the transaction with the claim's last cut has committed.
-    pub(crate) fn cut_committed(&self) {
+    pub(crate) fn cut_committed(self: &Arc<Self>) {
         self.commits.set_anchor(self.last_cut());
-        self.positions.with(Outbox::committed);
+
+        for letter in self.positions.report(Outbox::committed) {
+            letter.log(self);
+        }
     }
 
     /// Whether the claim's last cut is not committed. Unless the open transaction holds that cut, the claim can never

@@ -71,6 +71,30 @@ impl Output {
         }
     }
 
+    /// Like [`emit`](Self::emit), for a record that is the result of several inputs, such as the sum of a batch. Pass any of
+    /// the batch's records as `input`.
+    ///
+    /// If the topic rejects the record, no input is skipped or dead-lettered for it. The partition waits instead, until the
+    /// topic accepts the record or it is [discarded](crate::ConsumerHandle::discard_output). In a share group, which has no
+    /// batches, this is the same as `emit`.
+    ///
+    /// # Errors
+    /// Those of [`emit`](Self::emit).
+    pub fn emit_total<'a, T>(
+        &self,
+        input: &'a Record<T>,
+        mut record: Outgoing<'a>,
+    ) -> Result<(), OutputError> {
+        let Some((claim, attempt)) = input.source() else { return self.emit(input, record) };
+        trace_context::add(&mut record, input.headers());
+
+        let stage = |progress: &mut Progress| {
+            progress.emit_total(input.offset(), attempt, || claim.actor.caller(), |out| record.encode(out))
+        };
+        let staged = record.check(self.0.record_max_bytes).and_then(|()| self.stage(claim, stage));
+        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+
     fn emit_for(
         &self,
         source: Option<(&Arc<OwnedPartition>, Attempt)>,

@@ -6,7 +6,7 @@
 
 mod watch;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -55,8 +55,17 @@ struct Followed {
     since: SystemTime,
     /// The last failure since then.
     cause: Option<String>,
-    /// The report, while the partition is overdue.
-    report: Option<String>,
+    /// The application has received records since then.
+    has_delivered: bool,
+    /// Set while the partition is overdue.
+    report: Option<Report>,
+}
+
+/// Why a partition is overdue.
+struct Report {
+    why: String,
+    /// The application does not ask for records. It may pull only when a request arrives, so the member stays ready.
+    is_unpulled: bool,
 }
 
 /// What shows that a claim has changed between two checks.
@@ -143,7 +152,15 @@ impl Parts {
 impl Followed {
     fn new(claim: &Arc<OwnedPartition>) -> Self {
         let (watch, claim) = (Watch::new(positions(claim)), Seen::of(claim));
-        Self { watch, claim, checked: Instant::now(), since: clock::now(), cause: None, report: None }
+        Self {
+            watch,
+            claim,
+            checked: Instant::now(),
+            since: clock::now(),
+            cause: None,
+            has_delivered: false,
+            report: None,
+        }
     }
 
     fn sample(&mut self, claim: &Arc<OwnedPartition>, stalls: &Stalls) -> Sample {
@@ -174,22 +191,31 @@ impl Followed {
         }
     }
 
-    fn explain(&self, parts: &Parts, claim: &OwnedPartition, stream: &Stream) -> String {
+    /// Whether nothing but the application's loop keeps the partition from progress. A failure that has passed counts only if
+    /// records were delivered in vain, as before an abort.
+    fn is_unpulled(&self, parts: &Parts, claim: &OwnedPartition, stream: &Stream) -> bool {
+        let is_idle = stream.calling.is_none() && !self.watch.last().is_writing;
+        let has_failed = failure(claim).is_some() || (self.cause.is_some() && self.has_delivered);
+
+        parts.handling_of(claim).is_none() && is_idle && !has_failed
+    }
+
+    fn explain(&self, parts: &Parts, claim: &OwnedPartition, stream: &Stream) -> Report {
         let (name, restarts) = (parts.stream_name(claim), self.watch.restarts());
+        let is_unpulled = self.is_unpulled(parts, claim, stream);
+
         let why = match (&self.cause, &stream.calling, &stream.retrying) {
+            _ if is_unpulled => format!("the application does not pull stream {name}"),
             (Some(cause), ..) => format!("the last cause: {cause}"),
             _ if self.watch.last().is_writing => "its output or its transaction is not complete".to_owned(),
             _ if restarts > 1 => format!("its claim or its actor has restarted {}", times(restarts)),
             (_, Some(other), _) if *other != claim.topic_partition => {
                 format!("stream {name} is busy with {other}")
             }
-            (_, None, _) if parts.handling_of(claim).is_none() => {
-                format!("the application does not pull stream {name}")
-            }
             (_, None, Some((other, why))) => format!("stream {name} retries records of {other}: {why}"),
             _ => "no cause is known".to_owned(),
         };
-        format!("it has work and settles no record; {why}")
+        Report { why: format!("it has work and settles no record; {why}"), is_unpulled }
     }
 }
 
@@ -271,13 +297,15 @@ impl Settling {
         }
         if has_settled {
             (followed.since, followed.cause) = (clock::now(), None);
+            followed.has_delivered = false;
         } else {
+            followed.has_delivered |= has_handled || sample.is_writing;
             let of_writer = writes.error.clone().filter(|_| sample.is_writing && followed.cause.is_none());
             followed.cause = failure.or_else(|| writes.abort.clone()).or(of_writer).or(followed.cause.take());
         }
         let report = followed.watch.is_overdue(limit).then(|| followed.explain(parts, claim, stream));
         // a failure has its own line
-        if let (None, Some(why), true) = (&followed.report, &report, is_silent)
+        if let (None, Some(Report { why, .. }), true) = (&followed.report, &report, is_silent)
             && parts.brokers.is_news("settling", why, MEMORY)
         {
             tracing::warn!(%partition, offset = sample.settled, lag = claim.lag(), why, "partition makes no progress");
@@ -297,15 +325,21 @@ impl Settling {
                 continue;
             }
             unsettled.causes.extend(followed.cause.clone().map(|cause| (key.clone(), cause)));
-            unsettled.overdue.extend(followed.report.clone().map(|why| RetriedRecord {
+
+            let Some(Report { why, is_unpulled }) = &followed.report else { continue };
+            if *is_unpulled {
+                let waited = clock::now().duration_since(followed.since).unwrap_or_default();
+                unsettled.unpulled.insert(key.clone(), waited);
+            }
+            unsettled.overdue.push(RetriedRecord {
                 topic: key.topic.to_string(),
                 partition: key.partition,
                 offset,
                 attempts: 0,
                 since_ms: clock::millis(followed.since),
-                why,
-                is_stuck: true,
-            }));
+                why: why.clone(),
+                is_stuck: !is_unpulled,
+            });
         }
         unsettled
     }
@@ -316,6 +350,8 @@ impl Settling {
 pub(super) struct Unsettled {
     overdue: Vec<RetriedRecord>,
     causes: OrderedMap<TopicPartition, String>,
+    /// The overdue partitions that the application does not pull, with the time since their last progress.
+    pub(super) unpulled: BTreeMap<TopicPartition, Duration>,
 }
 
 impl Unsettled {
@@ -341,6 +377,7 @@ impl Unsettled {
             match retried
                 .binary_search_by_key(&(&overdue.topic, overdue.partition), |it| (&it.topic, it.partition))
             {
+                Ok(_) if !overdue.is_stuck => {}
                 // the timer of this failure has begun again
                 Ok(at) => (retried[at].is_stuck, retried[at].since_ms) = (true, overdue.since_ms),
                 Err(at) => retried.insert(at, overdue),
@@ -352,7 +389,7 @@ impl Unsettled {
 impl ConsumerSystem {
     pub(super) fn watch_settling(ctx: &mut Context<Self>) {
         ctx.run_interval(CHECK, |this, _| {
-            if !this.stopping {
+            if !this.parts.is_stopping() {
                 this.settling.check(&this.parts, &this.stalls);
                 this.settling.forget_finished(&this.compacted_tails());
             }

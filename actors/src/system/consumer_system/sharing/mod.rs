@@ -24,7 +24,7 @@ use crate::actors::share::{
 use crate::actors::stream_queue::{Handling, Mode};
 use crate::base::supervise::Slot;
 use crate::base::tasks;
-use crate::services::dead_letters::DeadLetters;
+use crate::services::dead_letters::{DeadLetters, LetterWait};
 
 /// How often a shutdown checks whether the handlers have finished.
 const DRAIN_CHECK: Duration = Duration::from_millis(5);
@@ -70,7 +70,7 @@ impl Share {
                 launch: launch.clone(),
                 letters: DeadLetters::of_member(
                     &parts.writing.output,
-                    false,
+                    LetterWait::Always,
                     group,
                     parts.consumer_id.as_str(),
                 ),

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::ACTOR_ENDED;
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 
 use super::{Share, Sharing};
-use crate::actors::share::Trouble;
+use crate::actors::share::{Stop, Trouble};
 use crate::actors::stream_queue::PassedOver;
 use crate::base::clock;
 use crate::data::record::Record;
 use crate::system::consumer_system::SkipError;
 use crate::system::consumer_system::actions::{
-    Action, ActionError, BlockingRecord, no_letter_topic, not_blocking, wrong_next,
+    Action, ActionError, BlockingRecord, no_letter_topic, no_total, not_blocking, wrong_next,
 };
 
 impl Sharing {
@@ -61,10 +62,17 @@ impl Share {
         let stuck = self.streams.iter().flat_map(|it| it.calls.stuck(self.member.parts.config.handler_stuck));
         let mut all =
             self.member.backlog.troubles().into_iter().chain(stuck.filter(|it| !it.lock.has_ended()));
-        all.find(|it| it.lock.partition == *key && is_wanted(it))
+        all.find(|it| it.lock.partition == *key && it.stop != Some(Stop::ActorEnded) && is_wanted(it))
+    }
+
+    fn has_lost_actor(&self) -> bool {
+        self.member.backlog.troubles().iter().any(|trouble| trouble.stop == Some(Stop::ActorEnded))
     }
 
     fn trouble_at(&self, key: &TopicPartition, offset: i64) -> Result<Trouble, ActionError> {
+        if self.has_lost_actor() {
+            return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
+        }
         self.trouble(key, |it| it.offsets.start == offset).ok_or_else(|| not_blocking(offset))
     }
 
@@ -79,6 +87,7 @@ impl Share {
         match self.trouble_at(&partition, offset) {
             Ok(it) if it.next() == offset + 1 => self.reject(&it),
             Ok(it) => return Err(SkipError::UnreadableBatch { partition, offset, resume_at: it.next() }),
+            Err(_) if self.has_lost_actor() => return Err(SkipError::ActorEnded(partition)),
             Err(_) => return Err(SkipError::NotBlocking { partition, offset }),
         }
         Ok(())
@@ -98,7 +107,8 @@ impl Share {
         let trouble = self.trouble_at(key, offset)?;
         let (next, record, is_stopped) = (trouble.next(), record_of(&trouble), trouble.stop.is_some());
         let Trouble { why, attempts, .. } = trouble;
-        Ok(BlockingRecord { why, attempts, next, is_stopped, dead_letter_topic: self.letter_topic(), record })
+        let dead_letter_topic = self.letter_topic();
+        Ok(BlockingRecord { why, attempts, next, is_stopped, is_total: false, dead_letter_topic, record })
     }
 
     pub(crate) async fn act(&self, key: &TopicPartition, action: Action) -> Result<(), ActionError> {
@@ -120,6 +130,7 @@ impl Share {
                 written.map_err(|error| ActionError::Failed(error.to_string()))?;
                 backlog.give_up(&trouble, Ack::Accept);
             }
+            Action::DiscardOutput(offset) => return Err(no_total(offset)),
             Action::Pause | Action::Resume => {
                 let why = (action == Action::Pause).then_some("paused by an operator");
                 match (backlog.set_pause(key, why), why) {

@@ -134,7 +134,7 @@ where
             self.refills = self.run.is_some();
         } else if let Some(taken) = self.take() {
             self.owed_to_new = self.owed_to_new.saturating_sub(1);
-            if taken.attempts.ended_handler {
+            if taken.attempts.ended_handler || self.is_behind_letter(&taken) {
                 self.deliver(taken, act, ctx);
             } else {
                 self.intake.claims.called(taken.extent());
@@ -199,6 +199,12 @@ where
         self.windows.take(taken)
     }
 
+    /// Whether the record may have the key of a letter whose own record is no longer in flight.
+    #[inline]
+    fn is_behind_letter(&self, taken: &Taken) -> bool {
+        self.limit.is_by_key() && taken.claim().positions.is_behind_letter(taken.record.offset())
+    }
+
     fn deliver(&mut self, mut taken: Box<Taken>, act: &mut H, ctx: &mut Context<H>) {
         let (extent, round, offset) = (taken.extent(), taken.origin.round, taken.record.offset());
         let awaited = match self.intake.claims.open(extent, false) {
@@ -207,6 +213,12 @@ where
             Gate::Open if taken.attempts.ended_handler => {
                 self.intake.claims.answered(extent);
                 return self.failed(taken, None);
+            }
+            Gate::Open if self.is_behind_letter(&taken) => {
+                self.intake.claims.answered(extent);
+                let claim = Arc::clone(taken.claim());
+                let is_safe = async move { claim.positions.until(|now| !now.is_behind_letter(offset)).await };
+                Awaited::event(is_safe, taken.claim(), round)
             }
             // the stream withholds a full partition's turns, but a record that has waited for its key needs none
             Gate::Open if self.limit.is_by_key() && lacks_room(taken.claim(), offset) => {

@@ -223,7 +223,7 @@ impl Batches {
         if let Some((at, index)) = at_fault {
             let parts = batch.remove(at).blame(index, error, &mut self.intake);
             batch.splice(at..at, parts.into_iter().flatten());
-        } else if error.kind() == Some(ErrorKind::Transient) {
+        } else if self.intake.handling.kind_of(&error) == Some(ErrorKind::Transient) {
             return self.retry(batch, count, &error, outages.saturating_add(1));
         } else {
             batch.iter_mut().for_each(|piece| piece.limit = count.div_ceil(2));

@@ -7,7 +7,7 @@ use super::{Awaited, Extent, Intake};
 use crate::actors::stream_queue::failure::failing::stopped_with;
 use crate::actors::stream_queue::failure::policy::{HANDLER_ENDED, Marks, Verdict};
 use crate::actors::stream_queue::queue::not_ready::until_ready;
-use crate::actors::stream_queue::{FailedWith, Failure, panic_error};
+use crate::actors::stream_queue::{FailedWith, Failure, Mode, panic_error};
 use crate::data::record::decoder::DecodeError;
 use crate::data::record::{HandlerError, Record};
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
@@ -84,7 +84,10 @@ impl Intake {
             Verdict::RetryAfter(delay) => return Some(Awaited::after(delay, claim, round)),
             Verdict::GivenUp => {
                 self.finish(extent, record.size());
-                if is_current && claim.positions.with(|it| it.awaits_letter()) {
+                if is_current && matches!(self.handling.mode, Mode::Concurrent(_)) {
+                    return Awaited::letter_of_key(claim, offset, round);
+                }
+                if is_current && claim.positions.with(|outbox| outbox.awaits_letter()) {
                     return Some(Awaited::letter(claim));
                 }
             }

@@ -45,7 +45,24 @@ impl Awaited {
         Self::event(sleep(delay), claim, round)
     }
 
-    /// Waits until the partition's letters are stored, or its claim has ended.
+    /// Keeps the place and the key of the record at `offset` until its letter is safe, while the partition's other records
+    /// continue. Returns `None` if no record has to wait for that letter.
+    pub(super) fn letter_of_key(claim: &Arc<OwnedPartition>, offset: i64, round: Round) -> Option<Self> {
+        let held = HeldKey::new(claim, offset)?;
+
+        Some(Self::Letter(Box::pin(async move {
+            let claim = &held.claim;
+            let is_safe = || !claim.positions.with(|outbox| outbox.letter_waits.holds_key(offset));
+            tokio::select! {
+                biased;
+                () = claim.gate.round_ended(round) => {}
+                () = claim.positions.until(|_| is_safe()) => {}
+            }
+            drop(held);
+        })))
+    }
+
+    /// Waits until the partition's letters are safe, or its claim has ended.
     pub(super) fn letter(claim: &Arc<OwnedPartition>) -> Self {
         let claim = Arc::clone(claim);
         Self::Letter(Box::pin(async move {
@@ -55,6 +72,26 @@ impl Awaited {
                 () = claim.positions.until(|it| !it.with(|outbox| outbox.awaits_letter())) => {}
             }
         }))
+    }
+}
+
+/// Shows that a driver holds back the later records of a letter's key. If a pause or a panic ends that early, the whole
+/// partition waits for the letter instead.
+struct HeldKey {
+    claim: Arc<OwnedPartition>,
+    offset: i64,
+}
+
+impl HeldKey {
+    fn new(claim: &Arc<OwnedPartition>, offset: i64) -> Option<Self> {
+        let is_awaited = claim.positions.with(|outbox| outbox.letter_waits.narrow_to_key(offset));
+        is_awaited.then(|| Self { claim: Arc::clone(claim), offset })
+    }
+}
+
+impl Drop for HeldKey {
+    fn drop(&mut self) {
+        self.claim.positions.with(|outbox| outbox.letter_waits.widen_to_partition(self.offset));
     }
 }
 

@@ -100,6 +100,9 @@ impl PartitionClaim {
     /// with the next receipt or flush. If nothing is deferred or being handled, no input would produce the record again, so
     /// a crash or an aborted transaction can lose it.
     ///
+    /// If the topic rejects `record`, the partition waits, and no input is skipped or dead-lettered for it. See
+    /// [`ConsumerHandle::discard_output`](crate::ConsumerHandle::discard_output).
+    ///
     /// # Errors
     /// Fails like [`Output::emit`], and if the actor has not started or has ended.
     pub fn emit(&self, output: &Output, record: Outgoing<'_>) -> Result<(), OutputError> {
@@ -140,7 +143,8 @@ impl Receipt {
     /// Acknowledges the receipt's record **and all earlier ones** of its partition. Any thread may call this. It has no
     /// effect once the actor has been recreated, or the partition has been moved or released.
     ///
-    /// In a handler of a record or a flush, it takes effect when that call succeeds.
+    /// In a handler of a record or a flush, it takes effect when that call succeeds. If the call fails instead, the actor is
+    /// recreated without a flush, and its successor receives the deferred records again.
     pub fn acknowledge(self) {
         if let Some(claim) = self.claim.upgrade() {
             claim.positions.progress(|it| it.receipt(self.offset, self.attempt, claim.actor.caller()));

@@ -28,7 +28,7 @@ pub struct AckToken {
 /// A record has no [`AckToken`], because a handler's result or the next pull acknowledges it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the record is acknowledged automatically; to use tokens, pull it with enable.auto.offset.store=false"
+    "the record is acknowledged automatically; to use tokens, subscribe with pull_with_acks, which replaces enable.auto.offset.store=false"
 )]
 #[non_exhaustive]
 pub struct AckTokenError;
@@ -74,7 +74,7 @@ impl<T> Record<T> {
     /// pull, so that a rebalance waits for it.
     ///
     /// # Errors
-    /// Fails unless the record was pulled with `enable.auto.offset.store=false`.
+    /// Fails unless the record comes from `pull_with_acks`, or was pulled with `enable.auto.offset.store=false`.
     pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
         AckToken::new(self.source(), self.offset()..self.offset() + 1)
     }
@@ -84,7 +84,7 @@ impl RecordBatch {
     /// Returns a token that acknowledges all records of this pulled batch.
     ///
     /// # Errors
-    /// Fails unless the batch was pulled with `enable.auto.offset.store=false`.
+    /// Fails unless the batch comes from `pull_with_acks`, or was pulled with `enable.auto.offset.store=false`.
     pub fn ack_token(&self) -> Result<AckToken, AckTokenError> {
         AckToken::new(self.source(), self.first_offset()..self.next_offset())
     }
@@ -116,13 +116,13 @@ impl OpenRecords {
         let mut state = puller.state();
         state.busy_since = None;
         // a transaction takes no output of open records
-        let is_full = last.as_ref().is_some_and(|it| it.is_transactional() && it.positions.is_full());
+        let is_full = last.as_ref().is_some_and(|it| it.is_transactional() && it.positions.is_out_of_room());
         if state.habit == Habit::Unknown && (open >= puller.max_open || is_full) {
             state.habit = Habit::Pulls;
             tracing::warn!(
                 stream = puller.stream,
                 open,
-                "the stream has reached troupe.pull.max.open.records or troupe.output.max.bytes; until its first ack(), each pull acknowledges the earlier records"
+                "the stream has reached troupe.pull.max.open.records or troupe.output.max.bytes; until its first ack(), each pull acknowledges the earlier records; to prevent that, subscribe with pull_with_acks"
             );
         }
         let habit = state.habit;

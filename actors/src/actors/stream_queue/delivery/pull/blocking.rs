@@ -33,7 +33,7 @@ pub enum PullError {
 /// [`PullError::TimedOut`]. Once the consumer system has shut down, `next` always returns `None`.
 ///
 /// A record is acknowledged by [`ack`](Self::ack) or by the next call to `next`, even if that call times out. With
-/// `enable.auto.offset.store=false`, `next` acknowledges nothing.
+/// [`pull_with_acks`](crate::Subscription::pull_with_acks), `next` acknowledges nothing.
 ///
 /// ```no_run
 /// use kafka_troupe_actors::{ConsumerHandle, PullError};

@@ -36,8 +36,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// take turns of 100 ms.
 ///
 /// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an automatic
-/// commit cover it. With `enable.auto.offset.store=false`, only `ack` or the record's [token](Record::ack_token)
-/// acknowledges it, and a pull waits while `troupe.pull.max.open.records` are unacknowledged.
+/// commit cover it. With [`pull_with_acks`](crate::Subscription::pull_with_acks), only `ack` or the record's
+/// [token](Record::ack_token) acknowledges it, and a pull waits while `troupe.pull.max.open.records` are unacknowledged.
 ///
 /// The stream ends when its consumer system shuts down. An error item names an unreadable record and
 /// how to skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
@@ -55,7 +55,7 @@ pub struct KafkaStream {
     request: Option<Pin<Box<Request<StreamQueue, NextChunk>>>>,
     reader: Option<ChunkReader>,
     tally: Tally,
-    /// Set with `enable.auto.offset.store=false`.
+    /// Set with explicit acknowledgements.
     open: Option<OpenRecords>,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,

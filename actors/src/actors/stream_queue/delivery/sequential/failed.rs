@@ -6,12 +6,13 @@ use actix::Actor;
 use kafka_troupe_proto::group::Decision;
 use tokio::time::Instant;
 
-use super::Driver;
 use super::feed::Feed;
+use super::{Driver, State};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::{HANDLER_ENDED, Verdict};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
+use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, HandlerError};
 
 impl<H: Actor, F: Feed> Driver<H, F> {
@@ -29,7 +30,11 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let Some(reader) = &mut self.reader else { return };
         let (place, records, first) = (named.or(undecodable), reader.records_held(), reader.first_held());
         let Some((offset, next)) = F::failed(reader, place) else { return };
+        let has_closed_window = partition.positions.progress(|progress| progress.call_has_closed_window());
         partition.positions.fail_delivered();
+        if has_closed_window {
+            return self.end_actor(FailedWith::new(partition, offset, next, records), error);
+        }
         if let Some(first) = first.filter(|first| *first < offset) {
             let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
             self.tally.add_all(u32::try_from(handled.len()).unwrap_or(u32::MAX));
@@ -44,6 +49,32 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let failed = FailedWith::new(partition, offset, next, records);
         let failed = failed.after(self.failing.as_ref());
         self.carry_out(cause.as_ref().or(Some(error)), failed, (format!("{error:#}"), Instant::now()));
+    }
+
+    /// Ends a partition's actor as a panic would. Its successor receives the deferred records again, and applies the failure
+    /// policy when it reaches this one.
+    ///
+    /// For example, the call of record 10 emits the total of records 0 to 9, acknowledges them, clears its window and then
+    /// fails. The total is dropped with the call, so a retry in the same actor would leave those records in no total.
+    fn end_actor(&mut self, failed: FailedWith, error: &HandlerError) {
+        let mut failed = failed.after(self.failing.as_ref());
+        let place = (&failed.partition.topic_partition, failed.offset);
+        failed.marks.add(&self.handling, place, failed.failures, error);
+
+        let why = format!("{error:#}");
+        let message =
+            "a call has failed after it had settled deferred records; recreating the partition's actor";
+        log_failure!(self.handling.log, warn, message, &why, partition = %place.0, offset = failed.offset, why);
+        // the successor counts neither the error nor its retry
+        self.handling.meter.failed(
+            &why,
+            Some(error),
+            failed.marks.would_retry(&self.handling, place, failed.failures),
+        );
+
+        self.resume_at(failed.offset);
+        self.failing = Some(FailedWith { last: Some((why, Instant::now())), ..failed });
+        self.state = State::Void;
     }
 
     /// Redelivers the failed batch's records before an undecodable one as a shorter batch, because the handler has not

@@ -106,11 +106,16 @@ where
     fn poll_full(&mut self, task: &mut Task<'_>) -> bool {
         let crowded = self.crowded.get_or_insert_with(|| {
             let claim = Arc::clone(&self.claim);
-            Box::pin(async move { claim.positions.until(|_| claim.positions.is_full()).await })
+            Box::pin(async move { claim.positions.until(|_| claim.positions.is_out_of_room()).await })
         });
         let is_full = crowded.as_mut().poll(task).is_ready();
         self.crowded.take_if(|_| is_full);
         is_full
+    }
+
+    /// Whether the actor must end without a flush, because its state lacks records that are still deferred.
+    fn is_void(&self) -> bool {
+        matches!(self.driver.state, State::Void)
     }
 
     /// Lets the running call finish, and starts no other.
@@ -140,6 +145,9 @@ where
                 self.delay = None;
             }
             ready!(self.finish_record(act, ctx, task));
+            if self.is_void() {
+                return Poll::Ready(None);
+            }
             if ctx.waiting() {
                 // actix polls this future again when the wait is over, unless the actor is stopping
                 task.waker().wake_by_ref();
@@ -212,6 +220,9 @@ where
         }
         if self.flushing.is_none() && !self.is_flush_due(task) {
             let delivered = Pin::new(&mut self.driver).poll(act, ctx, task);
+            if self.is_void() {
+                return Poll::Ready(());
+            }
             // the stream also ends the driver's request when the gate closes
             if !self.is_flush_due(task) || (delivered.is_ready() && !self.claim.gate.is_closed()) {
                 return delivered;

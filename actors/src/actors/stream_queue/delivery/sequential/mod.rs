@@ -50,6 +50,8 @@ enum State<H: Actor> {
     Handling(Later<H>),
     /// The lease has expired and may be renewed.
     Fenced(Delay),
+    /// A failed call has left the partition's actor without results that it had settled, so the actor must end.
+    Void,
 }
 
 pub(super) struct Driver<H: Actor, F: Feed> {
@@ -276,7 +278,7 @@ where
         let has_succeeded = match self.state {
             State::Reading => ready!(self.read(act, ctx, task)),
             State::Handling(_) => ready!(self.poll_call(act, ctx, task)),
-            State::Asking(_) | State::Fenced(_) => return self.wait(task),
+            State::Asking(_) | State::Fenced(_) | State::Void => return self.wait(task),
         };
         if has_succeeded && !handler_span::is_wanted() {
             ready!(self.read_on(left, act, ctx, task));
@@ -298,6 +300,7 @@ where
     fn wait(&mut self, task: &mut Task<'_>) -> Poll<Flow> {
         match &mut self.state {
             State::Reading | State::Handling(_) => {}
+            State::Void => return Poll::Pending,
             State::Asking(request) => match ready!(Pin::new(request).poll(task)) {
                 Ok(Some(chunk)) => self.begin(chunk),
                 _ => return Poll::Ready(Flow::End),

@@ -1,0 +1,231 @@
+//! An application that keeps its own offsets, or emits totals, loses no record to a late letter, a late listener or a
+//! rejected total.
+
+use actix::prelude::*;
+use kafka_troupe::{
+    BeforeReleasingPartitions, BeforeStartingPartitions, FailurePolicy, Flush, HandlerError, HandlerResult,
+    Output, OwnershipLost, PartitionClaim, Subscription, Then, TopicPartition,
+};
+use rusqlite::Connection;
+use tokio::sync::watch;
+
+use super::*;
+
+const EXACTLY_ONCE: &str = "troupe.exactly.once=true";
+
+/// Rows in SQLite. The highest row says where the partition continues.
+#[derive(Clone)]
+struct Database(Arc<Mutex<Connection>>);
+
+impl Database {
+    fn new() -> Self {
+        let connection = Connection::open_in_memory().unwrap();
+        connection.execute_batch("create table rows (position integer)").unwrap();
+        Self(Arc::new(Mutex::new(connection)))
+    }
+
+    fn number(&self, query: &str) -> i64 {
+        self.0.lock().unwrap().query_row(query, (), |row| row.get(0)).unwrap()
+    }
+
+    fn rows(&self) -> i64 {
+        self.number("select count(*) from rows")
+    }
+
+    fn next_offset(&self) -> i64 {
+        self.number("select coalesce(max(position) + 1, 0) from rows")
+    }
+
+    fn insert(&self, offset: i64) -> HandlerResult {
+        self.0.lock().unwrap().execute("insert into rows values (?)", [offset])?;
+        Ok(())
+    }
+}
+
+fn read_committed(group: &Group<'_>, topic: &str) -> Vec<JavaRecord> {
+    group.cluster.java_consume(topic, &[("isolation.level", "read_committed")]).unwrap()
+}
+
+/// The letter cannot be written before the restart, because its topic is missing.
+fn assert_restart_loses_no_letter(name: &str, settings: &[&str]) {
+    let group = Group::shared(V3_9_1, name, 1).on_brokers(settings).with_records(30);
+    let (database, dead) = (Database::new(), format!("{name}-dead"));
+
+    let start = |member: &str| {
+        let database = database.clone();
+        let policy = FailurePolicy::retry(0).then(Then::DeadLetter(dead.as_str().into()));
+        let topic = Subscription::topic(&*group.topic).on_failure(policy);
+        let storing = topic.handle_async(async move |record| match record.offset() {
+            offset if offset < database.next_offset() => Ok(()),
+            10 => Err(HandlerError::permanent("a bad record")),
+            offset => database.insert(offset),
+        });
+        group.builder(member, &[]).subscription(storing).started()
+    };
+
+    let first = start("first");
+    let is_blocked = |health: &String| health.contains("offset 10") || database.rows() > 10;
+    until_value("the letter is late", || format!("{:?}", first.health().wait()), is_blocked);
+    first.leave();
+
+    group.cluster.create_topic(&dead, 1, 1).unwrap();
+    let second = start("second");
+    group.wait_for_ends(Group::in_kafka);
+    second.leave();
+    assert_eq!((database.rows(), read_committed(&group, &dead).len()), (29, 1));
+}
+
+#[test]
+fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets() {
+    assert_restart_loses_no_letter("own-offsets", &[]);
+}
+
+#[test]
+fn a_restart_loses_no_letter_of_a_handler_that_stores_offsets_beside_transactions() {
+    assert_restart_loses_no_letter("own-offsets-once", &[EXACTLY_ONCE, "troupe.dead.letters.wait=true"]);
+}
+
+/// Seeks to the database's offset, once the database is up.
+struct Seeking {
+    database: Database,
+    is_up: watch::Receiver<bool>,
+}
+
+impl Actor for Seeking {
+    type Context = Context<Self>;
+}
+
+impl Handler<BeforeStartingPartitions> for Seeking {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, start: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
+        let (database, mut is_up) = (self.database.clone(), self.is_up.clone());
+
+        Box::pin(async move {
+            is_up.wait_for(|is_up| *is_up).await.unwrap();
+            let seek = |partition: &TopicPartition| start.seek(partition, database.next_offset()).unwrap();
+            start.partitions.keys().for_each(seek);
+        })
+    }
+}
+
+impl Handler<BeforeReleasingPartitions> for Seeking {
+    type Result = ();
+
+    fn handle(&mut self, _: BeforeReleasingPartitions, _: &mut Context<Self>) {}
+}
+
+impl Handler<OwnershipLost> for Seeking {
+    type Result = ();
+
+    fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
+}
+
+#[test]
+fn a_listener_that_outlasts_its_timeout_loses_no_row() {
+    let settings = ["enable.auto.commit=false", "auto.offset.reset=latest"];
+    let group = Group::shared(V3_9_1, "late-listener", 1).on_brokers(&settings).with_records(400);
+    let database = Database::new();
+    (0..200).for_each(|offset| database.insert(offset).unwrap());
+
+    let (repair, is_up) = watch::channel(false);
+    let seeking = Seeking { database: database.clone(), is_up };
+    let listener = Seeking::start_in_arbiter(async { System::current() }.wait().arbiter(), |_| seeking);
+    let rows = database.clone();
+    let storing =
+        Subscription::topic(&*group.topic).handle_async(async move |record| rows.insert(record.offset()));
+    let builder = group.builder("m", &[]).rebalance_listener(listener).subscription(storing);
+    let member = builder.rebalance_listener_timeout(Duration::from_secs(1)).started();
+
+    let status = member.wait_for("the reset is decided", |status| {
+        status.partitions.iter().any(|it| it.fetched >= 0 || it.unfetched.contains("rebalance listener"))
+    });
+    assert_eq!(status.partitions[0].fetched, -1, "the partition has started without the listener");
+    assert_contains(&format!("{:?}", member.health().wait()), &["Failing", "Seeking"]);
+
+    repair.send_replace(true);
+    until("all rows", || database.next_offset() == 400);
+    member.leave();
+    assert_eq!(database.rows(), 400);
+}
+
+/// Emits a count for each key at each flush.
+struct Counts {
+    claim: PartitionClaim,
+    output: Output,
+    counts: BTreeMap<Option<Vec<u8>>, u64>,
+}
+
+impl Actor for Counts {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Counts {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        *self.counts.entry(record.key().map(Vec::from)).or_default() += 1;
+        self.claim.defer(&record);
+        Ok(())
+    }
+}
+
+impl Handler<Flush> for Counts {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        let topic = format!("{}-out", self.claim.topic());
+
+        for (key, count) in std::mem::take(&mut self.counts) {
+            let total = Outgoing::to(topic.as_str()).key(key.as_deref()).value(count.to_string());
+            self.claim.emit(&self.output, total)?;
+        }
+        Ok(())
+    }
+}
+
+/// A compacted topic rejects the total of input 3, which has no key.
+fn assert_rejected_total_costs_no_input(name: &str, settings: &[&str]) {
+    let group = Group::shared(V3_9_1, name, 1).on_brokers(settings);
+    let (out, dead) = (format!("{name}-out"), format!("{name}-dead"));
+    group.cluster.create_topic_with(&out, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+    group.cluster.create_topic(&dead, 1, 1).unwrap();
+
+    let key = |offset: u8| (offset != 3).then(|| vec![b'a' + offset % 4]);
+    let records = (0..40).map(|offset| ProduceRecord { key: key(offset), ..ProduceRecord::value("x") });
+    group.cluster.produce(&group.topic, records).unwrap();
+
+    let builder = group.builder("m", &[]);
+    let output = builder.output();
+    let policy = FailurePolicy::retry(0).rejected_output(Then::DeadLetter(dead.as_str().into()));
+    let topic = Subscription::topic(&*group.topic).on_failure(policy).flush_after(Duration::from_millis(300));
+    let counting = topic.handle_partitions(async move |claim| {
+        anyhow::Ok(Counts { claim, output: output.clone(), counts: BTreeMap::new() })
+    });
+    let member = builder.subscription(counting).started();
+
+    let advice = format!("discard_output({name:?}, 0, 0)");
+    let status = member.wait_for("the total is rejected", |status| {
+        status.streams[0].dead_letters > 0 || status.retried.iter().any(|it| it.why.contains(&advice))
+    });
+    assert_eq!(status.streams[0].dead_letters, 0, "a good input has become a letter");
+
+    // an attempt to store the total may just be running
+    until("the total is discarded", || member.discard_output(name, 0, 0).wait().is_ok());
+    group.wait_for_ends(Group::in_kafka);
+    member.leave();
+
+    let count = |total: JavaRecord| String::from_utf8(total.value.unwrap()).unwrap().parse::<u64>().unwrap();
+    assert_eq!(read_committed(&group, &out).into_iter().map(count).sum::<u64>(), 39);
+    assert_eq!(group.cluster.log_end_offsets(&dead).unwrap(), [0]);
+}
+
+#[test]
+fn a_rejected_total_costs_no_input() {
+    assert_rejected_total_costs_no_input("rejected-total", &[]);
+}
+
+#[test]
+fn a_transaction_commits_without_a_discarded_total() {
+    assert_rejected_total_costs_no_input("rejected-total-once", &[EXACTLY_ONCE]);
+}
