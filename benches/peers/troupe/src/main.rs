@@ -100,6 +100,9 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
     let mut config = ConsumerConfig::builder()
         .property("group.id", &job.fresh_group())
         .property("auto.offset.reset", if job.latest { "largest" } else { "smallest" });
+    if job.mode == "letters" {
+        config = config.property("troupe.dead.letters.wait", "false");
+    }
     config = match job.mode.as_str() {
         "classic" => config.property("group.protocol", "classic"),
         "kip848" => config.property("group.protocol", "consumer"),
