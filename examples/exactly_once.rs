@@ -117,6 +117,8 @@ async fn main() -> anyhow::Result<()> {
         .property(key, &address)
         .group_id("exactly_once")
         .property("auto.offset.reset", "smallest")
+        // under a failure policy with dead letters, no stored position may pass a letter that a crash could still lose
+        .dead_letters_wait(true)
         .build()?;
     let make = move || Balances { database: open(&path).expect("cannot reopen the database") };
     let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, make);

@@ -88,8 +88,10 @@ async fn main() -> anyhow::Result<()> {
     let store = on_runtime(Handle::current(), move |batch| Arc::clone(&database).store(batch));
     let invoices = Subscription::topic("invoices")
         .timeout(Duration::from_secs(5))
-        // without a limit on retries, a timeout never dead-letters a record
-        .on_failure(FailurePolicy::retry_forever().then(Then::DeadLetter("invoices.dead".into())))
+        // an outage can make calls hang, which must not dead-letter their records
+        .on_failure(
+            FailurePolicy::retry(3).transient_timeouts().then(Then::DeadLetter("invoices.dead".into())),
+        )
         .handle_gathered_async(Gather::records(500).wait(Duration::from_millis(200)), store);
     ConsumerSystem::builder(config).subscription(invoices).spawn().await?.run_until_terminated().await?;
     Ok(())
