@@ -66,7 +66,10 @@ impl Share {
     }
 
     fn has_lost_actor(&self) -> bool {
-        self.member.backlog.troubles().iter().any(|trouble| trouble.stop == Some(Stop::ActorEnded))
+        let is_detached = self.streams.iter().any(|stream| stream.report.lock().status.stopped.is_some());
+        let troubles = self.member.backlog.troubles();
+
+        is_detached || troubles.iter().any(|trouble| trouble.stop == Some(Stop::ActorEnded))
     }
 
     fn trouble_at(&self, key: &TopicPartition, offset: i64) -> Result<Trouble, ActionError> {
@@ -95,7 +98,8 @@ impl Share {
 
     /// Skips the troubled record or batch that ends before `next`, and returns whether there is one.
     pub(crate) fn skip_to(&self, key: &TopicPartition, next: i64) -> bool {
-        self.trouble(key, |it| it.next() == next).inspect(|it| self.reject(it)).is_some()
+        let trouble = self.trouble(key, |trouble| trouble.next() == next).filter(|_| !self.has_lost_actor());
+        trouble.inspect(|trouble| self.reject(trouble)).is_some()
     }
 
     fn letter_topic(&self) -> Option<Arc<str>> {
