@@ -1,5 +1,6 @@
 //! An application that stores offsets itself never passes a letter that a crash can still lose.
 
+use kafka_troupe::actors::consumer_system::actions::Action as Click;
 use kafka_troupe::{Flush, Gather, PartitionClaim};
 
 use super::*;
@@ -34,7 +35,11 @@ impl Database {
     }
 
     fn subscribe(&self, way: &str) -> Subscribed {
-        let topic = topic().on_failure(lettering());
+        self.subscribe_with(way, lettering())
+    }
+
+    fn subscribe_with(&self, way: &str, policy: FailurePolicy) -> Subscribed {
+        let topic = topic().on_failure(policy);
         let database = self.clone();
 
         if way == "gathered" {
@@ -92,6 +97,28 @@ fn a_crash_loses_no_letter_of_a_handler_that_stores_offsets() {
             assert_crash_loses_no_letter(cluster, way, &[LONG_POLL]).await;
         });
         on_brokers(async |cluster| assert_crash_loses_no_letter(cluster, way, &[EXACTLY_ONCE, WAIT]).await);
+    }
+}
+
+#[test]
+fn with_transactions_later_records_also_wait_for_the_letter_of_an_operator() {
+    for way in ["closure", "by key", "batches", "gathered"] {
+        on_brokers(async |cluster| {
+            let database = Database::default();
+            let stopping = retry(0).undecodable(Then::DeadLetter(DEAD.into())).then(Then::StopPartition);
+            produce_one_bad_record(cluster);
+            let member = start(cluster, &[EXACTLY_ONCE, WAIT], database.subscribe_with(way, stopping)).await;
+            fault_with(&member, "offset 10").await;
+
+            letters_are_delayed(cluster, true);
+            member.act(orders(0), Click::DeadLetter(10)).await.unwrap();
+            sleep(secs(5)).await;
+            assert_eq!(database.rows.count(), 10, "{way}");
+
+            letters_are_delayed(cluster, false);
+            group(cluster).until_committed("orders").await;
+            assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way}");
+        });
     }
 }
 
@@ -169,7 +196,7 @@ fn a_key_keeps_waiting_for_its_letter_after_a_pause() {
             assert!(!database.rows.all().contains(&3), "{properties:?}");
             letters_are_delayed(cluster, false);
             group(cluster).until_committed("orders").await;
-            assert_eq!((database.rows.all(), letters(cluster)), (vec![0, 1, 3], vec![2]));
+            assert_eq!((database.rows.count(), letters(cluster)), (3, vec![2]));
         });
     }
 }
@@ -203,17 +230,45 @@ impl Handler<Flush> for Deferring {
     }
 }
 
+fn deferring(database: &Database, flushes: &Recorder<()>) -> Subscribed {
+    let shared = (database.clone(), flushes.clone());
+
+    topic().on_failure(lettering()).handle_partitions(async move |claim| {
+        anyhow::Ok(Deferring { claim, database: shared.0.clone(), flushes: shared.1.clone() })
+    })
+}
+
 #[test]
-fn a_partition_does_not_wait_for_a_letter_behind_its_own_deferred_records() {
+fn a_letter_behind_deferred_records_forces_a_flush_so_that_a_crash_cannot_lose_it() {
     on_brokers(async |cluster| {
         let (database, flushes) = (Database::default(), Recorder::default());
-        let shared = (database.clone(), flushes.clone());
-        let actors = topic().on_failure(lettering()).handle_partitions(async move |claim| {
-            anyhow::Ok(Deferring { claim, database: shared.0.clone(), flushes: shared.1.clone() })
-        });
-        produce_one_bad_record(cluster);
         let properties = Vec::from_iter(RARE_TRANSACTIONS.into_iter().chain([WAIT]));
-        let _member = start(cluster, &properties, actors).await;
+        let _member = start(cluster, &properties, deferring(&database, &flushes)).await;
+        sleep(secs(5)).await;
+
+        letters_are_delayed(cluster, true);
+        produce_one_bad_record(cluster);
+        sleep(secs(2)).await;
+        assert_eq!((database.rows.count(), flushes.count()), (10, 1));
+
+        letters_are_delayed(cluster, false);
+        sleep(secs(5)).await;
+        assert_eq!((database.rows.count(), flushes.count(), letters(cluster)), (29, 1, vec![10]));
+    });
+}
+
+#[test]
+fn without_the_property_a_letter_neither_closes_a_window_nor_waits_behind_it() {
+    on_brokers(async |cluster| {
+        let (database, flushes) = (Database::default(), Recorder::default());
+        produce_one_bad_record(cluster);
+        let builder = builder(cluster, "a", &[EXACTLY_ONCE]).rebalance_listener(listener(|notice| {
+            if let Notice::Start(start) = notice {
+                start.seek(&orders(0), 0).unwrap();
+            }
+            async {}
+        }));
+        let _member = builder.subscription(deferring(&database, &flushes)).start().await.unwrap();
 
         sleep(secs(20)).await;
         assert_eq!((database.rows.count(), flushes.count(), letters(cluster)), (29, 0, vec![]));

@@ -125,6 +125,8 @@ impl DeadLetters {
 
         claim.positions.with(|outbox| {
             outbox.bind_letters(self.collector.id(), || self.collector.bind(claim));
+            // a flush closes windows early, which only the application may choose
+            outbox.letter_waits.may_force_flush = self.wait == LetterWait::Always;
             outbox.stage_letter(input, epoch, &letter.bytes, note, is_awaited)
         })
     }

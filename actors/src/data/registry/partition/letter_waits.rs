@@ -12,6 +12,8 @@ pub(crate) struct LetterWaits {
     of_partition: BTreeSet<i64>,
     /// These keep their place among the records in flight, so only the later records of their key wait.
     in_flight: BTreeSet<i64>,
+    /// With transactions, a partition's actor must finish the deferred records that keep a letter from being written.
+    pub(crate) may_force_flush: bool,
 }
 
 impl LetterWaits {

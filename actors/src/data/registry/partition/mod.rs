@@ -403,6 +403,9 @@ impl OwnedPartition {
             () if self.positions.is_out_of_room() => {
                 Some("their output has reached troupe.output.max.bytes, or what fits a transaction")
             }
+            () if self.positions.letter_needs_flush() => {
+                Some("a later record's letter waits for them, because of troupe.dead.letters.wait=true")
+            }
             () => is_tied.then_some("their output may be the result of acknowledged records"),
         }
     }

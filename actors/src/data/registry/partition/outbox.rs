@@ -234,12 +234,22 @@ impl Outbox {
 
     /// Whether the partition must deliver nothing until a letter is stored or, with transactions, committed.
     ///
-    /// A transaction takes the letter of record 10 only when records 0 to 9 have finished. Until then the partition
-    /// continues, because those may be deferred until a later record arrives.
+    /// A transaction takes the letter of record 10 only when records 0 to 9 have finished. Those may be deferred until a
+    /// later record arrives, so the partition either forces a flush or continues.
     #[inline]
     pub(crate) fn awaits_letter(&self) -> bool {
         let can_be_written = |input: i64| !self.is_transactional() || input < self.progress.finished();
-        self.letter_waits.barrier().is_some_and(can_be_written)
+        self.letter_waits.barrier().is_some_and(can_be_written) || self.letter_needs_flush()
+    }
+
+    /// Whether the partition's actor must finish its deferred records, because an awaited letter follows them.
+    #[inline]
+    pub(super) fn letter_needs_flush(&self) -> bool {
+        let Some(input) = self.letter_waits.barrier() else { return false };
+
+        let may_flush = self.letter_waits.may_force_flush && self.credit.has_partition_actors;
+        let is_behind_deferred = (self.progress.finished()..self.progress.acked()).contains(&input);
+        may_flush && self.is_transactional() && is_behind_deferred
     }
 
     /// Whether the last cut has a letter whose commit later records wait for.

@@ -268,6 +268,11 @@ impl Positions {
         self.is_full() && lock(&self.outbox).is_out_of_room()
     }
 
+    /// See [`Outbox::letter_needs_flush`].
+    pub(crate) fn letter_needs_flush(&self) -> bool {
+        self.is_full() && lock(&self.outbox).letter_needs_flush()
+    }
+
     /// Whether the record at `offset` must wait for the letter of an earlier one.
     #[inline]
     pub(crate) fn is_behind_letter(&self, offset: i64) -> bool {

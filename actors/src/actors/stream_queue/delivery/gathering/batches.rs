@@ -116,11 +116,18 @@ impl Batches {
         self.limits.most_in_flight() > 1 && !self.limits.allows_reordering()
     }
 
+    /// Whether the records must wait for the letter of an earlier one that was not delivered, such as an operator's letter.
+    pub(super) fn is_behind_letter(&self, piece: &Piece) -> bool {
+        !self.limits.allows_reordering()
+            && piece.run.claim.positions.is_behind_letter(piece.run.range().start)
+    }
+
     /// A batch ends before a record that must be alone, which becomes ready if it is the first.
     fn cut(&mut self, decoded: &mut dyn Decoded) -> Vec<Piece> {
         let (mut batch, mut most, mut size) = (Vec::new(), self.backlog.batches(1), Size::default());
         while let Some(mut piece) = self.backlog.pop() {
-            most.records = most.records.min(piece.limit).min(piece.run.claim.credit.unit_limit.records());
+            let limit = if self.is_behind_letter(&piece) { 1 } else { piece.limit };
+            most.records = most.records.min(limit).min(piece.run.claim.credit.unit_limit.records());
             let fitting = most.after(size).map_or(0, |room| piece.run.fitting(room));
             if fitting == 0 && !batch.is_empty() {
                 self.backlog.push_front(piece);
@@ -129,7 +136,7 @@ impl Batches {
             if let Some(rest) = piece.split_off(fitting.max(1), &mut self.intake) {
                 self.backlog.push_front(rest);
             }
-            if piece.limit == 1 {
+            if limit == 1 {
                 self.backlog.block(std::slice::from_ref(&piece), Blocker::Record);
                 self.ready.push_back(Box::new(piece));
                 break;

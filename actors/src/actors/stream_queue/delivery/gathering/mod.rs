@@ -91,12 +91,18 @@ where
     }
 
     fn begin_alone(&mut self, mut piece: Box<Piece>, act: &mut H, ctx: &mut Context<H>) {
+        let is_behind_letter = self.batches.is_behind_letter(&piece);
         let (claims, extent) = (&mut self.batches.intake.claims, piece.run.extent());
         match claims.open(extent, piece.attempts.failures == 0) {
             Gate::Halted | Gate::Closed => self.batches.retire(&piece),
             Gate::Fenced => {
                 let lease = Awaited::after(FENCED_RETRY, &piece.run.claim, extent.origin.round);
                 self.pending.wait(Work::Alone(piece), lease);
+            }
+            Gate::Open if is_behind_letter => {
+                claims.answered(extent);
+                let letters = Awaited::earlier_letters(&piece.run.claim, piece.run.range().start);
+                self.pending.wait(Work::Alone(piece), letters);
             }
             Gate::Open if piece.attempts.ended_handler => {
                 claims.answered(extent);

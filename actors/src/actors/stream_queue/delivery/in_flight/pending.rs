@@ -62,6 +62,19 @@ impl Awaited {
         })))
     }
 
+    /// Waits until the letters before the record at `offset` are safe, or its claim has ended.
+    pub(crate) fn earlier_letters(claim: &Arc<OwnedPartition>, offset: i64) -> Self {
+        let claim = Arc::clone(claim);
+
+        Self::Time(Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = claim.gate.drain_ended() => {}
+                () = claim.positions.until(|positions| !positions.is_behind_letter(offset)) => {}
+            }
+        }))
+    }
+
     /// Waits until the partition's letters are safe, or its claim has ended.
     pub(super) fn letter(claim: &Arc<OwnedPartition>) -> Self {
         let claim = Arc::clone(claim);

@@ -172,7 +172,8 @@ pub struct Flush {
     /// deferred for the time that [`Subscription::flush_after`](crate::Subscription::flush_after) sets.
     pub is_final: bool,
     /// Whether the partition cannot continue while records stay deferred: a seek or an offset reset waits for them, or
-    /// with `troupe.exactly.once` their output does. The actor must not [keep them open](Self::keep_open) then.
+    /// with `troupe.exactly.once` their output or an awaited dead letter does. The actor must not
+    /// [keep them open](Self::keep_open) then.
     pub is_forced: bool,
     is_kept_open: Arc<AtomicBool>,
 }

@@ -61,7 +61,9 @@ impl ChunkReader {
         // single records may have been pulled since the last portion
         self.from = self.from.max(self.chunk.partition.positions.acked());
         let most = self.chunk.partition.credit.unit_limit.records().min(most as usize) as u32;
-        let Gathered { segments, next, records, bytes } = self.gather_wanted(decompressor, most);
+        let Some(Gathered { segments, next, records, bytes }) = self.gather_wanted(decompressor, most) else {
+            return Step::TurnOver;
+        };
         let first = self.from;
         if records == 0 {
             self.pass(next);
@@ -78,18 +80,19 @@ impl ChunkReader {
         Step::Delivered(deliver(Portion { segments, first, next, records, findings, is_undecoded: false }))
     }
 
-    /// Gathers a portion that begins after, or ends before, any record that is given up.
-    fn gather_wanted(&mut self, decompressor: &mut Decompressor, mut most: u32) -> Gathered {
+    /// Gathers a portion that begins after, or ends before, any record that is given up. Returns `None` if the partition
+    /// must first wait for such a record's letter.
+    fn gather_wanted(&mut self, decompressor: &mut Decompressor, mut most: u32) -> Option<Gathered> {
         loop {
             let limit = if self.from == self.known_batch.0 { most.min(self.known_batch.1) } else { most };
             let (gathered, omitted) = (self.gather(decompressor, limit), self.omitted);
             if gathered.next <= omitted {
-                return gathered;
+                return Some(gathered);
             }
             let (before, readable) = self.records_between(decompressor, self.from, omitted);
             // no iterator reaches a record behind an unreadable one
             if before.len() >= gathered.records as usize || readable < omitted {
-                return gathered;
+                return Some(gathered);
             }
             if !before.is_empty() {
                 most = before.len() as u32;
@@ -98,6 +101,10 @@ impl ChunkReader {
                 self.pass(self.from);
             }
             self.restart_at(self.from);
+
+            if self.chunk.partition.positions.is_full() {
+                return None;
+            }
         }
     }
 

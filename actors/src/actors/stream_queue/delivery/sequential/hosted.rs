@@ -96,7 +96,7 @@ where
         } else if self.age.is_none() {
             self.age = Some(Box::pin(sleep(self.flush_after)));
         }
-        // a transaction takes no output of deferred records, so only a flush makes room
+        // a transaction takes no output of deferred records and no letter after them, so only a flush helps
         let is_stuck = self.age.is_some() && self.claim.is_transactional() && self.poll_full(task);
         self.claim.gate.is_closed()
             || is_stuck
@@ -106,7 +106,10 @@ where
     fn poll_full(&mut self, task: &mut Task<'_>) -> bool {
         let crowded = self.crowded.get_or_insert_with(|| {
             let claim = Arc::clone(&self.claim);
-            Box::pin(async move { claim.positions.until(|_| claim.positions.is_out_of_room()).await })
+            Box::pin(async move {
+                let positions = &claim.positions;
+                positions.until(|_| positions.is_out_of_room() || positions.letter_needs_flush()).await;
+            })
         });
         let is_full = crowded.as_mut().poll(task).is_ready();
         self.crowded.take_if(|_| is_full);
