@@ -160,7 +160,7 @@ fn a_shutdown_does_not_commit_past_an_unwritten_dead_letter() {
         produce_batch(cluster, &["0", "bad", "2"]);
         // there is no such topic
         let (handle, seen) = scripted(cluster, policy(0), &script).await;
-        assert_eq!(seen.settled().await, ["0", "bad", "2"]);
+        assert_eq!(seen.settled().await, ["0", "bad"]);
         assert_eq!(shut_down(cluster, &handle).await, Some(1));
     });
 }

@@ -122,7 +122,8 @@ fn a_dead_letter_is_written_before_later_records_are_committed() {
                 working_under(cluster, policy, limit, fails_at_33(Arc::default()), &SMALL).await;
             sleep(secs(30)).await;
             assert_eq!(committed(cluster, 0), Some(33));
-            assert_eq!(journal.order().len(), 59);
+            // by key, 40 and 47 wait for the letter
+            assert_eq!(journal.order().len(), if limit.is_by_key() { 57 } else { 59 });
             cluster.create_topic("orders.dead", 1);
             until("every record is committed", || committed(cluster, 0) == Some(60)).await;
             let dead = TopicPartition::new("orders.dead", 0);

@@ -5,6 +5,7 @@ use super::progress::actors;
 use super::*;
 
 pub(super) const DEAD: &str = "dead";
+const NO_WAIT: Property = ("troupe.dead.letters.wait", "false");
 
 pub(super) fn lettering() -> Subscription {
     topic().on_failure(retry(0).then(Then::DeadLetter(DEAD.into())))
@@ -38,12 +39,12 @@ async fn recover(cluster: &TestCluster) -> Vec<i64> {
 }
 
 #[test]
-fn a_partition_continues_while_its_commit_waits_for_the_letters() {
+fn without_the_wait_a_partition_continues_while_its_commit_waits_for_the_letters() {
     for (index, kind) in KINDS.iter().enumerate() {
         run_in_outage(async |cluster| {
             let handled = Recorder::default();
             produce_batch(cluster, &["good", "bad", "good", "bad", "good"]);
-            let member = start(cluster, &[QUICK_COMMIT], kind(lettering(), judging(&handled))).await;
+            let member = start(cluster, &[QUICK_COMMIT, NO_WAIT], kind(lettering(), judging(&handled))).await;
             sleep(secs(5)).await;
             assert!(handled.all().contains(&4) && committed(cluster, 0) <= Some(1), "kind {index}");
             assert_eq!(status(&member).await.streams[0].dead_letters, 0, "kind {index}");
@@ -59,7 +60,7 @@ fn a_partition_continues_while_its_commit_waits_for_the_letters() {
 fn unstored_letters_are_bounded_and_survive_the_restart_of_their_stream() {
     run_in_outage(async |cluster| {
         produce_batch(cluster, &[&*"x".repeat(1_000); 50]);
-        let properties = [QUICK_COMMIT, ("troupe.output.max.bytes", "20000")];
+        let properties = [QUICK_COMMIT, NO_WAIT, ("troupe.output.max.bytes", "20000")];
         let member = start(cluster, &properties, KINDS[0](lettering(), judging(&Recorder::default()))).await;
         sleep(secs(3)).await;
         assert!((5..20).contains(&status(&member).await.partitions[0].acked));
@@ -71,18 +72,17 @@ fn unstored_letters_are_bounded_and_survive_the_restart_of_their_stream() {
 
 /// The offset of a later record would pass the letter, and a crash would then lose it.
 #[test]
-fn a_partition_waits_for_each_letter_if_the_application_may_store_offsets() {
+fn even_without_the_wait_a_partition_waits_for_each_letter_if_the_application_may_store_offsets() {
     for case in ["partition actor", "listener", "gathering with a listener", "no automatic commits"] {
         run_in_outage(async |cluster| {
             let handled = Recorder::default();
-            let (usual, work) = (builder(cluster, "a", &[]), judging(&handled));
-            let listening = || builder(cluster, "a", &[]).rebalance_listener(listener(async |_| {}));
+            let (usual, work) = (builder(cluster, "a", &[NO_WAIT]), judging(&handled));
+            let listening = || builder(cluster, "a", &[NO_WAIT]).rebalance_listener(listener(async |_| {}));
             let builder = match case {
                 "partition actor" => usual.subscription(actors(lettering(), |_| None, move |_, it| work(it))),
                 "listener" => listening().subscription(KINDS[0](lettering(), work)),
-                "no automatic commits" => {
-                    builder(cluster, "a", &[NO_AUTO_COMMIT]).subscription(KINDS[0](lettering(), work))
-                }
+                "no automatic commits" => builder(cluster, "a", &[NO_AUTO_COMMIT, NO_WAIT])
+                    .subscription(KINDS[0](lettering(), work)),
                 _ => listening().subscription(
                     lettering().handle_gathered_async(kafka_troupe::Gather::records(2), async move |batch| {
                         batch.iter().try_for_each(|it| work(it))
@@ -131,7 +131,7 @@ fn only_a_seek_past_all_handled_records_gives_up_their_unstored_letters() {
     run(async |cluster| {
         let (log, _guard) = Log::begin();
         produce_batch(cluster, &["bad", "good", "good"]);
-        let member = start(cluster, &[], KINDS[0](lettering(), judging(&Recorder::default()))).await;
+        let member = start(cluster, &[NO_WAIT], KINDS[0](lettering(), judging(&Recorder::default()))).await;
         sleep(secs(2)).await;
         assert_mentions(&member.seek("orders", 0, 2).await.unwrap_err().to_string(), &["is not stored"]);
         sleep(secs(2)).await;
@@ -150,7 +150,7 @@ fn a_seek_past_a_rejected_letter_reports_the_letters_that_it_drops() {
         cluster.create_topic(DEAD, 1);
         cluster.brokers().set_max_message_bytes(DEAD, 10);
         produce_batch(cluster, &["bad", "bad", "good"]);
-        let member = start(cluster, &[], KINDS[0](lettering(), judging(&Recorder::default()))).await;
+        let member = start(cluster, &[NO_WAIT], KINDS[0](lettering(), judging(&Recorder::default()))).await;
         sleep(secs(2)).await;
         member.seek("orders", 0, 3).await.unwrap();
         assert_mentions(
