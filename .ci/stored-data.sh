@@ -157,3 +157,42 @@ open_retries() {
     --max-messages 200 --timeout-ms 60000 >source.json
   diff <(jq -r '"\(.topic) \(.partition) \(.offset) \(.value)"' source.json | grep '[37]$' | sort) output
 }
+
+# redrive_until_rejected FOLDER SUMMARY FLAG...: that build's redrive ends at a rejected letter, with this summary.
+redrive_until_rejected() {
+  local code=0
+  letters "$1" redrive "${@:3}" 2>redrive.log || code=$?
+  cat redrive.log
+  diff <(echo 3) <(echo $code)
+  grep -F "letters redriven: $2" redrive.log
+}
+
+# open_format_4 RELEASE: the release writes 11 letters that name their retry topic. The first is too large for that
+# topic, so the release's redrive stores only the 10 behind it. This tree finds the retry topic in the header, repeats
+# none of the 10, and still knows that the first is open.
+open_format_4() {
+  local old=$1 topic=$1-rejected
+  local flags=(--topic "$topic.letters" --group "$topic" --execute)
+  cluster topic "$topic" --partitions 1
+  cluster topic "$topic.letters" --partitions 1
+  cluster topic "$topic.retries" --partitions 1 --config max.message.bytes=50000
+  cluster topic "$topic.roomy" --partitions 1
+
+  # random, so that compression does not make it fit; the retrier gives up a value that ends in 3
+  echo "$(head --bytes 90000 /dev/urandom | base64 --wrap 0)3" >large
+  step "$old/bin/troupe" produce --bootstrap-server "$BROKERS" --topic "$topic" <large
+  cluster produce "$topic" --records 100 --size 3
+  step consume 80 "$old/bin/retrier" "$BROKERS" "$topic" failing
+  step redrive_until_rejected "$old" "10 of 11" "${flags[@]}"
+  # with the 10 records that wait for their retry
+  step expect_letters "$old" "$topic.retries" 20
+
+  step expect_letters "$old" "$topic.letters" 11
+  diff <(echo "$topic.retries") <(jq -r 'map(.retry_topic) | unique[]' new.json)
+  step redrive_until_rejected git "0 of 1," "${flags[@]}"
+  step expect_letters "$old" "$topic.retries" 20
+
+  step letters git redrive "${flags[@]}" --to "$topic.roomy"
+  step expect_letters "$old" "$topic.roomy" 1
+  jq -r '.[].value' new.json | cmp large -
+}

@@ -54,6 +54,9 @@ enum Command {
         /// Replication factor of a new topic
         #[arg(long, default_value_t = 1)]
         replication: i16,
+        /// A config of a new topic, such as max.message.bytes=50000; may be repeated
+        #[arg(long = "config", value_name = "KEY=VALUE")]
+        configs: Vec<String>,
     },
     /// Produce records numbered from 0, spread over all partitions
     Produce {
@@ -129,8 +132,8 @@ fn run(arguments: Arguments) -> Result {
             text.lines().for_each(|line| println!("    {line}"));
             serving::serve(cluster, &state)
         }
-        Command::Topic { name, partitions, replication } => {
-            topic(&Running::find(&state)?.client()?, &name, partitions, replication)
+        Command::Topic { name, partitions, replication, configs } => {
+            topic(&Running::find(&state)?.client()?, &name, partitions, replication, &configs)
         }
         Command::Produce { topic, records, size } => {
             produce(&Running::find(&state)?.client()?, &topic, records, size)
@@ -144,9 +147,19 @@ fn run(arguments: Arguments) -> Result {
     }
 }
 
-fn topic(client: &Client, name: &str, partitions: i32, replication: i16) -> Result {
+fn topic(client: &Client, name: &str, partitions: i32, replication: i16, configs: &[String]) -> Result {
+    let mut entries = Vec::new();
+    for config in configs {
+        let entry =
+            config.split_once('=').ok_or_else(|| format!("--config {config}: write it as KEY=VALUE"))?;
+        entries.push(entry);
+    }
+
     match i32::try_from(client.partitions(name)?.len())? {
-        0 => client.create_topic(name, partitions, replication)?,
+        0 => client.create_topic_with(name, partitions, replication, &entries)?,
+        _ if !entries.is_empty() => {
+            return Err(format!("topic {name} exists, and --config applies only to a new topic").into());
+        }
         now if now < partitions => client.add_partitions(name, partitions)?,
         now if now == partitions => {}
         now => {
