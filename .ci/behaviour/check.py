@@ -1,0 +1,218 @@
+"""Runs the tests of releases against the library of another commit. `.ci/release behaviour` calls this.
+
+    check.py TREE RELEASE...
+
+TREE is a disposable checkout of that commit, with the git history. The check passes if the tests that fail,
+or no longer compile, are exactly those that TREE's differences.toml lists. That file may name the releases
+in the environment variable TESTED_RELEASES.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import rust_source
+
+DIFFERENCES = Path(".ci/behaviour/differences.toml")
+KINDS = ("corrected result", "wording", "hidden internal", "prevents a loss", "releases conflict")
+SUITE_TIMEOUT_SECONDS = 3600
+
+PASSES = "passes"
+FAILS = "fails"
+DOES_NOT_COMPILE = "does not compile"
+LONG_RUN = "is left to the long run"
+
+
+@dataclass(frozen=True)
+class Suite:
+    """A test target of Cargo."""
+
+    name: str
+    target: str
+    # The folder of the target's main.rs.
+    sources: str
+
+
+SUITES = (
+    Suite(name="in_memory", target="in_memory", sources="tests/in_memory"),
+    Suite(name="ended", target="ends", sources="tests/ended/tests/ends"),
+)
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What became of one test, with the output of its failure or the compiler's error."""
+
+    verdict: str
+    details: str = ""
+
+
+@dataclass(frozen=True)
+class TestProgram:
+    """A compiled suite."""
+
+    executable: str
+    # The compiler's error for each function that was left out.
+    errors: dict[str, str]
+
+
+def read_differences(file: Path, known_releases: set[str]) -> dict[str, set[str]]:
+    """Returns the listed tests of each release. Ends the program if an entry is invalid."""
+    listed: dict[str, set[str]] = {release: set() for release in known_releases}
+    entries = tomllib.loads(file.read_text()).get("difference", [])
+
+    for number, entry in enumerate(entries, start=1):
+        place = f"{DIFFERENCES}, entry {number}"
+        if set(entry) != {"releases", "tests", "kind", "reason"} or not all(entry.values()):
+            sys.exit(f"{place}: give it exactly the keys releases, tests, kind and reason, none empty")
+        if entry["kind"] not in KINDS:
+            sys.exit(f"{place}: unknown kind {entry['kind']!r}; choose from: {', '.join(KINDS)}")
+
+        for release in entry["releases"]:
+            if release not in known_releases:
+                choices = ", ".join(sorted(known_releases))
+                sys.exit(f"{place}: unknown release {release!r}; choose from: {choices}")
+            listed[release].update(entry["tests"])
+
+    return listed
+
+
+def install_tests(release: str) -> None:
+    """Replaces the tree's two suites with those of a release."""
+    released = Path("released").resolve()
+    shutil.rmtree(released, ignore_errors=True)
+    released.mkdir()
+
+    archive = subprocess.check_output(["git", "archive", release, "docs", "tests/in_memory", "tests/ended"])
+    # --touch, because Cargo only compiles files that are newer than its last build
+    subprocess.run(["tar", "--extract", "--touch", "--directory", released], input=archive, check=True)
+
+    shutil.rmtree("tests/ended")
+    shutil.move(released / "tests/ended", "tests/ended")
+
+    # Through a link, the tests' `../../docs` is the release's manual, while the library keeps its own.
+    in_memory = Path("tests/in_memory")
+    if in_memory.is_symlink():
+        in_memory.unlink()
+    else:
+        shutil.rmtree(in_memory)
+    in_memory.symlink_to(released / "tests/in_memory")
+
+
+def compile_suite(suite: Suite) -> TestProgram:
+    """Compiles a suite without the items that no longer compile."""
+    # --workspace gives both suites the same features, so that the library is built once
+    command = ["cargo", "test", "--workspace", "--no-run", "--message-format=json", "--test", suite.target]
+    sources = Path(suite.sources)
+    errors_by_test: dict[str, str] = {}
+
+    while True:
+        build = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+        messages = [json.loads(line) for line in build.stdout.splitlines()]
+        if build.returncode == 0:
+            return TestProgram(executable_of(suite, messages), errors_by_test)
+
+        diagnostics = [message["message"] for message in messages if message["reason"] == "compiler-message"]
+        errors = [diagnostic for diagnostic in diagnostics if diagnostic["level"] == "error"]
+        removals = rust_source.remove_causes(errors, sources)
+        if not removals:
+            rendered = "".join(error["rendered"] for error in errors)
+            sys.exit(f"{rendered}{suite.name} does not compile, and leaving out tests cannot change that")
+
+        for removal in removals:
+            print(f"left out {removal.place}:\n{removal.error}")
+            if removal.function:
+                errors_by_test[removal.function] = removal.error
+
+
+def executable_of(suite: Suite, messages: list[Any]) -> str:
+    for message in messages:
+        if message.get("executable") and message["target"]["name"] == suite.target:
+            return str(message["executable"])
+    sys.exit(f"Cargo built no program for the test target {suite.target}")
+
+
+def run_program(executable: str) -> dict[str, Outcome]:
+    """Runs a test program, and returns the outcome of each test that has ended."""
+    # RUSTC_BOOTSTRAP unlocks the JSON format
+    command = ["timeout", str(SUITE_TIMEOUT_SECONDS), executable, "-Zunstable-options", "--format=json"]
+    environment = {**os.environ, "RUSTC_BOOTSTRAP": "1"}
+    run = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=False)
+
+    events = [json.loads(line) for line in run.stdout.splitlines() if line.startswith('{ "type": "test"')]
+    verdicts = {"ok": PASSES, "failed": FAILS, "ignored": LONG_RUN}
+    outcomes = {}
+    for event in events:
+        if event["event"] in verdicts:
+            outcomes[event["name"]] = Outcome(verdicts[event["event"]], event.get("stdout", ""))
+
+    unfinished = {event["name"] for event in events} - set(outcomes)
+    if unfinished:
+        sys.exit(f"the tests hung or crashed with exit code {run.returncode} in: {', '.join(unfinished)}")
+    return outcomes
+
+
+def run_suite(suite: Suite) -> dict[str, Outcome]:
+    """Returns the outcome of each test in a suite's source, by a name such as `in_memory::lag::NAME`."""
+    tests = rust_source.tests_in(Path(suite.sources))
+    program = compile_suite(suite)
+
+    outcomes = run_program(program.executable)
+    for test in tests - set(outcomes):
+        if test not in program.errors:
+            sys.exit(f"{suite.name}::{test} is in the source, but the test program did not run it")
+        outcomes[test] = Outcome(DOES_NOT_COMPILE, program.errors[test])
+
+    return {f"{suite.name}::{test}": outcome for test, outcome in outcomes.items()}
+
+
+def compare(outcomes: dict[str, Outcome], listed: set[str]) -> list[str]:
+    """Describes each test whose outcome contradicts the list of differences."""
+    problems = []
+
+    for test in sorted(listed - set(outcomes)):
+        problems.append(f"{test} is listed, but does not exist: correct or remove its name")
+
+    for test, outcome in sorted(outcomes.items()):
+        differs = outcome.verdict in (FAILS, DOES_NOT_COMPILE)
+        if differs and test not in listed:
+            print(f"\n---- {test}\n{outcome.details}")
+            problems.append(f"{test} {outcome.verdict}: restore the behaviour, or list it with its reason")
+        elif test in listed and not differs:
+            problems.append(f"{test} is listed, but {outcome.verdict}: remove it from the list")
+
+    return problems
+
+
+def main() -> None:
+    tree, *releases = sys.argv[1:]
+    os.chdir(tree)
+    listed = read_differences(DIFFERENCES, set(os.environ["TESTED_RELEASES"].split()))
+
+    summary = []
+    problems = []
+    for release in releases:
+        install_tests(release)
+        outcomes: dict[str, Outcome] = {}
+        for suite in SUITES:
+            print(f"\n== {suite.sources} of {release}")
+            outcomes.update(run_suite(suite))
+
+        verdicts = [outcome.verdict for outcome in outcomes.values()]
+        counts = [f"{verdict}: {verdicts.count(verdict)}" for verdict in sorted(set(verdicts))]
+        summary.append(f"{release}: {len(verdicts)} tests ({', '.join(counts)})")
+        problems += [f"{release}: {problem}" for problem in compare(outcomes, listed[release])]
+
+    print("", *summary, *problems, sep="\n")
+    if problems:
+        sys.exit(f"{len(problems)} tests contradict {DIFFERENCES}")
+
+
+if __name__ == "__main__":
+    main()
