@@ -39,10 +39,8 @@ class Suite:
     sources: str
 
 
-SUITES = (
-    Suite(name="in_memory", target="in_memory", sources="tests/in_memory"),
-    Suite(name="ended", target="ends", sources="tests/ended/tests/ends"),
-)
+IN_MEMORY = Suite(name="in_memory", target="released_in_memory", sources="released/tests/in_memory")
+ENDED = Suite(name="ended", target="ends", sources="tests/ended/tests/ends")
 
 
 @dataclass(frozen=True)
@@ -50,7 +48,10 @@ class Outcome:
     """What became of one test, with the output of its failure or the compiler's error."""
 
     verdict: str
-    details: str = ""
+    details: str
+
+    def differs(self) -> bool:
+        return self.verdict in (FAILS, DOES_NOT_COMPILE)
 
 
 @dataclass(frozen=True)
@@ -83,8 +84,17 @@ def read_differences(file: Path, known_releases: set[str]) -> dict[str, set[str]
     return listed
 
 
+def declare_in_memory_target() -> None:
+    """Adds the test target for a release's tests/in_memory.
+
+    Those tests stay beside their release's docs, which some of them read. The library keeps its own.
+    """
+    with open("Cargo.toml", "a") as manifest:
+        manifest.write(f'[[test]]\nname = "{IN_MEMORY.target}"\npath = "{IN_MEMORY.sources}/main.rs"\n')
+
+
 def install_tests(release: str) -> None:
-    """Replaces the tree's two suites with those of a release."""
+    """Puts the two suites of a release into the tree."""
     released = Path("released").resolve()
     shutil.rmtree(released, ignore_errors=True)
     released.mkdir()
@@ -95,14 +105,6 @@ def install_tests(release: str) -> None:
 
     shutil.rmtree("tests/ended")
     shutil.move(released / "tests/ended", "tests/ended")
-
-    # Through a link, the tests' `../../docs` is the release's manual, while the library keeps its own.
-    in_memory = Path("tests/in_memory")
-    if in_memory.is_symlink():
-        in_memory.unlink()
-    else:
-        shutil.rmtree(in_memory)
-    in_memory.symlink_to(released / "tests/in_memory")
 
 
 def compile_suite(suite: Suite) -> TestProgram:
@@ -172,6 +174,12 @@ def run_suite(suite: Suite) -> dict[str, Outcome]:
     return {f"{suite.name}::{test}": outcome for test, outcome in outcomes.items()}
 
 
+def print_unlisted_failures(outcomes: dict[str, Outcome], listed: set[str]) -> None:
+    for test, outcome in sorted(outcomes.items()):
+        if outcome.differs() and test not in listed:
+            print(f"\n---- {test}\n{outcome.details}")
+
+
 def compare(outcomes: dict[str, Outcome], listed: set[str]) -> list[str]:
     """Describes each test whose outcome contradicts the list of differences."""
     problems = []
@@ -180,11 +188,9 @@ def compare(outcomes: dict[str, Outcome], listed: set[str]) -> list[str]:
         problems.append(f"{test} is listed, but does not exist: correct or remove its name")
 
     for test, outcome in sorted(outcomes.items()):
-        differs = outcome.verdict in (FAILS, DOES_NOT_COMPILE)
-        if differs and test not in listed:
-            print(f"\n---- {test}\n{outcome.details}")
+        if outcome.differs() and test not in listed:
             problems.append(f"{test} {outcome.verdict}: restore the behaviour, or list it with its reason")
-        elif test in listed and not differs:
+        elif test in listed and not outcome.differs():
             problems.append(f"{test} is listed, but {outcome.verdict}: remove it from the list")
 
     return problems
@@ -194,15 +200,18 @@ def main() -> None:
     tree, *releases = sys.argv[1:]
     os.chdir(tree)
     listed = read_differences(DIFFERENCES, set(os.environ["TESTED_RELEASES"].split()))
+    declare_in_memory_target()
 
     summary = []
     problems = []
     for release in releases:
         install_tests(release)
         outcomes: dict[str, Outcome] = {}
-        for suite in SUITES:
-            print(f"\n== {suite.sources} of {release}")
-            outcomes.update(run_suite(suite))
+        for suite in (IN_MEMORY, ENDED):
+            print(f"\n== {suite.name} of {release}")
+            of_suite = run_suite(suite)
+            print_unlisted_failures(of_suite, listed[release])
+            outcomes.update(of_suite)
 
         verdicts = [outcome.verdict for outcome in outcomes.values()]
         counts = [f"{verdict}: {verdicts.count(verdict)}" for verdict in sorted(set(verdicts))]
