@@ -144,7 +144,8 @@ def run_program(executable: str) -> dict[str, Outcome]:
     """Runs a test program, and returns the outcome of each test that has ended."""
     # RUSTC_BOOTSTRAP unlocks the JSON format
     command = ["timeout", str(SUITE_TIMEOUT_SECONDS), executable, "-Zunstable-options", "--format=json"]
-    environment = {**os.environ, "RUSTC_BOOTSTRAP": "1"}
+    # many tests panic on purpose, and those backtraces would bury the failures
+    environment = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RUST_BACKTRACE": "0"}
     run = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=False)
 
     events = [json.loads(line) for line in run.stdout.splitlines() if line.startswith('{ "type": "test"')]
