@@ -136,7 +136,7 @@ pub(super) fn misfit(value: impl fmt::Display) -> Error {
 }
 
 /// Whether a floating-point type with this mantissa holds an integer.
-pub(super) fn is_exact(number: i128, mantissa_bits: u32) -> bool {
+fn is_exact(number: i128, mantissa_bits: u32) -> bool {
     let magnitude = number.unsigned_abs();
     magnitude.leading_zeros() + magnitude.trailing_zeros() + mantissa_bits >= u128::BITS
 }

@@ -14,7 +14,6 @@ use super::decimal;
 use super::error::{Error, Result};
 use super::input::{Flaw, Input};
 use super::layout::{Kind, Layout, Logical, Node};
-use super::scalar::is_exact;
 use super::time::{Meaning, SECOND};
 use access::{Fields, Items, Single};
 
@@ -209,17 +208,6 @@ impl<'de> Value<'_, 'de> {
         })
     }
 
-    /// Fails if a floating-point type would change the next integer.
-    fn check_exact(&self, mantissa_bits: u32, expected: &dyn de::Expected) -> Result {
-        if matches!(self.node.kind, Kind::Int | Kind::Long) {
-            let number = { self.cursor.input }.long()?;
-            if !is_exact(number.into(), mantissa_bits) {
-                return Err(de::Error::invalid_value(Unexpected::Signed(number), expected));
-            }
-        }
-        Ok(())
-    }
-
     /// Whether the value is a plain `fixed` of this size, in which `apache-avro` stores wide integers.
     #[inline]
     fn is_fixed(&self, size: usize) -> bool {
@@ -303,7 +291,6 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
     }
 
     fn deserialize_f32<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
-        self.check_exact(f32::MANTISSA_DIGITS, &visitor)?;
         if matches!(self.node.kind, Kind::Double) {
             let number = f64::from_le_bytes({ self.cursor.input }.array()?);
             if number.is_finite() && (number as f32).is_infinite() {
@@ -321,7 +308,6 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
         if matches!(self.node.kind, Kind::Double) {
             return visitor.visit_f64(f64::from_le_bytes(self.cursor.consume(Input::array)?));
         }
-        self.check_exact(f64::MANTISSA_DIGITS, &visitor)?;
         match self.digits()? {
             Some(digits) => float(&digits, &visitor).and_then(|number| visitor.visit_f64(number)),
             None => self.deserialize_any(visitor),

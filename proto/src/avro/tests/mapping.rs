@@ -33,7 +33,6 @@ fn a_number_has_any_type_that_holds_it() {
     assert_eq!(write("'float'", 0), Ok(bytes("00000000")));
     fails(write("'float'", 0.123_456_789_012_f64), "does not fit");
     fails(write("'double'", (1_i64 << 53) + 1), "does not fit");
-    fails(read::<f64>("'long'", "8280808080808020"), "9007199254740993");
     fails(read::<f32>("'double'", "ffffffffffffef7f"), "expected f32");
 }
 

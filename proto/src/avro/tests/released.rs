@@ -151,3 +151,28 @@ fn what_was_read_through_a_generic_value_is_still_read() {
     read_as_released::<String>("{'type':'enum','name':'E','symbols':['A']}", "00");
     read_as_released::<char>("{'type':'fixed','name':'F','size':4}", "61000000");
 }
+
+#[test]
+fn a_float_reads_an_integer_rounded() {
+    // 2^53 + 1 and 2^24 + 1, the first integers that these types do not hold
+    read_as_released::<f64>("'long'", "8280808080808020");
+    read_as_released::<f32>("'int'", "82808010");
+}
+
+/// The library gave bytes to such a type, and release 0.1.2 gives text. A reader's schema chooses the bytes.
+#[test]
+fn a_type_that_accepts_any_value_gets_a_decimal_as_the_readers_schema_says() {
+    #[derive(Debug, Deserialize, PartialEq)]
+    #[serde(untagged)]
+    enum Any {
+        Bytes(Decimal),
+        Text(String),
+    }
+    let data = bytes("3031");
+
+    let by_default = reading(&decimal(9, 2), None).read::<Any>(&data).unwrap();
+    assert_eq!(by_default, Any::Text("123.37".to_owned()));
+
+    let as_bytes = reading(&decimal(9, 2), Some("'bytes'")).read::<Any>(&data).unwrap();
+    assert_eq!(as_bytes, Any::Bytes(Decimal::new([0x30, 0x31]).unwrap()));
+}
