@@ -14,8 +14,11 @@ use crate::output::joined;
 pub struct Mix {
     /// The topics whose records it has, or would get.
     sources: BTreeSet<String>,
-    /// Whether it would get a letter of which it is neither the source nor the retry topic.
-    has_strangers: bool,
+    /// The sources of the letters that it would get, although it is neither their source nor their retry topic.
+    strangers: BTreeSet<String>,
+    /// The sources whose records the group retries in it. Its handler expects their other letters too, such as those
+    /// that were written before the subscription had retry topics.
+    retried_sources: BTreeSet<String>,
     /// The groups whose letters name it as their retry topic.
     retrying: BTreeSet<String>,
 }
@@ -33,17 +36,29 @@ impl Mix {
         if is_retry_topic {
             self.retrying.insert(stored.letter.group.clone());
         }
-        self.has_strangers |= is_written && !is_at_home;
+        if is_retry_topic && stored.letter.group == args.group {
+            self.retried_sources.insert(stored.letter.topic.clone());
+        }
+        if is_written && !is_at_home {
+            self.strangers.insert(stored.letter.topic.clone());
+        }
     }
 
     pub fn check(&self, args: &Args) -> Result<(), Failure> {
-        let Some(to) = args.to.as_ref().filter(|_| self.has_strangers && !args.force) else { return Ok(()) };
+        let Some(to) = &args.to else { return Ok(()) };
+        if args.force || self.strangers.is_subset(&self.retried_sources) {
+            return Ok(());
+        }
+
         let sources = joined(&self.sources, ", ");
         let why = if self.sources.len() > 1 {
             format!("would mix the records of several topics: {sources}")
         } else if !self.retrying.is_empty() && !self.retrying.contains(&args.group) {
             let groups = joined(&self.retrying, ", ");
-            format!("is the retry topic of group {groups}, whose members skip the letters of other groups")
+            format!(
+                "is the retry topic of group {groups}, whose members skip the letters of other groups unless \
+                 troupe.former.group.ids names them"
+            )
         } else {
             say!("warning: {to} receives records of {sources}; check that its consumers expect them");
             return Ok(());
@@ -52,5 +67,60 @@ impl Mix {
             "--to {to} {why}. Replace it with `--to-source` to return each letter to its own topic, or add \
              `--force` if the group handles all these letters in {to}"
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use kafka_troupe::{DeadLetter, LetterFormat};
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    fn letter(source: &str, group: &str, retry_topic: Option<&str>) -> StoredLetter {
+        let letter =
+            DeadLetter { topic: source.to_owned(), group: group.to_owned(), ..DeadLetter::default() };
+        StoredLetter { format: LetterFormat::Spring, letter, retry_topic: retry_topic.map(str::to_owned) }
+    }
+
+    /// Checks `redrive --group billing --to retries` of these letters.
+    fn check(letters: &[StoredLetter]) -> Result<(), String> {
+        let line = "redrive --bootstrap-server broker:9092 --topic letters --group billing --to retries";
+        let args = Command::parse_from(line.split(' ')).args;
+
+        let mut mix = Mix::default();
+        for stored in letters {
+            mix.add(&args, stored, false);
+        }
+        mix.check(&args).map_err(|failure| failure.to_string())
+    }
+
+    #[test]
+    fn a_retry_topic_takes_all_letters_of_the_sources_that_the_group_retries_in_it() {
+        let mut letters = vec![
+            letter("sales", "billing", None),
+            letter("sales", "billing", Some("retries")),
+            letter("returns", "billing", Some("retries")),
+        ];
+        assert_eq!(check(&letters), Ok(()));
+
+        letters.push(letter("refunds", "billing", None));
+        let refusal = check(&letters).unwrap_err();
+        assert!(refusal.contains("several topics: refunds, returns, sales"), "{refusal}");
+    }
+
+    #[test]
+    fn the_refusal_of_another_groups_retry_topic_says_how_to_proceed_after_a_rename() {
+        let letters = [letter("sales", "billing", None), letter("sales", "invoicing", Some("retries"))];
+
+        let refusal = check(&letters).unwrap_err();
+        assert!(refusal.contains("the retry topic of group invoicing"), "{refusal}");
+        assert!(refusal.contains("troupe.former.group.ids") && refusal.contains("--force"), "{refusal}");
     }
 }
