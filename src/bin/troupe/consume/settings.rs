@@ -106,7 +106,12 @@ impl Settings {
             .fold(ConsumerConfig::builder(), |builder, (key, value)| builder.property(key, value));
         let builder = group.iter().fold(builder, |builder, group| builder.property("group.id", group));
         let parsed = builder.build_with_report().map_err(|errors: ConfigErrors| Failure::usage(errors))?;
-        Ok(print_warnings(parsed))
+
+        // An application's file may set enable.auto.offset.store=false, but this tool relies on each pull to acknowledge
+        // the record that it has just printed.
+        let mut config = print_warnings(parsed);
+        config.auto_offset_store = true;
+        Ok(config)
     }
 
     /// Like [`config_without_group`](Self::config_without_group), but ignores the servers and prints no warnings.
@@ -144,5 +149,18 @@ fn warning(notice: &PropertyNotice) -> String {
     match nearest(notice.key(), formatter::KEYS.into_iter()).filter(|meant| *meant != notice.key()) {
         Some(meant) => format!("{notice}: did you mean the formatter's {meant}?"),
         None => notice.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_printed_record_is_acknowledged_even_if_the_applications_file_says_otherwise() {
+        let file = [("bootstrap.servers", "broker:9092"), ("enable.auto.offset.store", "false")];
+        let settings = Settings(file.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+
+        assert!(settings.config(Some("billing")).unwrap().auto_offset_store);
     }
 }
