@@ -152,9 +152,9 @@ pub use kafka_troupe_actors::{
     Undelivered, Written, on_runtime, on_runtime_cloned,
 };
 pub use kafka_troupe_proto::config::{
-    Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupProtocol, KerberosConfig,
+    Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupIds, GroupProtocol, KerberosConfig,
     OAuthConfig, OAuthToken, OffsetReset, ProducerConfig, SaslConfig, Secret, SecurityConfig, Store,
-    TlsConfig, TlsVersion, TokenEndpoint, ZooKeeperSasl, ZooKeeperSecurity,
+    TlsConfig, TlsVersion, TokenEndpoint, TopicPartitioners, ZooKeeperSasl, ZooKeeperSecurity,
 };
 pub use kafka_troupe_proto::health::Health;
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;

@@ -15,6 +15,16 @@ pub enum Partitioner {
 }
 
 impl Partitioner {
+    /// The partitioner that librdkafka calls `name`. Its variants without `_random` differ only for records without a key.
+    #[doc(hidden)]
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
+            "murmur2_random" | "murmur2" => Some(Self::Murmur2),
+            "consistent_random" | "consistent" => Some(Self::Crc32),
+            _ => None,
+        }
+    }
+
     /// Returns the partition of `key` in a topic that has this many `partitions`.
     pub fn partition_of(self, key: &[u8], partitions: NonZeroU32) -> i32 {
         let hash = match self {

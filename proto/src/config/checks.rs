@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ConfigError, ConsumerConfig, Coordination, OffsetReset, explained};
+use super::{ConfigError, ConsumerConfig, Coordination, GroupIds, OffsetReset, TopicPartitioners, explained};
 use crate::producer::{TOPIC_NAME_RULE, is_topic_name};
 use crate::secrets::unless_secret;
 
@@ -19,6 +19,19 @@ pub(super) fn group_id(coordination: Coordination) -> impl Fn(&String) -> Check 
             Err(explained(name, format!("{name:?} is not a valid name")))
         }
         _ => client_id(coordination)(name),
+    }
+}
+
+/// A former group may have had any coordination, so the rule of the brokers applies, which is the widest.
+pub(super) fn former_group_ids(names: &GroupIds) -> Check {
+    let check_name = group_id(Coordination::Kafka);
+    names.iter().try_for_each(|name| check_name(&name.to_owned()))
+}
+
+pub(super) fn input_partitioners(partitioners: &TopicPartitioners) -> Check {
+    match partitioners.topics().find(|topic| !is_topic_name(topic)) {
+        Some(topic) => Err(unless_secret(topic, format!("{topic:?} is not a topic: {TOPIC_NAME_RULE}"))),
+        None => Ok(()),
     }
 }
 

@@ -32,6 +32,7 @@ mod file_check;
 mod iso_duration;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod java_properties;
+mod lists;
 mod nearest;
 mod offset_reset;
 mod old_consumer;
@@ -54,6 +55,7 @@ pub use errors::{ConfigError, ConfigErrors, PropertyNotice};
 pub use file_check::{CheckedProperty, Treatment, check_file};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use iso_duration::parse as parse_duration;
+pub use lists::{GroupIds, TopicPartitioners};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use nearest::nearest;
 pub use offset_reset::OffsetReset;

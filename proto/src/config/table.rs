@@ -12,6 +12,7 @@ use super::choices::{
 };
 use super::declare::{declare, default, describe, first};
 use super::errors::{ConfigError, PropertyNotice, Unreported};
+use super::lists::{GroupIds, TopicPartitioners};
 use super::offset_reset::OffsetReset;
 use super::property::{Effect, Property, PropertyValue, REQUIRED, given, parse_default};
 use super::providers::Providers;
@@ -33,6 +34,10 @@ declare! {
         group_id: String {
             "group.id", "name", default "required" => String::new(), check checks::group_id(coordination);
             "The consumer group, whose members share the partitions of their topics. Empty with `troupe.coordination=none`."
+        }
+        former_group_ids: GroupIds {
+            "troupe.former.group.ids", "name,name", default "none" => GroupIds::default(), check checks::former_group_ids;
+            "Earlier names of this group. In its retry topics, the member handles the records that failed under these names, and skips those of any other group."
         }
         consumer_id: Option<String>, set by String {
             "consumer.id", "name", default "none" => None, check checks::consumer_id;
@@ -284,6 +289,11 @@ declare! {
         partitioner: String {
             "partitioner", "murmur2_random or consistent_random", default "murmur2_random";
             "How keys map to partitions: like Java's producer, or with `consistent_random` like librdkafka's default. All producers of a topic must agree. Checked when a writer starts."
+        }
+        input_partitioners: TopicPartitioners {
+            "troupe.input.partitioners", "topic:partitioner,topic:partitioner", default "none" => TopicPartitioners::default(),
+            check checks::input_partitioners;
+            "How the producers of each input topic map keys to partitions, for `ask_key`: `orders:murmur2_random` for Java, or `orders:consistent_random` for librdkafka. Other topics, and all output, follow `partitioner`."
         }
         output_linger: Duration {
             "troupe.output.linger.ms", "milliseconds", default "5", check checks::millis::<0>;

@@ -14,8 +14,8 @@ use super::{assert_generated, read};
 const SUBJECTS: &[(&str, &str)] = &[
     (
         "Cluster and group",
-        "bootstrap.servers zookeeper.connect troupe.coordination group.id client.id consumer.id \
-         partition.assignment.strategy socket.timeout.ms",
+        "bootstrap.servers zookeeper.connect troupe.coordination group.id troupe.former.group.ids client.id \
+         consumer.id partition.assignment.strategy socket.timeout.ms",
     ),
     (
         "Offsets",
@@ -49,8 +49,8 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "Topics and metadata",
-        "troupe.allow.missing.topics exclude.internal.topics metadata.max.age.ms troupe.filter.max.age.ms \
-         refresh.leader.backoff.ms",
+        "troupe.allow.missing.topics troupe.input.partitioners exclude.internal.topics metadata.max.age.ms \
+         troupe.filter.max.age.ms refresh.leader.backoff.ms",
     ),
     (
         "Fetching",
