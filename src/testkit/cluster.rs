@@ -18,7 +18,7 @@ use kafka_troupe_proto::{Partitioner, TopicPartition};
 use super::TestGroup;
 use super::record::TestRecord;
 use crate::admin::KafkaAdmin;
-use crate::{Builder, ConsumerHandle, ConsumerSystem, Producer, StartError, TableBuilder};
+use crate::{Builder, ConsumerHandle, ConsumerSystem, Producer, StartError, TableBuilder, TopicPartitioners};
 
 const ZOOKEEPER: &str = "zookeeper:2181";
 const BOOTSTRAP_SERVER: &str = "broker-0:9092";
@@ -179,7 +179,7 @@ impl TestCluster {
     pub fn produce(&self, topic: &str, record: impl Into<TestRecord>) -> (i32, i64) {
         let record = record.into();
         let count = self.partitions(topic).len();
-        let partition = record.partition.unwrap_or_else(|| self.choose(&record, count) as i32);
+        let partition = record.partition.unwrap_or_else(|| self.choose(topic, &record, count) as i32);
         let headers: Vec<_> =
             record.headers.iter().map(|(name, value)| (name.as_str(), Some(&value[..]))).collect();
         let new = NewRecord {
@@ -194,18 +194,24 @@ impl TestCluster {
         }
     }
 
-    fn choose(&self, record: &TestRecord, partitions: usize) -> usize {
+    fn choose(&self, topic: &str, record: &TestRecord, partitions: usize) -> usize {
         match &record.key {
             Some(key) => {
                 let count = NonZeroU32::new(partitions as u32).unwrap_or(NonZeroU32::MIN);
-                let partitioner = match self.value_of("partitioner") {
-                    Some("consistent_random" | "consistent") => Partitioner::Crc32,
-                    _ => Partitioner::Murmur2,
-                };
-                partitioner.partition_of(key, count) as usize
+                self.partitioner_of(topic).partition_of(key, count) as usize
             }
             None => self.servers.turn.fetch_add(1, Relaxed) % partitions,
         }
+    }
+
+    /// The mapping that `ask_key` assumes for a topic in a member with this cluster's properties.
+    fn partitioner_of(&self, topic: &str) -> Partitioner {
+        let declarations = self.value_of("troupe.input.partitioners").unwrap_or_default();
+        let declarations: TopicPartitioners =
+            declarations.parse().unwrap_or_else(|why| panic!("troupe.input.partitioners: {why}"));
+
+        let of_output = self.value_of("partitioner").and_then(Partitioner::named);
+        declarations.get(topic).or(of_output).unwrap_or_default()
     }
 
     /// Returns all records of a topic, including dead letters, ordered by partition and offset.

@@ -2,6 +2,7 @@
 
 mod asking;
 pub mod counter;
+mod partitioners;
 mod recreation;
 
 use broker_groups::{each_protocol, settled};

@@ -12,6 +12,7 @@ use kafka_troupe_proto::{Partitioner, TopicPartition};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::added::ListAdded;
+use super::key_sampling::KeyMapped;
 use super::{ConsumerHandle, ConsumerSystem};
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
 use crate::services::admin::KafkaAdmin;
@@ -97,23 +98,22 @@ impl ConsumerHandle {
         self.ask(topic, Target::Partition(partition))
     }
 
-    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. The property
-    /// `partitioner` or [`Ask::partitioner`] says how they hash keys. Adding partitions to a topic moves its keys.
+    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Declare how they
+    /// hash keys in the property `troupe.input.partitioners`; otherwise `partitioner` applies. The member logs a warning if
+    /// a sample of the topic's recent keys contradicts that mapping. Adding partitions to a topic moves its keys.
     pub fn ask_key<A>(&self, topic: &str, key: impl AsRef<[u8]>) -> Ask<A> {
         self.ask(topic, Target::Key(key.as_ref().to_vec()))
     }
 
     fn ask<A>(&self, topic: &str, target: Target) -> Ask<A> {
+        let declared = self.config.input_partitioners.get(topic);
+        let partitioner = declared.or_else(|| Partitioner::named(self.config.partitioner.trim()));
+
         Ask {
             member: self.clone(),
             topic: topic.into(),
             target,
-            // librdkafka's variants without `_random` differ only for records without a key
-            partitioner: match self.config.partitioner.trim() {
-                "murmur2_random" | "murmur2" => Some(Partitioner::Murmur2),
-                "consistent_random" | "consistent" => Some(Partitioner::Crc32),
-                _ => None,
-            },
+            partitioner,
             after: None,
             caught_up: false,
             asks_leader: false,
@@ -165,7 +165,7 @@ impl<A> Ask<A> {
         self
     }
 
-    /// Sets how a key is mapped to its partition (default: by the property `partitioner`).
+    /// Sets how a key is mapped to its partition (default: by `troupe.input.partitioners`, or else by `partitioner`).
     pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
         self.partitioner = Some(partitioner);
         self
@@ -211,7 +211,15 @@ impl<A> Ask<A> {
                 let count = self.member.find(|it| it.registry.partition_count(&self.topic)).await;
                 let count = count.ok_or_else(|| AskError::UnknownTopic(self.topic.to_string()))?;
                 let unknown = || AskError::UnknownPartitioner(self.member.config.partitioner.clone());
-                self.partitioner.ok_or_else(unknown)?.partition_of(key, count)
+                let partitioner = self.partitioner.ok_or_else(unknown)?;
+                let number = partitioner.partition_of(key, count);
+
+                // every partitioner is right about a single partition
+                if count.get() > 1 {
+                    let asked = TopicPartition::new(&*self.topic, number);
+                    self.member.system.do_send(KeyMapped { asked, partition_count: count, partitioner });
+                }
+                number
             }
         };
         Ok(TopicPartition::new(&*self.topic, number))

@@ -37,6 +37,7 @@ mod first_join;
 mod given_up;
 mod group;
 mod handle;
+mod key_sampling;
 mod lag;
 mod life;
 mod metrics;
@@ -109,6 +110,7 @@ use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
 use actions::Actions;
 use co_partitioned::CoPartitioned;
+use key_sampling::KeySampling;
 use lag::LagRefresh;
 use life::Alive;
 use named_topics::NamedTopics;
@@ -241,6 +243,7 @@ pub struct ConsumerSystem {
     topics: NamedTopics,
     actions: Actions,
     lag: LagRefresh,
+    key_sampling: KeySampling,
     stopping: bool,
     alive: Alive,
 }
@@ -254,6 +257,7 @@ impl ConsumerSystem {
     fn new(parts: Parts, alive: Alive) -> Self {
         Self {
             lag: LagRefresh::new(&parts),
+            key_sampling: KeySampling::default(),
             parts: Arc::new(parts),
             budgets: OrderedMap::new(),
             lives: OrderedMap::new(),
