@@ -119,13 +119,22 @@ impl<'a> Outgoing<'a> {
     }
 
     /// Appends the headers of a consumed record, except those with which Troupe has described a failure of that record in
-    /// a retry or dead-letter topic. They would give the new record the origin of the old one. To copy them too, pass each
-    /// to [`header`](Self::header).
+    /// a retry or dead-letter topic. They would give the new record the origin of the old one. To copy them too, use
+    /// [`all_headers`](Self::all_headers).
     pub fn headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
         let start = self.headers.len();
-        headers.into_iter().for_each(|it| self.add_raw_header(it.key, it.value));
+        self = self.all_headers(headers);
         if self.headers[start..].iter().any(|(name, value)| is_by_troupe(name, value.as_deref())) {
             self.headers.extract_if(start.., |(name, _)| is_of_failure(name)).for_each(drop);
+        }
+        self
+    }
+
+    /// Appends every header of a consumed record, byte for byte. Use it to copy a dead letter or a retry, which then keeps
+    /// its origin and its failure. For a handler's output, use [`headers`](Self::headers).
+    pub fn all_headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
+        for header in headers {
+            self.add_raw_header(header.key, header.value);
         }
         self
     }

@@ -1,6 +1,7 @@
 //! Records that handlers emit, and the commits that wait for them.
 
 mod attempts;
+mod copied_letters;
 mod faults;
 mod letters;
 mod progress;
