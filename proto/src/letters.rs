@@ -138,9 +138,20 @@ fn is_own(header: &Header<'_>) -> bool {
 /// The group in which a record of a retry topic has failed, unless that is `own` or unknown. Spring Kafka names another
 /// group with each of its retry topics, and any of them counts.
 pub fn other_group<'a>(headers: impl Iterator<Item = Header<'a>>, own: &str) -> Option<String> {
-    let groups = headers.filter(|it| it.key == GROUP.as_bytes()).filter_map(|it| it.value);
-    let groups: Vec<_> = groups.filter(|it| !it.is_empty()).collect();
-    groups.last().filter(|_| !groups.contains(&own.as_bytes())).map(|it| text(it))
+    group_other_than(headers, &[own])
+}
+
+/// Like [`other_group`], for a group that has had several names.
+#[doc(hidden)]
+pub fn group_other_than<'a>(headers: impl Iterator<Item = Header<'a>>, own_names: &[&str]) -> Option<String> {
+    let values = headers.filter(|header| header.key == GROUP.as_bytes()).filter_map(|header| header.value);
+    let groups: Vec<_> = values.filter(|group| !group.is_empty()).collect();
+
+    let is_own = own_names.iter().any(|name| groups.contains(&name.as_bytes()));
+    if is_own {
+        return None;
+    }
+    groups.last().map(|group| text(group))
 }
 
 /// Copies a header for an envelope.

@@ -6,6 +6,7 @@ mod faults;
 mod letters;
 mod progress;
 mod refusals;
+mod renamed_group;
 mod retry_topics;
 mod slow_writes;
 mod storms;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Handler, Message};
+use kafka_troupe_proto::config::GroupIds;
 use kafka_troupe_proto::group::FailurePolicy;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
@@ -32,6 +33,8 @@ pub(crate) struct Handling {
     pub(crate) refusal: Option<&'static str>,
     /// The group for spans, set when the stream starts.
     pub(crate) group: Arc<str>,
+    /// The group's earlier names, set when the stream starts.
+    pub(crate) former_groups: GroupIds,
     pub(crate) log: FailureLog,
     /// The counters of the stream, set when it starts.
     pub(crate) meter: Meter,

@@ -294,7 +294,7 @@ impl ConsumerSystem {
             name: stream.name.clone(),
             credit: Arc::clone(&stream.credit),
             options,
-            handler: handler.map(|it| it.for_stream(&self.parts.config.group_id, &report.meter)),
+            handler: handler.map(|it| it.for_stream(&self.parts.config, &report.meter)),
             commit_after: self.parts.commit_after.clone(),
             letters: handler.and_then(|it| self.parts.dead_letters(it.handling())),
             registry: Arc::clone(&self.parts.registry),

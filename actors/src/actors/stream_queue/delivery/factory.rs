@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
 use actix::prelude::*;
+use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::Gather;
 
 use super::concurrent::ConcurrentDriver;
@@ -191,9 +192,14 @@ impl HandlerFactory {
         Self { launch: Arc::new(launch), handling: Arc::new(handling) }
     }
 
-    /// A factory for one stream of `group`, whose handlers count their calls in `meter`.
-    pub(crate) fn for_stream(&self, group: &str, meter: &Meter) -> Self {
-        let handling = Handling { group: group.into(), meter: meter.clone(), ..(*self.handling).clone() };
+    /// A factory for one stream of a member with this configuration, whose handlers count their calls in `meter`.
+    pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
+        let handling = Handling {
+            group: config.group_id.as_str().into(),
+            former_groups: config.former_group_ids.clone(),
+            meter: meter.clone(),
+            ..(*self.handling).clone()
+        };
         Self { handling: Arc::new(handling), ..self.clone() }
     }
 

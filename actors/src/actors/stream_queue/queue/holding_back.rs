@@ -45,9 +45,8 @@ impl StreamQueue {
             return Some(chunk);
         };
         let Some(delay) = handling.delay() else { return Some(chunk) };
-        let group = Arc::clone(&handling.group);
         let mut due = self.admit_due(chunk, delay, ctx)?;
-        self.exclude_foreign_retries(&mut due, &group);
+        self.exclude_foreign_retries(&mut due);
         Some(due)
     }
 
