@@ -1,10 +1,12 @@
 //! Records that handlers emit, and the commits that wait for them.
 
 mod attempts;
+mod copied_letters;
 mod faults;
 mod letters;
 mod progress;
 mod refusals;
+mod renamed_group;
 mod retry_topics;
 mod slow_writes;
 mod storms;
