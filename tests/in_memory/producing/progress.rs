@@ -249,10 +249,12 @@ fn the_output_and_the_receipts_of_an_attempt_fall_with_it() {
             let (first, has_failed) = (Mutex::new(None), AtomicBool::new(false));
             let work = move |out: &Output, claim: &PartitionClaim, record: &Record| {
                 let deferred = (record.clone(), claim.defer(record));
-                let (first, receipt) = first.lock().unwrap().get_or_insert(deferred).clone();
                 if record.offset() == 0 {
+                    *first.lock().unwrap() = Some(deferred);
                     return Ok(());
                 }
+
+                let (first, receipt) = first.lock().unwrap().clone().unwrap();
                 emit(out, &first)?;
                 if acknowledges {
                     receipt.acknowledge();

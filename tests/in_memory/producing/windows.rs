@@ -11,7 +11,8 @@ struct Window {
     out: Output,
     values: String,
     last: Option<Receipt>,
-    has_failed: bool,
+    /// Shared with the successor that the failure brings about.
+    has_failed: Arc<AtomicBool>,
     obeys: bool,
 }
 
@@ -40,7 +41,7 @@ impl Handler<Record> for Window {
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
         AtomicResponse::new(Box::pin(sleep(millis(10)).into_actor(self).map(move |(), this, _| {
-            if record.text() == "next" && !std::mem::replace(&mut this.has_failed, true) {
+            if record.text() == "next" && !this.has_failed.swap(true, SeqCst) {
                 this.emit();
                 return Err("once".into());
             } else if record.text() == "next" {
@@ -68,6 +69,7 @@ impl Handler<Flush> for Window {
 /// Starts a member, and lets it handle its records and several flushes.
 async fn windows(cluster: &TestCluster, mode: Property<'_>, obeys: bool) -> ConsumerHandle {
     let subscribe = |out: Output| {
+        let has_failed = Arc::new(AtomicBool::new(false));
         topic().flush_after(secs(1)).handle_partitions(async move |claim| {
             assert_mentions(&claim.emit(&out, Outgoing::to(OUT)).unwrap_err().to_string(), &["not started"]);
             anyhow::Ok(Window {
@@ -75,7 +77,7 @@ async fn windows(cluster: &TestCluster, mode: Property<'_>, obeys: bool) -> Cons
                 out: out.clone(),
                 values: String::new(),
                 last: None,
-                has_failed: false,
+                has_failed: Arc::clone(&has_failed),
                 obeys,
             })
         })
