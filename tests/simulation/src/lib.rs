@@ -6,16 +6,18 @@
 //! Adding [`PIPELINE_SEEDS`] instead makes those handlers emit their results.
 //! The seeds from [`COMBINATION_SEEDS`] on combine all features of an application, in the module `combinations`.
 //! Those from [`SHARE_SEEDS`] on run a share group, in the module `sharing`.
+//! Those from [`STORE_SEEDS`] on run an application with its own store, in the module `storing`.
 //!
 //! | Purpose | Modules |
 //! |---|---|
-//! | Setting up and driving a run | `run`, `plan`, `coordination`, `chance`, `world`, `storage`, `trace` |
+//! | Setting up and driving a run | `run`, `plan`, `coordination`, `chance`, `world`, `storage`, `trace`, `advice` |
 //! | The application | `worker`, `handling`, `service`, `sink`, `stateful` |
 //! | Faults | `faults`, `changes`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
 //! | Checks during the run | `history` (safety), `skips` (reports), `progress` (deadlines) |
 //! | Checks after the last fault | `verdict` |
 #![deny(missing_docs)]
 
+mod advice;
 mod chance;
 mod changes;
 mod combinations;
@@ -37,6 +39,7 @@ mod sink;
 mod skips;
 mod stateful;
 mod storage;
+mod storing;
 mod trace;
 mod verdict;
 mod worker;
@@ -50,3 +53,4 @@ pub use history::Counts;
 pub use run::{Report, replay, run};
 pub use service::{PIPELINE_SEEDS, SERVICE_SEEDS};
 pub use sharing::SHARE_SEEDS;
+pub use storing::STORE_SEEDS;

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use troupe_simulation::{
-    BROKER_SEEDS, COMBINATION_SEEDS, Choice, SHARE_SEEDS, choices_of, fresh_seed, replay, run, unmet_pairs,
+    BROKER_SEEDS, COMBINATION_SEEDS, Choice, SHARE_SEEDS, STORE_SEEDS, choices_of, fresh_seed, replay, run,
+    unmet_pairs,
 };
 
 /// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
@@ -16,7 +17,8 @@ struct Args {
     seeds: u64,
     /// The first seed. Small seeds use ZooKeeper. Add 10000000000 for broker coordination, 20000000000 for changes
     /// to topics and their owners, and 40000000000 for the handlers of services or 80000000000 for pipelines. Seeds from
-    /// 120000000000 on combine features, and those from 130000000000 on run share groups.
+    /// 120000000000 on combine features, those from 130000000000 on run share groups, and those from 140000000000 on
+    /// run an application with its own store.
     /// A change grows, recreates or truncates a topic, or removes an ACL, within 3 s of a change of owner. Services add
     /// marked errors, timeouts, outages, gathered batches and partition actors, and pipelines add faults of the writer.
     /// By default, seeds are derived from the current time and rotate through all ranges.
@@ -31,6 +33,9 @@ struct Args {
     /// Run only fresh seeds of share groups.
     #[arg(long, conflicts_with_all = ["from", "combinations", "with"])]
     share: bool,
+    /// Run only fresh seeds of applications with their own store.
+    #[arg(long, conflicts_with_all = ["from", "combinations", "with", "share"])]
+    stores: bool,
     /// Print the event log of every run.
     #[arg(long)]
     trace: bool,
@@ -48,7 +53,8 @@ fn main() -> ExitCode {
             Some(_) => seed,
             None if args.combinations => COMBINATION_SEEDS + seed,
             None if args.share => SHARE_SEEDS + seed,
-            None => seed + seed % 14 * BROKER_SEEDS,
+            None if args.stores => STORE_SEEDS + seed,
+            None => seed + seed % 15 * BROKER_SEEDS,
         };
         if args.with.is_some_and(|choice| !choices_of(seed).contains(&choice)) {
             continue;

@@ -20,6 +20,7 @@ use crate::service::Kind;
 use crate::sharing::{self, SHARE_SEEDS};
 use crate::skips::Warnings;
 use crate::storage;
+use crate::storing::{self, STORE_SEEDS};
 use crate::trace::Trace;
 use crate::world::{State, World};
 use crate::{changes, faults, handling, load, progress, stateful, verdict, worker};
@@ -104,7 +105,13 @@ fn from_seed_to_verdict(seed: u64, traced: bool) -> Report {
         let trace = Trace::new(traced);
         let began = Instant::now();
         let lines = traced.then(|| trace.clone());
-        let (wrong, violation, counts, met) = if seed >= SHARE_SEEDS {
+        let (wrong, violation, counts, met) = if seed >= STORE_SEEDS {
+            let scene = storing::Scene::new(seed, trace.clone());
+            let _log = read_logs(Identity::new(), LevelFilter::WARN, lines);
+            let wrong = storing::run(&scene).await.err();
+            let journal = scene.journal();
+            (wrong, journal.violation.clone(), journal.counts.clone(), BTreeSet::new())
+        } else if seed >= SHARE_SEEDS {
             let scene = sharing::Scene::new(seed, trace.clone());
             let _log = read_logs(Identity::new(), LevelFilter::WARN, lines);
             (scene.run().await.err(), None, scene.journal().counts.clone(), BTreeSet::new())

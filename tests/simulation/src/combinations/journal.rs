@@ -6,7 +6,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
@@ -14,6 +13,7 @@ use tracing_subscriber::layer::{Context, Layer};
 
 use super::Choice::{self, *};
 use super::{DEAD_LETTERS, INPUT, Id, LIMIT, OUTPUT, Scene};
+use crate::advice::partition_named;
 
 /// An event after which the manual allows records to repeat.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -153,10 +153,4 @@ impl<S: Subscriber> Layer<S> for Reports {
             _ => {}
         }
     }
-}
-
-/// Parses `topic-partition`.
-pub fn partition_named(text: &str) -> Option<TopicPartition> {
-    let (topic, number) = text.rsplit_once('-')?;
-    Some(TopicPartition::new(topic, number.parse().ok()?))
 }

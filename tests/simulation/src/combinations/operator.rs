@@ -8,14 +8,14 @@ use futures_util::future::join_all;
 use kafka_troupe_actors::ConsumerHandle;
 use kafka_troupe_actors::consumer_system::Status;
 use kafka_troupe_actors::consumer_system::actions::Action;
-use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::Health;
 use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
 use super::application::{Application, OUTPUT_BYTES, WIDTH};
-use super::journal::{Excuse, partition_named};
+use super::journal::Excuse;
 use super::{MAX_OUTPUT_BYTES, PARTITIONS, Scene};
+use crate::advice::{advised_skip, partition_named};
 
 /// Runs until the member has ended.
 pub async fn watch(app: Arc<Application>, member: ConsumerHandle) {
@@ -86,13 +86,6 @@ async fn act(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
         let _ = member.act(key, Action::Resume).await;
     }
     Some(())
-}
-
-/// The arguments of the `skip(..)` with which a line ends.
-fn advised_skip(line: &str) -> Option<(TopicPartition, i64)> {
-    let mut arguments = line.split_once("skip(")?.1.strip_suffix(')')?.split(", ");
-    let key = TopicPartition::new(arguments.next()?.trim_matches('"'), arguments.next()?.parse().ok()?);
-    Some((key, arguments.next()?.parse().ok()?))
 }
 
 /// Each stream may exceed its limit by the output of one call for each partition, or of its calls in flight.

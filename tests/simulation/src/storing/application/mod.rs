@@ -1,0 +1,130 @@
+//! The application, written as the manual advises. Each recipe has a module, and this one configures the member.
+
+mod buffer;
+mod listener;
+mod process;
+mod sink;
+mod snapshots;
+mod windows;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Actor as _;
+use kafka_troupe_actors::consumer_system::Builder;
+use kafka_troupe_actors::{ConsumerSystem, Subscription};
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::{FailurePolicy, Then};
+
+use super::input::{DEAD_LETTERS, INPUT, RETRIES};
+use super::plan::{Feature, Group, Plan, Recipe};
+use super::scene::Scene;
+use crate::history::GROUP;
+use buffer::Buffer;
+use listener::SeekingListener;
+pub use process::Process;
+
+/// Longer than a slow request to the store, and shorter than most outages.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A process whose member is ready to start.
+pub struct Application {
+    pub process: Arc<Process>,
+    pub builder: Builder,
+}
+
+impl Application {
+    pub fn new(scene: &Arc<Scene>, name: String) -> Result<Self, String> {
+        let plan = &scene.plan;
+        let builder = ConsumerSystem::builder(config(plan, &name)?)
+            .connector(Arc::new(scene.zookeeper.connector(&name)))
+            .in_memory(scene.brokers.for_process(&name));
+        let process = Arc::new(Process::new(scene, name, &builder));
+
+        let mut orders = Subscription::topic(INPUT).on_failure(policy(plan));
+        if plan.has(Feature::Timeouts) {
+            orders = orders.timeout(CALL_TIMEOUT);
+        }
+
+        let builder = match plan.recipe {
+            Recipe::UniqueKey | Recipe::OffsetWithResult => {
+                builder.subscription(sink::subscribe(&process, orders))
+            }
+            Recipe::SeekingListener => {
+                let listener = SeekingListener::new(&process).start();
+                builder.subscription(sink::subscribe(&process, orders)).rebalance_listener(listener)
+            }
+            Recipe::Buffer => {
+                let buffer = Buffer::new(&process);
+                builder.subscription(buffer.subscribe(orders)).rebalance_listener(buffer.start())
+            }
+            Recipe::Snapshots => builder.subscription(snapshots::subscribe(&process, orders)),
+            Recipe::Windows => builder.subscription(windows::subscribe(&process, orders)),
+        };
+
+        Ok(Self { process, builder })
+    }
+}
+
+fn config(plan: &Plan, name: &str) -> Result<ConsumerConfig, String> {
+    let mut properties = vec![
+        ("group.id", GROUP),
+        ("client.id", name),
+        ("fetch.wait.max.ms", "2000"),
+        ("auto.commit.interval.ms", "2000"),
+        ("troupe.drain.timeout.ms", "5000"),
+        ("troupe.actions.dead.letter.topic", DEAD_LETTERS),
+        ("auto.offset.reset", if plan.has(Feature::ResetToLatest) { "latest" } else { "earliest" }),
+    ];
+
+    let brokers = ("bootstrap.servers", "broker-0:9092");
+    let classic = [brokers, ("session.timeout.ms", "10000"), ("heartbeat.interval.ms", "2000")];
+    match plan.group {
+        Group::ZooKeeper => properties.extend([("zookeeper.connect", "memory"), ("consumer.id", name)]),
+        Group::Eager => {
+            properties.extend(classic);
+            properties.push(("partition.assignment.strategy", "range"));
+        }
+        Group::Cooperative => {
+            properties.extend(classic);
+            properties.push(("partition.assignment.strategy", "cooperative-sticky"));
+        }
+        Group::Kip848 => properties.extend([brokers, ("group.protocol", "consumer")]),
+    }
+
+    if !plan.commits_automatically() {
+        properties.push(("enable.auto.commit", "false"));
+    }
+    if plan.has(Feature::Transactions) {
+        properties.extend([("troupe.exactly.once", "true"), ("troupe.transaction.interval.ms", "1000")]);
+    }
+    if plan.has(Feature::WaitsForLetters) {
+        properties.push(("troupe.dead.letters.wait", "true"));
+    }
+    if plan.has(Feature::PassesLetters) {
+        properties.push(("troupe.dead.letters.wait", "false"));
+    }
+
+    let parsed =
+        ConsumerConfig::from_pairs(properties).map_err(|errors| format!("invalid properties: {errors}"))?;
+    Ok(parsed.config)
+}
+
+fn policy(plan: &Plan) -> FailurePolicy {
+    let dead_letter = Then::DeadLetter(DEAD_LETTERS.into());
+
+    // an outage can make calls time out, which must not use up a good record's retries
+    let retries =
+        if plan.has(Feature::Timeouts) { FailurePolicy::retry_forever() } else { FailurePolicy::retry(2) };
+    let then = if plan.has(Feature::StopsAtBadRecords) { Then::StopPartition } else { dead_letter.clone() };
+    let mut policy = retries.backoff(Duration::from_millis(100), Duration::from_secs(2)).then(then);
+
+    if plan.has(Feature::RetryTopic) {
+        policy = policy.retry_topics([(RETRIES, Duration::from_secs(1))]).allow_reordering();
+    }
+    if plan.has(Feature::PolicyForRejectedOutput) {
+        policy = policy.rejected_output(if plan.skips_rejected_output() { Then::Skip } else { dead_letter });
+    }
+
+    policy
+}

@@ -1,0 +1,134 @@
+//! Closures that write each record to the store before they return, under a unique key or with its offset.
+
+use std::collections::BTreeMap;
+use std::slice;
+use std::sync::Arc;
+
+use kafka_troupe_actors::consumer_system::Subscribed;
+use kafka_troupe_actors::{HandlerError, HandlerResult, Record, Subscription};
+use kafka_troupe_proto::{Gather, InFlight, Outgoing, TopicPartition};
+
+use super::process::Process;
+use crate::storing::input::{Input, OUTPUT};
+use crate::storing::plan::{Commits, Delivery, Feature, Recipe};
+use crate::storing::store::{RowKey, Tables};
+
+/// The most records of a batch, and the most calls in flight.
+const WIDTH: usize = 4;
+
+pub fn subscribe(process: &Arc<Process>, orders: Subscription) -> Subscribed {
+    let process = Arc::clone(process);
+
+    match process.scene.plan.delivery {
+        Delivery::OneAtATime => {
+            orders.handle_async(async move |record| handle_record(&process, record).await)
+        }
+        Delivery::ByKey => orders
+            .in_flight(InFlight::by_key(WIDTH))
+            .handle_async(async move |record| handle_record(&process, record).await),
+        Delivery::Batches => orders.handle_batches_async(WIDTH, async move |batch| {
+            handle_batch(&process, batch.records().collect()).await
+        }),
+        Delivery::Gathered => orders.handle_gathered_async(Gather::records(WIDTH), async move |batch| {
+            handle_gathered(&process, batch.to_vec()).await
+        }),
+    }
+}
+
+async fn handle_record(process: &Process, record: Record) -> HandlerResult {
+    write(process, slice::from_ref(&record)).await?;
+
+    if process.scene.plan.commits == Commits::AfterEachWrite {
+        process.commit_record(&record).await;
+    }
+
+    Ok(())
+}
+
+/// Writes the records one by one, so that an error can name its record and acknowledge the earlier ones.
+async fn handle_batch(process: &Process, records: Vec<Record>) -> HandlerResult {
+    for record in &records {
+        let outcome = write(process, slice::from_ref(record)).await;
+        outcome.map_err(|error| HandlerError::at(record, error))?;
+    }
+
+    commit_batch(process, &records).await;
+    Ok(())
+}
+
+/// Writes all records or none. The member finds a bad record by halving the batch.
+async fn handle_gathered(process: &Process, records: Vec<Record>) -> HandlerResult {
+    write(process, &records).await?;
+
+    commit_batch(process, &records).await;
+    Ok(())
+}
+
+async fn commit_batch(process: &Process, records: &[Record]) {
+    if process.scene.plan.commits == Commits::AfterEachWrite {
+        process.commit_offsets(next_offsets(records)).await;
+    }
+}
+
+/// The offset after the last of these records in each partition.
+pub fn next_offsets(records: &[Record]) -> BTreeMap<TopicPartition, i64> {
+    records.iter().map(|record| (partition_of(record), record.offset() + 1)).collect()
+}
+
+/// Stores the results of these records in one transaction, and emits them if the plan says so.
+async fn write(process: &Process, records: &[Record]) -> HandlerResult {
+    let plan = &process.scene.plan;
+    if plan.recipe != Recipe::UniqueKey {
+        return process.transact(|tables| apply_new_records(process, tables, records)).await?;
+    }
+
+    for record in records {
+        process.validate(record)?;
+    }
+    process.transact(|tables| upsert(tables, records)).await?;
+
+    if plan.has(Feature::Emits) {
+        for record in records {
+            process.output().emit(record, Outgoing::to(OUTPUT).value(Input::of(record).to_string()))?;
+        }
+    }
+
+    Ok(())
+}
+
+/// Writes a row for each record. A repeat overwrites its own row, even if it comes from the retry topic.
+pub fn upsert(tables: &mut Tables, records: &[Record]) {
+    for record in records {
+        let origin = record.origin();
+        let key =
+            RowKey { partition: TopicPartition::new(origin.topic, origin.partition), offset: origin.offset };
+        tables.rows.insert(key, Input::of(record));
+    }
+}
+
+/// Adds the records to the ledger, except those before the stored position, which count as repeats.
+///
+/// For example, if offset 10 is bad and 11 is stored, the position is 12. Offset 10 is ignored from then on, so its dead
+/// letter must be stored before 11 is delivered.
+fn apply_new_records(process: &Process, tables: &mut Tables, records: &[Record]) -> HandlerResult {
+    let mut new_records = Vec::new();
+    for record in records {
+        if record.offset() < tables.position(&partition_of(record)) {
+            process.scene.count("ignored repeats");
+        } else {
+            process.validate(record)?;
+            new_records.push(record);
+        }
+    }
+
+    for record in new_records {
+        tables.ledger.push(Input::of(record));
+        tables.positions.insert(partition_of(record), record.offset() + 1);
+    }
+
+    Ok(())
+}
+
+fn partition_of(record: &Record) -> TopicPartition {
+    TopicPartition::new(record.topic(), record.partition())
+}

@@ -1,0 +1,25 @@
+//! What has happened in a run that neither the store nor the topics show.
+
+use std::collections::BTreeSet;
+
+use super::input::Input;
+use crate::history::Counts;
+
+#[derive(Default)]
+pub struct Journal {
+    pub counts: Counts,
+    /// The first violation that was noticed during the run.
+    pub violation: Option<String>,
+    /// The inputs that the operator has skipped.
+    pub skipped: BTreeSet<Input>,
+    /// The inputs that were alone in a window whose total was their own output, to which the policy applies.
+    pub sole_inputs: BTreeSet<Input>,
+    /// The inputs whose call has failed after a receipt, which happens only once to each.
+    pub failed_after_receipt: BTreeSet<Input>,
+}
+
+impl Journal {
+    pub fn count(&mut self, event: &'static str) {
+        *self.counts.entry(event).or_default() += 1;
+    }
+}

@@ -1,0 +1,68 @@
+//! An operator who reads a member's health and does what it advises.
+
+use std::sync::Arc;
+
+use kafka_troupe_actors::ConsumerHandle;
+use kafka_troupe_actors::consumer_system::actions::Action;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::Health;
+use tokio::time::sleep;
+
+use super::input::{INPUT, Input};
+use super::scene::Scene;
+use super::verdict::may_be_given_up;
+use crate::advice::advised_skip;
+
+/// Why the operator has stopped watching a member.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    MemberEnded,
+    RestartAdvised,
+}
+
+pub async fn watch(scene: Arc<Scene>, member: ConsumerHandle) -> Ending {
+    loop {
+        sleep(scene.chance.millis(1_000, 4_000)).await;
+
+        let lines = match member.health().await {
+            Health::Failing { why } => why,
+            Health::Ended => return Ending::MemberEnded,
+            _ => continue,
+        };
+
+        for line in lines {
+            scene.trace.log(format_args!("the operator reads: {line}"));
+
+            // the member continues while the operator reads
+            sleep(scene.chance.millis(0, 500)).await;
+            if line.contains("listener") && line.contains("restart") {
+                return Ending::RestartAdvised;
+            }
+            if let Some((partition, offset)) = advised_skip(&line) {
+                give_up(&scene, &member, partition, offset).await;
+            }
+        }
+    }
+}
+
+/// Skips or dead-letters the record that health has named.
+async fn give_up(scene: &Scene, member: &ConsumerHandle, partition: TopicPartition, offset: i64) {
+    let input = Input { partition: partition.partition, offset };
+    if &*partition.topic != INPUT || !may_be_given_up(scene, input) {
+        scene.violated(format!("bad advice: health advises skipping {partition}@{offset}, which is good"));
+        return;
+    }
+
+    let action = if scene.chance.once_in(3) {
+        scene.journal().skipped.insert(input);
+        scene.count("skips by the operator");
+        Action::Skip(offset, offset + 1)
+    } else {
+        scene.count("letters by the operator");
+        Action::DeadLetter(offset)
+    };
+
+    // if the action fails, health repeats its advice
+    let outcome = member.act(partition, action).await;
+    scene.trace.log(format_args!("the operator's {action:?} for {input}: {outcome:?}"));
+}

@@ -1,0 +1,274 @@
+//! What a seed chooses. Each choice comes from a hash of the seed and the choice's name.
+
+use std::collections::BTreeSet;
+
+use crate::chance::{chooses, picks};
+
+/// A way to keep results and offsets that the manual describes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipe {
+    /// The handler writes a row whose key is the record's `origin()`.
+    UniqueKey,
+    /// The handler stores its offset with the result, and ignores repeats.
+    OffsetWithResult,
+    /// The same, and a rebalance listener seeks to the stored offset.
+    SeekingListener,
+    /// The handler fills a buffer. A timer and the listener write it to the store, and then commit its offsets.
+    Buffer,
+    /// A partition's actor stores its state with its offset, and restores both with `start_at`.
+    Snapshots,
+    /// A partition's actor defers its records, emits a total for each key, and acknowledges the last receipt.
+    Windows,
+}
+
+/// How a closure receives its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    OneAtATime,
+    ByKey,
+    Batches,
+    Gathered,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Group {
+    ZooKeeper,
+    Eager,
+    Cooperative,
+    Kip848,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Commits {
+    Automatic,
+    /// The application calls `commit_record` or `commit_offsets` after each write to its store.
+    AfterEachWrite,
+    /// Only the store has offsets until the faults have ended.
+    Never,
+}
+
+/// A setting, a habit of the application or a fault, which a run has or lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    Transactions,
+    /// `auto.offset.reset=latest`, which the application overrules with the offset from its store.
+    ResetToLatest,
+    /// A bad record stops its partition, until the operator skips or dead-letters it.
+    StopsAtBadRecords,
+    RetryTopic,
+    Timeouts,
+    /// The handler also emits a record for each input.
+    Emits,
+    /// `troupe.dead.letters.wait=true`.
+    WaitsForLetters,
+    /// `troupe.dead.letters.wait=false`.
+    PassesLetters,
+    /// The call with a record also stores a snapshot, and acknowledges the records that this covers.
+    Checkpoints,
+    /// A timer closes windows, which stay open across flushes.
+    WindowTimer,
+    /// A total is the output of its window's last record, instead of the claim's.
+    TotalsOfLastRecord,
+    /// The output topic rejects the total of one key.
+    RejectedTotals,
+    /// The policy has `rejected_output`, which must not apply to the inputs of a total.
+    PolicyForRejectedOutput,
+
+    SlowStore,
+    /// The store is down for a few seconds at a time.
+    ShortOutages,
+    /// The store is down once, for longer than a member waits for its listener.
+    LongOutage,
+    PanickingListener,
+    /// A call fails after it has acknowledged a receipt.
+    FailuresAfterReceipts,
+    /// The brokers store every write late.
+    SlowWrites,
+    /// The topics of letters and retries lack replicas for a while.
+    LetterOutages,
+    Kills,
+    /// A second member joins, or the older of two leaves.
+    HandOvers,
+    Aborts,
+}
+
+/// Each feature, and the one seed in how many that has it where it fits. A feature follows those that it depends on.
+const FEATURES: &[(Feature, u64)] = &[
+    (Feature::Transactions, 2),
+    (Feature::ResetToLatest, 2),
+    (Feature::StopsAtBadRecords, 4),
+    (Feature::RetryTopic, 3),
+    (Feature::Timeouts, 3),
+    (Feature::Emits, 2),
+    (Feature::WaitsForLetters, 3),
+    (Feature::PassesLetters, 2),
+    (Feature::Checkpoints, 2),
+    (Feature::WindowTimer, 2),
+    (Feature::TotalsOfLastRecord, 3),
+    (Feature::RejectedTotals, 2),
+    (Feature::PolicyForRejectedOutput, 2),
+    (Feature::SlowStore, 2),
+    (Feature::ShortOutages, 3),
+    (Feature::LongOutage, 3),
+    (Feature::PanickingListener, 3),
+    (Feature::FailuresAfterReceipts, 2),
+    (Feature::SlowWrites, 3),
+    (Feature::LetterOutages, 2),
+    (Feature::Kills, 2),
+    (Feature::HandOvers, 2),
+    (Feature::Aborts, 2),
+];
+
+#[derive(Debug)]
+pub struct Plan {
+    pub seed: u64,
+    pub recipe: Recipe,
+    /// `OneAtATime` in the recipes that have a partition's actor or a buffer.
+    pub delivery: Delivery,
+    pub group: Group,
+    pub commits: Commits,
+    features: BTreeSet<Feature>,
+}
+
+impl Plan {
+    pub fn of(seed: u64) -> Self {
+        use Recipe::*;
+
+        let recipes = [
+            UniqueKey,
+            OffsetWithResult,
+            OffsetWithResult,
+            SeekingListener,
+            SeekingListener,
+            Buffer,
+            Snapshots,
+            Windows,
+            Windows,
+        ];
+        let recipe = picks(seed, "Recipe", &recipes);
+        let group =
+            picks(seed, "Group", &[Group::ZooKeeper, Group::Eager, Group::Cooperative, Group::Kip848]);
+        let delivery = picks(seed, "Delivery", recipe.deliveries());
+        let commits = picks(seed, "Commits", recipe.commits(delivery));
+
+        let mut plan = Self { seed, recipe, delivery, group, commits, features: BTreeSet::new() };
+        for &(feature, once_in) in FEATURES {
+            if plan.fits(feature) && chooses(seed, &format!("{feature:?}"), once_in) {
+                plan.features.insert(feature);
+            }
+        }
+        if plan.must_ask_to_wait_for_letters() {
+            plan.features.insert(Feature::WaitsForLetters);
+        }
+
+        plan
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// Whether the member commits without being asked, as it always does with transactions.
+    pub fn commits_automatically(&self) -> bool {
+        self.commits == Commits::Automatic || self.has(Feature::Transactions)
+    }
+
+    /// Whether the policy for rejected output is `Then::Skip`, and not `Then::DeadLetter`.
+    pub fn skips_rejected_output(&self) -> bool {
+        self.has(Feature::PolicyForRejectedOutput) && chooses(self.seed, "SkipsRejectedOutput", 3)
+    }
+
+    /// Whether the manual allows a feature together with the earlier choices, and it has an effect there.
+    fn fits(&self, feature: Feature) -> bool {
+        use Feature::*;
+
+        let recipe = self.recipe;
+        let has_actor = matches!(recipe, Recipe::Snapshots | Recipe::Windows);
+        match feature {
+            Transactions => self.group != Group::ZooKeeper && recipe != Recipe::Buffer,
+            ResetToLatest => matches!(recipe, Recipe::SeekingListener | Recipe::Snapshots),
+            RetryTopic => !has_actor && !self.has(StopsAtBadRecords),
+            // a record reaches its retry topic only if retries are limited, and then timeouts would give it up
+            Timeouts => !self.has(RetryTopic),
+            // a call that times out after `commit_record` could not emit again
+            Emits => {
+                recipe == Recipe::UniqueKey && (self.commits == Commits::Automatic || !self.has(Timeouts))
+            }
+            PassesLetters => {
+                matches!(recipe, Recipe::UniqueKey | Recipe::Windows) && !self.has(WaitsForLetters)
+            }
+            Checkpoints => recipe == Recipe::Snapshots,
+            WindowTimer | TotalsOfLastRecord | RejectedTotals => recipe == Recipe::Windows,
+            PolicyForRejectedOutput => self.has(RejectedTotals),
+            PanickingListener => recipe == Recipe::SeekingListener,
+            FailuresAfterReceipts => recipe == Recipe::Windows || self.has(Checkpoints),
+            Aborts => self.has(Transactions),
+            StopsAtBadRecords | WaitsForLetters | SlowStore | ShortOutages | LongOutage | SlowWrites
+            | LetterOutages | Kills | HandOvers => true,
+        }
+    }
+
+    /// Whether the stored offset could pass an uncommitted letter by default. With transactions, a partition waits for
+    /// its letters by default only if a listener has supplied its start offset.
+    fn must_ask_to_wait_for_letters(&self) -> bool {
+        let listener_may_fail = self.has(Feature::LongOutage) || self.has(Feature::PanickingListener);
+        let is_safe_by_default = match self.recipe {
+            Recipe::OffsetWithResult | Recipe::Snapshots => false,
+            Recipe::SeekingListener => !listener_may_fail,
+            Recipe::UniqueKey | Recipe::Buffer | Recipe::Windows => true,
+        };
+
+        self.has(Feature::Transactions) && !is_safe_by_default
+    }
+
+    /// The names under which a report counts this run's choices.
+    pub fn names(&self) -> [&'static str; 3] {
+        let recipe = match self.recipe {
+            Recipe::UniqueKey => "unique keys",
+            Recipe::OffsetWithResult => "offsets with results",
+            Recipe::SeekingListener => "seeking listeners",
+            Recipe::Buffer => "buffers",
+            Recipe::Snapshots => "actors with snapshots",
+            Recipe::Windows => "actors with windows",
+        };
+        let group = match self.group {
+            Group::ZooKeeper => "ZooKeeper groups",
+            Group::Eager => "eager groups",
+            Group::Cooperative => "cooperative groups",
+            Group::Kip848 => "KIP-848 groups",
+        };
+        let mode = if self.has(Feature::Transactions) {
+            "runs with transactions"
+        } else {
+            "runs without transactions"
+        };
+
+        [recipe, group, mode]
+    }
+}
+
+impl Recipe {
+    fn deliveries(self) -> &'static [Delivery] {
+        use Delivery::*;
+
+        match self {
+            Self::UniqueKey => &[OneAtATime, ByKey, Batches, Gathered],
+            // one offset stands for all earlier records, so none may overtake another
+            Self::OffsetWithResult | Self::SeekingListener => &[OneAtATime, Batches, Gathered],
+            Self::Buffer | Self::Snapshots | Self::Windows => &[OneAtATime],
+        }
+    }
+
+    fn commits(self, delivery: Delivery) -> &'static [Commits] {
+        use Commits::*;
+
+        match self {
+            // the commit of one record would pass the unfinished records of other keys
+            _ if delivery == Delivery::ByKey => &[Automatic],
+            Self::UniqueKey | Self::OffsetWithResult => &[Automatic, AfterEachWrite],
+            Self::SeekingListener => &[Automatic, AfterEachWrite, Never],
+            Self::Buffer => &[AfterEachWrite],
+            Self::Snapshots | Self::Windows => &[Automatic],
+        }
+    }
+}
