@@ -2,7 +2,7 @@
 
 use troupe_simulation::{
     BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, Choice, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS,
-    SHARE_SEEDS, choices_of, replay, run, unmet_pairs,
+    SHARE_SEEDS, STORE_SEEDS, choices_of, replay, run, unmet_pairs,
 };
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
@@ -328,6 +328,57 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
     assert_occurred(&counts, &events);
 }
 
+/// Runs seeds of applications with a store, each of which must still meet the events for which it was chosen.
+#[track_caller]
+fn check_stores(seeds: &[u64], events: &[&str]) {
+    for seed in seeds {
+        assert_occurred(&check(STORE_SEEDS + seed).counts, events);
+    }
+}
+
+/// The handler stores its offset and ignores repeats, so a letter that dies with its process is never written again.
+#[test]
+fn a_stored_offset_never_passes_an_unstored_dead_letter() {
+    check_stores(&[673, 1407], &["offsets with results", "kills while letters are refused"]);
+}
+
+/// The letter comes from the policy or from the operator.
+#[test]
+fn a_stored_offset_never_passes_a_dead_letter_that_is_aborted() {
+    check_stores(&[9, 52], &["offsets with results", "runs with transactions", "outages of letters"]);
+}
+
+/// The store is down for longer than the member waits, and `auto.offset.reset` is `latest`.
+#[test]
+fn a_late_listener_costs_no_record() {
+    check_stores(&[847, 9527], &["late listeners", "seeks of listeners"]);
+}
+
+#[test]
+fn a_dead_listener_costs_no_record_and_health_advises_a_restart() {
+    check_stores(&[15, 525], &["panics of listeners", "advised restarts"]);
+}
+
+/// The actor has emitted its totals and forgotten their records when the call fails.
+#[test]
+fn a_call_that_fails_after_a_receipt_loses_no_window() {
+    check_stores(&[47, 67], &["actors with windows", "failures after a receipt"]);
+}
+
+/// Neither the policy for rejected output nor the advice of health may give up a record of the window.
+#[test]
+fn a_rejected_total_costs_no_input() {
+    check_stores(&[7, 5947], &["oversized totals"]);
+}
+
+#[test]
+#[ignore = "long run"]
+fn many_more_applications_with_a_store_pass() {
+    for seed in (troupe_audit::seed(1_000)..).take(500) {
+        check(STORE_SEEDS + seed);
+    }
+}
+
 #[test]
 #[ignore = "long run"]
 fn many_more_share_groups_pass() {
@@ -361,7 +412,7 @@ fn many_more_combinations_pass() {
 
 #[test]
 fn a_seed_reproduces_its_run() {
-    for seed in [3, 55, BROKER_SEEDS + 52, COMBINATION_SEEDS + 33, SHARE_SEEDS + 18] {
+    for seed in [3, 55, BROKER_SEEDS + 52, COMBINATION_SEEDS + 33, SHARE_SEEDS + 18, STORE_SEEDS + 2] {
         let (first, second) = (run(seed), replay(seed));
         assert_eq!(first.fingerprint, second.fingerprint, "{first}\n{second}");
         assert!(!second.trace.is_empty());
