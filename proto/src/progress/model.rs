@@ -39,11 +39,15 @@ enum Mutation {
     CommitsFinished,
     ReplayIsReset,
     LetterSurvivesAbort,
+    /// A commit that names its offset does not call `declare_finished`.
+    CommitDeclaresNothing,
 }
 
 struct Scenario {
     application: Application,
     is_transactional: bool,
+    /// The application may once commit an offset of its choice, as `commit_record` does.
+    commits_manually: bool,
     faults: u8,
     mutation: Option<Mutation>,
 }
@@ -70,6 +74,8 @@ struct Claim {
     actor_start: i64,
     unstored: BTreeMap<u64, u8>,
     uncommitted: Vec<u8>,
+    /// The offset of a manual commit, which waits for the output before it.
+    requested: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -80,6 +86,8 @@ struct World {
     repeated: u8,
     skipped: u8,
     committed: i64,
+    /// The offset that the application has asked to commit, in this claim or an earlier one.
+    declared: Option<i64>,
     faults: u8,
 }
 
@@ -99,6 +107,8 @@ enum Step {
     },
     Store(u64),
     Commit,
+    /// The application asks to commit this offset, although calls with earlier inputs are still running.
+    CommitManually(i64),
     Timer,
     Stray,
     GiveUp {
@@ -134,7 +144,21 @@ impl Claim {
     }
 
     fn emit(&mut self, input: i64, attempt: Attempt, caller: Caller, record: u8) {
-        self.progress.emit(input, attempt, || caller, |out| out.push(record)).unwrap();
+        let outcome = self.progress.emit(input, attempt, || caller, |out| out.push(record));
+        self.assert_accepted(input, outcome);
+    }
+
+    /// Whether a manual commit of this claim has passed the input.
+    fn is_declared(&self, input: i64) -> bool {
+        self.requested.is_some_and(|offset| input < offset)
+    }
+
+    /// Output may be refused only for an input that is delivered again after a manual commit has passed it.
+    fn assert_accepted(&self, input: i64, outcome: Result<(), Refusal>) {
+        if let Err(refusal) = outcome {
+            assert_eq!(refusal, Refusal::Acknowledged);
+            assert!(self.is_declared(input), "the output of {input} is refused");
+        }
     }
 
     fn give_up(&mut self, input: i64) {
@@ -219,7 +243,11 @@ impl Scenario {
         }
         match self.application {
             Application::Concurrent => claim.progress.succeed(input..input + 1),
-            Application::Pulling => assert_eq!(claim.progress.close(input..input + 1, attempt), 1),
+            Application::Pulling => {
+                // a manual commit has already closed the records before its offset
+                let closed = claim.progress.close(input..input + 1, attempt);
+                assert!(closed == 1 || claim.is_declared(input));
+            }
             Application::Windows(_) => {
                 let earlier = claim.window.filter(|_| !closes).map_or(0, |it| it.0);
                 claim.window = Some((earlier | 1 << input, input, attempt));
@@ -244,13 +272,56 @@ impl Scenario {
         claim.calls.clear();
     }
 
+    /// Whether every input before `offset` has emitted its result, and no call among them fails. An application that
+    /// commits any other offset gives up output by its own choice.
+    fn may_commit_manually(&self, claim: &Claim, offset: i64) -> bool {
+        let succeeds = |call: &Option<Call>| call.is_some_and(|call| !call.fails);
+
+        match self.application {
+            Application::Concurrent | Application::Pulling => {
+                let mut earlier_calls = claim.calls.range(..offset).map(|(_, call)| call).peekable();
+                earlier_calls.peek().is_some() && earlier_calls.all(succeeds)
+            }
+            // the summary is the output of a record after the window, so no commit of the window waits for it
+            Application::Windows(Summary::OfRunningRecord) => false,
+            // For example, the call with record 2 emits the summary of 0 and 1, and then commits record 1.
+            Application::Windows(_) => {
+                let closes_window = claim.calls.values().flatten().any(|call| call.closes && !call.fails);
+                closes_window && claim.window.is_some_and(|(_, last, _)| offset == last + 1)
+            }
+        }
+    }
+
+    fn commit_manually(&self, world: &mut World, offset: i64) {
+        if self.mutation != Some(Mutation::CommitDeclaresNothing) {
+            world.claim.progress.declare_finished(offset);
+        }
+
+        world.claim.requested = Some(offset);
+        world.declared = Some(offset);
+    }
+
     fn commit(&self, world: &mut World) -> Option<()> {
         let claim = &mut world.claim;
         (!self.is_transactional || claim.unstored.is_empty()).then_some(())?;
-        let offset = match self.mutation {
+        let mut offset = match self.mutation {
             Some(Mutation::CommitsFinished) => claim.progress.finished(),
             _ => claim.progress.last_cut().unwrap_or(claim.progress.settled()),
         };
+
+        // Without transactions, a manual commit stores its own offset once the output before it is stored, and no later
+        // commit lowers that. With transactions, the offset arrives with a cut.
+        if !self.is_transactional {
+            if let Some(requested) = claim.requested
+                && claim.progress.released().unstored_before(requested).is_none()
+            {
+                offset = offset.max(requested);
+            }
+            if world.declared == Some(world.committed) {
+                offset = offset.max(world.committed);
+            }
+        }
+
         assert!(offset >= world.committed || self.mutation.is_some(), "an offset goes backwards");
         world.committed = offset;
         claim.progress.committed();
@@ -282,7 +353,7 @@ impl Model for Scenario {
         vec![World { claim: self.claim_at(0), faults: self.faults, ..World::default() }]
     }
 
-    fn actions(&self, World { claim, faults, .. }: &World, steps: &mut Vec<Step>) {
+    fn actions(&self, World { claim, faults, declared, .. }: &World, steps: &mut Vec<Step>) {
         let failed = || claim.calls.iter().filter(|(_, call)| call.is_none()).map(|(input, _)| *input);
         let inputs = || failed().chain(Some(claim.delivered).filter(|it| *it < INPUTS));
         let begins = |fails| {
@@ -302,6 +373,10 @@ impl Model for Scenario {
         steps.extend(
             failed().flat_map(|input| [false, true].map(|has_letter| Step::GiveUp { input, has_letter })),
         );
+        if self.commits_manually && declared.is_none() {
+            let offsets = (1..=claim.delivered).filter(|offset| self.may_commit_manually(claim, *offset));
+            steps.extend(offsets.map(Step::CommitManually));
+        }
         if *faults > 0 {
             steps.extend([Step::Crash, Step::Renew { skips: None }, Step::Renew { skips: Some(1) }]);
         }
@@ -349,7 +424,10 @@ impl Model for Scenario {
                     claim.give_up(input);
                 }
                 match has_letter {
-                    true => claim.progress.stage_letter(input, None, &[1 << input]).unwrap(),
+                    true => {
+                        let outcome = claim.progress.stage_letter(input, None, &[1 << input]);
+                        claim.assert_accepted(input, outcome);
+                    }
                     false => world.skip(input),
                 }
                 world.claim.finish(input);
@@ -370,6 +448,7 @@ impl Model for Scenario {
                 }
             }
             Step::Commit => self.commit(&mut world)?,
+            Step::CommitManually(offset) => self.commit_manually(&mut world, offset),
             Step::Panic { replays } => self.panic(claim, replays),
             Step::Renew { skips } => {
                 *claim = Claim::new(claim.progress.renewed(world.committed));
@@ -397,11 +476,14 @@ impl Model for Scenario {
 }
 
 fn check(is_transactional: bool, faults: u8) {
+    // a manual commit multiplies the states, so it meets only one fault
+    let commits_manually = faults == 1;
+
     let windows =
         [Summary::Unbound, Summary::OfLastRecord, Summary::OfRunningRecord].map(Application::Windows);
     for application in [Application::Concurrent, Application::Pulling].into_iter().chain(windows) {
-        let checker =
-            Scenario { application, is_transactional, faults, mutation: None }.checker().spawn_bfs().join();
+        let scenario = Scenario { application, is_transactional, commits_manually, faults, mutation: None };
+        let checker = scenario.checker().spawn_bfs().join();
         eprintln!("{application:?}: {} states", checker.unique_state_count());
         checker.assert_properties();
     }
@@ -429,9 +511,28 @@ fn each_broken_rule_repeats_or_loses_output() {
     use Mutation::*;
     for mutation in [CallActsAtOnce, AttemptsAreAlike, CommitsFinished, ReplayIsReset, LetterSurvivesAbort] {
         let application = Application::Windows(Summary::Unbound);
-        let checker =
-            Scenario { application, is_transactional: true, faults: 2, mutation: Some(mutation) }.checker();
-        let checker = checker.finish_when(HasDiscoveries::AnyOf([SAFE].into())).spawn_bfs().join();
+        let scenario = Scenario {
+            application,
+            is_transactional: true,
+            commits_manually: false,
+            faults: 2,
+            mutation: Some(mutation),
+        };
+        let checker = scenario.checker().finish_when(HasDiscoveries::AnyOf([SAFE].into())).spawn_bfs().join();
         assert!(checker.discovery(SAFE).is_some(), "{mutation:?}");
+    }
+}
+
+#[test]
+fn a_manual_commit_that_declares_nothing_loses_output() {
+    let windows = [Summary::Unbound, Summary::OfLastRecord].map(Application::Windows);
+    for application in [Application::Concurrent, Application::Pulling].into_iter().chain(windows) {
+        let mutation = Some(Mutation::CommitDeclaresNothing);
+        let scenario =
+            Scenario { application, is_transactional: false, commits_manually: true, faults: 0, mutation };
+
+        let checker = scenario.checker().finish_when(HasDiscoveries::AnyOf([SAFE].into())).spawn_bfs().join();
+
+        assert!(checker.discovery(SAFE).is_some(), "{application:?}");
     }
 }
