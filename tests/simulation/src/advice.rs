@@ -8,9 +8,23 @@ pub fn partition_named(text: &str) -> Option<TopicPartition> {
     Some(TopicPartition::new(topic, number.parse().ok()?))
 }
 
-/// The arguments of the `skip(..)` with which a line ends.
+/// The record that a line advises to skip.
 pub fn advised_skip(line: &str) -> Option<(TopicPartition, i64)> {
-    let mut arguments = line.split_once("skip(")?.1.strip_suffix(')')?.split(", ");
-    let key = TopicPartition::new(arguments.next()?.trim_matches('"'), arguments.next()?.parse().ok()?);
-    Some((key, arguments.next()?.parse().ok()?))
+    arguments_of("skip(", line)
+}
+
+/// The first input of the window whose rejected output a line advises to discard.
+pub fn advised_discard(line: &str) -> Option<(TopicPartition, i64)> {
+    arguments_of("discard_output(", line)
+}
+
+/// The arguments of the call with which a line ends, such as `skip("orders", 0, 17)`.
+fn arguments_of(call: &str, line: &str) -> Option<(TopicPartition, i64)> {
+    let (_, rest) = line.split_once(call)?;
+    let mut arguments = rest.strip_suffix(')')?.split(", ");
+
+    let topic = arguments.next()?.trim_matches('"');
+    let partition = arguments.next()?.parse().ok()?;
+    let offset = arguments.next()?.parse().ok()?;
+    Some((TopicPartition::new(topic, partition), offset))
 }

@@ -194,7 +194,7 @@ fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
     assert_eq!(unmet_pairs(&met), []);
 }
 
-/// If a change of timing loses a pair, `cargo sim --from 120000040000` prints the choices of further seeds.
+/// If a change of timing loses a pair, `cargo sim --from 120000050000` prints the choices of further seeds.
 #[test]
 fn fixed_combinations_pass_and_meet_every_supported_pair() {
     assert_all_pairs_meet([
@@ -402,7 +402,7 @@ fn many_more_seeds_pass() {
 #[test]
 #[ignore = "long run"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + 40_000;
+    let first = troupe_audit::seed(1_000) + 50_000;
     // these choices are too rare to meet every other one otherwise
     let with = |choice| {
         (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)

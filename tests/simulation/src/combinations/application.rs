@@ -192,6 +192,9 @@ impl Application {
         if self.scene.has(KeepRetrying) {
             policy = policy.keep_retrying();
         }
+        if self.scene.has(TransientTimeouts) {
+            policy = policy.transient_timeouts();
+        }
         if self.scene.has(Limit) {
             policy = policy.give_up_at_most(LIMIT.0, LIMIT.1);
         }
@@ -235,6 +238,7 @@ impl Application {
         }
         let app = move || Arc::clone(&self);
         match () {
+            () if scene.has(PullsWithAcks) => topic.pull_with_acks(),
             () if scene.has(Pull) => topic.pull(),
             () if scene.has(Replies) => app().reply_from_tasks(topic),
             () if scene.has(PartitionActor) => topic
@@ -272,7 +276,8 @@ impl Application {
                 Err(_) if call.await.is_err() => return,
                 Err(_) => {}
             }
-            if self.scene.is_stalled_by(Stall::IdleLoop) && !self.scene.has(ExplicitAcks) {
+            let has_tokens = self.scene.has(ExplicitAcks) || self.scene.has(PullsWithAcks);
+            if self.scene.is_stalled_by(Stall::IdleLoop) && !has_tokens {
                 stream.ack();
             }
             while self.scene.is_stalled_by(Stall::IdleLoop) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use Choice::*;
 
-use crate::chance::Chance;
+use crate::chance::{Chance, chooses};
 
 /// A way to consume, a failure policy, a feature or a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -63,6 +63,14 @@ pub enum Choice {
     Replies,
     /// The input is co-partitioned with a second topic, which shares its streams unless each partition has an actor.
     CoPartitioned,
+    /// `troupe.dead.letters.wait=true`.
+    WaitsForLetters,
+    /// `troupe.dead.letters.wait=false`.
+    PassesLetters,
+    /// The subscription asks for acknowledgements itself, without `enable.auto.offset.store=false`.
+    PullsWithAcks,
+    /// The policy treats a timeout as a transient error.
+    TransientTimeouts,
 
     SlowCalls,
     HungCalls,
@@ -123,6 +131,8 @@ const OF_OPERATORS: &[Choice] = &[Limit, Actions, Standstill];
 const OF_READERS: &[Choice] = &[NoGroup, Job, Lookups];
 /// Features that are drawn after those of readers, likewise.
 const OF_SUBSCRIPTIONS: &[Choice] = &[KeepRetrying, Replies, CoPartitioned];
+/// Choices that come from a hash of the seed and their name. Add new ones here.
+const BY_NAME: &[Choice] = &[WaitsForLetters, PassesLetters, PullsWithAcks, TransientTimeouts];
 
 impl Choice {
     /// The choice without which this one cannot be made.
@@ -130,11 +140,12 @@ impl Choice {
         match self {
             Deferral | StartAt => Some(PartitionActor),
             SlowWrites | RejectedWrites | NarrowLink | SettledRejections => Some(Emits),
-            LetterOutages => Some(DeadLetter),
+            LetterOutages | WaitsForLetters | PassesLetters => Some(DeadLetter),
             SeveralBatches => Some(GatheredBatches),
             Reordering => Some(SeveralBatches),
             Timers => Some(Deferral),
-            ExplicitAcks => Some(Pull),
+            ExplicitAcks | PullsWithAcks => Some(Pull),
+            TransientTimeouts => Some(Timeouts),
             KeepRetrying => Some(StopPartition),
             Aborts => Some(Transactions),
             _ => None,
@@ -153,6 +164,8 @@ impl Choice {
             | (RetryTopics | Transactions, NoGroup)
             | (NoGroup, HandOvers)
             | (Seeks, Actions)
+            | (WaitsForLetters, PassesLetters)
+            | (NoPolicy, TransientTimeouts)
             | (Pull | NoPolicy | StopPartition | StopStream, Limit)
             | (StreamActor | Batches | GatheredBatches | PartitionActor | Pull | Timeouts, Replies)
             | (Replies, PanickingCalls)
@@ -211,10 +224,23 @@ pub fn add_subscriptions(chosen: &mut BTreeSet<Choice>, chance: &Chance) {
     }
 }
 
+/// Adds each choice that the seed makes by name, if it goes with the others.
+pub fn add_by_name(chosen: &mut BTreeSet<Choice>, seed: u64) {
+    for &choice in BY_NAME {
+        let has_needs = choice.needs().is_none_or(|needed| chosen.contains(&needed));
+        let fits = chosen.iter().all(|other| other.goes_with(choice));
+
+        if has_needs && fits && chooses(seed, &format!("{choice:?}"), 2) {
+            chosen.insert(choice);
+        }
+    }
+}
+
 /// The supported pairs of choices that have met in none of these runs.
 pub fn unmet_pairs(runs: &[BTreeSet<Choice>]) -> Vec<(Choice, Choice)> {
     let all =
-        [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS, OF_READERS, OF_SUBSCRIPTIONS].concat();
+        [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS, OF_READERS, OF_SUBSCRIPTIONS, BY_NAME]
+            .concat();
     let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
     let supported = pairs.filter(|(one, other)| one < other && one.goes_with(*other));
     supported.filter(|(one, other)| !runs.iter().any(|it| it.contains(one) && it.contains(other))).collect()

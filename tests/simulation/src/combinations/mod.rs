@@ -48,7 +48,9 @@ const CHOICES_OF_OPERATORS: u64 = COMBINATION_SEEDS + 20_000;
 /// Earlier seeds lack the choices of readers.
 const CHOICES_OF_READERS: u64 = COMBINATION_SEEDS + 30_000;
 /// Earlier seeds lack the choices of subscriptions.
-const ALL_CHOICES: u64 = COMBINATION_SEEDS + 40_000;
+const CHOICES_OF_SUBSCRIPTIONS: u64 = COMBINATION_SEEDS + 40_000;
+/// Earlier seeds lack the choices that are drawn by name.
+const ALL_CHOICES: u64 = COMBINATION_SEEDS + 50_000;
 
 const INPUT: &str = "orders";
 const PARTNER: &str = "payments";
@@ -119,8 +121,11 @@ fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
     if seed >= CHOICES_OF_READERS {
         choices::add_readers(&mut chosen, &Chance::new(seed, 5));
     }
-    if seed >= ALL_CHOICES {
+    if seed >= CHOICES_OF_SUBSCRIPTIONS {
         choices::add_subscriptions(&mut chosen, &Chance::new(seed, 6));
+    }
+    if seed >= ALL_CHOICES {
+        choices::add_by_name(&mut chosen, seed);
     }
     chosen
 }
@@ -240,7 +245,7 @@ impl Scene {
         // only with transactions does a new group's first offset wait for `start_at`
         let reset =
             if self.has(StartAt) && is_transactional && self.seed % 4 < 2 { "latest" } else { "earliest" };
-        let properties = format!(
+        let mut properties = format!(
             "bootstrap.servers=broker-0:9092\ngroup.id={GROUP}\nclient.id={name}\n{protocol}\n\
              auto.offset.reset={reset}\nfetch.wait.max.ms=1000\nauto.commit.interval.ms=2000\n\
              troupe.drain.timeout.ms=5000\ntroupe.exactly.once={is_transactional}\n\
@@ -253,6 +258,9 @@ impl Scene {
                 String::new()
             }
         );
+        if self.has(WaitsForLetters) || self.has(PassesLetters) {
+            properties += &format!("\ntroupe.dead.letters.wait={}", self.has(WaitsForLetters));
+        }
         ConsumerConfig::from_properties(&properties).map(|it| it.config).map_err(|it| format!("{it:?}"))
     }
 

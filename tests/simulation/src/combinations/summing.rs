@@ -136,6 +136,10 @@ impl Handler<Record> for Summing {
             attempt.work(true).await.map(|()| attempt)
         };
         Box::pin(call.into_actor(self).map(move |attempt, this, ctx| {
+            if attempt.is_err() && closing.is_some() {
+                // a call that fails after it has closed a window ends its actor
+                this.app.scene.journal().excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
+            }
             attempt?.succeed();
             if this.app.scene.is_stalled_by(Stall::StoppingActors) {
                 ctx.run_later(Duration::from_millis(200), |_, ctx| ctx.stop());

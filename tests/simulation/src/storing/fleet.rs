@@ -8,7 +8,8 @@ use kafka_troupe_actors::ConsumerHandle;
 use kafka_troupe_actors::chaos::Vanish;
 use tokio::task::JoinHandle;
 
-use super::application::{Application, Process};
+use super::application::{Application, Process, pull};
+use super::input::INPUT;
 use super::operator::{self, Ending};
 use super::scene::Scene;
 
@@ -44,6 +45,10 @@ impl Fleet {
         let Application { process, builder } = Application::new(&self.scene, name)?;
         let started = builder.spawn().await;
         let handle = started.map_err(|error| format!("{} did not start: {error}", process.name))?;
+
+        for stream in handle.streams(INPUT) {
+            spawn(pull(Arc::clone(&process), stream));
+        }
 
         let operator = spawn(operator::watch(Arc::clone(&self.scene), handle.clone()));
         self.members.push(Member { process, handle, operator });

@@ -51,7 +51,7 @@ impl Input {
     pub fn kind(self, plan: &Plan) -> Kind {
         let is_one_in = |count, kind| chooses(plan.seed, &format!("{self} is {kind}"), count);
 
-        if is_one_in(14, "bad") {
+        if !plan.has(Feature::PullsWithAcks) && is_one_in(14, "bad") {
             Kind::Bad
         } else if plan.has(Feature::RetryTopic) && is_one_in(10, "retried") {
             Kind::NeedsRetry

@@ -14,6 +14,8 @@ pub struct Journal {
     pub skipped: BTreeSet<Input>,
     /// The inputs that were alone in a window whose total was their own output, to which the policy applies.
     pub sole_inputs: BTreeSet<Input>,
+    /// The first input of each window whose rejected total the operator has discarded.
+    pub discarded_windows: BTreeSet<Input>,
     /// The inputs whose call has failed after a receipt, which happens only once to each.
     pub failed_after_receipt: BTreeSet<Input>,
 }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::input::{INPUT, Input};
 use super::scene::Scene;
 use super::verdict::may_be_given_up;
-use crate::advice::advised_skip;
+use crate::advice::{advised_discard, advised_skip};
 
 /// Why the operator has stopped watching a member.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,6 +41,9 @@ pub async fn watch(scene: Arc<Scene>, member: ConsumerHandle) -> Ending {
             if let Some((partition, offset)) = advised_skip(&line) {
                 give_up(&scene, &member, partition, offset).await;
             }
+            if let Some((partition, offset)) = advised_discard(&line) {
+                discard_output(&scene, &member, &partition, offset).await;
+            }
         }
     }
 }
@@ -65,4 +68,13 @@ async fn give_up(scene: &Scene, member: &ConsumerHandle, partition: TopicPartiti
     // if the action fails, health repeats its advice
     let outcome = member.act(partition, action).await;
     scene.trace.log(format_args!("the operator's {action:?} for {input}: {outcome:?}"));
+}
+
+/// Gives up the rejected output that health has named.
+async fn discard_output(scene: &Scene, member: &ConsumerHandle, partition: &TopicPartition, offset: i64) {
+    scene.journal().discarded_windows.insert(Input { partition: partition.partition, offset });
+    scene.count("discards by the operator");
+
+    let outcome = member.discard_output(&partition.topic, partition.partition, offset).await;
+    scene.trace.log(format_args!("the operator has discarded output of {partition}@{offset}: {outcome:?}"));
 }

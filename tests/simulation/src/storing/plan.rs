@@ -50,6 +50,8 @@ pub enum Commits {
 /// A setting, a habit of the application or a fault, which a run has or lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
+    /// A loop pulls the records and acknowledges them itself. It has no failure policy, so no input is bad.
+    PullsWithAcks,
     Transactions,
     /// `auto.offset.reset=latest`, which the application overrules with the offset from its store.
     ResetToLatest,
@@ -57,6 +59,8 @@ pub enum Feature {
     StopsAtBadRecords,
     RetryTopic,
     Timeouts,
+    /// The policy treats a timeout as transient, instead of retrying every failure forever.
+    TransientTimeouts,
     /// The handler also emits a record for each input.
     Emits,
     /// `troupe.dead.letters.wait=true`.
@@ -69,10 +73,14 @@ pub enum Feature {
     WindowTimer,
     /// A total is the output of its window's last record, instead of the claim's.
     TotalsOfLastRecord,
+    /// Such a total is emitted with `emit_total` instead of `emit`.
+    DeclaredTotals,
     /// The output topic rejects the total of one key.
     RejectedTotals,
     /// The policy has `rejected_output`, which must not apply to the inputs of a total.
     PolicyForRejectedOutput,
+    /// The policy discards a rejected total. Otherwise the operator does.
+    DiscardsRejectedTotals,
 
     SlowStore,
     /// The store is down for a few seconds at a time.
@@ -94,19 +102,23 @@ pub enum Feature {
 
 /// Each feature, and the one seed in how many that has it where it fits. A feature follows those that it depends on.
 const FEATURES: &[(Feature, u64)] = &[
+    (Feature::PullsWithAcks, 3),
     (Feature::Transactions, 2),
     (Feature::ResetToLatest, 2),
     (Feature::StopsAtBadRecords, 4),
-    (Feature::RetryTopic, 3),
     (Feature::Timeouts, 3),
+    (Feature::TransientTimeouts, 2),
+    (Feature::RetryTopic, 3),
     (Feature::Emits, 2),
     (Feature::WaitsForLetters, 3),
     (Feature::PassesLetters, 2),
     (Feature::Checkpoints, 2),
     (Feature::WindowTimer, 2),
     (Feature::TotalsOfLastRecord, 3),
+    (Feature::DeclaredTotals, 3),
     (Feature::RejectedTotals, 2),
     (Feature::PolicyForRejectedOutput, 2),
+    (Feature::DiscardsRejectedTotals, 2),
     (Feature::SlowStore, 2),
     (Feature::ShortOutages, 3),
     (Feature::LongOutage, 3),
@@ -173,6 +185,11 @@ impl Plan {
         self.commits == Commits::Automatic || self.has(Feature::Transactions)
     }
 
+    /// Whether the policy has no limit on retries, so that timeouts during an outage cannot give up a good record.
+    pub fn retries_forever(&self) -> bool {
+        self.has(Feature::Timeouts) && !self.has(Feature::TransientTimeouts)
+    }
+
     /// Whether the policy for rejected output is `Then::Skip`, and not `Then::DeadLetter`.
     pub fn skips_rejected_output(&self) -> bool {
         self.has(Feature::PolicyForRejectedOutput) && chooses(self.seed, "SkipsRejectedOutput", 3)
@@ -185,11 +202,13 @@ impl Plan {
         let recipe = self.recipe;
         let has_actor = matches!(recipe, Recipe::Snapshots | Recipe::Windows);
         match feature {
+            PullsWithAcks => recipe == Recipe::UniqueKey && self.commits == Commits::Automatic,
+            StopsAtBadRecords | Timeouts | RetryTopic | Emits if self.has(PullsWithAcks) => false,
             Transactions => self.group != Group::ZooKeeper && recipe != Recipe::Buffer,
             ResetToLatest => matches!(recipe, Recipe::SeekingListener | Recipe::Snapshots),
-            RetryTopic => !has_actor && !self.has(StopsAtBadRecords),
-            // a record reaches its retry topic only if retries are limited, and then timeouts would give it up
-            Timeouts => !self.has(RetryTopic),
+            TransientTimeouts => self.has(Timeouts),
+            // a record that is retried forever never reaches its retry topic
+            RetryTopic => !has_actor && !self.has(StopsAtBadRecords) && !self.retries_forever(),
             // a call that times out after `commit_record` could not emit again
             Emits => {
                 recipe == Recipe::UniqueKey && (self.commits == Commits::Automatic || !self.has(Timeouts))
@@ -199,12 +218,13 @@ impl Plan {
             }
             Checkpoints => recipe == Recipe::Snapshots,
             WindowTimer | TotalsOfLastRecord | RejectedTotals => recipe == Recipe::Windows,
-            PolicyForRejectedOutput => self.has(RejectedTotals),
+            DeclaredTotals => self.has(TotalsOfLastRecord),
+            PolicyForRejectedOutput | DiscardsRejectedTotals => self.has(RejectedTotals),
             PanickingListener => recipe == Recipe::SeekingListener,
             FailuresAfterReceipts => recipe == Recipe::Windows || self.has(Checkpoints),
             Aborts => self.has(Transactions),
-            StopsAtBadRecords | WaitsForLetters | SlowStore | ShortOutages | LongOutage | SlowWrites
-            | LetterOutages | Kills | HandOvers => true,
+            StopsAtBadRecords | Timeouts | WaitsForLetters | SlowStore | ShortOutages | LongOutage
+            | SlowWrites | LetterOutages | Kills | HandOvers => true,
         }
     }
 

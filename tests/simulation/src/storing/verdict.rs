@@ -76,10 +76,20 @@ fn is_accounted_for(scene: &Scene, input: Input, outcome: Outcome) -> bool {
         _ => outcome.stored > 0,
     };
     let is_skipped = scene.journal().skipped.contains(&input);
-    let is_skipped_by_policy =
-        input.kind(plan) == Kind::Oversized && plan.skips_rejected_output() && may_be_given_up(scene, input);
+    let is_given_up_with_total = input.kind(plan) == Kind::Oversized && may_lack_total(scene, input);
 
-    has_result || outcome.letters > 0 || is_skipped || is_skipped_by_policy
+    has_result || outcome.letters > 0 || is_skipped || is_given_up_with_total
+}
+
+/// Whether the policy or the operator has chosen to do without the rejected total of this input. The other totals of its
+/// window have no such excuse.
+fn may_lack_total(scene: &Scene, input: Input) -> bool {
+    let plan = &scene.plan;
+    let is_skipped_by_policy = plan.skips_rejected_output() && may_be_given_up(scene, input);
+    let is_discarded_by_operator =
+        scene.journal().discarded_windows.range(Input { offset: 0, ..input }..=input).next().is_some();
+
+    plan.has(Feature::DiscardsRejectedTotals) || is_skipped_by_policy || is_discarded_by_operator
 }
 
 fn outcomes(scene: &Scene) -> BTreeMap<Input, Outcome> {

@@ -3,6 +3,7 @@
 mod buffer;
 mod listener;
 mod process;
+mod pulling;
 mod sink;
 mod snapshots;
 mod windows;
@@ -23,6 +24,7 @@ use crate::history::GROUP;
 use buffer::Buffer;
 use listener::SeekingListener;
 pub use process::Process;
+pub use pulling::pull;
 
 /// Longer than a slow request to the store, and shorter than most outages.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,6 +49,9 @@ impl Application {
         }
 
         let builder = match plan.recipe {
+            _ if plan.has(Feature::PullsWithAcks) => {
+                builder.subscription(Subscription::topic(INPUT).pull_with_acks())
+            }
             Recipe::UniqueKey | Recipe::OffsetWithResult => {
                 builder.subscription(sink::subscribe(&process, orders))
             }
@@ -98,6 +103,9 @@ fn config(plan: &Plan, name: &str) -> Result<ConsumerConfig, String> {
     if plan.has(Feature::Transactions) {
         properties.extend([("troupe.exactly.once", "true"), ("troupe.transaction.interval.ms", "1000")]);
     }
+    if plan.has(Feature::PullsWithAcks) {
+        properties.push(("troupe.pull.max.open.records", pulling::MAX_OPEN_RECORDS));
+    }
     if plan.has(Feature::WaitsForLetters) {
         properties.push(("troupe.dead.letters.wait", "true"));
     }
@@ -113,12 +121,17 @@ fn config(plan: &Plan, name: &str) -> Result<ConsumerConfig, String> {
 fn policy(plan: &Plan) -> FailurePolicy {
     let dead_letter = Then::DeadLetter(DEAD_LETTERS.into());
 
-    // an outage can make calls time out, which must not use up a good record's retries
     let retries =
-        if plan.has(Feature::Timeouts) { FailurePolicy::retry_forever() } else { FailurePolicy::retry(2) };
+        if plan.retries_forever() { FailurePolicy::retry_forever() } else { FailurePolicy::retry(2) };
     let then = if plan.has(Feature::StopsAtBadRecords) { Then::StopPartition } else { dead_letter.clone() };
     let mut policy = retries.backoff(Duration::from_millis(100), Duration::from_secs(2)).then(then);
 
+    if plan.has(Feature::TransientTimeouts) {
+        policy = policy.transient_timeouts();
+    }
+    if plan.has(Feature::DiscardsRejectedTotals) {
+        policy = policy.discard_rejected_totals();
+    }
     if plan.has(Feature::RetryTopic) {
         policy = policy.retry_topics([(RETRIES, Duration::from_secs(1))]).allow_reordering();
     }

@@ -52,12 +52,18 @@ impl Window {
         ));
 
         let is_output_of_record = scene.plan.has(Feature::TotalsOfLastRecord);
-        if is_output_of_record && let [sole_input] = self.inputs[..] {
+        let is_declared = scene.plan.has(Feature::DeclaredTotals);
+        if is_output_of_record
+            && !is_declared
+            && let [sole_input] = self.inputs[..]
+        {
             scene.journal().sole_inputs.insert(sole_input);
         }
 
         for total in self.totals() {
-            if is_output_of_record {
+            if is_declared {
+                output.emit_total(&last.record, total)?;
+            } else if is_output_of_record {
                 output.emit(&last.record, total)?;
             } else {
                 self.claim.emit(output, total)?;
