@@ -100,7 +100,10 @@ pub async fn stall(scene: &Scene, members: &[Member]) -> Result<(), String> {
             let status = handle.status().await.map_err(|_| format!("{name} has ended"))?;
             let is_owned =
                 |number| status.partitions.iter().any(|it| it.topic == INPUT && it.partition == number);
-            let stalled = before.iter().find(|(_, key)| is_owned(key.partition));
+            // a loop may pull only when a request arrives, so the status reports it, and the member stays ready
+            let is_reported_as_idle =
+                |key| stall == Some(Stall::IdleLoop) && status.unpulled.contains_key(key);
+            let stalled = before.iter().find(|(_, key)| is_owned(key.partition) && !is_reported_as_idle(key));
             if let Some((_, key)) =
                 stalled.filter(|_| began.elapsed() >= STALL.0 && Health::of(&status).is_ready())
             {
