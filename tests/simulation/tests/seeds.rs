@@ -204,7 +204,8 @@ fn fixed_combinations_pass_and_meet_every_supported_pair() {
         11537, 11569, 11598, 20165, 20193, 20390, 20394, 20420, 20599, 20639, 20669, 20683, 20691, 20714,
         20752, 30049, 30212, 30278, 30470, 30691, 30782, 30843, 31429, 31599, 31686, 32137, 32295, 32859,
         40044, 40134, 40270, 40330, 40389, 41009, 42007, 42101, 42299, 42434, 42607, 42718, 42988, 43002,
-        44150, 47991,
+        44150, 47991, 50035, 50069, 50122, 50200, 50201, 50236, 50256, 50300, 50312, 50505, 50677, 52584,
+        52947, 54817, 58542, 58574, 61667, 63804, 64471, 70148, 81888, 83996,
     ]);
 }
 
@@ -328,6 +329,59 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
     assert_occurred(&counts, &events);
 }
 
+/// Each recipe runs in a ZooKeeper group, and with transactions where it allows them. If a change of timing loses an event,
+/// `cargo sim --from 140000000000` prints the counts of further seeds.
+#[test]
+fn fixed_seeds_of_stores_pass_and_cover_every_recipe_and_fault() {
+    let counts =
+        sum([0, 2, 7, 8, 9, 10, 16, 18, 21, 23, 34, 35, 54, 87].map(|seed| check(STORE_SEEDS + seed)));
+    let events = [
+        "KIP-848 groups",
+        "ZooKeeper groups",
+        "aborts",
+        "acknowledged pulls",
+        "actors",
+        "actors with snapshots",
+        "actors with windows",
+        "advised restarts",
+        "buffers",
+        "checkpoints",
+        "commits of a record",
+        "commits of offsets",
+        "cooperative groups",
+        "discards by the operator",
+        "eager groups",
+        "failed commits",
+        "failed flushes",
+        "failures after a receipt",
+        "flushed snapshots",
+        "flushes before a release",
+        "hand-overs",
+        "ignored repeats",
+        "kills",
+        "kills while letters are refused",
+        "late listeners",
+        "letters by the operator",
+        "long outages",
+        "offsets with results",
+        "outages of letters",
+        "oversized totals",
+        "panics of listeners",
+        "refused seeks",
+        "requests during an outage",
+        "runs with transactions",
+        "runs without transactions",
+        "seeking listeners",
+        "seeks of listeners",
+        "short outages",
+        "skips by the operator",
+        "slow requests",
+        "slow writes",
+        "unique keys",
+    ];
+    assert_occurred(&counts, &events);
+}
+
 /// Runs seeds of applications with a store, each of which must still meet the events for which it was chosen.
 #[track_caller]
 fn check_stores(seeds: &[u64], events: &[&str]) {
@@ -346,6 +400,12 @@ fn a_stored_offset_never_passes_an_unstored_dead_letter() {
 #[test]
 fn a_stored_offset_never_passes_a_dead_letter_that_is_aborted() {
     check_stores(&[9, 52], &["offsets with results", "runs with transactions", "outages of letters"]);
+}
+
+/// The letter waits behind deferred records, and the actor stores a later offset before the transaction is aborted.
+#[test]
+fn an_actor_that_validates_repeats_loses_no_aborted_letter() {
+    check_stores(&[88], &["actors with snapshots", "aborts", "ignored repeats"]);
 }
 
 /// The store is down for longer than the member waits, and `auto.offset.reset` is `latest`.
