@@ -396,10 +396,15 @@ fn a_stored_offset_never_passes_an_unstored_dead_letter() {
     check_stores(&[673, 1407], &["offsets with results", "kills while letters are refused"]);
 }
 
-/// The letter comes from the policy or from the operator.
 #[test]
 fn a_stored_offset_never_passes_a_dead_letter_that_is_aborted() {
     check_stores(&[9, 52], &["offsets with results", "runs with transactions", "outages of letters"]);
+}
+
+/// The operator dead-letters a record while the topic of letters lacks replicas, and the partition moves after the abort.
+#[test]
+fn a_stored_offset_never_passes_an_aborted_letter_of_the_operator() {
+    check_stores(&[376], &["letters by the operator", "runs with transactions", "outages of letters"]);
 }
 
 /// The letter waits behind deferred records, and the actor stores a later offset before the transaction is aborted.
