@@ -404,12 +404,12 @@ fn a_stored_offset_never_passes_a_dead_letter_that_is_aborted() {
 /// The operator dead-letters a record while the topic of letters lacks replicas, and the partition moves after the abort.
 #[test]
 fn a_stored_offset_never_passes_an_aborted_letter_of_the_operator() {
-    check_stores(&[376], &["letters by the operator", "runs with transactions", "outages of letters"]);
+    check_stores(&[376, 430], &["letters by the operator", "runs with transactions", "outages of letters"]);
 }
 
-/// The letter waits behind deferred records, and the actor stores a later offset before the transaction is aborted.
+/// A transaction cannot take the letter before those records have finished, so the partition must force a flush.
 #[test]
-fn an_actor_that_validates_repeats_loses_no_aborted_letter() {
+fn a_snapshot_never_passes_an_aborted_letter_behind_deferred_records() {
     check_stores(&[88], &["actors with snapshots", "aborts", "ignored repeats"]);
 }
 

@@ -68,16 +68,13 @@ impl Counter {
     }
 
     fn count(&mut self, record: &Record) -> HandlerResult {
-        // This comes before the test for repeats. With transactions, a partition cannot wait for a letter behind deferred
-        // records, so a snapshot may have passed a bad record whose letter was aborted.
-        self.process.validate(record)?;
-
         // with transactions `start_at` cannot go forward, so the actor gets records that its snapshot already has
         if record.offset() < self.state.next && self.process.scene.plan.has(Feature::Transactions) {
             self.process.scene.count("ignored repeats");
             return Ok(());
         }
 
+        self.process.validate(record)?;
         self.state.counted.push(Input::of(record));
         self.state.next = record.offset() + 1;
         self.receipts.push(self.claim.defer(record));
