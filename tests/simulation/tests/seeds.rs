@@ -2,7 +2,7 @@
 
 use troupe_simulation::{
     BROKER_SEEDS, CHANGE_SEEDS, COMBINATION_SEEDS, Choice, Counts, PIPELINE_SEEDS, Report, SERVICE_SEEDS,
-    SHARE_SEEDS, choices_of, replay, run, unmet_pairs,
+    SHARE_SEEDS, STORE_SEEDS, choices_of, replay, run, unmet_pairs,
 };
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
@@ -194,7 +194,7 @@ fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
     assert_eq!(unmet_pairs(&met), []);
 }
 
-/// If a change of timing loses a pair, `cargo sim --from 120000040000` prints the choices of further seeds.
+/// If a change of timing loses a pair, `cargo sim --from 120000050000` prints the choices of further seeds.
 #[test]
 fn fixed_combinations_pass_and_meet_every_supported_pair() {
     assert_all_pairs_meet([
@@ -204,7 +204,8 @@ fn fixed_combinations_pass_and_meet_every_supported_pair() {
         11537, 11569, 11598, 20165, 20193, 20390, 20394, 20420, 20599, 20639, 20669, 20683, 20691, 20714,
         20752, 30049, 30212, 30278, 30470, 30691, 30782, 30843, 31429, 31599, 31686, 32137, 32295, 32859,
         40044, 40134, 40270, 40330, 40389, 41009, 42007, 42101, 42299, 42434, 42607, 42718, 42988, 43002,
-        44150, 47991,
+        44150, 47991, 50035, 50069, 50122, 50200, 50201, 50236, 50256, 50300, 50312, 50505, 50677, 52584,
+        52947, 54817, 58542, 58574, 61667, 63804, 64471, 70148, 81888, 83996,
     ]);
 }
 
@@ -328,6 +329,121 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
     assert_occurred(&counts, &events);
 }
 
+/// Each recipe runs in a ZooKeeper group, and with transactions where it allows them. If a change of timing loses an event,
+/// `cargo sim --from 140000000000` prints the counts of further seeds.
+#[test]
+fn fixed_seeds_of_stores_pass_and_cover_every_recipe_and_fault() {
+    let counts =
+        sum([0, 2, 7, 8, 9, 10, 16, 18, 21, 23, 34, 35, 54, 87].map(|seed| check(STORE_SEEDS + seed)));
+    let events = [
+        "KIP-848 groups",
+        "ZooKeeper groups",
+        "aborts",
+        "acknowledged pulls",
+        "actors",
+        "actors with snapshots",
+        "actors with windows",
+        "advised restarts",
+        "buffers",
+        "checkpoints",
+        "commits of a record",
+        "commits of offsets",
+        "cooperative groups",
+        "discards by the operator",
+        "eager groups",
+        "failed commits",
+        "failed flushes",
+        "failures after a receipt",
+        "flushed snapshots",
+        "flushes before a release",
+        "hand-overs",
+        "ignored repeats",
+        "kills",
+        "kills while letters are refused",
+        "late listeners",
+        "letters by the operator",
+        "long outages",
+        "offsets with results",
+        "outages of letters",
+        "oversized totals",
+        "panics of listeners",
+        "refused seeks",
+        "requests during an outage",
+        "runs with transactions",
+        "runs without transactions",
+        "seeking listeners",
+        "seeks of listeners",
+        "short outages",
+        "skips by the operator",
+        "slow requests",
+        "slow writes",
+        "unique keys",
+    ];
+    assert_occurred(&counts, &events);
+}
+
+/// Runs seeds of applications with a store, each of which must still meet the events for which it was chosen.
+#[track_caller]
+fn check_stores(seeds: &[u64], events: &[&str]) {
+    for seed in seeds {
+        assert_occurred(&check(STORE_SEEDS + seed).counts, events);
+    }
+}
+
+/// The handler stores its offset and ignores repeats, so a letter that dies with its process is never written again.
+#[test]
+fn a_stored_offset_never_passes_an_unstored_dead_letter() {
+    check_stores(&[673, 1407], &["offsets with results", "kills while letters are refused"]);
+}
+
+#[test]
+fn a_stored_offset_never_passes_a_dead_letter_that_is_aborted() {
+    check_stores(&[9, 52], &["offsets with results", "runs with transactions", "outages of letters"]);
+}
+
+/// The operator dead-letters a record while the topic of letters lacks replicas, and the partition moves after the abort.
+#[test]
+fn a_stored_offset_never_passes_an_aborted_letter_of_the_operator() {
+    check_stores(&[376, 430], &["letters by the operator", "runs with transactions", "outages of letters"]);
+}
+
+/// A transaction cannot take the letter before those records have finished, so the partition must force a flush.
+#[test]
+fn a_snapshot_never_passes_an_aborted_letter_behind_deferred_records() {
+    check_stores(&[88], &["actors with snapshots", "aborts", "ignored repeats"]);
+}
+
+/// The store is down for longer than the member waits, and `auto.offset.reset` is `latest`.
+#[test]
+fn a_late_listener_costs_no_record() {
+    check_stores(&[847, 9527], &["late listeners", "seeks of listeners"]);
+}
+
+#[test]
+fn a_dead_listener_costs_no_record_and_health_advises_a_restart() {
+    check_stores(&[15, 525], &["panics of listeners", "advised restarts"]);
+}
+
+/// The actor has emitted its totals and forgotten their records when the call fails.
+#[test]
+fn a_call_that_fails_after_a_receipt_loses_no_window() {
+    check_stores(&[47, 67], &["actors with windows", "failures after a receipt"]);
+}
+
+/// Neither the policy for rejected output nor the advice of health may give up a record of the window.
+#[test]
+fn a_rejected_total_costs_no_input() {
+    check_stores(&[7, 5947], &["oversized totals"]);
+}
+
+#[test]
+#[ignore = "long run"]
+fn many_more_applications_with_a_store_pass() {
+    for seed in (troupe_audit::seed(1_000)..).take(500) {
+        check(STORE_SEEDS + seed);
+    }
+}
+
 #[test]
 #[ignore = "long run"]
 fn many_more_share_groups_pass() {
@@ -351,7 +467,7 @@ fn many_more_seeds_pass() {
 #[test]
 #[ignore = "long run"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + 40_000;
+    let first = troupe_audit::seed(1_000) + 50_000;
     // these choices are too rare to meet every other one otherwise
     let with = |choice| {
         (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)
@@ -361,7 +477,7 @@ fn many_more_combinations_pass() {
 
 #[test]
 fn a_seed_reproduces_its_run() {
-    for seed in [3, 55, BROKER_SEEDS + 52, COMBINATION_SEEDS + 33, SHARE_SEEDS + 18] {
+    for seed in [3, 55, BROKER_SEEDS + 52, COMBINATION_SEEDS + 33, SHARE_SEEDS + 18, STORE_SEEDS + 2] {
         let (first, second) = (run(seed), replay(seed));
         assert_eq!(first.fingerprint, second.fingerprint, "{first}\n{second}");
         assert!(!second.trace.is_empty());
