@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testkit::{TestCluster, TestRecord};
-use crate::{ConsumerHandle, FailurePolicy, Record, Subscription};
+use crate::{ConsumerHandle, FailurePolicy, Outgoing, Record, Subscription};
 
 const ACT: (&str, &str) = ("authorization", "Bearer act");
 const PLACE: &str = "topic=orders&partition=0";
@@ -130,7 +130,35 @@ async fn a_preview_is_bounded_text_and_each_refusal_says_what_to_do(server: Serv
     }
 }
 
+async fn a_rejected_total_can_be_discarded_and_not_skipped(server: Server) {
+    let cluster = TestCluster::without_zookeeper(1).topic("orders", 1).topic("totals", 1);
+    cluster.brokers().set_max_message_bytes("totals", 10);
+    cluster.produce("orders", "order");
+
+    let builder = cluster.builder(cluster.config("g").build().unwrap());
+    let output = builder.output();
+    let sum = async move |record: Record| output.emit_total(&record, Outgoing::to("totals").value("1"));
+    let member = builder.subscription(Subscription::topic("orders").handle_async(sum)).start().await.unwrap();
+
+    let dashboard = Dashboard::new([member.clone()]).with_actions("act").unwrap();
+    let request =
+        async |line: &str| send(server, &dashboard, &format!("{line}?{PLACE}&offset=0"), &[ACT]).await;
+    let is_rejected = async || request("GET actions/record").await.1["total"] == true;
+    troupe_cluster::until_async("the total is rejected", is_rejected).await;
+
+    assert_eq!(request("POST actions/skip").await.0, 409);
+    assert_eq!(request("POST actions/discard-output").await.0, 200);
+    cluster.group("g").until_handled("orders").await;
+
+    let metrics = test::read_body(get!(app!(server, "", dashboard), "/metrics")).await;
+    let metrics = String::from_utf8_lossy(&metrics);
+    let discarded = metrics.lines().find(|line| line.starts_with("troupe_output_discarded_records_total"));
+    assert!(discarded.is_some_and(|line| line.ends_with(" 1")), "{discarded:?}");
+    member.shutdown().await;
+}
+
 on_both_servers!(
+    a_rejected_total_can_be_discarded_and_not_skipped,
     only_the_action_token_from_the_same_origin_acts_or_sees_a_record,
     a_preview_is_bounded_text_and_each_refusal_says_what_to_do,
 );
