@@ -47,6 +47,7 @@ fn a_dead_letter_survives_a_writer_panic() {
             sleep(millis(300)).await;
         }
         assert_eq!((unwritten(&handle).await.len(), letters(cluster).len()), (1, 0));
+        assert_eq!(status(&handle).await.partitions[0].acked, 1);
         cluster.brokers().refuse_produce(DEAD, None);
         group(cluster).until_handled("orders").await;
         assert_eq!(seen.unread(), ["2"]);

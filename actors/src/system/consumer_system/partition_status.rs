@@ -11,6 +11,12 @@ pub(super) fn describe(registry: &TopicRegistry, partition: &OwnedPartition) -> 
     let (records, bytes) = registry.counted_of(partition);
     let unfetched = partition.problems.fetch_failure();
     let known = |offset: i64| Some(offset).filter(|offset| *offset != NO_OFFSET);
+
+    // a record is not finished while the partition waits for its letter
+    let handled = partition.positions.handled();
+    let awaited_letter = partition.positions.with(|outbox| outbox.first_awaited_unstored_letter());
+    let acked = awaited_letter.map_or(handled, |input| input.min(handled));
+
     status::OwnedPartition {
         topic: partition.topic_partition.topic.to_string(),
         partition: partition.topic_partition.partition,
@@ -18,7 +24,7 @@ pub(super) fn describe(registry: &TopicRegistry, partition: &OwnedPartition) -> 
         owned_since_ms: millis(partition.owned_since),
         fetched: partition.positions.fetched(),
         delivered: partition.positions.delivered(),
-        acked: partition.positions.handled(),
+        acked,
         committed: known(partition.commits.committed()),
         high_watermark: known(partition.log.high_watermark()),
         lag: partition.lag(),

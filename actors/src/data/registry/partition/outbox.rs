@@ -252,6 +252,11 @@ impl Outbox {
         may_flush && self.is_transactional() && is_behind_deferred
     }
 
+    /// Without transactions: the first input whose letter is not stored, and that other records wait for.
+    pub(crate) fn first_awaited_unstored_letter(&self) -> Option<i64> {
+        self.letter_waits.first().filter(|_| !self.is_transactional())
+    }
+
     /// Whether the last cut has a letter whose commit later records wait for.
     pub(crate) fn awaits_commit(&self) -> bool {
         self.letter_waits.first().zip(self.progress.last_cut()).is_some_and(|(input, cut)| input < cut)
