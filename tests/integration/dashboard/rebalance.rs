@@ -57,8 +57,11 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
 
 #[actix::test]
 async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() {
-    let cluster =
-        TestCluster::without_zookeeper(1).topic("orders", 2).property("heartbeat.interval.ms", "200");
+    // nobody pulls, which must not be reported while the first test of a machine installs the browser
+    let cluster = TestCluster::without_zookeeper(1)
+        .topic("orders", 2)
+        .property("heartbeat.interval.ms", "200")
+        .property("troupe.handler.stuck.ms", "3600000");
     for number in 0..84 {
         cluster.produce("orders", format!("order {number}"));
     }
