@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Handler, Message};
 use kafka_troupe_proto::config::GroupIds;
 use kafka_troupe_proto::group::FailurePolicy;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
-use super::delivery::answer::{TimedOut, is_cancellable};
+use super::delivery::answer::TimedOut;
 use super::delivery::mode::Mode;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
@@ -41,12 +40,6 @@ pub(crate) struct Handling {
 }
 
 impl Handling {
-    /// Notes whether a timeout can cancel the calls of `H` with `M`.
-    pub(crate) fn answered_by<H: Handler<M, Result: 'static>, M: Message>(mut self) -> Self {
-        self.uncancellable |= !is_cancellable::<H, H::Result>();
-        self
-    }
-
     /// The mark of an error. Under `FailurePolicy::transient_timeouts`, a timeout counts as transient.
     pub(crate) fn kind_of(&self, error: &HandlerError) -> Option<ErrorKind> {
         if self.on_failure.has_transient_timeouts() && error.is::<TimedOut>() {

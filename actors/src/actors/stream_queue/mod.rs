@@ -51,6 +51,7 @@ pub use crate::data::registry::{Credit, CreditGranted, FetchedChunk};
 pub use delivery::commit_after::CommitAfter;
 pub(crate) use delivery::commit_after::{CommitDue, Tally};
 pub use delivery::factory::HandlerFactory;
+pub(crate) use delivery::handler::{Actors, Host, RecordHost, SharedClosure};
 pub(crate) use delivery::mode::Mode;
 pub(crate) use delivery::partition_actors::Claimed;
 use delivery::partition_actors::Place;
@@ -61,6 +62,7 @@ pub use delivery::pull::acknowledging::{AckToken, AckTokenError};
 pub use delivery::pull::blocking::{BlockingStream, PullError};
 pub use delivery::pull::decoded::DecodedStream;
 pub use delivery::sequential::Attach;
+pub(crate) use delivery::sequential::{Addressed, ExistingActor};
 pub use failure::ending::HandlerEnding;
 pub(crate) use failure::ending::{panic_error, panic_of};
 pub use failure::failing::{
@@ -77,7 +79,8 @@ pub(crate) use telemetry::report::StreamReport;
 pub use telemetry::report::StreamStatus;
 #[cfg(feature = "share")]
 pub(crate) use {
-    delivery::in_flight::{Outcome, Part, Pending, decode},
+    delivery::handler::{RecordCallee, RecordDriver},
+    delivery::in_flight::{Outcome, Part, Pending},
     failure::{
         advice::Advice,
         policy::{HANDLER_ENDED, Marks, PARTITION_STOPPED},

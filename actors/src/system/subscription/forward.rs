@@ -1,30 +1,22 @@
-//! The handler actor that forwards records to an existing actor and returns its replies.
+//! The handler that forwards records to an existing actor and returns its replies.
 
 use actix::prelude::*;
 
 use crate::data::record::{Detached, HandlerResult};
 
-pub(super) struct Forward<M>(pub(super) Recipient<M>)
+/// Returns a closure that sends each message to `recipient`.
+pub(super) fn to<M>(recipient: Recipient<M>) -> impl AsyncFn(M) -> HandlerResult + Send + Sync + 'static
 where
-    M: Message<Result = HandlerResult> + Send + 'static;
+    M: Message<Result = HandlerResult> + Send + 'static,
+{
+    async move |message| {
+        // a full mailbox parks each sender separately, so concurrent calls must not share one
+        let recipient = recipient.clone();
 
-impl<M: Message<Result = HandlerResult> + Send + 'static> Actor for Forward<M> {
-    type Context = Context<Self>;
-}
-
-impl<M: Message<Result = HandlerResult> + Send + 'static> Handler<M> for Forward<M> {
-    type Result = ResponseFuture<HandlerResult>;
-
-    fn handle(&mut self, message: M, _: &mut Context<Self>) -> Self::Result {
-        let recipient = self.0.clone();
-        Box::pin(async move {
-            match recipient.send(message).await {
-                Ok(result) => result,
-                Err(_) if recipient.connected() => {
-                    Err("the handler stopped while handling the record".into())
-                }
-                Err(_) => Err(Detached.into()),
-            }
-        })
+        match recipient.send(message).await {
+            Ok(result) => result,
+            Err(_) if recipient.connected() => Err("the handler stopped while handling the record".into()),
+            Err(_) => Err(Detached.into()),
+        }
     }
 }

@@ -33,7 +33,6 @@
 //! ```
 
 mod forward;
-mod function;
 mod per_partition;
 mod replies;
 pub(crate) mod retry_topics;
@@ -48,14 +47,12 @@ use actix::prelude::*;
 use kafka_troupe_proto::group::{FailurePolicy, Gather, InFlight};
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-#[cfg(feature = "share")]
-use crate::actors::share::Launch;
-use crate::actors::stream_queue::{Attach, HandlerFactory, Handling, Mode};
+use crate::actors::stream_queue::{
+    Actors, Addressed, Attach, ExistingActor, HandlerFactory, Handling, Host, Mode, RecordHost, SharedClosure,
+};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Gathered, HandlerError, Record};
-use forward::Forward;
-use function::Function;
 pub use replies::{Reply, ReplyStream};
 pub use runtime::{on_runtime, on_runtime_cloned};
 pub use subscribed::Subscribed;
@@ -194,10 +191,7 @@ impl<D: Decoder> Subscription<D> {
         H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
         <H as Handler<Record<D::Output>>>::Result: 'static,
     {
-        let mode = if self.in_flight.is_one() { Mode::Sequential } else { Mode::Concurrent(self.in_flight) };
-        self.with_actors(mode, make, |decoder, handling, make| {
-            HandlerFactory::one_by_one(decoder, handling, move || make())
-        })
+        self.one_by_one(Actors(make))
     }
 
     /// Handles batches of at most `most` records of one partition, with actors created as in [`handle`](Self::handle).
@@ -209,9 +203,7 @@ impl<D: Decoder> Subscription<D> {
         H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
         <H as Handler<RecordBatch<D::Output>>>::Result: 'static,
     {
-        self.in_mode(Mode::Batches, |decoder, handling| {
-            HandlerFactory::in_batches(decoder, most, handling, make)
-        })
+        self.in_batches(most, Actors(make))
     }
 
     /// Handles each record with an async closure or function, under the same ordering, failure policy and metrics as an
@@ -234,10 +226,8 @@ impl<D: Decoder> Subscription<D> {
         self,
         handler: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
-        if self.in_flight.is_one() && self.handling.timeout.is_none() {
-            return function::in_place(self, handler);
-        }
-        self.handle(Function::factory(handler))
+        let calls_in_place = self.in_flight.is_one() && self.handling.timeout.is_none();
+        self.one_by_one(SharedClosure::new(handler).in_place(calls_in_place))
     }
 
     /// Handles batches of at most `most` records of one partition with an async closure or function, which all streams
@@ -247,7 +237,7 @@ impl<D: Decoder> Subscription<D> {
         most: usize,
         handler: impl AsyncFn(RecordBatch<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
-        self.handle_batches(most, Function::factory(handler))
+        self.in_batches(most, SharedClosure::new(handler))
     }
 
     /// Gathers the records of all partitions of a stream into batches, and handles them with actors created as in
@@ -275,9 +265,7 @@ impl<D: Decoder> Subscription<D> {
         H: Actor<Context = Context<H>> + Handler<Gathered<D::Output>>,
         <H as Handler<Gathered<D::Output>>>::Result: 'static,
     {
-        self.in_mode(Mode::Gathered(gather), |decoder, handling| {
-            HandlerFactory::gathered(decoder, gather, handling, make)
-        })
+        self.gathered(gather, Actors(make))
     }
 
     /// Gathers the records of all partitions of a stream into batches, and handles them with an async closure or function,
@@ -299,7 +287,7 @@ impl<D: Decoder> Subscription<D> {
         gather: Gather,
         handler: impl AsyncFn(Gathered<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
-        self.handle_gathered(gather, Function::factory(handler))
+        self.gathered(gather, SharedClosure::new(handler))
     }
 
     /// Delivers records to an existing actor, which may run on any thread and serve other senders. Records bypass the
@@ -346,12 +334,9 @@ impl<D: Decoder> Subscription<D> {
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
         <A as Handler<Record<D::Output>>>::Result: 'static,
     {
-        self.complete(Mode::Attached, |decoder, handling, subscribed| {
-            let decoder = Arc::new(decoder);
-            #[cfg(feature = "share")]
-            subscribed.share.replace(Launch::attaching(Arc::clone(&decoder), actor.clone()));
-            subscribed.handler = Some(HandlerFactory::attached(decoder, handling, actor));
-        })
+        let handling = self.handling_in(Mode::Attached);
+        let actor: Arc<dyn ExistingActor> = Arc::new(Addressed { actor, decoder: Arc::new(self.decoder) });
+        Subscribed::new(self.topics, self.streams).attached(actor, handling)
     }
 
     /// Sends each record to the mailbox of an existing actor, which may run on any thread and serve other senders. A
@@ -366,7 +351,7 @@ impl<D: Decoder> Subscription<D> {
         D::Output: Send,
     {
         self.handling.uncancellable = true;
-        self.handle(move || Forward(recipient.clone()))
+        self.handle_async(forward::to(recipient))
     }
 
     /// Sends [batches](Self::handle_batches) to the mailbox of an existing actor. This works like
@@ -376,40 +361,31 @@ impl<D: Decoder> Subscription<D> {
         D::Output: Send,
     {
         self.handling.uncancellable = true;
-        self.handle_batches(most, move || Forward(recipient.clone()))
+        self.handle_batches_async(most, forward::to(recipient))
     }
 
-    /// Completes the subscription with actors that receive single records, as a share group requires.
-    fn with_actors<H, M>(
-        self,
-        mode: Mode,
-        make: M,
-        handler: impl FnOnce(Arc<D>, Handling, Arc<M>) -> HandlerFactory,
-    ) -> Subscribed
-    where
-        H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
-        M: Fn() -> H + Send + Sync + 'static,
-    {
-        self.complete(mode, |decoder, handling, subscribed| {
-            let (decoder, make) = (Arc::new(decoder), Arc::new(make));
-            #[cfg(feature = "share")]
-            subscribed.share.replace(Launch::creating(Arc::clone(&decoder), Arc::clone(&make)));
-            subscribed.handler = Some(handler(decoder, handling, make));
-        })
+    fn one_by_one(self, host: impl Host<Record<D::Output>>) -> Subscribed {
+        let mode = if self.in_flight.is_one() { Mode::Sequential } else { Mode::Concurrent(self.in_flight) };
+        let handling = self.handling_in(mode);
+        let host = RecordHost::new(self.decoder, host);
+        Subscribed::new(self.topics, self.streams).one_by_one(host, handling)
     }
 
-    /// Completes the subscription with a handler that needs whole partitions.
-    fn in_mode(self, mode: Mode, handler: impl FnOnce(D, Handling) -> HandlerFactory) -> Subscribed {
-        self.complete(mode, |decoder, handling, subscribed| {
-            subscribed.handler = Some(handler(decoder, handling));
-        })
+    fn in_batches(self, most: usize, host: impl Host<RecordBatch<D::Output>>) -> Subscribed {
+        let handling = self.handling_in(Mode::Batches);
+        let handler = HandlerFactory::in_batches(self.decoder, most, handling, host);
+        Subscribed::new(self.topics, self.streams).handled_by(handler)
     }
 
-    fn complete(self, mode: Mode, add_handler: impl FnOnce(D, Handling, &mut Subscribed)) -> Subscribed {
-        let Self { topics, streams, decoder, handling, in_flight, flush_after } = self;
-        let handling = Handling { mode, refusal: mode.refusal(in_flight, flush_after), ..handling };
-        let mut subscribed = Subscribed::new(topics, streams);
-        add_handler(decoder, handling, &mut subscribed);
-        subscribed
+    fn gathered(self, gather: Gather, host: impl Host<Gathered<D::Output>>) -> Subscribed {
+        let handling = self.handling_in(Mode::Gathered(gather));
+        let handler = HandlerFactory::gathered(self.decoder, gather, handling, host);
+        Subscribed::new(self.topics, self.streams).handled_by(handler)
+    }
+
+    /// The settings of a handler that receives its records in `mode`.
+    fn handling_in(&self, mode: Mode) -> Handling {
+        let refusal = mode.refusal(self.in_flight, self.flush_after);
+        Handling { mode, refusal, ..self.handling.clone() }
     }
 }

@@ -32,8 +32,9 @@ impl<D: Decoder> Subscription<D> {
         <H as Handler<Record<D::Output>>>::Result: 'static,
         <H as Handler<Flush>>::Result: 'static,
     {
-        let mode = Mode::PerPartition { flush_after: self.flush_after };
-        self.in_mode(mode, |decoder, handling| HandlerFactory::per_partition(decoder, handling, load))
+        let handling = self.handling_in(Mode::PerPartition { flush_after: self.flush_after });
+        let handler = HandlerFactory::per_partition(self.decoder, handling, load);
+        Subscribed::new(self.topics, self.streams).handled_by(handler)
     }
 
     /// Sets how long a record may stay [deferred](PartitionClaim::defer) before its partition's actor receives [`Flush`]

@@ -3,13 +3,16 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use kafka_troupe_proto::Then;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-use crate::actors::stream_queue::{HandlerFactory, Mode};
+#[cfg(feature = "share")]
+use crate::actors::share::Launch;
+use crate::actors::stream_queue::{ExistingActor, HandlerFactory, Handling, Mode, RecordHost};
 
 /// A complete [`Subscription`](crate::Subscription), which has a handler or is pulled.
 #[derive(Debug)]
@@ -25,7 +28,7 @@ pub struct Subscribed {
     pub(crate) needs_acks: bool,
     /// Set if the handler can serve a share group.
     #[cfg(feature = "share")]
-    pub(crate) share: Option<crate::actors::share::Launch>,
+    pub(crate) share: Option<Launch>,
 }
 
 impl Subscribed {
@@ -38,6 +41,31 @@ impl Subscribed {
             needs_acks: false,
             #[cfg(feature = "share")]
             share: None,
+        }
+    }
+
+    /// Adds a handler that needs whole partitions.
+    pub(super) fn handled_by(self, handler: HandlerFactory) -> Self {
+        Self { handler: Some(handler), ..self }
+    }
+
+    /// Adds a handler of single records, which can also serve a share group.
+    pub(super) fn one_by_one(self, host: RecordHost, handling: Handling) -> Self {
+        Self {
+            #[cfg(feature = "share")]
+            share: Some(Launch::creating(host.clone())),
+            handler: Some(HandlerFactory::one_by_one(host, handling)),
+            ..self
+        }
+    }
+
+    /// Adds an actor that the application has started, which can also serve a share group.
+    pub(super) fn attached(self, actor: Arc<dyn ExistingActor>, handling: Handling) -> Self {
+        Self {
+            #[cfg(feature = "share")]
+            share: Some(Launch::attaching(Arc::clone(&actor))),
+            handler: Some(HandlerFactory::attached(actor, handling)),
+            ..self
         }
     }
 

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker};
 use std::time::Duration;
 
-use actix::fut::ActorFuture;
-use actix::prelude::*;
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 use kafka_troupe_proto::share::LockId;
 use tokio::task::coop::has_budget_remaining;
@@ -15,9 +13,8 @@ use tokio::time::{Sleep, sleep};
 use super::Life;
 use super::aftermath::Aftermath;
 use crate::actors::share::backlog::{Backlog, Done, Job, Run, Work};
-use crate::actors::stream_queue::{Outcome, Part, Pending, decode};
+use crate::actors::stream_queue::{Outcome, Part, Pending, RecordCallee, RecordDriver};
 use crate::base::clock;
-use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerResult, Record};
 
 /// How many steps run before the handler's mailbox is served.
@@ -27,9 +24,8 @@ const TURN: Duration = Duration::from_millis(2);
 /// How often the running calls are checked for stuck ones.
 const REVIEW: Duration = Duration::from_secs(1);
 
-pub(super) struct Driver<H: Actor<Context = Context<H>>, D> {
-    decoder: Arc<D>,
-    pending: Pending<H, Job>,
+pub(super) struct Driver {
+    pending: Pending<Job>,
     /// The record whose call is being made.
     current: Option<Job>,
     /// The lock and the offset of the last pending call, if that has stopped the handler.
@@ -142,28 +138,25 @@ impl Desk {
     }
 }
 
-impl<H, D: Decoder> Driver<H, D>
-where
-    H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
-{
-    pub(super) fn new(life: Life, decoder: Arc<D>) -> Self {
+impl Driver {
+    pub(super) fn new(life: Life) -> Self {
         let pending = Pending::new(&life.stream.handling);
         let desk = Desk { life, run: None, done: Vec::new(), turn_ends: 0, alarm: None, is_counted: false };
-        Self { decoder, pending, current: None, stopper: None, desk, review: None }
+        Self { pending, current: None, stopper: None, desk, review: None }
     }
 
     /// Polls a call or begins one. Returns `false` if there is nothing to do.
     #[inline]
-    fn step(&mut self, act: &mut H, ctx: &mut Context<H>, waker: &Waker) -> bool {
+    fn step(&mut self, callee: &mut dyn RecordCallee, waker: &Waker) -> bool {
         // calls that keep waking themselves must not keep free places empty
-        let polled = self.pending.poll_next(act, ctx);
+        let polled = self.pending.poll_next(callee);
         let has_polled = polled.is_some();
         if let Some(Poll::Ready((job, Outcome::Answer(result)))) = polled {
             self.desk.answered(&mut Some(job), result);
         }
         let free = self.desk.life.stream.member.window - self.pending.calls();
         let is_overdue = has_polled && self.pending.timer.now() >= self.desk.turn_ends;
-        if free == 0 || is_overdue || ctx.waiting() {
+        if free == 0 || is_overdue || callee.is_waiting() {
             return has_polled;
         }
         self.current = self.desk.next_job(free, waker);
@@ -176,13 +169,13 @@ where
         }
         self.desk.life.stream.calls.begin(job.record.offset(), now);
         let place = (job.locked().lock.id, job.record.offset());
-        match decode(|| job.record.clone().decode_with(&*self.decoder)) {
-            Ok(record) => {
-                if let Some(result) = self.pending.call_in_place(&mut self.current, record, act, ctx) {
+        match callee.call_with(&job.record, self.pending.traced()) {
+            Ok(answer) => {
+                if let Some(result) = self.pending.continue_in_place(&mut self.current, answer, callee) {
                     self.pending.timer.end_at_once();
                     self.desk.answered(&mut self.current, result);
                 } else {
-                    self.stopper = (!ctx.state().alive()).then_some(place);
+                    self.stopper = callee.is_stopping().then_some(place);
                 }
             }
             Err(error) => {
@@ -194,7 +187,7 @@ where
     }
 
     /// Runs steps for at most one turn. Returns whether more are ready.
-    fn work(&mut self, act: &mut H, ctx: &mut Context<H>, waker: &Waker) -> bool {
+    fn work(&mut self, callee: &mut dyn RecordCallee, waker: &Waker) -> bool {
         let now = self.pending.timer.now();
         self.desk.life.stream.calls.set_busy(now, self.pending.calls());
         if now >= self.desk.turn_ends {
@@ -202,11 +195,11 @@ where
             self.desk.turn_ends = now + clock::nanos(TURN);
         }
         for _ in 0..STEPS_PER_POLL {
-            if !self.step(act, ctx, waker) {
+            if !self.step(callee, waker) {
                 return false;
             }
             // nothing polls the driver while the handler is in `ctx.wait` or is stopping
-            if ctx.waiting() || self.pending.timer.now() >= self.desk.turn_ends {
+            if callee.is_waiting() || self.pending.timer.now() >= self.desk.turn_ends {
                 self.desk.clear();
                 break;
             }
@@ -228,42 +221,36 @@ where
     }
 }
 
-impl<H, D: Decoder> ActorFuture<H> for Driver<H, D>
-where
-    H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
-{
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
-        let this = &mut *self;
-        if Pin::new(&mut this.desk.life.dismissed).poll(task).is_ready() {
-            this.pending.cancel().into_iter().for_each(|(job, _)| drop(Aftermath::new(&this.desk.life, job)));
+impl RecordDriver for Driver {
+    fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+        if Pin::new(&mut self.desk.life.dismissed).poll(task).is_ready() {
+            self.pending.cancel().into_iter().for_each(|(job, _)| drop(Aftermath::new(&self.desk.life, job)));
             return Poll::Ready(());
         }
-        if !std::mem::replace(&mut this.desk.is_counted, true) {
-            this.desk.backlog().count_drivers(1);
+        if !std::mem::replace(&mut self.desk.is_counted, true) {
+            self.desk.backlog().count_drivers(1);
         }
-        this.review(task);
-        this.pending.register(task.waker());
-        match this.work(act, ctx, task.waker()) {
+        self.review(task);
+        self.pending.register(task.waker());
+        match self.work(callee, task.waker()) {
             // between turns the runtime serves its timers and sockets, which a plain wake-up would postpone
-            true if this.desk.turn_ends == 0 => _ = pin!(tokio::task::yield_now()).poll(task),
+            true if self.desk.turn_ends == 0 => _ = pin!(tokio::task::yield_now()).poll(task),
             true => task.waker().wake_by_ref(),
-            false => this.desk.rest(task),
+            false => self.desk.rest(task),
         }
-        if this.review.is_none() {
-            this.review(task);
+        if self.review.is_none() {
+            self.review(task);
         }
-        this.pending.timer.interrupt();
+        self.pending.timer.interrupt();
         // a call in `ctx.wait` cannot be reviewed, and counts as one that blocks
-        if !ctx.waiting() {
-            this.desk.life.stream.calls.set_busy(0, this.pending.calls());
+        if !callee.is_waiting() {
+            self.desk.life.stream.calls.set_busy(0, self.pending.calls());
         }
         Poll::Pending
     }
 }
 
-impl<H: Actor<Context = Context<H>>, D> Drop for Driver<H, D> {
+impl Drop for Driver {
     fn drop(&mut self) {
         let current = self.current.take().map(|job| (job, Part::Cause));
         let calls = Vec::from_iter(current.into_iter().chain(self.pending.cancel()));

@@ -22,11 +22,12 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::{Member, Phase};
-use crate::actors::stream_queue::{Attach, Handling, PassedOver, StreamReport, StreamStatus, panic_of};
+use crate::actors::stream_queue::{
+    ExistingActor, Handling, PassedOver, RecordHost, StreamReport, StreamStatus, panic_of,
+};
 use crate::base::failure_log::log_failure;
 use crate::base::supervise::{ExitGuard, RestartBudget, Slot};
-use crate::data::record::decoder::Decoder;
-use crate::data::record::{Detached, Record};
+use crate::data::record::Detached;
 use crate::services::dead_letters::DeadLetters;
 use calls::Calls;
 use driver::Driver;
@@ -42,32 +43,17 @@ impl fmt::Debug for Launch {
 }
 
 impl Launch {
-    pub(crate) fn creating<D: Decoder, H>(
-        decoder: Arc<D>,
-        make: Arc<impl Fn() -> H + Send + Sync + 'static>,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
-    {
+    pub(crate) fn creating(host: RecordHost) -> Self {
         Self(Arc::new(move |life| {
-            H::create(|ctx| {
-                ctx.spawn(
-                    Driver::new(life, Arc::clone(&decoder)).map(|(), _, ctx: &mut Context<H>| ctx.stop()),
-                );
-                make()
-            });
+            host.start(Box::new(Driver::new(life)));
             Ok(())
         }))
     }
 
-    pub(crate) fn attaching<D: Decoder, A>(decoder: Arc<D>, actor: Addr<A>) -> Self
-    where
-        A: Actor<Context = Context<A>> + Handler<Record<D::Output>, Result: 'static> + Handler<Attach<A>>,
-    {
+    pub(crate) fn attaching(actor: Arc<dyn ExistingActor>) -> Self {
         Self(Arc::new(move |life| {
-            let decoder = Arc::clone(&decoder);
-            actor.do_send(Attach::<A>::new(|ctx| _ = ctx.map(|ctx| ctx.spawn(Driver::new(life, decoder)))));
-            actor.connected().then_some(()).ok_or(Detached)
+            actor.attach(Box::new(move || Box::new(Driver::new(life))));
+            if actor.is_connected() { Ok(()) } else { Err(Detached) }
         }))
     }
 }

@@ -1,32 +1,32 @@
-//! Extracts a handler's result from its actix response, without a channel for the common response types.
+//! The result of a handler's call, which may still be pending.
 
-use std::any::{Any, TypeId};
 use std::future::{Future, pending};
 use std::pin::Pin;
 use std::task::{Context as Task, Poll, Waker, ready};
 use std::time::Duration;
 
-use actix::dev::MessageResponse;
-use actix::prelude::*;
+use actix::ResponseFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 use tracing::Span;
 
+use super::handler::{Callee, OwnCall};
 use crate::actors::stream_queue::telemetry::handler_span::note;
 use crate::data::record::HandlerResult;
 
 /// A handler's result, ready or pending.
-pub(crate) enum Answer<H: Actor> {
+pub(crate) enum Answer {
     /// `type Result = HandlerResult`.
     Now(HandlerResult),
     /// The handler is still running.
-    Later(Later<H>),
+    Later(Later),
 }
 
 /// A pending result. The driver polls the futures itself, which saves a task and a channel.
-pub(crate) enum Later<H: Actor> {
+pub(crate) enum Later {
     Future(ResponseFuture<HandlerResult>),
-    ActorFuture(ResponseActFuture<H, HandlerResult>),
+    /// A `ResponseActFuture`, or the call of a closure that is made in place.
+    Own(OwnCall),
     /// Any other response, such as `AtomicResponse`.
     Channel(oneshot::Receiver<HandlerResult>),
     /// A pending result with its span. The span is entered for each poll, because other records run between polls.
@@ -40,47 +40,7 @@ pub(crate) enum Later<H: Actor> {
 #[error("the handler timed out after {0:?}")]
 pub(crate) struct TimedOut(Duration);
 
-/// Whether dropping the future of a response of type `R` ends the call, as a timeout requires.
-pub(crate) fn is_cancellable<H: Actor, R: 'static>() -> bool {
-    let futures =
-        [TypeId::of::<ResponseFuture<HandlerResult>>(), TypeId::of::<ResponseActFuture<H, HandlerResult>>()];
-    futures.contains(&TypeId::of::<R>())
-}
-
-impl<H: Actor<Context = Context<H>>> Answer<H> {
-    #[inline]
-    pub(crate) fn of<M>(response: H::Result, ctx: &mut Context<H>) -> Self
-    where
-        M: Message<Result = HandlerResult>,
-        H: Handler<M>,
-        H::Result: 'static,
-    {
-        let mut response = Some(response);
-        if let Some(result) = taken::<HandlerResult>(&mut response) {
-            return Self::Now(result);
-        }
-        Self::Later(match taken::<ResponseFuture<HandlerResult>>(&mut response) {
-            Some(future) => Later::Future(future),
-            None => match taken::<ResponseActFuture<H, HandlerResult>>(&mut response) {
-                Some(future) => Later::ActorFuture(future),
-                None => {
-                    let (answer, result) = oneshot::channel();
-                    if let Some(response) = response {
-                        response.handle(ctx, Some(answer));
-                    }
-                    Later::Channel(result)
-                }
-            },
-        })
-    }
-}
-
-/// The response, if it is a `T`.
-fn taken<T: 'static>(response: &mut dyn Any) -> Option<T> {
-    response.downcast_mut::<Option<T>>().and_then(Option::take)
-}
-
-impl<H: Actor<Context = Context<H>>> Later<H> {
+impl Later {
     /// Drops the call's future and fails if the result takes longer than `timeout`, from now.
     #[inline(always)]
     pub(crate) fn within(self, timeout: Option<Duration>) -> Self {
@@ -115,29 +75,27 @@ impl<H: Actor<Context = Context<H>>> Later<H> {
     #[inline(always)]
     pub(crate) fn poll_inline(
         &mut self,
-        act: &mut H,
-        ctx: &mut Context<H>,
+        callee: &mut (impl Callee + ?Sized),
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
         match self {
             Self::Future(future) => future.as_mut().poll(task),
-            Self::ActorFuture(future) => future.as_mut().poll(act, ctx, task),
-            _ => self.poll(act, ctx, task),
+            Self::Own(call) => callee.poll_own(call, task),
+            _ => self.poll(callee, task),
         }
     }
 
     pub(crate) fn poll(
         &mut self,
-        act: &mut H,
-        ctx: &mut Context<H>,
+        callee: &mut (impl Callee + ?Sized),
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
         match self {
             Self::Future(future) => future.as_mut().poll(task),
-            Self::ActorFuture(future) => future.as_mut().poll(act, ctx, task),
+            Self::Own(call) => callee.poll_own(call, task),
             Self::InSpan(traced) => {
                 let (span, later) = &mut **traced;
-                let result = span.in_scope(|| later.poll(act, ctx, task));
+                let result = span.in_scope(|| later.poll(callee, task));
                 if let Poll::Ready(result) = &result {
                     note(span, result);
                 }
@@ -145,7 +103,7 @@ impl<H: Actor<Context = Context<H>>> Later<H> {
             }
             Self::Limited(limited) => {
                 let (limit, timer, later) = &mut **limited;
-                if let Poll::Ready(result) = later.poll(act, ctx, task) {
+                if let Poll::Ready(result) = later.poll(callee, task) {
                     return Poll::Ready(result);
                 }
                 // a call that keeps using up the task's budget would otherwise silence the timer

@@ -1,4 +1,4 @@
-//! Creates handler actors and attaches their drivers.
+//! Starts a subscription's handlers with the driver of its mode.
 
 use std::any::TypeId;
 use std::fmt;
@@ -6,17 +6,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
 use actix::prelude::*;
+use futures_util::FutureExt as _;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::Gather;
 
 use super::concurrent::ConcurrentDriver;
-use super::gathering::GatheringDriver;
+use super::gathering::{Gathering, GatheringDriver};
+use super::handler::{Host, RecordHost, is_cancellable};
 use super::mode::Mode;
-use super::partition_actors::load_and_run;
+use super::partition_actors::{Load, load_and_run};
 use super::sequential::Driver;
-use super::sequential::attach::{Attach, attach};
-use super::sequential::feed::{Feed, InBatches, OneByOne};
-use super::sequential::hosted::{Hosted, SharedDecompressor};
+use super::sequential::attach::{ExistingActor, attach};
+use super::sequential::feed::{BatchDecoder, InBatches, Unit};
+use super::sequential::hosted::{SharedDecompressor, starter};
 use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::telemetry::meter::Meter;
 use crate::actors::stream_queue::{
@@ -32,9 +34,11 @@ use crate::services::dead_letters::DeadLetters;
 /// Creates a handler actor in the current arbiter and starts delivering records to it.
 #[derive(Clone)]
 pub struct HandlerFactory {
-    launch: Arc<dyn Fn(DriverParts) + Send + Sync>,
+    launch: Arc<Launch>,
     handling: Arc<Handling>,
 }
+
+type Launch = dyn Fn(DriverParts) + Send + Sync;
 
 /// The inputs of the driver for one handler instance.
 pub(crate) struct DriverParts {
@@ -69,69 +73,53 @@ impl fmt::Debug for HandlerFactory {
 }
 
 impl HandlerFactory {
-    pub(crate) fn one_by_one<D: Decoder, H>(
-        decoder: Arc<D>,
-        handling: Handling,
-        make: impl Fn() -> H + Send + Sync + 'static,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>> + Handler<Record<D::Output>>,
-        <H as Handler<Record<D::Output>>>::Result: 'static,
-    {
-        let handling = handling.answered_by::<H, Record<D::Output>>();
-        let Mode::Concurrent(limit) = handling.mode else {
-            return Self::sequential(decoder, handling, make);
+    pub(crate) fn one_by_one(host: RecordHost, handling: Handling) -> Self {
+        let is_cancellable = host.is_cancellable;
+        let mode = handling.mode;
+        let launch = move |parts| match mode {
+            Mode::Concurrent(limit) => host.start(Box::new(ConcurrentDriver::new(parts, limit))),
+            _ => host.start(Box::new(Driver::new(parts, Unit::Record))),
         };
-        Self::driving(handling, make, move |parts| ConcurrentDriver::new(parts, Arc::clone(&decoder), limit))
+
+        Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
-    pub(crate) fn sequential<D: Decoder, H>(
-        decoder: Arc<D>,
-        handling: Handling,
-        make: impl Fn() -> H + Send + Sync + 'static,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
-    {
-        Self::feeding(OneByOne::new(decoder), handling, make)
-    }
-
-    pub(crate) fn in_batches<D: Decoder, H>(
+    pub(crate) fn in_batches<D: Decoder>(
         decoder: D,
         most: usize,
         handling: Handling,
-        make: impl Fn() -> H + Send + Sync + 'static,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>> + Handler<RecordBatch<D::Output>>,
-        <H as Handler<RecordBatch<D::Output>>>::Result: 'static,
-    {
-        let handling = handling.answered_by::<H, RecordBatch<D::Output>>();
-        Self::feeding(InBatches::new(decoder, most), handling, make)
+        host: impl Host<RecordBatch<D::Output>>,
+    ) -> Self {
+        let is_cancellable = host.is_cancellable();
+        let decoder = Arc::new(BatchDecoder::new(decoder, most));
+        let launch = move |parts| {
+            host.start(InBatches { driver: Driver::new(parts, Unit::Batch), decoder: Arc::clone(&decoder) });
+        };
+
+        Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
-    pub(crate) fn gathered<D: Decoder, H>(
+    pub(crate) fn gathered<D: Decoder>(
         decoder: D,
         gather: Gather,
         handling: Handling,
-        make: impl Fn() -> H + Send + Sync + 'static,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>> + Handler<Gathered<D::Output>, Result: 'static>,
-    {
-        let handling = handling.answered_by::<H, Gathered<D::Output>>();
+        host: impl Host<Gathered<D::Output>>,
+    ) -> Self {
+        let is_cancellable = host.is_cancellable();
         let decoder = Arc::new(decoder);
-        Self::driving(handling, make, move |parts| GatheringDriver::new(parts, Arc::clone(&decoder), gather))
+        let launch = move |parts| {
+            host.start(Gathering {
+                driver: GatheringDriver::new(parts, gather),
+                decoder: Arc::clone(&decoder),
+            });
+        };
+
+        Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
-    pub(crate) fn attached<D: Decoder, A>(decoder: Arc<D>, handling: Handling, actor: Addr<A>) -> Self
-    where
-        A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
-        <A as Handler<Record<D::Output>>>::Result: 'static,
-    {
-        let handling = handling.answered_by::<A, Record<D::Output>>();
-        let (feed, handling) = (OneByOne::new(decoder), Arc::new(handling));
-        Self { launch: Arc::new(move |parts| attach(&actor, feed.clone(), parts)), handling }
+    pub(crate) fn attached(actor: Arc<dyn ExistingActor>, handling: Handling) -> Self {
+        let is_cancellable = actor.is_cancellable();
+        Self::new(Arc::new(move |parts| attach(&*actor, parts)), handling, is_cancellable)
     }
 
     pub(crate) fn per_partition<D: Decoder, H, E: Into<HandlerError>>(
@@ -145,51 +133,39 @@ impl HandlerFactory {
         <H as Handler<Flush>>::Result: 'static,
     {
         // a timeout is still of use for the flushes of an actor that handles its records at once
-        let handling = match TypeId::of::<<H as Handler<Record<D::Output>>>::Result>()
-            == TypeId::of::<HandlerResult>()
-        {
-            true => handling.answered_by::<H, Flush>(),
-            false => handling.answered_by::<H, Record<D::Output>>(),
+        let response = TypeId::of::<<H as Handler<Record<D::Output>>>::Result>();
+        let is_cancellable = if response == TypeId::of::<HandlerResult>() {
+            is_cancellable::<H, <H as Handler<Flush>>::Result>()
+        } else {
+            is_cancellable::<H, <H as Handler<Record<D::Output>>>::Result>()
         };
-        let (feed, load) = (OneByOne::new(Arc::new(decoder)), Arc::new(load));
+
+        let decoder = Arc::new(decoder);
+        let load = Arc::new(load);
+        let load_actor = move |claim| {
+            let decoder = Arc::clone(&decoder);
+            let load = Arc::clone(&load);
+            let loading = async move {
+                let actor = load(claim).await.map_err(Into::into)?;
+                Ok(starter(actor, decoder))
+            };
+            loading.boxed_local()
+        };
+
+        Self::loading(Arc::new(load_actor), handling, is_cancellable)
+    }
+
+    fn loading(load: Arc<Load>, handling: Handling, is_cancellable: bool) -> Self {
         let launch = move |parts| {
-            let (feed, load) = (feed.clone(), Arc::clone(&load));
-            tasks::spawn_local(async move {
-                let load = async |claim| load(claim).await.map_err(Into::into);
-                load_and_run(parts, load, |parts, claim, handle, address| {
-                    Hosted::new(parts, feed, claim, handle, address)
-                })
-                .await;
-            });
+            tasks::spawn_local(load_and_run(parts, Arc::clone(&load)));
         };
-        Self { launch: Arc::new(launch), handling: Arc::new(handling) }
+
+        Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
-    fn feeding<F, H>(feed: F, handling: Handling, make: impl Fn() -> H + Send + Sync + 'static) -> Self
-    where
-        F: Feed + Send + Sync,
-        H: Actor<Context = Context<H>> + Handler<F::Message>,
-        <H as Handler<F::Message>>::Result: 'static,
-    {
-        Self::driving(handling, make, move |parts| Driver::new(parts, feed.clone()))
-    }
-
-    fn driving<H, A>(
-        handling: Handling,
-        make: impl Fn() -> H + Send + Sync + 'static,
-        drive: impl Fn(DriverParts) -> A + Send + Sync + 'static,
-    ) -> Self
-    where
-        H: Actor<Context = Context<H>>,
-        A: ActorFuture<H, Output = ()> + 'static,
-    {
-        let launch = move |parts: DriverParts| {
-            H::create(|ctx| {
-                ctx.spawn(drive(parts).map(|(), _, ctx: &mut Context<H>| ctx.stop()));
-                make()
-            });
-        };
-        Self { launch: Arc::new(launch), handling: Arc::new(handling) }
+    fn new(launch: Arc<Launch>, mut handling: Handling, is_cancellable: bool) -> Self {
+        handling.uncancellable |= !is_cancellable;
+        Self { launch, handling: Arc::new(handling) }
     }
 
     /// A factory for one stream of a member with this configuration, whose handlers count their calls in `meter`.

@@ -1,4 +1,5 @@
-//! Passes records to the application. Each [`Mode`](mode::Mode) has a driver, which runs in its handler's own context.
+//! Passes records to the application. Each [`Mode`](mode::Mode) has a driver, which runs in its handler's own context,
+//! and reaches the handler through [`handler`].
 //!
 //! | Driver | Serves | Reads with |
 //! |---|---|---|
@@ -12,6 +13,7 @@ pub(super) mod commit_after;
 mod concurrent;
 pub(super) mod factory;
 mod gathering;
+pub(super) mod handler;
 pub(super) mod hold;
 pub(super) mod in_flight;
 pub(super) mod mode;

@@ -2,12 +2,12 @@
 //!
 //! While no subscriber enables the debug level, this costs one load of a static and one comparison.
 
-use actix::prelude::*;
 use tracing::{Span, field};
 
 use super::messaging;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::handler::Call;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::{Gathered, HandlerResult, Record};
 
@@ -78,18 +78,27 @@ pub(crate) fn is_wanted() -> bool {
     tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG)
 }
 
-/// Calls the handler in a span.
+/// Returns the settings that a span needs, if calls are to have one.
+#[inline(always)]
+pub(crate) fn if_wanted(handling: &Handling) -> Option<&Handling> {
+    is_wanted().then_some(handling)
+}
+
+/// Begins a call, in a span if `traced` is set.
+#[inline(always)]
+pub(crate) fn call<M: Spanned>(handler: &mut impl Call<M>, message: M, traced: Option<&Handling>) -> Answer {
+    match traced {
+        Some(handling) => call_in_span(handler, message, handling),
+        None => handler.call(message),
+    }
+}
+
 #[cold]
 #[inline(never)]
-pub(crate) fn in_span<H, M>(act: &mut H, given: M, ctx: &mut Context<H>, handling: &Handling) -> Answer<H>
-where
-    M: Message<Result = HandlerResult> + Spanned,
-    H: Actor<Context = Context<H>> + Handler<M>,
-    <H as Handler<M>>::Result: 'static,
-{
-    let span = given.span();
+fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
+    let span = message.span();
     messaging::operation(&span, &handling.group);
-    match span.in_scope(|| Answer::of(act.handle(given, ctx), ctx)) {
+    match span.in_scope(|| handler.call(message)) {
         Answer::Now(result) => {
             note(&span, &result);
             Answer::Now(result)

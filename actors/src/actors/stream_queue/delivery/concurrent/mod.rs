@@ -10,21 +10,17 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 use std::time::Duration;
 
-use actix::fut::ActorFuture;
-use actix::prelude::*;
 use kafka_troupe_proto::group::InFlight;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
 
 use super::factory::DriverParts;
+use super::handler::{RecordCallee, RecordDriver};
 use super::hold::FENCED_RETRY;
-use super::in_flight::{
-    Attempts, Awaited, Intake, Memory, OVERHEAD, Outcome, Part, Pending, Run, Size, decode,
-};
+use super::in_flight::{Attempts, Awaited, Intake, Memory, OVERHEAD, Outcome, Part, Pending, Run, Size};
 use crate::actors::stream_queue::queue::holding_back::{lacks_room, room_for_output};
 use crate::actors::stream_queue::queue::turn::{OwnTurns, TURN};
-use crate::data::record::decoder::Decoder;
-use crate::data::record::{HandlerError, HandlerResult, Record};
+use crate::data::record::{HandlerError, HandlerResult};
 use crate::data::registry::Gate;
 use taken::Taken;
 use windows::Windows;
@@ -34,8 +30,7 @@ const STEPS_PER_POLL: u32 = 256;
 /// How long the only partition with queued records keeps its turn once its window is full.
 const WINDOW_WAIT: Duration = Duration::from_millis(10);
 
-pub(super) struct ConcurrentDriver<H: Actor<Context = Context<H>>, D> {
-    decoder: Arc<D>,
+pub(super) struct ConcurrentDriver {
     limit: InFlight,
     intake: Intake,
     /// The records that are copied out of the turn's chunk, and how many of them are taken.
@@ -53,17 +48,13 @@ pub(super) struct ConcurrentDriver<H: Actor<Context = Context<H>>, D> {
     /// The last step may have freed a place, which is filled before the next answer is read. The new call then reuses
     /// memory that is still in the processor's cache, and does not wait for thousands of other answers.
     refills: bool,
-    pending: Pending<H, Box<Taken>>,
+    pending: Pending<Box<Taken>>,
 }
 
-impl<H, D: Decoder> ConcurrentDriver<H, D>
-where
-    H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
-{
-    pub(super) fn new(parts: DriverParts, decoder: Arc<D>, limit: InFlight) -> Self {
+impl ConcurrentDriver {
+    pub(super) fn new(parts: DriverParts, limit: InFlight) -> Self {
         let mut memory = Memory::new(Arc::clone(&parts.credit), Arc::clone(&parts.registry));
         Self {
-            decoder,
             limit,
             pending: Pending::new(&parts.handling),
             intake: Intake::new(parts),
@@ -79,20 +70,20 @@ where
     }
 
     /// One step; pending when there is something to wait for.
-    fn advance(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+    fn advance(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         let is_new = self.pending.has_new();
         if self.windows.has_ready() && !is_new {
             ready!(self.ready_turns.poll(task));
         }
         let has_place = self.pending.calls() < self.limit.most();
         let refills = std::mem::take(&mut self.refills) && has_place;
-        if has_place && self.owed_to_new == 0 && self.begin_ready(act, ctx) {
+        if has_place && self.owed_to_new == 0 && self.begin_ready(callee) {
             return Poll::Ready(());
         }
-        if refills && self.proceed(act, ctx, task).is_ready() {
+        if refills && self.proceed(callee, task).is_ready() {
             return Poll::Ready(());
         }
-        if let Some(polled) = self.pending.poll_next(act, ctx) {
+        if let Some(polled) = self.pending.poll_next(callee) {
             // calls that end at once must not keep the older ones from being polled
             self.refills = !is_new;
             match polled {
@@ -103,21 +94,21 @@ where
             }
             return Poll::Ready(());
         }
-        let has_moved = has_place && (self.proceed(act, ctx, task).is_ready() || self.begin_ready(act, ctx));
+        let has_moved = has_place && (self.proceed(callee, task).is_ready() || self.begin_ready(callee));
         if has_moved { Poll::Ready(()) } else { Poll::Pending }
     }
 
     /// Delivers the next ready record; returns `false` if there is none.
     #[inline]
-    fn begin_ready(&mut self, act: &mut H, ctx: &mut Context<H>) -> bool {
+    fn begin_ready(&mut self, callee: &mut dyn RecordCallee) -> bool {
         let Some(taken) = self.windows.next_ready() else { return false };
         self.owed_to_new = (self.owed_to_new + 1).min(self.limit.most());
-        self.deliver(taken, act, ctx);
+        self.deliver(taken, callee);
         true
     }
 
     /// Starts the stream's next record, after waiting for a turn, the window or the lease as needed.
-    fn proceed(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+    fn proceed(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         if self.intake.turn().is_none() {
             return self.begin_turn(task);
         }
@@ -135,10 +126,10 @@ where
         } else if let Some(taken) = self.take() {
             self.owed_to_new = self.owed_to_new.saturating_sub(1);
             if taken.attempts.ended_handler || self.is_behind_letter(&taken) {
-                self.deliver(taken, act, ctx);
+                self.deliver(taken, callee);
             } else {
                 self.intake.claims.called(taken.extent());
-                self.call(taken, act, ctx);
+                self.call(taken, callee);
             }
         } else {
             self.pending.timer.interrupt();
@@ -205,7 +196,7 @@ where
         self.limit.is_by_key() && taken.claim().positions.is_behind_letter(taken.record.offset())
     }
 
-    fn deliver(&mut self, mut taken: Box<Taken>, act: &mut H, ctx: &mut Context<H>) {
+    fn deliver(&mut self, mut taken: Box<Taken>, callee: &mut dyn RecordCallee) {
         let (extent, round, offset) = (taken.extent(), taken.origin.round, taken.record.offset());
         let awaited = match self.intake.claims.open(extent, false) {
             Gate::Halted | Gate::Closed => return self.retire(&taken),
@@ -225,19 +216,17 @@ where
                 self.intake.claims.answered(extent);
                 Awaited::event(room_for_output(Arc::clone(taken.claim()), offset), taken.claim(), round)
             }
-            Gate::Open => return self.call(taken, act, ctx),
+            Gate::Open => return self.call(taken, callee),
         };
         taken.renew();
         self.pending.wait(taken, awaited);
     }
 
     #[inline]
-    fn call(&mut self, taken: Box<Taken>, act: &mut H, ctx: &mut Context<H>) {
+    fn call(&mut self, taken: Box<Taken>, callee: &mut dyn RecordCallee) {
         self.windows.delivered(&taken);
-        let answer = match decode(|| taken.record.clone().decode_with(&*self.decoder)) {
-            Ok(record) => self.pending.call(taken, record, act, ctx),
-            Err(error) => Some((taken, Err(error))),
-        };
+        let answer =
+            self.pending.call(taken, callee, |callee, taken, traced| callee.call_with(&taken.record, traced));
         if let Some((taken, result)) = answer {
             self.answered(taken, result);
         }
@@ -293,34 +282,28 @@ where
     }
 }
 
-impl<H, D: Decoder> ActorFuture<H> for ConcurrentDriver<H, D>
-where
-    H: Actor<Context = Context<H>> + Handler<Record<D::Output>, Result: 'static>,
-{
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
-        let this = &mut *self;
-        this.pending.register(task.waker());
+impl RecordDriver for ConcurrentDriver {
+    fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+        self.pending.register(task.waker());
         for _ in 0..STEPS_PER_POLL {
-            if this.advance(act, ctx, task).is_pending() {
-                return this.rest(task);
+            if self.advance(callee, task).is_pending() {
+                return self.rest(task);
             }
-            if this.intake.has_ended() {
+            if self.intake.has_ended() {
                 return Poll::Ready(());
             }
             // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget, every timer and
             // socket would be pending, and its record would need another poll.
-            if ctx.waiting() || !has_budget_remaining() {
+            if callee.is_waiting() || !has_budget_remaining() {
                 break;
             }
         }
         task.waker().wake_by_ref();
-        this.rest(task)
+        self.rest(task)
     }
 }
 
-impl<H: Actor<Context = Context<H>>, D> Drop for ConcurrentDriver<H, D> {
+impl Drop for ConcurrentDriver {
     fn drop(&mut self) {
         let pending = self.pending.cancel().into_iter().map(|(taken, part)| (taken, part == Part::Cause));
         let ready = std::iter::from_fn(|| self.windows.next_ready()).map(|taken| (taken, false));

@@ -1,4 +1,4 @@
-//! Forms batches, and settles or splits them. Nothing here depends on the handler's type.
+//! Forms batches, and settles or splits them.
 //!
 //! A failed batch returns to the front of the backlog, and its records are limited to batches of half that size. A record
 //! whose limit is 1 is handled *alone*, and meets the failure policy. The later records of its partition wait for it.

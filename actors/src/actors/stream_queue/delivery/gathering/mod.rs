@@ -4,52 +4,68 @@
 
 mod backlog;
 mod batches;
+mod decoding;
 mod piece;
 
-use std::ops::Range;
-use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 
-use actix::fut::ActorFuture;
-use actix::prelude::*;
 use kafka_troupe_proto::group::Gather;
 use tokio::task::coop::has_budget_remaining;
 
 use super::factory::DriverParts;
 use super::hold::FENCED_RETRY;
-use super::in_flight::{Awaited, Outcome, Pending, Run, decode};
+use super::in_flight::{Awaited, Outcome, Pending};
 use crate::actors::stream_queue::queue::turn::OwnTurns;
-use crate::data::record::decoder::Decoder;
-use crate::data::record::{Gathered, HandlerError, HandlerResult, Record};
+use crate::data::record::HandlerError;
 use crate::data::registry::Gate;
-use batches::{Batches, Decoded, Work};
+use batches::{Batches, Work};
+use decoding::GatheredCallee;
+pub(super) use decoding::Gathering;
 use piece::Piece;
 
 /// How many steps and records pass before the handler's mailbox is served.
 const WORK_PER_POLL: usize = 256;
 
-pub(super) struct GatheringDriver<H: Actor<Context = Context<H>>, D> {
-    decoder: Arc<D>,
+pub(super) struct GatheringDriver {
     batches: Batches,
-    pending: Pending<H, Work>,
+    pending: Pending<Work>,
     /// Lone records and batches take turns, or the retries of a few slow records would stop every partition.
     is_batch_owed: bool,
     ready_turns: OwnTurns,
 }
 
-impl<H, D: Decoder> GatheringDriver<H, D>
-where
-    H: Actor<Context = Context<H>> + Handler<Gathered<D::Output>, Result: 'static>,
-{
-    pub(super) fn new(parts: DriverParts, decoder: Arc<D>, limits: Gather) -> Self {
-        let (pending, batches) = (Pending::new(&parts.handling), Batches::new(parts, limits));
-        Self { decoder, batches, pending, is_batch_owed: false, ready_turns: OwnTurns::default() }
+impl GatheringDriver {
+    pub(super) fn new(parts: DriverParts, limits: Gather) -> Self {
+        let pending = Pending::new(&parts.handling);
+        let batches = Batches::new(parts, limits);
+        Self { batches, pending, is_batch_owed: false, ready_turns: OwnTurns::default() }
+    }
+
+    /// Delivers batches until the driver has to wait. Ready when the stream has ended.
+    fn poll(&mut self, callee: &mut dyn GatheredCallee, task: &mut Task<'_>) -> Poll<()> {
+        self.pending.register(task.waker());
+
+        let mut work = 0;
+        while let Poll::Ready(records) = self.advance(callee, task) {
+            if self.batches.intake.has_ended() {
+                return Poll::Ready(());
+            }
+            work += 1 + records;
+            let is_spent = work >= WORK_PER_POLL || !has_budget_remaining();
+            // deliver nothing while the handler is in `ctx.wait` or is stopping
+            if is_spent || callee.is_waiting() {
+                task.waker().wake_by_ref();
+                break;
+            }
+        }
+
+        self.batches.intake.rest();
+        Poll::Pending
     }
 
     /// One step, which returns the records of the batch that it has begun. Reading comes before a batch, so that the batch
     /// takes every record that has arrived.
-    fn advance(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<usize> {
+    fn advance(&mut self, callee: &mut dyn GatheredCallee, task: &mut Task<'_>) -> Poll<usize> {
         let has_place = self.pending.calls() < self.batches.limits.most_in_flight();
         if !self.batches.ready.is_empty() && !self.pending.has_new() {
             ready!(self.ready_turns.poll(task));
@@ -58,11 +74,11 @@ where
                 && let Some(piece) = self.batches.ready.pop_front()
             {
                 self.is_batch_owed = true;
-                self.begin_alone(piece, act, ctx);
+                self.begin_alone(piece, callee);
                 return Poll::Ready(0);
             }
         }
-        let polled = self.pending.poll_next(act, ctx);
+        let polled = self.pending.poll_next(callee);
         if let Some(Poll::Ready((work, outcome))) = polled {
             self.ended(work, outcome);
             return Poll::Ready(0);
@@ -71,7 +87,7 @@ where
         if self.batches.poll_read(task).is_ready() {
             Poll::Ready(0)
         } else if has_place && self.batches.poll_due(task).is_ready() {
-            Poll::Ready(self.begin_batch(act, ctx))
+            Poll::Ready(self.begin_batch(callee))
         } else if polled.is_some() {
             Poll::Ready(0)
         } else {
@@ -79,18 +95,19 @@ where
         }
     }
 
-    fn begin_batch(&mut self, act: &mut H, ctx: &mut Context<H>) -> usize {
+    fn begin_batch(&mut self, callee: &mut dyn GatheredCallee) -> usize {
         self.is_batch_owed = false;
-        let mut decoded =
-            Records { decoder: &*self.decoder, records: Vec::with_capacity(self.batches.next_length()) };
-        let (batch, length) = (self.batches.form(&mut decoded), decoded.len());
+        let decoded = callee.new_batch(self.batches.next_length());
+        let batch = self.batches.form(decoded);
+
+        let length = decoded.len();
         if length > 0 {
-            self.call(Work::Batch(batch), decoded.records, act, ctx);
+            self.call(Work::Batch(batch), callee);
         }
         length
     }
 
-    fn begin_alone(&mut self, mut piece: Box<Piece>, act: &mut H, ctx: &mut Context<H>) {
+    fn begin_alone(&mut self, mut piece: Box<Piece>, callee: &mut dyn GatheredCallee) {
         let is_behind_letter = self.batches.is_behind_letter(&piece);
         let (claims, extent) = (&mut self.batches.intake.claims, piece.run.extent());
         match claims.open(extent, piece.attempts.failures == 0) {
@@ -109,18 +126,23 @@ where
                 self.failed(piece, None);
             }
             Gate::Open => {
-                let error = piece.error.take();
-                match error.map_or_else(|| decode(|| piece.run.record(0).decode_with(&*self.decoder)), Err) {
-                    Ok(record) => self.call(Work::Alone(piece), vec![record], act, ctx),
+                let decoded = match piece.error.take() {
+                    Some(error) => Err(error),
+                    None => callee.new_batch(1).extend(&piece.run),
+                };
+                match decoded {
+                    Ok(()) => self.call(Work::Alone(piece), callee),
                     Err(error) => self.ended(Work::Alone(piece), Outcome::Answer(Err(error))),
                 }
             }
         }
     }
 
-    fn call(&mut self, work: Work, records: Vec<Record<D::Output>>, act: &mut H, ctx: &mut Context<H>) {
+    /// Calls the handler with the records that it has just decoded.
+    fn call(&mut self, work: Work, callee: &mut dyn GatheredCallee) {
         self.pending.timer.interrupt();
-        if let Some((work, result)) = self.pending.call(work, Gathered::new(records), act, ctx) {
+        let answer = self.pending.call(work, callee, |callee, _, traced| Ok(callee.call_with_batch(traced)));
+        if let Some((work, result)) = answer {
             self.ended(work, Outcome::Answer(result));
         }
     }
@@ -151,56 +173,8 @@ where
     }
 }
 
-impl<H, D: Decoder> ActorFuture<H> for GatheringDriver<H, D>
-where
-    H: Actor<Context = Context<H>> + Handler<Gathered<D::Output>, Result: 'static>,
-{
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
-        let (this, mut work) = (&mut *self, 0);
-        this.pending.register(task.waker());
-        while let Poll::Ready(records) = this.advance(act, ctx, task) {
-            if this.batches.intake.has_ended() {
-                return Poll::Ready(());
-            }
-            work += 1 + records;
-            let is_spent = work >= WORK_PER_POLL || !has_budget_remaining();
-            // deliver nothing while the handler is in `ctx.wait` or is stopping
-            if is_spent || ctx.waiting() {
-                task.waker().wake_by_ref();
-                break;
-            }
-        }
-        this.batches.intake.rest();
-        Poll::Pending
-    }
-}
-
-impl<H: Actor<Context = Context<H>>, D> Drop for GatheringDriver<H, D> {
+impl Drop for GatheringDriver {
     fn drop(&mut self) {
         self.batches.close(&self.pending.cancel());
-    }
-}
-
-struct Records<'d, D: Decoder> {
-    decoder: &'d D,
-    records: Vec<Record<D::Output>>,
-}
-
-impl<D: Decoder> Decoded for Records<'_, D> {
-    fn len(&self) -> usize {
-        self.records.len()
-    }
-
-    fn extend(&mut self, run: &Run) -> HandlerResult {
-        decode(|| {
-            run.records()
-                .try_for_each(|record| record.decode_with(self.decoder).map(|it| self.records.push(it)))
-        })
-    }
-
-    fn remove(&mut self, records: Range<usize>) {
-        self.records.drain(records);
     }
 }

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker};
 use std::time::Duration;
 
-use actix::prelude::*;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::sleep;
 
 use super::slots::Slots;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
-use crate::actors::stream_queue::telemetry::handler_span::{self, Spanned};
+use crate::actors::stream_queue::delivery::handler::Callee;
+use crate::actors::stream_queue::telemetry::handler_span;
 use crate::actors::stream_queue::telemetry::meter::CallTimer;
-use crate::data::record::HandlerResult;
+use crate::data::record::{HandlerError, HandlerResult};
 use crate::data::registry::{OwnedPartition, Round};
 
 /// What a record waits for while it is not with the handler.
@@ -115,17 +115,17 @@ pub(crate) enum Outcome {
     Letter,
 }
 
-enum State<H: Actor> {
+enum State {
     /// The handler's method is running.
     Calling,
     /// The call began at this time of the lease's clock.
-    Called(Later<H>, u64),
+    Called(Later, u64),
     Waiting(Awaited),
 }
 
 /// Calls and waits, each with a `T` that holds its records. Only those that were woken are polled.
-pub(crate) struct Pending<H: Actor, T> {
-    slots: Slots<(T, State<H>)>,
+pub(crate) struct Pending<T> {
+    slots: Slots<(T, State)>,
     handling: Arc<Handling>,
     pub(crate) timer: CallTimer,
     calls: usize,
@@ -133,7 +133,7 @@ pub(crate) struct Pending<H: Actor, T> {
     active: Option<usize>,
 }
 
-impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
+impl<T> Pending<T> {
     pub(crate) fn new(handling: &Arc<Handling>) -> Self {
         let timer = CallTimer::new(&handling.meter);
         Self { slots: Slots::default(), handling: Arc::clone(handling), timer, calls: 0, active: None }
@@ -162,30 +162,37 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         self.slots.has_new()
     }
 
-    /// Calls the handler, and returns the result if it has one at once. An async call starts with its first poll,
+    /// Begins a call with `begin`, and returns the result if there is one at once. An async call starts with its first poll,
     /// so that poll follows the caller's check of the gate directly.
+    ///
+    /// `begin` gets the records, and the settings for a span. Its error is a decoder's, and does not count as a call.
     #[inline]
-    pub(crate) fn call<M>(
+    pub(crate) fn call<C: Callee + ?Sized>(
         &mut self,
         records: T,
-        message: M,
-        act: &mut H,
-        ctx: &mut Context<H>,
-    ) -> Option<(T, HandlerResult)>
-    where
-        M: Message<Result = HandlerResult> + Spanned,
-        H: Handler<M, Result: 'static>,
-    {
-        let (slot, began) = (self.slots.insert((records, State::Calling)), self.timer.begin());
+        callee: &mut C,
+        begin: impl FnOnce(&mut C, &T, Option<&Handling>) -> Result<Answer, HandlerError>,
+    ) -> Option<(T, HandlerResult)> {
+        let slot = self.slots.insert((records, State::Calling));
+        let began = self.timer.begin();
+        let ((records, state), waker) = self.slots.get_mut(slot);
+
         self.active = Some(slot);
-        let polled = match self.ask(message, act, ctx) {
+        let answer = match begin(callee, records, handler_span::if_wanted(&self.handling)) {
+            Ok(answer) => answer,
+            Err(undecodable) => {
+                self.active = None;
+                return Some((self.slots.take(slot).0, Err(undecodable)));
+            }
+        };
+
+        let polled = match answer {
             Answer::Now(result) => Poll::Ready(result),
             Answer::Later(later) => {
-                let ((_, state), waker) = self.slots.get_mut(slot);
                 *state = State::Called(later.within(self.handling.timeout), began);
                 match state {
-                    State::Called(later, _) if !ctx.waiting() => {
-                        later.poll_inline(act, ctx, &mut Task::from_waker(waker))
+                    State::Called(later, _) if !callee.is_waiting() => {
+                        later.poll_inline(callee, &mut Task::from_waker(waker))
                     }
                     // nothing of the handler runs while it is in `ctx.wait` or is stopping
                     _ => {
@@ -204,29 +211,24 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         Some((self.slots.take(slot).0, result))
     }
 
-    /// Like [`call`](Self::call), but takes `records` only if the result is pending. Otherwise the caller counts the call, and
-    /// knows that it is the cause of a panic.
+    /// Continues a call that the caller has begun, and takes `records` only if the result is pending. Otherwise the caller
+    /// counts the call, and knows that it is the cause of a panic.
     #[cfg(feature = "share")]
     #[inline(always)]
-    pub(crate) fn call_in_place<M>(
+    pub(crate) fn continue_in_place(
         &mut self,
         records: &mut Option<T>,
-        message: M,
-        act: &mut H,
-        ctx: &mut Context<H>,
-    ) -> Option<HandlerResult>
-    where
-        M: Message<Result = HandlerResult> + Spanned,
-        H: Handler<M, Result: 'static>,
-    {
-        let mut later = match self.ask(message, act, ctx) {
+        answer: Answer,
+        callee: &mut (impl Callee + ?Sized),
+    ) -> Option<HandlerResult> {
+        let mut later = match answer {
             Answer::Now(result) => return Some(result),
             Answer::Later(later) => later.within(self.handling.timeout),
         };
-        let may_run = !ctx.waiting();
+        let may_run = !callee.is_waiting();
         if may_run
             && let Poll::Ready(result) =
-                later.poll_inline(act, ctx, &mut Task::from_waker(self.slots.next_waker()))
+                later.poll_inline(callee, &mut Task::from_waker(self.slots.next_waker()))
         {
             return Some(result);
         }
@@ -238,16 +240,11 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
         None
     }
 
+    /// The settings for the span of the next call, if calls are to have one.
+    #[cfg(feature = "share")]
     #[inline(always)]
-    fn ask<M>(&self, message: M, act: &mut H, ctx: &mut Context<H>) -> Answer<H>
-    where
-        M: Message<Result = HandlerResult> + Spanned,
-        H: Handler<M, Result: 'static>,
-    {
-        match handler_span::is_wanted() {
-            true => handler_span::in_span(act, message, ctx, &self.handling),
-            false => Answer::of(act.handle(message, ctx), ctx),
-        }
+    pub(crate) fn traced(&self) -> Option<&Handling> {
+        handler_span::if_wanted(&self.handling)
     }
 
     pub(crate) fn wait(&mut self, records: T, what: Awaited) {
@@ -257,14 +254,14 @@ impl<H: Actor<Context = Context<H>>, T> Pending<H, T> {
 
     /// Polls the next call or wait that is new or was woken. Returns `None` if there is none.
     #[inline]
-    pub(crate) fn poll_next(&mut self, act: &mut H, ctx: &mut Context<H>) -> Option<Poll<(T, Outcome)>> {
+    pub(crate) fn poll_next(&mut self, callee: &mut (impl Callee + ?Sized)) -> Option<Poll<(T, Outcome)>> {
         let slot = self.slots.next_woken()?;
         let ((_, state), waker) = self.slots.get_mut(slot);
         let task = &mut Task::from_waker(waker);
         self.timer.interrupt();
         self.active = Some(slot);
         let outcome = match state {
-            State::Called(later, began) => later.poll_inline(act, ctx, task).map(|result| {
+            State::Called(later, began) => later.poll_inline(callee, task).map(|result| {
                 self.timer.end(*began);
                 self.calls -= 1;
                 Outcome::Answer(result)

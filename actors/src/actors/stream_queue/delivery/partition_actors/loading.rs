@@ -4,14 +4,15 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use futures_util::FutureExt as _;
+use futures_util::future::LocalBoxFuture;
 use tokio::time::sleep;
 
 use super::{Loaded, PartitionClaim};
 use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::hold::{Hold, while_fenced};
+use crate::actors::stream_queue::delivery::sequential::hosted::{Hosted, StartActor};
 use crate::actors::stream_queue::failure::ending;
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::data::record::HandlerError;
@@ -21,22 +22,19 @@ use crate::data::registry::{ActorStep, OwnedPartition};
 /// offset reset of a new partition fail its first attempt.
 const QUICK: Duration = Duration::from_secs(1);
 
-/// Loads an actor, and runs it with the driver that `drive` creates. The end of the claim cancels the load.
-pub(crate) async fn load_and_run<H, A>(
-    mut parts: DriverParts,
-    load: impl AsyncFnOnce(PartitionClaim) -> Result<H, HandlerError>,
-    drive: impl FnOnce(DriverParts, Arc<OwnedPartition>, PartitionClaim, Addr<H>) -> A,
-) where
-    H: Actor<Context = Context<H>>,
-    A: ActorFuture<H, Output = ()> + 'static,
-{
+/// The application's factory, whose actor is hidden in the function that starts it.
+pub(crate) type Load =
+    dyn Fn(PartitionClaim) -> LocalBoxFuture<'static, Result<StartActor, HandlerError>> + Send + Sync;
+
+/// Loads an actor, and runs it with its driver. The end of the claim cancels the load.
+pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
     let (Some(claim), life) = (parts.claim.clone(), parts.life) else { return };
     let loaded = tokio::select! {
         biased;
         () = claim.gate.closed() => return,
-        loaded = loaded(&claim, load) => loaded,
+        loaded = loaded(&claim, &*load) => loaded,
     };
-    let (actor, handle, start) = match loaded {
+    let (start_actor, handle, start) = match loaded {
         Ok(loaded) => loaded,
         Err(why) => {
             report(&parts.handling.log, &claim, why);
@@ -47,17 +45,14 @@ pub(crate) async fn load_and_run<H, A>(
     let Ok(Some((claim, known))) = parts.queue.send(loaded).await else { return };
     claim.actor.succeeded(ActorStep::Load);
     (parts.claim, parts.known) = (Some(Arc::clone(&claim)), known);
-    H::create(|ctx| {
-        ctx.spawn(drive(parts, claim, handle, ctx.address()).map(|(), _, ctx: &mut Context<H>| ctx.stop()));
-        actor
-    });
+    start_actor(Box::new(move |actor| Hosted::new(parts, claim, handle, actor)));
 }
 
 /// Returns the actor, its handle, and the start offset that applies to it.
-async fn loaded<H>(
+async fn loaded(
     claim: &Arc<OwnedPartition>,
-    load: impl AsyncFnOnce(PartitionClaim) -> Result<H, HandlerError>,
-) -> Result<(H, PartitionClaim, Option<i64>), String> {
+    load: &Load,
+) -> Result<(StartActor, PartitionClaim, Option<i64>), String> {
     // a factory may write to its store, for example to fence the former owner
     while !claim.gate.is_leased() {
         while_fenced(claim).await;

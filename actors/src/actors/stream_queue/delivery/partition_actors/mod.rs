@@ -25,7 +25,7 @@ use crate::actors::stream_queue::{FailedWith, KnownFailures, StreamQueue};
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{HaltReason, OwnedPartition};
 pub use api::{Flush, PartitionClaim, Receipt};
-pub(crate) use loading::load_and_run;
+pub(crate) use loading::{Load, load_and_run};
 
 /// The stream's record of one partition's actor.
 pub(crate) struct Place {

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use actix::Actor;
 use kafka_troupe_proto::group::Decision;
 use tokio::time::Instant;
 
-use super::feed::Feed;
 use super::{Driver, State};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
@@ -15,7 +13,7 @@ use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
 use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, HandlerError};
 
-impl<H: Actor, F: Feed> Driver<H, F> {
+impl Driver {
     #[cold]
     pub(super) fn failed(&mut self, error: &HandlerError) {
         let Some(reader) = &self.reader else { return };
@@ -29,7 +27,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         }
         let Some(reader) = &mut self.reader else { return };
         let (place, records, first) = (named.or(undecodable), reader.records_held(), reader.first_held());
-        let Some((offset, next)) = F::failed(reader, place) else { return };
+        let Some((offset, next)) = self.unit.failed(reader, place) else { return };
         let has_closed_window = partition.positions.progress(|progress| progress.call_has_closed_window());
         partition.positions.fail_delivered();
         if has_closed_window {
@@ -96,7 +94,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let failed = failed.after(self.failing.as_ref());
         self.failing = Some(FailedWith { failures: failed.failures - 1, ..failed });
         reader.known_batch = (offset, records);
-        F::resume_at(reader, offset);
+        self.unit.resume_at(reader, offset);
         true
     }
 
@@ -108,7 +106,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
         let known = self.known.take(&partition);
         let failures = known.as_ref().map_or(1, |known| known.failures);
         let records = reader.records_held();
-        let Some((offset, next)) = F::failed(reader, None) else { return };
+        let Some((offset, next)) = self.unit.failed(reader, None) else { return };
         let failed = FailedWith::new(partition, offset, next, records);
         let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
         let last =
@@ -155,7 +153,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
 
     fn resume_at(&mut self, offset: i64) {
         if let Some(reader) = &mut self.reader {
-            F::resume_at(reader, offset);
+            self.unit.resume_at(reader, offset);
         }
     }
 

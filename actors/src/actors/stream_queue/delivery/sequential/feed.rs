@@ -2,132 +2,127 @@
 
 use std::any::TypeId;
 use std::sync::Arc;
+use std::task::{Context as Task, Poll};
 
-use actix::Message;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
-use crate::actors::stream_queue::Tally;
+use super::Driver;
+use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::delivery::answer::Answer;
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive};
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, Step};
-use crate::actors::stream_queue::telemetry::handler_span::Spanned;
+use crate::actors::stream_queue::telemetry::handler_span;
+use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Decoder, Undecoded};
-use crate::data::record::{HandlerResult, Record};
 
-/// How a driver feeds its handler from a chunk.
-pub(crate) trait Feed: Clone + Unpin + 'static {
-    /// The message that the handler receives.
-    type Message: Message<Result = HandlerResult> + Spanned + 'static;
+/// The answer of a call, unless the decoder has prevented the call.
+type Called = Result<Answer, DecodeError>;
 
-    /// Delivers the next record or batch.
-    fn step<T>(
-        &self,
+/// A running handler with its decoder, which the sequential driver feeds from a chunk.
+pub(crate) trait Feed: Callee {
+    /// Delivers the next record or batch. The call has a span if `traced` is set.
+    fn step(
+        &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        deliver: impl FnOnce(Self::Message) -> T,
-    ) -> Step<Result<T, DecodeError>>;
+        traced: Option<&Handling>,
+    ) -> Step<Called>;
 
-    /// Returns the next delivery if it needs none of the rarer work of [`step`](Self::step).
-    fn next_usual(&self, _: &mut ChunkReader) -> Option<Result<Self::Message, DecodeError>> {
-        None
-    }
+    /// Delivers up to `left` records that need none of the rarer work of [`step`](Self::step), and counts `left` down.
+    fn read_on(&mut self, driver: &mut Driver, left: &mut u32, task: &mut Task<'_>) -> Poll<()>;
+}
 
-    /// Acknowledges the last delivery, unless the handler has ignored a decoder that was not ready.
-    fn handled(reader: &mut ChunkReader, tally: &mut Tally) -> Option<DecodeError>;
+/// What one call of the handler receives.
+#[derive(Clone, Copy)]
+pub(crate) enum Unit {
+    Record,
+    Batch,
+}
 
+impl Unit {
     /// Returns the half-open offset range that failed. If `place` names a record of the last delivery, the records
     /// before it are acknowledged.
-    fn failed(reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)>;
+    pub(super) fn failed(self, reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)> {
+        match self {
+            Self::Record => reader.first_held().map(|offset| (offset, offset + 1)),
+            Self::Batch => reader.portion_failed(place),
+        }
+    }
 
     /// Continues at `offset` after a failure: skips the records before it, and redelivers the rest.
-    fn resume_at(reader: &mut ChunkReader, offset: i64);
-}
-
-/// Records, one by one.
-pub(crate) struct OneByOne<D>(Arc<D>);
-
-impl<D> OneByOne<D> {
-    pub(crate) fn new(decoder: Arc<D>) -> Self {
-        Self(decoder)
+    pub(super) fn resume_at(self, reader: &mut ChunkReader, offset: i64) {
+        match self {
+            Self::Record if reader.first_held().is_some_and(|failed| failed < offset) => reader.skip(),
+            Self::Record => reader.again(),
+            Self::Batch => reader.resume_at(offset),
+        }
     }
 }
 
-impl<D> Clone for OneByOne<D> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-impl<D: Decoder> Feed for OneByOne<D> {
-    type Message = Record<D::Output>;
-
-    #[inline(always)]
-    fn step<T>(
-        &self,
+impl<D: Decoder, H: Call<Record<D::Output>>> Feed for Decoding<'_, &D, H> {
+    fn step(
+        &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        deliver: impl FnOnce(Self::Message) -> T,
-    ) -> Step<Result<T, DecodeError>> {
-        reader.step(decompressor, |record| record.decode_with(&*self.0).map(deliver))
+        traced: Option<&Handling>,
+    ) -> Step<Called> {
+        step_record(reader, decompressor, &mut |record| {
+            let decoded = record.decode_with(self.decoder)?;
+            Ok(handler_span::call(self.handler, decoded, traced))
+        })
     }
 
-    #[inline(always)]
-    fn next_usual(&self, reader: &mut ChunkReader) -> Option<Result<Self::Message, DecodeError>> {
-        Some(reader.next_usual()?.decode_with(&*self.0))
-    }
-
-    #[inline(always)]
-    fn handled(reader: &mut ChunkReader, tally: &mut Tally) -> Option<DecodeError> {
-        if reader.handled() {
-            tally.add();
-        }
-        None
-    }
-
-    fn failed(reader: &mut ChunkReader, _: Option<i64>) -> Option<(i64, i64)> {
-        reader.first_held().map(|offset| (offset, offset + 1))
-    }
-
-    fn resume_at(reader: &mut ChunkReader, offset: i64) {
-        match reader.first_held() {
-            Some(failed) if failed < offset => reader.skip(),
-            _ => reader.again(),
-        }
+    fn read_on(&mut self, driver: &mut Driver, left: &mut u32, task: &mut Task<'_>) -> Poll<()> {
+        driver.read_on(left, self.decoder, self.handler, task)
     }
 }
 
-/// Batches of records.
+/// The one copy of [`ChunkReader::step`] that all handlers share.
+fn step_record(
+    reader: &mut ChunkReader,
+    decompressor: &mut Decompressor,
+    deliver: &mut dyn FnMut(Record) -> Called,
+) -> Step<Called> {
+    reader.step(decompressor, deliver)
+}
+
+/// A driver of batches of one partition, with their decoder.
 pub(crate) struct InBatches<T> {
+    pub(crate) driver: Driver,
+    pub(crate) decoder: Arc<BatchDecoder<T>>,
+}
+
+impl<T: 'static> Drive for InBatches<T> {
+    type Message = RecordBatch<T>;
+
+    fn poll(&mut self, handler: &mut impl Call<Self::Message>, task: &mut Task<'_>) -> Poll<()> {
+        self.driver.poll(&mut Decoding { decoder: &*self.decoder, handler }, task)
+    }
+}
+
+/// The decoder of a subscription's batches, and their size.
+pub(crate) struct BatchDecoder<T> {
     decoder: Arc<dyn Decoder<Output = T>>,
     is_undecoded: bool,
     most: u32,
 }
 
-impl<T> InBatches<T> {
+impl<T: 'static> BatchDecoder<T> {
     pub(crate) fn new<D: Decoder<Output = T>>(decoder: D, most: usize) -> Self {
-        let is_undecoded = TypeId::of::<D>() == TypeId::of::<Undecoded>();
         Self {
             decoder: Arc::new(decoder),
-            is_undecoded,
+            is_undecoded: TypeId::of::<D>() == TypeId::of::<Undecoded>(),
             most: u32::try_from(most).unwrap_or(u32::MAX).max(1),
         }
     }
-}
 
-impl<T> Clone for InBatches<T> {
-    fn clone(&self) -> Self {
-        Self { decoder: Arc::clone(&self.decoder), ..*self }
-    }
-}
-
-impl<O: 'static> Feed for InBatches<O> {
-    type Message = RecordBatch<O>;
-
-    fn step<T>(
+    fn step(
         &self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        deliver: impl FnOnce(Self::Message) -> T,
-    ) -> Step<Result<T, DecodeError>> {
+        deliver: &mut dyn FnMut(RecordBatch<T>) -> Answer,
+    ) -> Step<Called> {
         let partition = Arc::clone(reader.partition());
         reader.step_portion(decompressor, self.most, |portion| {
             let portion = if self.is_undecoded { portion.undecoded() } else { portion };
@@ -135,20 +130,19 @@ impl<O: 'static> Feed for InBatches<O> {
             Ok(deliver(if self.decoder.may_wait() { batch.when_ready()? } else { batch }))
         })
     }
+}
 
-    fn handled(reader: &mut ChunkReader, tally: &mut Tally) -> Option<DecodeError> {
-        let not_ready = reader.not_ready();
-        if not_ready.is_none() {
-            tally.add_all(reader.portion_handled());
-        }
-        not_ready
+impl<T: 'static, H: Call<RecordBatch<T>>> Feed for Decoding<'_, &BatchDecoder<T>, H> {
+    fn step(
+        &mut self,
+        reader: &mut ChunkReader,
+        decompressor: &mut Decompressor,
+        traced: Option<&Handling>,
+    ) -> Step<Called> {
+        self.decoder.step(reader, decompressor, &mut |batch| handler_span::call(self.handler, batch, traced))
     }
 
-    fn failed(reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)> {
-        reader.portion_failed(place)
-    }
-
-    fn resume_at(reader: &mut ChunkReader, offset: i64) {
-        reader.resume_at(offset);
+    fn read_on(&mut self, _: &mut Driver, _: &mut u32, _: &mut Task<'_>) -> Poll<()> {
+        Poll::Ready(())
     }
 }

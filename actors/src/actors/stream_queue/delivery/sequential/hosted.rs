@@ -1,6 +1,6 @@
 //! Drives the actor of one partition: delivers its records through a [`Driver`], and flushes it between two of them.
 
-use std::any::TypeId;
+use std::any::{Any, TypeId};
 use std::future::Future;
 use std::mem::replace;
 use std::pin::Pin;
@@ -8,21 +8,22 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context as Task, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
-use actix::fut::ActorFuture;
 use actix::prelude::*;
 use futures_util::FutureExt as _;
 use futures_util::future::{Fuse, LocalBoxFuture};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::{Sleep, sleep};
 
-use super::feed::Feed;
+use super::feed::{Feed, Unit};
 use super::{Driver, DriverParts, State};
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::handler::{Call, Decoding, start_actor};
 use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
 use crate::actors::stream_queue::{Flush, Mode, PartitionClaim};
 use crate::base::failure_log::log_failure;
 use crate::base::sync::lock;
-use crate::data::record::HandlerResult;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::{ActorStep, Gate, OwnedPartition};
 
 /// The default age at which a deferred record causes a flush.
@@ -31,10 +32,56 @@ const FLUSH_AFTER: Duration = Duration::from_secs(60);
 /// The buffers that the actors of a stream use in turn, so that their memory does not grow with the partitions.
 pub(crate) type SharedDecompressor = Arc<Mutex<Option<Decompressor>>>;
 
-pub(crate) struct Hosted<H: Actor, F: Feed> {
+/// Starts an actor that has been loaded, with the driver that its argument creates.
+pub(crate) type StartActor = Box<dyn FnOnce(Box<dyn FnOnce(ActorFacts) -> Hosted>)>;
+
+/// What a driver must know about the actor of its partition.
+pub(crate) struct ActorFacts {
+    /// The actor's `Addr`.
+    address: Arc<dyn Any + Send + Sync>,
+    /// The actor answers a record with an `AtomicResponse`.
+    answers_atomically: bool,
+}
+
+/// Hides the types of a loaded actor and its decoder.
+pub(crate) fn starter<D: Decoder, H>(actor: H, decoder: Arc<D>) -> StartActor
+where
+    H: Actor<Context = Context<H>>
+        + Handler<Record<D::Output>, Result: 'static>
+        + Handler<Flush, Result: 'static>,
+{
+    Box::new(move |new_driver| {
+        let ctx = Context::<H>::new();
+        let response = TypeId::of::<<H as Handler<Record<D::Output>>>::Result>();
+        let mut driver = new_driver(ActorFacts {
+            address: Arc::new(ctx.address()),
+            answers_atomically: response == TypeId::of::<AtomicResponse<H, HandlerResult>>(),
+        });
+
+        start_actor(
+            ctx,
+            || actor,
+            move |handler, task| driver.poll(&mut Decoding { decoder: &*decoder, handler }, task),
+        );
+    })
+}
+
+/// The running actor of a partition, with its decoder.
+trait PartitionCallee: Feed {
+    /// Begins a flush.
+    fn flush(&mut self, flush: Flush) -> Answer;
+}
+
+impl<D: Decoder, H: Call<Record<D::Output>> + Call<Flush>> PartitionCallee for Decoding<'_, &D, H> {
+    fn flush(&mut self, flush: Flush) -> Answer {
+        self.handler.call(flush)
+    }
+}
+
+pub(crate) struct Hosted {
     claim: Arc<OwnedPartition>,
     handle: PartitionClaim,
-    driver: Driver<H, F>,
+    driver: Driver,
     decompressor: SharedDecompressor,
     /// Wakes the actor when its gate closes.
     closed: Fuse<LocalBoxFuture<'static, ()>>,
@@ -48,27 +95,22 @@ pub(crate) struct Hosted<H: Actor, F: Feed> {
     /// The flush's wait for the lease or for output.
     delay: Option<Delay>,
     /// The flush in progress. It holds the gate.
-    flushing: Option<(Later<H>, Flush)>,
+    flushing: Option<(Later, Flush)>,
     holds_gate: bool,
+    answers_atomically: bool,
 }
 
-impl<H, F: Feed> Hosted<H, F>
-where
-    H: Actor<Context = Context<H>> + Handler<F::Message> + Handler<Flush>,
-    <H as Handler<F::Message>>::Result: 'static,
-    <H as Handler<Flush>>::Result: 'static,
-{
+impl Hosted {
     pub(crate) fn new(
         parts: DriverParts,
-        feed: F,
         claim: Arc<OwnedPartition>,
         handle: PartitionClaim,
-        address: Addr<H>,
+        actor: ActorFacts,
     ) -> Self {
         handle.set_running(Arc::downgrade(&claim));
         claim.gate.set_buffered(true);
         claim.actor.set_unflushed(true);
-        claim.actor.set_address(Some(Arc::new(address)));
+        claim.actor.set_address(Some(actor.address));
         let (closing, ending) = (Arc::clone(&claim), Arc::clone(&claim));
         Self {
             claim,
@@ -78,7 +120,7 @@ where
                 _ => FLUSH_AFTER,
             },
             decompressor: Arc::clone(&parts.decompressor),
-            driver: Driver::new(parts, feed),
+            driver: Driver::new(parts, Unit::Record),
             closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
             ended: Box::pin(async move { ending.gate.drain_ended().await }),
             age: None,
@@ -86,6 +128,7 @@ where
             delay: None,
             flushing: None,
             holds_gate: false,
+            answers_atomically: actor.answers_atomically,
         }
     }
 
@@ -122,8 +165,8 @@ where
     }
 
     /// Lets the running call finish, and starts no other.
-    fn finish_record(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
-        let _ = self.driver.poll_call(act, ctx, task);
+    fn finish_record(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
+        let _ = self.driver.poll_call(callee, task);
         let _ = self.driver.rest(task);
         if self.claim.gate.is_held() { Poll::Pending } else { Poll::Ready(()) }
     }
@@ -131,27 +174,26 @@ where
     /// Calls the actor once the lease is live. Returns `None` if the actor must end without a flush.
     fn flush(
         &mut self,
-        act: &mut H,
-        ctx: &mut Context<H>,
+        callee: &mut dyn PartitionCallee,
         task: &mut Task<'_>,
     ) -> Poll<Option<(HandlerResult, Flush)>> {
         loop {
             if let Some((later, flush)) = &mut self.flushing {
-                return later.poll(act, ctx, task).map(|result| Some((result, flush.clone())));
+                return later.poll(callee, task).map(|result| Some((result, flush.clone())));
             }
             // a drain does not wait for an operator
             if self.claim.gate.is_closed() && self.claim.positions.with(|it| it.is_blocked()) {
-                return self.finish_record(act, ctx, task).map(|()| None);
+                return self.finish_record(callee, task).map(|()| None);
             }
             if let Some(delay) = &mut self.delay {
                 ready!(delay.as_mut().poll(task));
                 self.delay = None;
             }
-            ready!(self.finish_record(act, ctx, task));
+            ready!(self.finish_record(callee, task));
             if self.is_void() {
                 return Poll::Ready(None);
             }
-            if ctx.waiting() {
+            if callee.is_waiting() {
                 // actix polls this future again when the wait is over, unless the actor is stopping
                 task.waker().wake_by_ref();
                 return Poll::Pending;
@@ -171,7 +213,7 @@ where
                 Gate::Closed | Gate::Halted => return Poll::Pending,
             }
             let flush = Flush::new(self.claim.gate.is_closed(), self.claim.forces_flush().is_some());
-            match Answer::of::<Flush>(act.handle(flush.clone(), ctx), ctx) {
+            match callee.flush(flush.clone()) {
                 Answer::Now(result) => return Poll::Ready(Some((result, flush))),
                 Answer::Later(later) => {
                     self.flushing = Some((later.within(self.driver.handling.timeout), flush));
@@ -210,19 +252,19 @@ where
     }
 
     /// Whether the running call is an `AtomicResponse`, which actix polls outside this future and before anything else.
-    fn runs_atomically(&mut self, ctx: &Context<H>) -> bool {
+    fn runs_atomically(&mut self, callee: &dyn PartitionCallee) -> bool {
         let State::Handling(later) = &mut self.driver.state else { return false };
-        TypeId::of::<<H as Handler<F::Message>>::Result>() == TypeId::of::<AtomicResponse<H, HandlerResult>>()
-            && ctx.waiting()
+        self.answers_atomically
+            && callee.is_waiting()
             && later.wake_on_answer(&Waker::from(Arc::new(EndOfCall(Arc::clone(&self.claim)))))
     }
 
-    fn run(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+    fn run(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
         if self.ended.as_mut().poll(task).is_ready() {
             return Poll::Ready(());
         }
         if self.flushing.is_none() && !self.is_flush_due(task) {
-            let delivered = Pin::new(&mut self.driver).poll(act, ctx, task);
+            let delivered = self.driver.poll(callee, task);
             if self.is_void() {
                 return Poll::Ready(());
             }
@@ -231,29 +273,21 @@ where
                 return delivered;
             }
         }
-        let answer = ready!(self.flush(act, ctx, task));
+        let answer = ready!(self.flush(callee, task));
         if !answer.is_some_and(|(result, flush)| self.flushed(result, &flush)) {
             return Poll::Ready(());
         }
         task.waker().wake_by_ref();
         Poll::Pending
     }
-}
 
-impl<H, F: Feed> ActorFuture<H> for Hosted<H, F>
-where
-    H: Actor<Context = Context<H>> + Handler<F::Message> + Handler<Flush>,
-    <H as Handler<F::Message>>::Result: 'static,
-    <H as Handler<Flush>>::Result: 'static,
-{
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+    /// Delivers records and flushes until the driver has to wait. Ready when the actor must end.
+    fn poll(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
         let shared = lock(&self.decompressor).take().unwrap_or_else(|| self.driver.options.decompressor());
         let unused = replace(&mut self.driver.decompressor, shared);
         self.claim.actor.set_calling(true);
-        let polled = self.run(act, ctx, task);
-        let is_calling = self.flushing.is_some() || self.runs_atomically(ctx);
+        let polled = self.run(callee, task);
+        let is_calling = self.flushing.is_some() || self.runs_atomically(callee);
         self.claim.actor.set_calling(is_calling);
         let shared = replace(&mut self.driver.decompressor, unused);
         *lock(&self.decompressor) = Some(shared);
@@ -278,7 +312,7 @@ async fn output_stored(claim: Arc<OwnedPartition>) {
 }
 
 /// The driver is dropped after this, and reports the actor's end to the stream.
-impl<H: Actor, F: Feed> Drop for Hosted<H, F> {
+impl Drop for Hosted {
     fn drop(&mut self) {
         let OwnedPartition { actor, gate, positions, .. } = &*self.claim;
         self.flushing = None;

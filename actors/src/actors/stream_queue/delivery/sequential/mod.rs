@@ -12,8 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 
-use actix::fut::ActorFuture;
-use actix::prelude::*;
+use actix::Addr;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
@@ -22,6 +21,7 @@ use tokio::sync::oneshot;
 
 use super::answer::{Answer, Later};
 use super::factory::DriverParts;
+use super::handler::{Call, Callee, RecordCallee, RecordDriver};
 use super::hold::{Delay, while_fenced};
 use super::reader::{ChunkReader, Step};
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
@@ -32,42 +32,44 @@ use crate::actors::stream_queue::telemetry::meter::Stopwatch;
 use crate::actors::stream_queue::{
     ChunkFailed, FetchedChunk, HandlerGone, Handling, KnownFailures, ReadOptions, StreamQueue, Tally,
 };
-use crate::data::record::HandlerResult;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{HandlerError, HandlerResult, Record};
 pub use attach::Attach;
-use feed::Feed;
+pub(crate) use attach::{Addressed, ExistingActor};
+use feed::{Feed, Unit};
 pub(crate) use hosted::SharedDecompressor;
 use waiting::{Unfinished, Waiting};
 
 /// How many records or batches are delivered before the handler's mailbox is served.
 const RECORDS_PER_POLL: u32 = 256;
 
-enum State<H: Actor> {
+enum State {
     /// Waiting for the next chunk.
     Asking(oneshot::Receiver<Option<FetchedChunk>>),
     /// Ready to deliver the next record of the chunk.
     Reading,
     /// Waiting for the handler's result.
-    Handling(Later<H>),
+    Handling(Later),
     /// The lease has expired and may be renewed.
     Fenced(Delay),
     /// A failed call has left the partition's actor without results that it had settled, so the actor must end.
     Void,
 }
 
-pub(super) struct Driver<H: Actor, F: Feed> {
+pub(crate) struct Driver {
     queue: Addr<StreamQueue>,
     life: u64,
     /// The partition and the instance, if the handler is the actor of one partition.
     place: Option<(TopicPartition, u64)>,
     options: ReadOptions,
     handling: Arc<Handling>,
-    feed: F,
+    unit: Unit,
     reader: Option<ChunkReader>,
     tally: Tally,
     stopwatch: Stopwatch,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
-    state: State<H>,
+    state: State,
     /// The unresolved failure of this turn's partition.
     failing: Option<FailedWith>,
     /// Failures inherited from earlier instances of the handler.
@@ -81,8 +83,8 @@ pub(super) struct Driver<H: Actor, F: Feed> {
     ended: bool,
 }
 
-impl<H: Actor, F: Feed> Driver<H, F> {
-    pub(super) fn new(parts: DriverParts, feed: F) -> Self {
+impl Driver {
+    pub(super) fn new(parts: DriverParts, unit: Unit) -> Self {
         let policy = parts.executor();
         let DriverParts { queue, options, tally, life, known, handling, claim, .. } = parts;
         let place = claim.map(|it| (it.topic_partition.clone(), life));
@@ -94,7 +96,7 @@ impl<H: Actor, F: Feed> Driver<H, F> {
             options,
             stopwatch: Stopwatch::new(&handling.meter),
             handling,
-            feed,
+            unit,
             reader: None,
             tally,
             decompressor: options.decompressor(),
@@ -135,43 +137,83 @@ impl<H: Actor, F: Feed> Driver<H, F> {
     /// Acknowledges the delivery or applies the failure policy. Returns whether the delivery has succeeded.
     #[inline(always)]
     fn answered(&mut self, result: HandlerResult) -> bool {
-        let not_ready = || Some(F::handled(self.reader.as_mut()?, &mut self.tally)?.into());
-        let Some(error) = result.err().or_else(not_ready) else {
-            if self.failing.is_some() {
-                self.forget_failure();
-            }
-            return true;
-        };
-        self.failed(&error);
-        false
+        match self.unit {
+            Unit::Record => self.record_answered(result),
+            Unit::Batch => self.batch_answered(result),
+        }
+    }
+
+    #[inline(always)]
+    fn record_answered(&mut self, result: HandlerResult) -> bool {
+        if let Err(error) = result {
+            self.failed(&error);
+            return false;
+        }
+
+        if let Some(reader) = &mut self.reader
+            && reader.handled()
+        {
+            self.tally.add();
+        }
+        if self.failing.is_some() {
+            self.forget_failure();
+        }
+        true
+    }
+
+    #[inline(never)]
+    fn batch_answered(&mut self, result: HandlerResult) -> bool {
+        // a handler that has ignored a decoder which was not ready has not seen all its records
+        let not_ready = || self.reader.as_ref()?.not_ready().map(HandlerError::from);
+        if let Some(error) = result.err().or_else(not_ready) {
+            self.failed(&error);
+            return false;
+        }
+
+        if let Some(reader) = &mut self.reader {
+            self.tally.add_all(reader.portion_handled());
+        }
+        self.failing = None;
+        true
     }
 
     #[cold]
     fn forget_failure(&mut self) {
         self.failing = None;
     }
-}
 
-impl<H, F: Feed> Driver<H, F>
-where
-    H: Actor<Context = Context<H>> + Handler<F::Message>,
-    <H as Handler<F::Message>>::Result: 'static,
-{
+    /// Delivers records until the driver has to wait. Ready when the stream has ended.
+    pub(super) fn poll(&mut self, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<()> {
+        let mut left = RECORDS_PER_POLL;
+        while left > 0 {
+            match self.advance(&mut left, callee, task) {
+                Poll::Ready(Flow::GoOn) => {}
+                Poll::Ready(Flow::End) => {
+                    self.ended = true;
+                    return Poll::Ready(());
+                }
+                Poll::Pending => return self.rest(task),
+            }
+            // deliver nothing while the handler is in `ctx.wait` or is stopping
+            if callee.is_waiting() {
+                break;
+            }
+        }
+        task.waker().wake_by_ref();
+        self.rest(task)
+    }
+
     /// Delivers the next record of the chunk, or requests another chunk. Returns whether a record has succeeded.
     #[inline(never)]
-    fn read(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<bool> {
+    fn read(&mut self, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<bool> {
         let Some(reader) = &mut self.reader else {
             self.ask();
             return Poll::Ready(false);
         };
-        let is_traced = handler_span::is_wanted();
-        let step = self.feed.step(reader, &mut self.decompressor, |given| match is_traced {
-            true => handler_span::in_span(act, given, ctx, &self.handling),
-            false => Answer::of(act.handle(given, ctx), ctx),
-        });
+        let step = callee.step(reader, &mut self.decompressor, handler_span::if_wanted(&self.handling));
         if let Step::Delivered(Ok(answer)) = step {
             self.stopwatch.called(reader.delivered_at());
-            let result = ready!(self.result_of(answer, act, ctx, task));
+            let result = ready!(self.result_of(answer, callee, task));
             return Poll::Ready(self.answered(result));
         }
         match step {
@@ -197,29 +239,31 @@ where
 
     /// Continues after a record that has succeeded, while records succeed at once and `left` is above zero. Most records
     /// take this path, which checks the gate and nothing that the previous record has already decided.
-    #[inline(never)]
-    fn read_on(
+    ///
+    /// This loop is compiled for each handler, so that the decoder and the handler can be inlined into it.
+    #[inline(always)]
+    fn read_on<D: Decoder>(
         &mut self,
         left: &mut u32,
-        act: &mut H,
-        ctx: &mut Context<H>,
+        decoder: &D,
+        handler: &mut impl Call<Record<D::Output>>,
         task: &mut Task<'_>,
     ) -> Poll<()> {
         while *left > 0
-            && !ctx.waiting()
+            && !handler.is_waiting()
             && let Some(reader) = &mut self.reader
-            && let Some(given) = self.feed.next_usual(reader)
+            && let Some(record) = reader.next_usual()
         {
             *left -= 1;
-            let result = match given {
-                Ok(given) => {
-                    let answer = Answer::of(act.handle(given, ctx), ctx);
+            let result = match record.decode_with(decoder) {
+                Ok(decoded) => {
+                    let answer = handler.call(decoded);
                     self.stopwatch.called_again();
-                    ready!(self.result_of(answer, act, ctx, task))
+                    ready!(self.result_of(answer, handler, task))
                 }
                 Err(error) => Err(error.into()),
             };
-            if !self.answered(result) {
+            if !self.record_answered(result) {
                 break;
             }
         }
@@ -228,69 +272,73 @@ where
 
     /// Polls a call's future for the first time, and keeps it if it is pending.
     #[inline(always)]
-    fn result_of(
+    fn result_of<C: Callee + ?Sized>(
         &mut self,
-        answer: Answer<H>,
-        act: &mut H,
-        ctx: &mut Context<H>,
+        answer: Answer,
+        callee: &mut C,
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
-        let mut keep = |later| {
-            self.state = State::Handling(later);
-            Poll::Pending
-        };
-        match (answer, self.handling.timeout) {
-            (Answer::Now(result), _) => Poll::Ready(result),
-            // nothing of the handler runs while it is in `ctx.wait` or is stopping
-            (Answer::Later(later), timeout) if ctx.waiting() => {
-                task.waker().wake_by_ref();
-                keep(later.within(timeout))
+        let is_plain = |callee: &C| self.handling.timeout.is_none() && !callee.is_waiting();
+        let pending = match answer {
+            Answer::Now(result) => return Poll::Ready(result),
+            Answer::Later(Later::Future(mut future)) if is_plain(callee) => {
+                match future.as_mut().poll(task) {
+                    Poll::Ready(result) => return Poll::Ready(result),
+                    Poll::Pending => Later::Future(future),
+                }
             }
-            (Answer::Later(Later::Future(mut future)), None) => match future.as_mut().poll(task) {
-                Poll::Pending => keep(Later::Future(future)),
-                Poll::Ready(result) => Poll::Ready(result),
+            Answer::Later(Later::Own(mut call)) if is_plain(callee) => match callee.poll_own(&mut call, task)
+            {
+                Poll::Ready(result) => return Poll::Ready(result),
+                Poll::Pending => Later::Own(call),
             },
-            (Answer::Later(Later::ActorFuture(mut future)), None) => {
-                match future.as_mut().poll(act, ctx, task) {
-                    Poll::Pending => keep(Later::ActorFuture(future)),
-                    Poll::Ready(result) => Poll::Ready(result),
-                }
-            }
-            (Answer::Later(later), timeout) => {
-                let mut later = later.within(timeout);
-                match later.poll(act, ctx, task) {
-                    Poll::Pending => keep(later),
-                    Poll::Ready(result) => Poll::Ready(result),
-                }
-            }
+            Answer::Later(later) => return self.result_of_unusual(later, callee.as_callee(), task),
+        };
+
+        self.state = State::Handling(pending);
+        Poll::Pending
+    }
+
+    /// Like [`result_of`](Self::result_of), for a call with a span, a time limit or a channel, or one that must wait.
+    #[inline(never)]
+    fn result_of_unusual(
+        &mut self,
+        later: Later,
+        callee: &mut dyn Callee,
+        task: &mut Task<'_>,
+    ) -> Poll<HandlerResult> {
+        let mut later = later.within(self.handling.timeout);
+
+        if callee.is_waiting() {
+            // nothing of the handler runs while it is in `ctx.wait` or is stopping
+            task.waker().wake_by_ref();
+        } else if let Poll::Ready(result) = later.poll(callee, task) {
+            return Poll::Ready(result);
         }
+
+        self.state = State::Handling(later);
+        Poll::Pending
     }
 
     /// Runs one step of the state machine, and the records that follow it directly.
-    fn advance(
-        &mut self,
-        left: &mut u32,
-        act: &mut H,
-        ctx: &mut Context<H>,
-        task: &mut Task<'_>,
-    ) -> Poll<Flow> {
+    fn advance(&mut self, left: &mut u32, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<Flow> {
         *left -= 1;
         let has_succeeded = match self.state {
-            State::Reading => ready!(self.read(act, ctx, task)),
-            State::Handling(_) => ready!(self.poll_call(act, ctx, task)),
+            State::Reading => ready!(self.read(callee, task)),
+            State::Handling(_) => ready!(self.poll_call(callee, task)),
             State::Asking(_) | State::Fenced(_) | State::Void => return self.wait(task),
         };
         if has_succeeded && !handler_span::is_wanted() {
-            ready!(self.read_on(left, act, ctx, task));
+            ready!(callee.read_on(self, left, task));
         }
         Poll::Ready(Flow::GoOn)
     }
 
     /// Polls the pending call, if there is one. Returns whether a call has succeeded.
     #[inline(always)]
-    fn poll_call(&mut self, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<bool> {
+    fn poll_call(&mut self, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<bool> {
         let State::Handling(later) = &mut self.state else { return Poll::Ready(false) };
-        let result = ready!(later.poll_inline(act, ctx, task));
+        let result = ready!(later.poll_inline(callee, task));
         self.stopwatch.answered();
         self.state = State::Reading;
         Poll::Ready(self.answered(result))
@@ -333,36 +381,13 @@ enum Flow {
     End,
 }
 
-impl<H, F: Feed> ActorFuture<H> for Driver<H, F>
-where
-    H: Actor<Context = Context<H>> + Handler<F::Message>,
-    <H as Handler<F::Message>>::Result: 'static,
-{
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, act: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
-        let this = &mut *self;
-        let mut left = RECORDS_PER_POLL;
-        while left > 0 {
-            match this.advance(&mut left, act, ctx, task) {
-                Poll::Ready(Flow::GoOn) => {}
-                Poll::Ready(Flow::End) => {
-                    this.ended = true;
-                    return Poll::Ready(());
-                }
-                Poll::Pending => return this.rest(task),
-            }
-            // deliver nothing while the handler is in `ctx.wait` or is stopping
-            if ctx.waiting() {
-                break;
-            }
-        }
-        task.waker().wake_by_ref();
-        this.rest(task)
+impl RecordDriver for Driver {
+    fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+        Self::poll(self, callee, task)
     }
 }
 
-impl<H: Actor, F: Feed> Drop for Driver<H, F> {
+impl Drop for Driver {
     fn drop(&mut self) {
         let others = self.unfinished.values().map(|it| it.failed.clone());
         let failed = self.ends_with().into_iter().chain(others).collect();

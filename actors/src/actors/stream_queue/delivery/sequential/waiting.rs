@@ -4,13 +4,11 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll};
 use std::time::Duration;
 
-use actix::Actor;
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::timeout;
 
 use super::Driver;
-use super::feed::Feed;
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::queue::turn::Wait;
 
@@ -24,7 +22,7 @@ pub(super) struct Unfinished {
     known_batch: (i64, u32),
 }
 
-impl<H: Actor, F: Feed> Driver<H, F> {
+impl Driver {
     /// Keeps the failure of the ending turn, if there is one.
     pub(super) fn set_failure_aside(&mut self) {
         let (Some(failed), Some(reader)) = (self.failing.take(), &self.reader) else { return };

@@ -1,0 +1,76 @@
+//! Decodes the records of a gathered batch, and passes them to the handler. Only this part of the driver is generic.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::{Context as Task, Poll};
+
+use super::GatheringDriver;
+use super::batches::Decoded;
+use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::delivery::answer::Answer;
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive};
+use crate::actors::stream_queue::delivery::in_flight::{Run, decode};
+use crate::actors::stream_queue::telemetry::handler_span;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{Gathered, HandlerResult, Record};
+
+/// A running handler of gathered batches, with its decoder.
+pub(super) trait GatheredCallee: Callee {
+    /// Begins an empty batch with room for `capacity` records.
+    fn new_batch(&mut self, capacity: usize) -> &mut dyn Decoded;
+
+    /// Begins the call of the latest batch. The call has a span if `traced` is set.
+    fn call_with_batch(&mut self, traced: Option<&Handling>) -> Answer;
+}
+
+/// A driver of gathered batches, with their decoder.
+pub(in crate::actors::stream_queue::delivery) struct Gathering<D> {
+    pub(crate) driver: GatheringDriver,
+    pub(crate) decoder: Arc<D>,
+}
+
+impl<D: Decoder> Drive for Gathering<D> {
+    type Message = Gathered<D::Output>;
+
+    fn poll(&mut self, handler: &mut impl Call<Self::Message>, task: &mut Task<'_>) -> Poll<()> {
+        let decoder = BatchDecoder { decoder: &*self.decoder, records: Vec::new() };
+        self.driver.poll(&mut Decoding { decoder, handler }, task)
+    }
+}
+
+impl<D: Decoder, H: Call<Gathered<D::Output>>> GatheredCallee for Decoding<'_, BatchDecoder<'_, D>, H> {
+    fn new_batch(&mut self, capacity: usize) -> &mut dyn Decoded {
+        self.decoder.records = Vec::with_capacity(capacity);
+        &mut self.decoder
+    }
+
+    fn call_with_batch(&mut self, traced: Option<&Handling>) -> Answer {
+        let batch = Gathered::new(std::mem::take(&mut self.decoder.records));
+        handler_span::call(self.handler, batch, traced)
+    }
+}
+
+/// A decoder, and the records that it has decoded for the next call.
+struct BatchDecoder<'a, D: Decoder> {
+    decoder: &'a D,
+    records: Vec<Record<D::Output>>,
+}
+
+impl<D: Decoder> Decoded for BatchDecoder<'_, D> {
+    fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    fn extend(&mut self, run: &Run) -> HandlerResult {
+        decode(|| {
+            for record in run.records() {
+                self.records.push(record.decode_with(self.decoder)?);
+            }
+            Ok(())
+        })
+    }
+
+    fn remove(&mut self, records: Range<usize>) {
+        self.records.drain(records);
+    }
+}

@@ -1,0 +1,154 @@
+//! Runs a driver in the context of the application's actor.
+
+use std::any::{Any, TypeId};
+use std::pin::Pin;
+use std::task::{Context as Task, Poll, ready};
+
+use actix::dev::MessageResponse;
+use actix::prelude::*;
+use tokio::sync::oneshot;
+
+use super::{Call, Callee, Drive, Host, OwnCall};
+use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::base::tasks;
+use crate::data::record::HandlerResult;
+
+/// A factory of handler actors.
+pub(crate) struct Actors<F>(pub(crate) F);
+
+impl<M, F, H> Host<M> for Actors<F>
+where
+    M: Message<Result = HandlerResult> + 'static,
+    F: Fn() -> H + Send + Sync + 'static,
+    H: Actor<Context = Context<H>> + Handler<M, Result: 'static>,
+{
+    fn is_cancellable(&self) -> bool {
+        is_cancellable::<H, H::Result>()
+    }
+
+    fn start(&self, mut driver: impl Drive<Message = M>) {
+        start_actor(Context::new(), &self.0, move |actor, task| driver.poll(actor, task));
+    }
+}
+
+/// Whether dropping the future of a response of type `R` ends the call, as a timeout requires.
+pub(crate) fn is_cancellable<H: Actor, R: 'static>() -> bool {
+    let response = TypeId::of::<R>();
+
+    response == TypeId::of::<ResponseFuture<HandlerResult>>()
+        || response == TypeId::of::<ResponseActFuture<H, HandlerResult>>()
+}
+
+/// Starts an actor on the current thread, and stops it when `drive` is ready.
+pub(crate) fn start_actor<H: Actor<Context = Context<H>>>(
+    mut ctx: Context<H>,
+    make: impl FnOnce() -> H,
+    mut drive: impl FnMut(&mut InContext<'_, H>, &mut Task<'_>) -> Poll<()> + Unpin + 'static,
+) {
+    spawn_in(&mut ctx, move |actor, task| {
+        ready!(drive(actor, task));
+        actor.ctx.stop();
+        Poll::Ready(())
+    });
+
+    // `Context::run` would compile tokio's task again for each type of actor
+    tasks::spawn_local(ctx.into_future(make()));
+}
+
+/// Polls `drive` in an actor's context until it is ready.
+pub(crate) fn spawn_in<H: Actor<Context = Context<H>>>(
+    ctx: &mut Context<H>,
+    drive: impl FnMut(&mut InContext<'_, H>, &mut Task<'_>) -> Poll<()> + Unpin + 'static,
+) {
+    ctx.spawn(Driving { drive, spare: None });
+}
+
+/// The future of an actor's call, in the form that an [`OwnCall`] holds. It is `None` after the call.
+type ActorCall<H> = Option<ResponseActFuture<H, HandlerResult>>;
+
+/// The future through which actix polls a driver.
+struct Driving<H: Actor, F> {
+    drive: F,
+    /// The memory of the last finished [`ActorCall`], which spares the next one an allocation.
+    spare: Option<Box<ActorCall<H>>>,
+}
+
+impl<H, F> ActorFuture<H> for Driving<H, F>
+where
+    H: Actor<Context = Context<H>>,
+    F: FnMut(&mut InContext<'_, H>, &mut Task<'_>) -> Poll<()> + Unpin,
+{
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, actor: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
+        let Self { drive, spare } = self.get_mut();
+        drive(&mut InContext { actor, ctx, spare }, task)
+    }
+}
+
+/// An actor and its context, lent to a driver for one poll.
+pub(crate) struct InContext<'a, H: Actor<Context = Context<H>>> {
+    actor: &'a mut H,
+    ctx: &'a mut Context<H>,
+    spare: &'a mut Option<Box<ActorCall<H>>>,
+}
+
+impl<H: Actor<Context = Context<H>>> Callee for InContext<'_, H> {
+    #[inline]
+    fn is_waiting(&self) -> bool {
+        self.ctx.waiting()
+    }
+
+    #[cfg(feature = "share")]
+    fn is_stopping(&self) -> bool {
+        !self.ctx.state().alive()
+    }
+
+    #[inline]
+    fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
+        let place: &mut ActorCall<H> = call.downcast_mut().expect("this actor has begun the call");
+        let future = place.as_mut().expect("a finished call is not polled");
+        let result = ready!(future.as_mut().poll(self.actor, self.ctx, task));
+        *place = None;
+
+        let finished = std::mem::replace(call, Box::new(()));
+        *self.spare = finished.downcast().ok();
+        Poll::Ready(result)
+    }
+}
+
+impl<H, M> Call<M> for InContext<'_, H>
+where
+    M: Message<Result = HandlerResult>,
+    H: Actor<Context = Context<H>> + Handler<M, Result: 'static>,
+{
+    /// The driver polls the common types of response itself, which saves a task and a channel.
+    #[inline(always)]
+    fn call(&mut self, message: M) -> Answer {
+        let mut response = Some(self.actor.handle(message, self.ctx));
+
+        if let Some(result) = take_as::<HandlerResult>(&mut response) {
+            return Answer::Now(result);
+        }
+        if let Some(future) = take_as::<ResponseFuture<HandlerResult>>(&mut response) {
+            return Answer::Later(Later::Future(future));
+        }
+        if let Some(future) = take_as::<ResponseActFuture<H, HandlerResult>>(&mut response) {
+            let mut place = self.spare.take().unwrap_or_default();
+            *place = Some(future);
+            return Answer::Later(Later::Own(place));
+        }
+
+        let (sender, receiver) = oneshot::channel();
+        if let Some(response) = response {
+            response.handle(self.ctx, Some(sender));
+        }
+        Answer::Later(Later::Channel(receiver))
+    }
+}
+
+/// Takes the response out of its `Option`, if it is a `T`.
+#[inline]
+fn take_as<T: 'static>(response: &mut dyn Any) -> Option<T> {
+    response.downcast_mut::<Option<T>>()?.take()
+}

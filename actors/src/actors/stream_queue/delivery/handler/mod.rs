@@ -1,0 +1,78 @@
+//! Hides the types of the application's handler and decoder from the drivers.
+//!
+//! Generic code is compiled again for each handler of an application. Each driver is therefore compiled once, and reaches
+//! its handler through a `dyn` pointer. Only the loop over consecutive records is generic, because an indirect call would
+//! show there. Keep what this module compiles for each handler short.
+//!
+//! | Trait | Implemented by | Used to |
+//! |---|---|---|
+//! | [`Host`] | A factory of actors, or a closure | Start one instance of the handler with its driver |
+//! | [`Drive`] | A driver together with the decoder | Poll the driver, and lend it the handler |
+//! | [`Call`] | An actor in its context, or a closure | Pass a decoded message to the handler |
+//! | [`Callee`] | The same | Continue a call, without knowing any type |
+
+mod actor;
+mod closure;
+mod records;
+
+use std::any::Any;
+use std::task::{Context as Task, Poll};
+
+use super::answer::Answer;
+use crate::data::record::HandlerResult;
+pub(crate) use actor::Actors;
+pub(super) use actor::{is_cancellable, spawn_in, start_actor};
+pub(crate) use closure::SharedClosure;
+pub(super) use records::{Decoding, Records};
+pub(crate) use records::{RecordCallee, RecordDriver, RecordHost};
+
+/// A pending call that only its [`Callee`] can poll, because it needs the handler's state.
+pub(crate) type OwnCall = Box<dyn Any>;
+
+/// A running handler, as every driver sees it.
+pub(crate) trait Callee: AsCallee {
+    /// Whether the handler's actor is in `ctx.wait` or is stopping. Nothing of the handler may run meanwhile.
+    fn is_waiting(&self) -> bool;
+
+    /// Whether the handler's actor has been told to stop.
+    #[cfg(feature = "share")]
+    fn is_stopping(&self) -> bool;
+
+    /// Polls a call that this handler has begun.
+    fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult>;
+}
+
+/// Lets code that accepts both a handler and a `dyn` view of one call code that is compiled once.
+pub(crate) trait AsCallee {
+    fn as_callee(&mut self) -> &mut dyn Callee;
+}
+
+impl<C: Callee> AsCallee for C {
+    fn as_callee(&mut self) -> &mut dyn Callee {
+        self
+    }
+}
+
+/// A running handler of messages of type `M`.
+pub(crate) trait Call<M>: Callee {
+    /// Begins a call. An async call does nothing until the answer is polled.
+    fn call(&mut self, message: M) -> Answer;
+}
+
+/// A driver with the decoder that turns its records into a handler's messages.
+pub(crate) trait Drive: Unpin + 'static {
+    /// The message that the handler receives.
+    type Message: 'static;
+
+    /// Delivers records until the driver has to wait. Ready when the stream has ended.
+    fn poll(&mut self, handler: &mut impl Call<Self::Message>, task: &mut Task<'_>) -> Poll<()>;
+}
+
+/// The source of a subscription's handler instances.
+pub(crate) trait Host<M>: Send + Sync + 'static {
+    /// Whether dropping a pending answer ends its call, as a timeout requires.
+    fn is_cancellable(&self) -> bool;
+
+    /// Starts an instance on the current thread, which lives as long as its driver. A panic drops the driver.
+    fn start(&self, driver: impl Drive<Message = M>);
+}

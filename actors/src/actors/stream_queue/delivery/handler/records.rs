@@ -1,0 +1,98 @@
+//! Handlers of single records. The sequential driver, the concurrent one and that of a share group can each run one.
+
+use std::sync::Arc;
+use std::task::{Context as Task, Poll};
+
+use super::{Call, Callee, Drive, Host, OwnCall};
+use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::delivery::answer::Answer;
+use crate::actors::stream_queue::delivery::in_flight::decode;
+use crate::actors::stream_queue::delivery::sequential::feed::Feed;
+use crate::actors::stream_queue::telemetry::handler_span;
+use crate::data::record::decoder::Decoder;
+use crate::data::record::{HandlerError, HandlerResult, Record};
+
+/// A running handler of single records, with its decoder.
+pub(crate) trait RecordCallee: Feed {
+    /// Decodes a clone of the record, and begins its call. The call has a span if `traced` is set.
+    ///
+    /// # Errors
+    /// The error or the panic of the decoder. The handler has then not been called.
+    fn call_with(&mut self, record: &Record, traced: Option<&Handling>) -> Result<Answer, HandlerError>;
+}
+
+/// A driver that delivers single records.
+pub(crate) trait RecordDriver {
+    /// Delivers records until the driver has to wait. Ready when the stream has ended.
+    fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()>;
+}
+
+/// Starts instances of a handler of single records, each with a driver of the caller's choice.
+#[derive(Clone)]
+pub(crate) struct RecordHost {
+    start: Arc<dyn Fn(Box<dyn RecordDriver>) + Send + Sync>,
+    pub(crate) is_cancellable: bool,
+}
+
+impl RecordHost {
+    pub(crate) fn new<D: Decoder>(decoder: D, host: impl Host<Record<D::Output>>) -> Self {
+        let decoder = Arc::new(decoder);
+        let is_cancellable = host.is_cancellable();
+        let start = move |driver| host.start(Records { driver, decoder: Arc::clone(&decoder) });
+
+        Self { start: Arc::new(start), is_cancellable }
+    }
+
+    /// Starts an instance on the current thread.
+    pub(crate) fn start(&self, driver: Box<dyn RecordDriver>) {
+        (self.start)(driver);
+    }
+}
+
+/// A driver of single records, with their decoder.
+pub(crate) struct Records<D> {
+    pub(crate) driver: Box<dyn RecordDriver>,
+    pub(crate) decoder: Arc<D>,
+}
+
+impl<D: Decoder> Drive for Records<D> {
+    type Message = Record<D::Output>;
+
+    fn poll(&mut self, handler: &mut impl Call<Self::Message>, task: &mut Task<'_>) -> Poll<()> {
+        self.driver.poll(&mut Decoding { decoder: &*self.decoder, handler }, task)
+    }
+}
+
+/// A running handler and its decoder, lent to a driver for one poll.
+pub(crate) struct Decoding<'a, D, H> {
+    pub(crate) decoder: D,
+    pub(crate) handler: &'a mut H,
+}
+
+impl<D, H: Callee> Callee for Decoding<'_, D, H> {
+    fn is_waiting(&self) -> bool {
+        self.handler.is_waiting()
+    }
+
+    #[cfg(feature = "share")]
+    fn is_stopping(&self) -> bool {
+        self.handler.is_stopping()
+    }
+
+    fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
+        self.handler.poll_own(call, task)
+    }
+}
+
+impl<D: Decoder, H: Call<Record<D::Output>>> RecordCallee for Decoding<'_, &D, H> {
+    fn call_with(&mut self, record: &Record, traced: Option<&Handling>) -> Result<Answer, HandlerError> {
+        let decoded = decode_clone(record, self.decoder)?;
+        Ok(handler_span::call(self.handler, decoded, traced))
+    }
+}
+
+/// A function of its own, so that it is compiled for each decoder and not for each handler.
+#[inline]
+fn decode_clone<D: Decoder>(record: &Record, decoder: &D) -> Result<Record<D::Output>, HandlerError> {
+    decode(|| record.clone().decode_with(decoder))
+}
