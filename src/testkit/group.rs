@@ -1,7 +1,7 @@
 //! Inspecting and waiting for a consumer group.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
+use std::fmt;
 use std::time::Duration;
 
 use kafka_troupe_actors::registry::{Halt, HaltReason};
@@ -168,13 +168,14 @@ impl TestGroup {
         // an unknown topic panics here, where the caller's location is known
         group.cluster.partitions(&topic);
         wait_with_delays(PATIENCE, move || {
-            let (mut missing, mut delay) = (String::new(), Duration::ZERO);
-            for it in group.positions(&topic).iter().filter(|it| !holds(it)) {
-                delay = delay.max(it.due_in.unwrap_or_default());
-                // writing to a string cannot fail
-                let _ = write!(missing, "\n  {}", it.describe());
+            let mut positions = group.positions(&topic);
+            positions.retain(|position| !holds(position));
+            if positions.is_empty() {
+                return Ok(());
             }
-            if missing.is_empty() { Ok(()) } else { Err((format!("group {}:{missing}", group.name), delay)) }
+
+            let delay = positions.iter().filter_map(|position| position.due_in).max().unwrap_or_default();
+            Err((Pending { group: group.name.clone(), positions }, delay))
         })
     }
 
@@ -253,6 +254,19 @@ struct Position {
     due_in: Option<Duration>,
     /// Why the owner delivers no records.
     halted: Vec<String>,
+}
+
+/// The partitions that a wait still waits for. They are described only if the wait fails.
+struct Pending {
+    group: String,
+    positions: Vec<Position>,
+}
+
+impl fmt::Display for Pending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "group {}:", self.group)?;
+        self.positions.iter().try_for_each(|position| write!(f, "\n  {}", position.describe()))
+    }
 }
 
 fn describe_halt(reason: HaltReason, halt: &Halt) -> String {

@@ -32,6 +32,8 @@ const IN_KRAFT_MODE: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "6000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("controller.listener.names", CONTROLLER),
+    // an idle controller otherwise writes and replicates an empty record twice a second
+    ("metadata.max.idle.interval.ms", "0"),
     ("share.coordinator.state.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.num.partitions", "2"),

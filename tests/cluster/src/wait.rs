@@ -5,7 +5,13 @@ use std::time::{Duration, Instant};
 
 use crate::poll::PATIENCE;
 
-const INTERVAL: Duration = Duration::from_millis(25);
+/// The pause before the next poll of a wait that began at `started`.
+///
+/// Most polls ask a server or a browser, and so take CPU time from the process that the test waits for. A long wait
+/// therefore polls less often.
+fn pause(started: Instant) -> Duration {
+    (started.elapsed() / 8).clamp(Duration::from_millis(25), Duration::from_millis(150))
+}
 
 /// The result of one poll: a `bool`, an `Option`, or a `Result` whose error describes the current state.
 pub trait Polled {
@@ -52,7 +58,7 @@ pub fn until<P: Polled>(what: &str, mut poll: impl FnMut() -> P) -> P::Value {
             Ok(value) => return value,
             Err(seen) => assert!(started.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}{seen}"),
         }
-        std::thread::sleep(INTERVAL);
+        std::thread::sleep(pause(started));
     }
 }
 
@@ -64,6 +70,6 @@ pub async fn until_async<P: Polled>(what: &str, mut poll: impl AsyncFnMut() -> P
             Ok(value) => return value,
             Err(seen) => assert!(started.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}{seen}"),
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(pause(started)).await;
     }
 }

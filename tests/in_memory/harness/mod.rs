@@ -16,7 +16,7 @@ use kafka_troupe::actors::chaos::CrashChild;
 pub use kafka_troupe::actors::testkit::{Fate, RequestSeen};
 pub use kafka_troupe::proto::kafka::frame::ApiKey;
 use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
-pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until, until_async};
+pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until};
 pub use kafka_troupe::{
     Attach, Builder, CommitError, ConsumerHandle, FailurePolicy, HandlerError, HandlerResult, Health,
     InFlight, KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then, TopicFilter,
@@ -62,6 +62,22 @@ pub fn in_each_group(test: impl AsyncFn(&TestCluster)) {
     let bridges = || TestCluster::without_zookeeper(1).property("zookeeper.connect", "zookeeper:2181");
     run_on(|| bridges().property("troupe.coordination", "bridge"), async |cluster| test(cluster).await);
     crate::broker_groups::each_protocol(async |cluster, _| test(cluster).await);
+}
+
+/// Waits like the testkit's `until_async`, but checks only every 100 ms after the first second. Most conditions take a
+/// member's status, which costs more than all that the member does in 10 ms.
+#[track_caller]
+pub fn until_async(what: &str, mut holds: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    let began = Instant::now();
+
+    kafka_troupe::testkit::until_async(what, async move || {
+        let does_hold = holds().await;
+        if !does_hold && began.elapsed() > secs(1) {
+            // the testkit adds 10 ms
+            sleep(millis(90)).await;
+        }
+        does_hold
+    })
 }
 
 pub fn orders(partition: i32) -> TopicPartition {

@@ -18,6 +18,7 @@ use std::sync::{LazyLock, mpsc};
 pub use std::time::{Duration, Instant};
 
 use actix::System;
+use futures_util::future::LocalBoxFuture;
 pub use kafka_troupe::{Record, StatusSnapshot};
 use tokio::runtime::Runtime;
 pub use troupe_cluster::KafkaVersion::{self, *};
@@ -62,25 +63,33 @@ pub trait Wait: Future + Sized {
     /// Runs the future in the actix system that all tests share. `RUST_LOG` shows the members' logs.
     #[track_caller]
     fn wait(self) -> Self::Output {
-        static SHARED: LazyLock<(System, Runtime)> = LazyLock::new(|| {
-            let filter =
-                tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| "off".into());
-            tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-            let (sender, system) = mpsc::channel();
-            std::thread::spawn(move || {
-                let runner = System::new();
-                sender.send(System::current()).unwrap();
-                runner.run()
-            });
-            (system.recv().unwrap(), Runtime::new().unwrap())
-        });
-        System::set_current(SHARED.0.clone());
-        let limited = async { tokio::time::timeout(2 * troupe_cluster::PATIENCE, Box::pin(self)).await };
-        SHARED.1.block_on(limited).expect("the future timed out")
+        let mut output = None;
+        block_on(Box::pin(async { output = Some(self.await) }));
+        output.expect("the future has ended")
     }
 }
 
 impl<F: Future> Wait for F {}
+
+/// Takes a `dyn` future, so that tokio's `block_on` is compiled once.
+#[track_caller]
+fn block_on(future: LocalBoxFuture<'_, ()>) {
+    static SHARED: LazyLock<(System, Runtime)> = LazyLock::new(|| {
+        let filter = tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| "off".into());
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+        let (sender, system) = mpsc::channel();
+        std::thread::spawn(move || {
+            let runner = System::new();
+            sender.send(System::current()).unwrap();
+            runner.run()
+        });
+        (system.recv().unwrap(), Runtime::new().unwrap())
+    });
+
+    System::set_current(SHARED.0.clone());
+    let limited = async { tokio::time::timeout(2 * troupe_cluster::PATIENCE, future).await };
+    SHARED.1.block_on(limited).expect("the future timed out");
+}
 
 /// Waits until `read` returns a value that `holds`. A timeout shows the last value.
 #[track_caller]
