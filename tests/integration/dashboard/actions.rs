@@ -195,6 +195,7 @@ async fn browser() -> Browser {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn an_operator_clears_bad_records_in_actix_web() {
     let (browser, service) = (browser().await, Service::start("actions-actix").await);
     let server = Server::start(service.dashboard(), None);

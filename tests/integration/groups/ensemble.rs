@@ -5,10 +5,8 @@ use troupe_cluster::Ensemble;
 
 use crate::support::*;
 
-on_versions!([V1_1_1], long [V3_9_1]:
-    sessions_outlive_their_leader_and_a_short_loss_of_quorum,
-);
 on_versions!([], long [V1_1_1, V3_9_1]:
+    sessions_outlive_their_leader_and_a_short_loss_of_quorum,
     a_member_behind_a_paused_leader_stops_before_another_claims,
     nobody_delivers_while_the_quorum_is_lost_for_longer_than_a_session,
 );

@@ -2,7 +2,7 @@
 
 use super::*;
 
-on_versions!([V3_9_1, V4_1_1], long [V0_8_2_2, V0_9_0_1, V0_10_2_2, V0_11_0_3, V1_1_1, V2_8_2, V4_4_0]: each_codec_matches_java);
+on_versions!([V4_1_1], long [V0_8_2_2, V0_9_0_1, V0_10_2_2, V0_11_0_3, V1_1_1, V2_8_2, V3_9_1, V4_4_0]: each_codec_matches_java);
 
 /// In the order of their ids.
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
