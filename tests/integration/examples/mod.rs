@@ -1,6 +1,6 @@
 //! Runs each example against one shared real cluster, and checks what it prints, writes and commits.
 //!
-//! `cargo test` builds the examples. Before `cargo test --test integration examples`, run `cargo build --examples`.
+//! `cargo test --workspace` builds the examples. Before a run of these tests alone, add `--no-run` to that command.
 
 mod databases;
 mod debezium;

@@ -22,7 +22,7 @@ impl Example {
     pub fn start(name: &str, environment: &[(&str, &str)]) -> Self {
         let mut command = Command::new(program(name));
         command.env("ZOOKEEPER", cluster().zookeeper()).envs(environment.iter().copied());
-        Self(Process::with_lines(&mut command).expect("run `cargo build --examples` first"))
+        Self(Process::with_lines(&mut command).expect("run `cargo test --workspace --no-run` first"))
     }
 
     /// The lines printed so far.
