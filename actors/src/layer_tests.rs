@@ -100,6 +100,23 @@ fn a_share_group_uses_neither_claims_nor_their_actors() {
     }
 }
 
+/// A driver that knew the type of its handler or decoder would be compiled again for each subscription.
+#[test]
+fn no_driver_has_a_type_parameter() {
+    let drivers = [
+        ("stream_queue/delivery/sequential", "struct Driver {"),
+        ("stream_queue/delivery/sequential", "struct Hosted {"),
+        ("stream_queue/delivery/concurrent", "struct ConcurrentDriver {"),
+        ("stream_queue/delivery/gathering", "struct GatheringDriver {"),
+        ("share/stream", "struct Driver {"),
+    ];
+
+    for (module, declaration) in drivers {
+        let source = code(&Path::new("src/actors").join(module));
+        assert!(source.contains(declaration), "{module} must declare `{declaration}`");
+    }
+}
+
 #[test]
 fn the_rebalance_coordinator_asks_for_the_kind_of_group_only_to_choose_its_back_end() {
     let of = |part: &str| code(&Path::new("src/actors/coordinator").join(part));

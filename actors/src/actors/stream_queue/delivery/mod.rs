@@ -1,4 +1,4 @@
-//! Passes records to the application. Each [`Mode`](mode::Mode) has a driver, which runs in its handler's own context,
+//! Passes records to the application. Each [`Mode`](mode::Mode) has a driver, which runs on its handler's thread
 //! and reaches the handler through [`handler`].
 //!
 //! | Driver | Serves | Reads with |
