@@ -189,8 +189,18 @@ fn no_commit_of_a_pipeline_passes_unstored_output() {
     assert!(sum([2, BROKER_SEEDS + 4].map(|seed| check(PIPELINE_SEEDS + seed)))["outputs"] > 0);
 }
 
+/// Runs half of the seeds on another thread, because these tests would otherwise end long after all others.
 fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
-    let met = Vec::from_iter(seeds.into_iter().map(|seed| check(COMBINATION_SEEDS + seed).met));
+    let seeds = Vec::from_iter(seeds);
+    let (first_half, second_half) = seeds.split_at(seeds.len() / 2);
+    let met_by = |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|seed| check(COMBINATION_SEEDS + seed).met));
+
+    let met = std::thread::scope(|scope| {
+        let other_thread = scope.spawn(|| met_by(first_half));
+        let mut met = met_by(second_half);
+        met.extend(other_thread.join().expect("a seed has failed"));
+        met
+    });
     assert_eq!(unmet_pairs(&met), []);
 }
 
