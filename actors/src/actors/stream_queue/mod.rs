@@ -1,9 +1,9 @@
 //! # StreamQueue: the chunks of one stream (= consumer thread), in a queue per partition
 //!
 //! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
-//! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler actor, which has the driver
-//! of its mode (`delivery`). An existing actor runs its driver on its own
-//! thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
+//! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler with the driver of its mode
+//! (`delivery`). An actor runs that driver in its context, and a closure in a plain task. An existing actor does so on its
+//! own thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
 //! (`partition_actors`), each of them is a consumer of its own queue.
 //!
 //! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],

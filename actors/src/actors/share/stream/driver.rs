@@ -1,4 +1,4 @@
-//! Takes records from the backlog and calls the handler, in the handler's own context.
+//! Takes records from the backlog and calls the handler, on the handler's thread.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! # ShareStream: supervises the handler of one thread
 //!
-//! A driver in the handler's own context takes records from the backlog, and calls the handler (`driver.rs`). A record that
+//! A driver on the handler's thread takes records from the backlog, and calls the handler (`driver.rs`). A record that
 //! has output or has failed continues as a task, which outlives the handler (`aftermath.rs`).
 //!
 //! - *Mailbox*: event `HandlerGone`.
@@ -32,7 +32,7 @@ use crate::services::dead_letters::DeadLetters;
 use calls::Calls;
 use driver::Driver;
 
-/// Creates or reaches a handler, and starts a driver in its context. Fails if the handler has ended for good.
+/// Creates or reaches a handler, and starts a driver for it. Fails if the handler has ended for good.
 #[derive(Clone)]
 pub(crate) struct Launch(Arc<dyn Fn(Life) -> Result<(), Detached> + Send + Sync>);
 

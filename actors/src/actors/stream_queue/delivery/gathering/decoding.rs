@@ -33,12 +33,12 @@ impl<D: Decoder> Drive for Gathering<D> {
     type Message = Gathered<D::Output>;
 
     fn poll(&mut self, handler: &mut impl Call<Self::Message>, task: &mut Task<'_>) -> Poll<()> {
-        let decoder = BatchDecoder { decoder: &*self.decoder, records: Vec::new() };
+        let decoder = NextBatch { decoder: &*self.decoder, records: Vec::new() };
         self.driver.poll(&mut Decoding { decoder, handler }, task)
     }
 }
 
-impl<D: Decoder, H: Call<Gathered<D::Output>>> GatheredCallee for Decoding<'_, BatchDecoder<'_, D>, H> {
+impl<D: Decoder, H: Call<Gathered<D::Output>>> GatheredCallee for Decoding<'_, NextBatch<'_, D>, H> {
     fn new_batch(&mut self, capacity: usize) -> &mut dyn Decoded {
         self.decoder.records = Vec::with_capacity(capacity);
         &mut self.decoder
@@ -50,13 +50,13 @@ impl<D: Decoder, H: Call<Gathered<D::Output>>> GatheredCallee for Decoding<'_, B
     }
 }
 
-/// A decoder, and the records that it has decoded for the next call.
-struct BatchDecoder<'a, D: Decoder> {
+/// The decoded records of the next call, and the decoder that adds to them.
+struct NextBatch<'a, D: Decoder> {
     decoder: &'a D,
     records: Vec<Record<D::Output>>,
 }
 
-impl<D: Decoder> Decoded for BatchDecoder<'_, D> {
+impl<D: Decoder> Decoded for NextBatch<'_, D> {
     fn len(&self) -> usize {
         self.records.len()
     }

@@ -1,4 +1,4 @@
-//! Drives a handler from inside its own context, without a message per record. Each record or batch is delivered after
+//! Calls a handler directly, without a message per record. Each record or batch is delivered after
 //! the previous one has finished, which keeps acknowledgements and retries in order.
 
 pub(super) mod attach;
