@@ -130,9 +130,10 @@ pub use kafka_troupe_actors::admin;
 #[cfg(feature = "avro")]
 pub use kafka_troupe_actors::avro;
 pub use kafka_troupe_actors::consumer_system::{
-    Ask, AskError, Builder, CatchUpError, Commit, DiscardError, Group, GroupMembership, HandlerStatus,
-    Offsets, Pause, PauseError, PauseTopic, PendingHandle, Resume, ResumeTopic, Seek, SeekError,
-    SharePartitionStatus, ShareStatus, Shutdown, SkipError, Status, Subscribed, TableStatus,
+    ActorMetrics, ActorPanic, Ask, AskError, Builder, CatchUpError, Commit, DiscardError, Group,
+    GroupMembership, HandlerStatus, Offsets, Pause, PauseError, PauseTopic, PendingHandle, RebalanceEvents,
+    ReplaceError, Resume, ResumeTopic, Seek, SeekError, SharePartitionStatus, ShareStatus, Shutdown,
+    SkipError, Status, Subscribed, TableStatus,
 };
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};

@@ -132,7 +132,7 @@ impl ConsumerSystem {
             let streams = share.streams.iter().filter(|it| child.strip_prefix(STREAM) == Some(&it.name));
             streams.for_each(|it| it.actor.do_send(Crash));
             for (broker, fetcher) in &share.member.standing().fetchers {
-                let is_meant = child == "broker-fetchers" || child == share.fetcher_name(*broker);
+                let is_meant = child == "broker-fetchers" || child == share.member.fetcher_name(*broker);
                 fetcher.actor.iter().filter(|_| is_meant).for_each(|it| it.do_send(Crash));
             }
         }

@@ -5,7 +5,8 @@ use std::path::Path;
 
 /// All modules, from the bottom. A module may import only those before it.
 const ORDER: &str = "
-    base::platform base::sync base::clock base::deadline base::tasks base::retry base::supervise base::failure_log
+    base::platform base::sync base::clock base::deadline base::tasks base::retry base::panics base::occupancy
+    base::actor_meter base::mailbox base::supervise base::failure_log
     data::lease data::membership data::registry data::record data::share_status
     clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     clients::schema_registry

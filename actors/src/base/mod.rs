@@ -1,8 +1,12 @@
-//! The operating system, clocks, locks, retries, logs and supervision. This layer knows nothing about Kafka.
+//! The operating system, clocks, locks, retries, logs, mailboxes and supervision. This layer knows nothing about Kafka.
 
+pub(crate) mod actor_meter;
 pub(crate) mod clock;
 pub(crate) mod deadline;
 pub(crate) mod failure_log;
+pub(crate) mod mailbox;
+pub(crate) mod occupancy;
+pub(crate) mod panics;
 pub(crate) mod platform;
 pub(crate) mod retry;
 pub mod supervise;

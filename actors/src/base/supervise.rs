@@ -13,6 +13,8 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Context, Handler, MailboxError, Message, Recipient};
 use tokio::time::Instant;
 
+use crate::base::mailbox::{Address, Outlet};
+
 /// A child actor exited unexpectedly: it panicked, or its arbiter stopped.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
@@ -26,13 +28,17 @@ pub struct ChildExited {
 /// Sends [`ChildExited`] to the parent when dropped, unless it was dismissed. `thread::panicking()` cannot detect an
 /// actor's panic, because the actor's context is dropped after the unwind.
 pub struct ExitGuard {
-    parent: Recipient<ChildExited>,
+    parent: Outlet<ChildExited>,
     notice: Option<ChildExited>,
 }
 
 impl ExitGuard {
     /// Creates a guard for instance number `life` of a child.
     pub fn new(child: impl Into<String>, life: u64, parent: Recipient<ChildExited>) -> Self {
+        Self::reporting_to(parent.into(), child, life)
+    }
+
+    pub(crate) fn reporting_to(parent: Outlet<ChildExited>, child: impl Into<String>, life: u64) -> Self {
         Self { parent, notice: Some(ChildExited { child: child.into(), life }) }
     }
 
@@ -80,7 +86,7 @@ impl RestartBudget {
 
 /// A stable address for a restartable actor: peers keep the slot, and the parent stores each new instance in it. A
 /// failed request may only mean that the actor is restarting. Only an empty slot means that it will not return.
-pub struct Slot<A: Actor>(Arc<RwLock<Option<Addr<A>>>>);
+pub struct Slot<A: Actor>(Arc<RwLock<Option<Address<A>>>>);
 
 impl<A: Actor> Clone for Slot<A> {
     fn clone(&self) -> Self {
@@ -103,7 +109,12 @@ impl<A: Actor> Default for Slot<A> {
 impl<A: Actor> Slot<A> {
     /// Stores the address of a new instance.
     pub fn set(&self, addr: Addr<A>) {
-        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(addr);
+        self.put(addr.into());
+    }
+
+    /// Like [`set`](Self::set), for an instance whose messages are counted.
+    pub(crate) fn put(&self, address: Address<A>) {
+        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(address);
     }
 
     /// Empties the slot, because the actor will not be restarted.
@@ -113,6 +124,11 @@ impl<A: Actor> Slot<A> {
 
     /// Returns the address of the current instance.
     pub fn get(&self) -> Option<Addr<A>> {
+        self.address().map(|address| address.uncounted().clone())
+    }
+
+    /// Like [`get`](Self::get), for messages that must be counted.
+    pub(crate) fn address(&self) -> Option<Address<A>> {
         self.0.read().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
     }
 
@@ -124,8 +140,8 @@ impl<A: Actor> Slot<A> {
         A: Handler<M>,
         A::Context: ToEnvelope<A, M>,
     {
-        if let Some(addr) = self.get() {
-            addr.do_send(message);
+        if let Some(address) = self.address() {
+            address.do_send(message);
         }
     }
 
@@ -143,14 +159,28 @@ impl<A: Actor> Slot<A> {
         A: Handler<M>,
         A::Context: ToEnvelope<A, M>,
     {
-        let addr = self.get();
-        async move {
-            match addr {
-                Some(addr) => addr.send(message).await,
-                None => Err(MailboxError::Closed),
-            }
-        }
+        request(self.address(), message)
     }
+
+    /// Like [`send`](Self::send), for a request for the actor's status, which is not counted.
+    pub(crate) fn probe<M>(
+        &self,
+        message: M,
+    ) -> impl Future<Output = Result<M::Result, MailboxError>> + Send + use<A, M>
+    where
+        M: Message<Result: Send> + Send + 'static,
+        A: Handler<M, Context: ToEnvelope<A, M>>,
+    {
+        request(self.get().map(Address::from), message)
+    }
+}
+
+async fn request<A, M>(address: Option<Address<A>>, message: M) -> Result<M::Result, MailboxError>
+where
+    M: Message<Result: Send> + Send + 'static,
+    A: Handler<M, Context: ToEnvelope<A, M>>,
+{
+    address.ok_or(MailboxError::Closed)?.send(message).await
 }
 
 /// Where an actor sends an event, without knowing which actor receives it.

@@ -16,7 +16,8 @@ pub const GRACE: Duration = Duration::from_secs(15);
 /// Why a stream is stopped whose handler is an actor of the application, which has ended.
 #[doc(hidden)]
 pub const ACTOR_ENDED: &str = "the actor that handles the records has ended, and its mailbox is closed; no record is at \
-                               fault, so restart the process";
+                               fault, so restart the process, or replace the actor with ConsumerHandle::replace_actor or \
+                               replace_recipient";
 
 const ZK_SESSION: &str = "zk-session";
 const GROUP_SESSION: &str = "group-session";
@@ -235,7 +236,7 @@ fn halted(halted: &HaltedPartition) -> Option<String> {
     match (&*halted.reason, attempts) {
         // the message already contains the offset and where to seek
         ("unreadable", _) => Some(why.clone()),
-        ("failed", _) if why == ACTOR_ENDED => {
+        ("failed", _) if why.starts_with(ACTOR_ENDED) => {
             Some(format!("{topic}-{partition} is stopped at offset {offset}: {why}"))
         }
         ("failed", 0) => Some(format!(

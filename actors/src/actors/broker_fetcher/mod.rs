@@ -52,6 +52,9 @@ use kafka_troupe_proto::kafka::error_code::Disposition;
 use tokio::time::Instant;
 use tracing::Instrument;
 
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::{Address, Outlet, metered};
+use crate::base::occupancy::Stay;
 use crate::base::supervise::ExitGuard;
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{BURST, BrokerAddress};
@@ -77,7 +80,7 @@ pub struct BrokerFetcher {
     /// This fetcher's index among those of the broker, for logs.
     index: u32,
     settings: Arc<FetchSettings>,
-    manager: Manager,
+    manager: ManagerOutlets,
     /// Notifies the manager of an unexpected exit.
     guard: ExitGuard,
     /// Shared with the manager, which keeps the counters across restarts.
@@ -125,6 +128,12 @@ pub struct Manager {
     pub moved: Recipient<ReplicaPreferred>,
 }
 
+/// Like [`Manager`], for a manager whose messages are counted.
+pub(crate) struct ManagerOutlets {
+    pub(crate) failed: Outlet<PartitionsFailed>,
+    pub(crate) moved: Outlet<ReplicaPreferred>,
+}
+
 impl BrokerFetcher {
     /// Creates a fetcher, which connects when it gets its first partitions. `index` identifies it among the broker's
     /// fetchers, which must share `budget`.
@@ -133,6 +142,19 @@ impl BrokerFetcher {
         index: u32,
         settings: Arc<FetchSettings>,
         manager: Manager,
+        guard: ExitGuard,
+        stats: Arc<FetcherStats>,
+        budget: Arc<Budget>,
+    ) -> Self {
+        let manager = ManagerOutlets { failed: manager.failed.into(), moved: manager.moved.into() };
+        Self::with(broker, index, settings, manager, guard, stats, budget)
+    }
+
+    pub(crate) fn with(
+        broker: BrokerAddress,
+        index: u32,
+        settings: Arc<FetchSettings>,
+        manager: ManagerOutlets,
         guard: ExitGuard,
         stats: Arc<FetcherStats>,
         budget: Arc<Budget>,
@@ -179,8 +201,12 @@ impl BrokerFetcher {
                     Some(connection) => {
                         let request = self.request(at, wanted);
                         let span = fetch_span::fetching(&self.broker, self.index, &request);
+                        let asked = self.count_request(at, &request);
                         let call = fetch(connection, request, self.settings.chunk_bytes(), span);
-                        ctx.spawn(call.into_actor(self).map(move |it, act, ctx| act.answered(at, it, ctx)));
+                        ctx.spawn(call.into_actor(self).map(move |response, fetcher, ctx| {
+                            drop(asked);
+                            fetcher.answered(at, response, ctx);
+                        }));
                     }
                     // plan again after connecting, because the plan depends on the Fetch version
                     None => self.dial(at, ctx),
@@ -189,10 +215,20 @@ impl BrokerFetcher {
         }
     }
 
+    /// Counts the time until the response begins. The broker may hold a request for which it has too few records.
+    fn count_request(&self, at: usize, request: &FetchRequest) -> Stay {
+        let may_be_held = request.min_bytes > 1 || !self.pipes[at].rotation.awaits_records();
+        let hold_ms = if may_be_held { request.max_wait_ms.unsigned_abs() } else { 0 };
+
+        ActorMeter::current().begin_long_poll(Duration::from_millis(hold_ms.into()))
+    }
+
     fn dial(&mut self, at: usize, ctx: &mut Context<Self>) {
         let span = fetch_span::dialling(&self.broker, self.index);
         let dialling = dial(self.broker.clone(), self.settings.connect.clone()).instrument(span);
+        let asked = ActorMeter::current().begin_request();
         ctx.spawn(dialling.into_actor(self).map(move |dialled, act, ctx| {
+            drop(asked);
             let pipe = &mut act.pipes[at];
             pipe.busy = false;
             match dialled {
@@ -241,7 +277,7 @@ impl BrokerFetcher {
 
     fn wait_for_room(&self, at: usize, credits: &[Arc<Credit>], ctx: &mut Context<Self>) {
         let has_room_by_now = |credit: &Arc<Credit>| {
-            !credit.notify_unless(ctx.address().recipient(), || {
+            !credit.notify_unless(Address::of(ctx).outlet(), || {
                 self.pipes[at].rotation.has_room_in(credit, &self.settings)
             })
         };
@@ -273,6 +309,8 @@ impl BrokerFetcher {
         }
     }
 }
+
+metered!(BrokerFetcher);
 
 impl Actor for BrokerFetcher {
     type Context = Context<Self>;

@@ -10,6 +10,7 @@ use super::fetch::Response;
 use super::rotation::Timing;
 use super::session::Continued;
 use super::{BrokerFetcher, MAIN, OVERSIZE_REST, ReplicaPreferred};
+use crate::base::mailbox::Address;
 use crate::clients::broker_connection::ConnectionError;
 use crate::data::registry::Credit;
 
@@ -72,7 +73,7 @@ impl BrokerFetcher {
         if response.bytes >= pipe.accepted_bytes {
             let left = PATIENCE.max(pipe.round_trip * 4).saturating_sub(pipe.hold.total);
             let is_full =
-                |it: &Arc<Credit>| it.notify_unless(ctx.address().recipient(), || it.free_bytes() > 0);
+                |it: &Arc<Credit>| it.notify_unless(Address::of(ctx).outlet(), || it.free_bytes() > 0);
             if left.is_zero() {
                 pipe.rotation.discard_overflow(&response.part);
             } else if pipe.rotation.full_streams(&response.part).iter().any(is_full) {

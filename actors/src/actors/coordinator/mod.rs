@@ -35,6 +35,7 @@ mod backend;
 mod bridge;
 mod brokers;
 mod effects;
+mod events;
 mod groupless;
 mod rebalance_span;
 mod recreated;
@@ -70,7 +71,9 @@ use crate::actors::group_session::{GroupSession, MembershipEvent};
 use crate::actors::offset_committer::OffsetCommitter;
 use crate::actors::stream_queue::Streams;
 use crate::actors::zk_session::ZkSession;
+use crate::base::actor_meter::ActorMeter;
 use crate::base::deadline::Deadline;
+use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::clients::brokers::ClusterClient;
 use crate::data::lease::{Lease, SessionEpoch};
@@ -81,6 +84,8 @@ use crate::services::topic_metadata::TopicMetadata;
 
 use backend::Backend;
 pub(crate) use brokers::MemberRefused;
+pub(crate) use events::EventCounter;
+pub use events::RebalanceEvents;
 pub(crate) use groupless::Selection;
 use report::Traces;
 use starting::Ready;
@@ -178,7 +183,7 @@ pub(crate) struct CoordinatorParts {
 pub struct RebalanceCoordinator {
     core: Core,
     backend: Box<dyn Backend>,
-    messages: u64,
+    events: Arc<EventCounter>,
 }
 
 type Ctx = Context<RebalanceCoordinator>;
@@ -247,11 +252,12 @@ impl RebalanceCoordinator {
             stopped_by: Deadline::new(),
             parts: Arc::new(parts),
         };
-        Self { core, backend, messages: 0 }
+        Self { core, backend, events: ActorMeter::current().kept() }
     }
 
     /// Passes an input to the back end, which steps the machine.
     fn step(&mut self, input: Input, ctx: &mut Ctx) {
+        self.events.count_input(&input);
         if input == Input::Trigger(Reason::PartitionsChanged) && self.core.machine.phase() == Phase::Leaving {
             self.core.read_topics_while_leaving(ctx);
         }
@@ -307,6 +313,8 @@ fn settings(parts: &CoordinatorParts) -> Settings {
     }
 }
 
+metered!(RebalanceCoordinator);
+
 impl Actor for RebalanceCoordinator {
     type Context = Context<Self>;
 
@@ -319,7 +327,6 @@ impl Handler<ActorRestarted> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, _: ActorRestarted, ctx: &mut Self::Context) {
-        self.messages += 1;
         if !self.core.recovering {
             self.backend.rejoin(&mut self.core, ctx);
             self.step(Input::Trigger(Reason::Restarted), ctx);
@@ -331,7 +338,7 @@ impl Handler<MembershipEvent> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, event: MembershipEvent, ctx: &mut Self::Context) {
-        self.messages += 1;
+        self.events.count_membership_event(&event);
         self.backend.membership_event(&mut self.core, event, ctx);
     }
 }
@@ -340,7 +347,6 @@ impl Handler<WaitRegistered> for RebalanceCoordinator {
     type Result = ResponseFuture<Result<SessionNumber, String>>;
 
     fn handle(&mut self, _: WaitRegistered, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let (answer, outcome) = oneshot::channel();
         match self.core.machine.session() {
             // the receiver is held below
@@ -357,13 +363,12 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
     type Result = MessageResult<DescribeGroup>;
 
     fn handle(&mut self, _: DescribeGroup, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
-        let Self { core, backend, messages } = self;
+        let Self { core, backend, .. } = self;
         MessageResult(GroupStatus {
             phase: core.machine.phase(),
             generation: core.machine.generation(),
-            rebalances: core.traces.settled,
-            took: core.traces.took,
+            rebalances: core.traces.totals.settled.get(),
+            took: Duration::from_micros(core.traces.totals.micros.get()),
             traces: core.traces.past.iter().cloned().collect(),
             failing: backend
                 .failing()
@@ -371,7 +376,7 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
                 .map(str::to_owned)
                 .or_else(|| core.denials()),
             peers: backend.peers().map(|peers| peers.faults().to_vec()).unwrap_or_default(),
-            messages: *messages,
+            messages: ActorMeter::current().messages(),
         })
     }
 }
@@ -380,7 +385,6 @@ impl Handler<DescribeShare> for RebalanceCoordinator {
     type Result = Option<Share>;
 
     fn handle(&mut self, _: DescribeShare, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let machine = &self.core.machine;
         let partitions = (machine.phase() == Phase::Stable).then(|| match machine.grant() {
             // a grant can be ahead of the metadata, and so of the plan
@@ -395,7 +399,6 @@ impl Handler<Shutdown> for RebalanceCoordinator {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, Shutdown { drain }: Shutdown, ctx: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         self.core.stopped_by.bring_forward(Instant::now() + drain);
         let (answer, done) = oneshot::channel();
         self.core.leaving.push(answer);

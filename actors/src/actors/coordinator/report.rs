@@ -1,7 +1,7 @@
 //! Logs and traces of rebalances.
 
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::{Generation, Progress};
@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::Span;
 
 use super::rebalance_span::{self, RebalanceSpan};
+use crate::base::actor_meter::{ActorMeter, Counter};
 use crate::base::clock;
 
 /// How many past rebalances are kept.
@@ -22,14 +23,20 @@ pub(super) struct Traces {
     member: (String, String),
     pub(super) past: VecDeque<RebalanceTrace>,
     current: Option<Current>,
-    /// The number of completed rebalances.
-    pub(super) settled: u64,
-    /// The total duration of all finished rebalances.
-    pub(super) took: Duration,
+    pub(super) totals: Arc<Totals>,
     /// Why assigned partitions have remained unclaimed for too long.
     unowned: Option<String>,
     /// Why a claimed partition has failed to start for too long.
     unstarted: Option<String>,
+}
+
+/// The rebalances of all instances of the rebalance coordinator.
+#[derive(Default)]
+pub(super) struct Totals {
+    /// The number of completed rebalances.
+    pub(super) settled: Counter,
+    /// The total duration of all finished rebalances.
+    pub(super) micros: Counter,
 }
 
 /// A rebalance in progress.
@@ -41,7 +48,8 @@ struct Current {
 
 impl Traces {
     pub(super) fn new(group: &str, consumer_id: &str) -> Self {
-        Self { member: (group.to_owned(), consumer_id.to_owned()), ..Self::default() }
+        let totals = ActorMeter::current().kept();
+        Self { member: (group.to_owned(), consumer_id.to_owned()), totals, ..Self::default() }
     }
 
     pub(super) fn failing(&self) -> Option<&str> {
@@ -86,7 +94,7 @@ impl Traces {
             Progress::Settled { generation, owned } => {
                 tracing::info!(%generation, owned, "rebalance done");
                 self.unowned = None;
-                self.settled += 1;
+                self.totals.settled.add(1);
                 self.end(Outcome::Stable, "");
             }
             Progress::Failing { generation, why } => {
@@ -133,7 +141,7 @@ impl Traces {
     fn end(&mut self, outcome: Outcome, error: &str) {
         if let Some(Current { mut trace, began, span }) = self.current.take() {
             let took = began.elapsed();
-            self.took += took;
+            self.totals.micros.add(u64::try_from(took.as_micros()).unwrap_or_default());
             trace.duration_ms = super::millis(took);
             trace.set_outcome(outcome);
             error.clone_into(&mut trace.error);

@@ -16,6 +16,7 @@ use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
 use crate::actors::offset_committer::{CommitSought, Found, ReadPosition, ReadStores};
 use crate::actors::stream_queue::Claimed;
+use crate::base::mailbox::Address;
 use crate::data::registry::{Claim, OwnedPartition, Position};
 use crate::services::rebalance_listener::{RebalanceListener, ReleaseCall, ReleaseReason};
 use crate::services::topic_metadata::PollNow;
@@ -66,7 +67,7 @@ impl Core {
         let (topics, known) = (self.source.topic_nodes(), self.incarnation(&start.partition.topic));
         let read = ReadPosition { partition: start.partition.clone(), topics };
         let read = self.parts.committer.send(ReadStores { read, is_granted });
-        let (survey, actor) = (self.survey(&start), ctx.address());
+        let (survey, actor) = (self.survey(&start), Address::of(ctx));
         self.spawn_operation(async move {
             let found = async {
                 let found = read.await.map_err(|_| "the offset committer is not running".to_owned())?;

@@ -212,7 +212,6 @@ impl Handler<Changes> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, changes: Changes, ctx: &mut Self::Context) {
-        self.messages += 1;
         if !changes.partitions.is_empty() {
             self.backend.partitions_changed(&mut self.core, ctx);
         }

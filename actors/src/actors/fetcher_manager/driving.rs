@@ -9,6 +9,7 @@ use super::*;
 use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
 use crate::actors::fetcher_manager::placements::{Found, InDoubt, Reported};
 use crate::actors::fetcher_manager::positions::{Outcome, Resolution, resolve};
+use crate::base::mailbox::Address;
 use crate::clients::brokers::{BURST, Led, MEMORY};
 
 /// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
@@ -148,7 +149,7 @@ impl FetcherManager {
         ctx: &mut Context<Self>,
     ) {
         if let Some(address) = self.brokers.get(&fetcher.broker) {
-            self.fetchers.ensure(fetcher, address, &ctx.address());
+            self.fetchers.ensure(fetcher, address, &Address::of(ctx));
         } else if !self.fetchers.runs(fetcher) {
             self.fetcher_gone(fetcher, "the broker is not registered", self.retry_at());
             return;

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::dev::ToEnvelope;
-use actix::{Actor, Addr, ArbiterHandle, Context, Handler, Message};
+use actix::{Addr, ArbiterHandle, Context, Handler, Message};
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::IsolationLevel;
 
 use super::sharing::{FetcherId, Sharing};
 use super::{BrokerAddress, BrokerStatus, FetchSettings, FetcherManager};
-use crate::actors::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, Manager, Stop};
+use crate::actors::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, Manager, ManagerOutlets, Stop};
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::Address;
 use crate::base::supervise::{ChildExited, ExitGuard, RestartBudget};
 
 /// The restart delay of a fetcher that has exhausted its restart budget.
@@ -32,7 +34,7 @@ pub(super) struct Fetchers {
 struct Running {
     address: BrokerAddress,
     life: u64,
-    addr: Addr<BrokerFetcher>,
+    addr: Address<BrokerFetcher>,
 }
 
 impl Drop for Running {
@@ -44,6 +46,7 @@ impl Drop for Running {
 #[derive(Default)]
 struct History {
     stats: Arc<FetcherStats>,
+    meter: ActorMeter,
     budget: RestartBudget,
     address: String,
 }
@@ -64,7 +67,7 @@ impl Fetchers {
         &mut self,
         fetcher: FetcherId,
         address: &BrokerAddress,
-        manager: &Addr<FetcherManager>,
+        manager: &Address<FetcherManager>,
     ) {
         if !self.running.contains_key(&fetcher) {
             let running = self.start(fetcher, address, manager);
@@ -76,10 +79,17 @@ impl Fetchers {
         self.running.contains_key(&fetcher)
     }
 
-    fn start(&mut self, id: FetcherId, address: &BrokerAddress, manager: &Addr<FetcherManager>) -> Running {
+    fn start(
+        &mut self,
+        id: FetcherId,
+        address: &BrokerAddress,
+        manager: &Address<FetcherManager>,
+    ) -> Running {
         self.last_life += 1;
         let life = self.last_life;
-        let guard = ExitGuard::new(self.sharing().name_of(id), life, manager.clone().recipient());
+        let name = self.sharing().name_of(id);
+        let meter = ActorMeter::current().child(&name);
+        let guard = ExitGuard::reporting_to(manager.outlet(), name, life);
         let (settings, budget) = if self.sharing().is_apart(id.index) {
             let settings =
                 FetchSettings { isolation: IsolationLevel::ReadCommitted, ..(*self.settings).clone() };
@@ -90,10 +100,13 @@ impl Fetchers {
         };
         let history = self.histories.entry(id).or_default();
         history.address = address.address().to_string();
+        history.stats = meter.kept();
+        history.meter = meter.clone();
+
         let (broker, stats) = (address.clone(), Arc::clone(&history.stats));
-        let manager = manager.clone().into();
-        let fetcher = BrokerFetcher::new(broker, id.index, settings, manager, guard, stats, budget);
-        let addr = BrokerFetcher::start_in_arbiter(&self.arbiter, |_| fetcher);
+        let manager = ManagerOutlets { failed: manager.outlet(), moved: manager.outlet() };
+        let fetcher = BrokerFetcher::with(broker, id.index, settings, manager, guard, stats, budget);
+        let addr = Address::start(&self.arbiter, meter, |_| fetcher);
         Running { address: address.clone(), life, addr }
     }
 
@@ -131,8 +144,10 @@ impl Fetchers {
     pub(super) fn exited(&mut self, exited: &ChildExited) -> Option<(FetcherId, Duration)> {
         let (&fetcher, _) = self.running.iter().find(|(_, running)| running.life == exited.life)?;
         self.running.remove(&fetcher);
-        let budget = &mut self.histories.entry(fetcher).or_default().budget;
-        Some((fetcher, budget.next_delay().unwrap_or(COOL_DOWN)))
+
+        let history = self.histories.entry(fetcher).or_default();
+        history.meter.count_restart();
+        Some((fetcher, history.budget.next_delay().unwrap_or(COOL_DOWN)))
     }
 
     pub(super) fn describe(&self) -> Vec<BrokerStatus> {
@@ -147,7 +162,7 @@ impl Fetchers {
             bytes: history.stats.bytes(),
             errors: history.stats.errors(),
             waited: history.stats.waited(),
-            restarts: history.budget.restarts,
+            restarts: history.meter.restarts(),
             last_error: history.stats.last_error(),
         };
         self.histories.iter().map(status).collect()

@@ -54,6 +54,8 @@ use crate::actors::broker_fetcher::RemovePartitions;
 pub use crate::actors::broker_fetcher::{
     Assigned, FailedPartition, FetchSettings, PartitionsFailed, ReplicaPreferred,
 };
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::metered;
 use crate::base::supervise::{ChildExited, ExitGuard};
 pub use crate::clients::brokers::{BrokerAddress, KnownBrokers, SetBrokers};
 use crate::clients::brokers::{ClusterClient, Leaders};
@@ -119,8 +121,6 @@ pub struct FetcherManager {
     refreshing: Option<SpawnHandle>,
     /// The timer of the next lookup.
     timer: Option<SpawnHandle>,
-    /// Messages handled, for the metrics.
-    messages: u64,
 }
 
 impl FetcherManager {
@@ -153,7 +153,6 @@ impl FetcherManager {
             driving: false,
             refreshing: None,
             timer: None,
-            messages: 0,
         }
     }
 
@@ -197,6 +196,8 @@ impl FetcherManager {
     }
 }
 
+metered!(FetcherManager);
+
 impl Actor for FetcherManager {
     type Context = Context<Self>;
 }
@@ -205,7 +206,6 @@ impl Handler<StartFetching> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, StartFetching(assigned): StartFetching, ctx: &mut Context<Self>) {
-        self.messages += 1;
         for assigned in assigned {
             let key = assigned.partition.topic_partition.clone();
             if let Some(broker) = self.placements.start(assigned, Instant::now()) {
@@ -234,7 +234,6 @@ impl Handler<StopFetching> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, StopFetching(partitions): StopFetching, ctx: &mut Context<Self>) {
-        self.messages += 1;
         self.take_from_fetchers(partitions, Placements::stop);
         self.drive(ctx);
     }
@@ -244,7 +243,6 @@ impl Handler<SetBrokers> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, ctx: &mut Context<Self>) {
-        self.messages += 1;
         self.registered(brokers, ctx);
         self.drive(ctx);
     }
@@ -254,7 +252,6 @@ impl Handler<TopicsRemade> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, TopicsRemade(partitions): TopicsRemade, ctx: &mut Context<Self>) {
-        self.messages += 1;
         let now = Instant::now();
         self.take_from_fetchers(partitions, |placements, partition| {
             placements.topic_recreated(partition, now)
@@ -267,7 +264,6 @@ impl Handler<PartitionsFailed> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, failed: PartitionsFailed, ctx: &mut Context<Self>) {
-        self.messages += 1;
         let at = Place::Fetching { broker: failed.broker };
         let retry_at = failed.rest.map_or(self.retry_at(), |rest| Instant::now() + rest);
         let (mut given_back, mut topic_in_doubt) = (failed.partitions, false);
@@ -291,7 +287,6 @@ impl Handler<ReplicaPreferred> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, preferred: ReplicaPreferred, ctx: &mut Context<Self>) {
-        self.messages += 1;
         let now = Instant::now();
         let mut moved = preferred.partitions;
         moved.retain(|(partition, _)| self.placements.is_fetched_by(preferred.broker, partition));
@@ -315,7 +310,6 @@ impl Handler<ChildExited> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, exited: ChildExited, ctx: &mut Context<Self>) {
-        self.messages += 1;
         if let Some((fetcher, delay)) = self.fetchers.exited(&exited) {
             self.fetcher_gone(fetcher, "its fetcher exited", Instant::now() + delay);
         }
@@ -327,9 +321,8 @@ impl Handler<Describe> for FetcherManager {
     type Result = FetchingStatus;
 
     fn handle(&mut self, _: Describe, _: &mut Context<Self>) -> FetchingStatus {
-        self.messages += 1;
         FetchingStatus {
-            messages: self.messages,
+            messages: ActorMeter::current().messages(),
             brokers: self.fetchers.describe(),
             waiting: describe::waiting(&self.placements),
         }
@@ -340,7 +333,6 @@ impl Handler<Stop> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
-        self.messages += 1;
         // here and not in `stopped`, which actix calls after a panic as well
         self.guard.dismiss();
         ctx.stop();

@@ -11,6 +11,7 @@ use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
 use tokio::time::sleep;
 
 use super::requests::Exchange;
+use crate::base::actor_meter::ActorMeter;
 use crate::clients::broker_connection::ConnectionProblem;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection, Unanswered};
 
@@ -23,6 +24,7 @@ pub(super) struct Link {
     config: Arc<ConsumerConfig>,
     client: ClusterClient,
     key: CoordinatorKey,
+    meter: ActorMeter,
     /// The broker of the last request.
     coordinator: RefCell<Option<BrokerAddress>>,
 }
@@ -30,7 +32,7 @@ pub(super) struct Link {
 impl Link {
     pub fn new(config: Arc<ConsumerConfig>, client: ClusterClient) -> Self {
         let key = CoordinatorKey::Group(config.group_id.as_str().into());
-        Self { config, client, key, coordinator: RefCell::default() }
+        Self { config, client, key, meter: ActorMeter::current(), coordinator: RefCell::default() }
     }
 
     pub fn coordinator(&self) -> Option<BrokerAddress> {
@@ -46,6 +48,10 @@ impl Link {
 
     /// Sends a request to the coordinator, and returns the outcome as the machine's input.
     pub async fn call(&self, track: Track, request: Request, timeout: Duration) -> Input {
+        // the responses to these two wait for the other members
+        let is_rebalance = matches!(request, Request::Join { .. } | Request::Sync { .. });
+        let _request = (!is_rebalance).then(|| self.meter.begin_request());
+
         let mut connection = match Box::pin(self.open(timeout)).await {
             Ok(connection) => connection,
             Err(errors) => return failure(track, errors),

@@ -90,8 +90,6 @@ pub(crate) struct MembershipStatus {
     pub losses: u64,
     /// Why the member cannot join or renew its lease, or why it was refused.
     pub failing: Option<String>,
-    /// The number of messages that the actor has handled.
-    pub messages: u64,
 }
 
 /// A change of the membership, for the rebalance coordinator.

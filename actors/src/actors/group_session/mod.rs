@@ -30,6 +30,7 @@ pub(crate) use self::messages::*;
 #[cfg(feature = "share")]
 pub(crate) use setup::new_member_id;
 
+use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Inbox};
 use crate::clients::brokers::{BrokerAddress, ClusterClient};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
@@ -61,7 +62,6 @@ pub(crate) struct GroupSession {
     timer: Option<(u64, SpawnHandle)>,
     /// The senders of [`Leave`] that wait for its end.
     leaving: Vec<oneshot::Sender<()>>,
-    messages: u64,
 }
 
 fn millis(time: Duration) -> u64 {
@@ -85,12 +85,10 @@ impl GroupSession {
             requests: [None, None],
             timer: None,
             leaving: Vec::new(),
-            messages: 0,
         }
     }
 
     fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
-        self.messages += 1;
         let effects = self.machine.step(now(), input);
         let is_assigner = |it: &BrokerAddress| self.machine.coordinator() == Some(&it.address().to_string());
         self.assigner = self.assigner.take().into_iter().chain(self.link.coordinator()).find(is_assigner);
@@ -221,6 +219,8 @@ impl Drop for GroupSession {
     }
 }
 
+metered!(GroupSession);
+
 impl Actor for GroupSession {
     type Context = Context<Self>;
 }
@@ -281,7 +281,6 @@ impl Handler<DescribeMembership> for GroupSession {
     type Result = MembershipStatus;
 
     fn handle(&mut self, _: DescribeMembership, _: &mut Self::Context) -> MembershipStatus {
-        self.messages += 1;
         let (machine, membership) = (&self.machine, &self.parts.membership);
         MembershipStatus {
             state: match self.session {
@@ -298,7 +297,6 @@ impl Handler<DescribeMembership> for GroupSession {
             sessions: membership.sessions(),
             losses: membership.losses(),
             failing: machine.refusal().or(machine.failing()).map(str::to_owned),
-            messages: self.messages,
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Runs commits one at a time and records their results.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kafka_troupe_proto::TopicPartition;
@@ -14,6 +13,7 @@ use tracing::Instrument;
 use super::commit_lock::{CommitLock, Inherited};
 use super::commit_span;
 use super::stores::Stores;
+use super::totals::Totals;
 use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, FailingCommit, PartitionsLost};
 use crate::base::clock;
 use crate::base::supervise::Inbox;
@@ -27,8 +27,7 @@ pub(super) struct CommitQueue {
     pub(super) stores: Stores,
     inherited: Arc<Inherited>,
     lost: Inbox<PartitionsLost>,
-    commits: AtomicU64,
-    failures: AtomicU64,
+    totals: Arc<Totals>,
     last_error: Mutex<Option<String>>,
     /// The current failure of each partition, so that a repeated error is logged only once.
     failing: Mutex<OrderedMap<TopicPartition, FailingCommit>>,
@@ -40,8 +39,7 @@ impl CommitQueue {
             stores,
             inherited,
             lost,
-            commits: AtomicU64::new(0),
-            failures: AtomicU64::new(0),
+            totals: Totals::of_this_actor(),
             last_error: Mutex::default(),
             failing: Mutex::default(),
         }
@@ -68,13 +66,13 @@ impl CommitQueue {
     }
 
     pub(super) fn describe(&self) -> CommitterStatus {
-        let Stores { zookeeper, kafka, .. } = &self.stores;
+        let kafka = &self.stores.kafka;
         CommitterStatus {
-            commits: self.commits.load(Relaxed),
-            to_zookeeper: zookeeper.as_ref().map_or(0, |it| it.written.load(Relaxed)),
-            to_kafka: kafka.as_ref().map_or(0, |it| it.written.load(Relaxed)),
+            commits: self.totals.commits.get(),
+            to_zookeeper: self.totals.to_zookeeper.get(),
+            to_kafka: self.totals.to_kafka.get(),
             coordinator: kafka.as_ref().and_then(|it| it.channel.coordinator()),
-            failures: self.failures.load(Relaxed),
+            failures: self.totals.failures.get(),
             messages: 0,
             last_error: lock(&self.last_error).clone(),
             failing: self.failing().values().cloned().collect(),
@@ -160,7 +158,7 @@ impl CommitQueue {
         });
         let outcome: CommitOutcome = outcomes.collect();
         let written = outcome.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.written)).count();
-        self.commits.fetch_add(written as u64, Relaxed);
+        self.totals.commits.add(written as u64);
         tracing::debug!(written, why, "offsets committed");
         outcome
     }
@@ -169,8 +167,8 @@ impl CommitQueue {
     pub(super) fn committed(&self, claim: &OwnedPartition, is_requested: bool) {
         self.failing().remove(&claim.topic_partition);
         claim.commits.set_committed_now();
-        self.commits.fetch_add((!is_requested).into(), Relaxed);
-        self.stores.kafka.iter().for_each(|it| _ = it.written.fetch_add(1, Relaxed));
+        self.totals.commits.add((!is_requested).into());
+        self.totals.to_kafka.add(self.stores.kafka.is_some().into());
     }
 
     /// Validates explicit offsets and commits the valid ones.
@@ -220,7 +218,7 @@ impl CommitQueue {
         } else {
             tracing::debug!(%error, why, "commit failed again");
         }
-        self.failures.fetch_add(1, Relaxed);
+        self.totals.failures.add(1);
         *lock(&self.last_error) = Some(text);
         if let CommitError::Lost { partition, why } = &error {
             (self.lost)(PartitionsLost { partition: partition.clone(), why: why.clone() });

@@ -5,24 +5,23 @@
 //! offsets are written too, because brokers expire them after `offsets.retention.minutes` (KAFKA-1510).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::CommitError;
 use super::kafka_sink::Carrier;
 use super::offsets_channel::{Commit, OffsetsChannel};
 use super::stores::Purpose;
+use super::totals::Totals;
 use crate::data::registry::OwnedPartition;
 
 /// Reads the group's offsets through the channel, and writes them with plain commits.
 pub(super) struct KafkaStore {
     pub(super) channel: OffsetsChannel,
-    /// The number of offsets that commits have written.
-    pub(super) written: AtomicU64,
+    totals: Arc<Totals>,
 }
 
 impl KafkaStore {
     pub(super) fn new(channel: OffsetsChannel) -> Arc<Self> {
-        Arc::new(Self { channel, written: AtomicU64::new(0) })
+        Arc::new(Self { channel, totals: Totals::of_this_actor() })
     }
 
     /// Rewrites the stored offset with its metadata and epoch, where it could expire. It is read first, because a claim
@@ -57,7 +56,7 @@ impl Carrier for Arc<KafkaStore> {
         let written = self.channel.commit(commit).await?;
         if written && purpose == Purpose::Commit {
             claim.commits.set_in_kafka(offset);
-            self.written.fetch_add(1, Relaxed);
+            self.totals.to_kafka.add(1);
         }
         Ok(written)
     }

@@ -40,6 +40,7 @@ mod rewriting;
 mod seeking;
 mod sink;
 mod stores;
+mod totals;
 mod transactor;
 mod zookeeper_store;
 
@@ -69,6 +70,8 @@ pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
 pub(crate) use transactor::{Rewind, Transacting, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::base::tasks;
 use crate::clients::brokers::SetBrokers;
@@ -204,7 +207,6 @@ pub struct OffsetCommitter {
     final_commit_limit: Option<Duration>,
     /// Whether a periodic commit is queued or running.
     is_committing: bool,
-    messages: u64,
 }
 
 impl OffsetCommitter {
@@ -241,7 +243,7 @@ impl OffsetCommitter {
                 }
             }));
         }
-        Self { parts, queue, rewriter, tasks, final_commit_limit, is_committing: false, messages: 0 }
+        Self { parts, queue, rewriter, tasks, final_commit_limit, is_committing: false }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
@@ -254,6 +256,8 @@ impl OffsetCommitter {
         })
     }
 }
+
+metered!(OffsetCommitter);
 
 impl Actor for OffsetCommitter {
     type Context = Context<Self>;
@@ -290,7 +294,6 @@ impl Handler<CommitNow> for OffsetCommitter {
     type Result = ResponseFuture<CommitOutcome>;
 
     fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let flushed = flush_output(&what, &self.parts.registry);
         let commit = self.commit(what, why);
         Box::pin(flushed.then(|()| commit))
@@ -317,7 +320,6 @@ impl Handler<FlushGeneration> for OffsetCommitter {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, flush: FlushGeneration, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let queue = Arc::clone(&self.queue);
         let automatic = self.parts.automatic;
         let limit = self.final_commit_limit;
@@ -334,8 +336,7 @@ impl Handler<Describe> for OffsetCommitter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
-        MessageResult(CommitterStatus { messages: self.messages, ..self.queue.describe() })
+        MessageResult(CommitterStatus { messages: ActorMeter::current().messages(), ..self.queue.describe() })
     }
 }
 
@@ -343,7 +344,6 @@ impl Handler<SetBrokers> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, _: &mut Self::Context) {
-        self.messages += 1;
         self.parts.inherited.cluster.set(&brokers);
     }
 }

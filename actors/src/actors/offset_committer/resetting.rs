@@ -31,7 +31,6 @@ impl Handler<CommitReset> for OffsetCommitter {
     type Result = ResponseFuture<Result<i64, CommitError>>;
 
     fn handle(&mut self, asked: CommitReset, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let queue = Arc::clone(&self.queue);
         let automatic = self.parts.automatic;
         Box::pin(async move {

@@ -73,7 +73,6 @@ impl Handler<CommitSkip> for OffsetCommitter {
 impl OffsetCommitter {
     fn seek(&mut self, CommitSeek { claim, offset }: CommitSeek, why: Move) -> Sought {
         let is_start = matches!(why, Move::Start);
-        self.messages += 1;
         let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
         let automatic = self.parts.automatic;
         Box::pin(async move {
@@ -136,7 +135,6 @@ impl Handler<CommitSought> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, CommitSought(claim): CommitSought, ctx: &mut Self::Context) {
-        self.messages += 1;
         if !self.parts.automatic {
             return;
         }

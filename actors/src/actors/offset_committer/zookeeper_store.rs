@@ -1,7 +1,6 @@
 //! Stores offsets in ZooKeeper. Each partition's node holds the next offset to consume, in decimal.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::commit::{self, Resolution};
@@ -10,6 +9,7 @@ use kafka_troupe_proto::zk::{offset, paths, paths::GroupPaths, topic_ids};
 
 use super::sink::{Sink, Write};
 use super::stores::Purpose;
+use super::totals::Totals;
 use super::{CommitError, CommitReset, Stored, TopicNodes};
 use crate::actors::zk_session::{CreatePersistent, ReadData, ReadStat, SetData, ZkSession};
 use crate::base::supervise::Slot;
@@ -24,8 +24,7 @@ const ATTEMPTS: usize = 4;
 pub(super) struct ZookeeperStore {
     paths: GroupPaths,
     session: Slot<ZkSession>,
-    /// The number of offsets that commits have written.
-    pub(super) written: AtomicU64,
+    totals: Arc<Totals>,
 }
 
 impl Sink for ZookeeperStore {
@@ -38,7 +37,7 @@ impl Sink for ZookeeperStore {
             // a deleted topic's offset, if written now, would be attributed to the recreated topic
             let Some(offset) = offset.filter(|_| claim.commits.may_commit()) else { return Ok(false) };
             self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await?;
-            self.written.fetch_add(1, Relaxed);
+            self.totals.to_zookeeper.add(1);
             Ok(true)
         })
     }
@@ -67,7 +66,7 @@ impl Sink for ZookeeperStore {
 
 impl ZookeeperStore {
     pub(super) fn new(paths: GroupPaths, session: Slot<ZkSession>) -> Self {
-        Self { paths, session, written: AtomicU64::new(0) }
+        Self { paths, session, totals: Totals::of_this_actor() }
     }
 
     /// Reads the offset and its node's version. A failed read or an invalid value is an error, never "no offset".

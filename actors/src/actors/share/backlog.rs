@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
-use actix::{Message, Recipient};
+use actix::Message;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::records::RawRecord;
@@ -20,6 +20,9 @@ use tokio::sync::Notify;
 
 use super::{Stop, Trouble, now};
 use crate::actors::stream_queue::Marks;
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::Outlet;
+use crate::base::occupancy::Stay;
 use crate::base::sync::lock;
 use crate::data::record::locked::{Lock, Locked};
 use crate::data::record::{Record, SharedBatch};
@@ -72,6 +75,15 @@ pub(super) enum Work {
     Again(Job),
 }
 
+impl Work {
+    fn records(&self) -> usize {
+        match self {
+            Self::New(run) => run.records.len(),
+            Self::Again(_) => 1,
+        }
+    }
+}
+
 /// Consecutive records that need no more work.
 pub(super) struct Done {
     pub(super) lock: Arc<Lock>,
@@ -98,8 +110,12 @@ struct State {
     partitions: BTreeMap<TopicPartition, Partition>,
     runs: VecDeque<Run>,
     retries: VecDeque<Job>,
+    /// The records in `runs` and `retries`.
+    queued: usize,
+    /// Counts an equal part of the queued records as waiting for each stream's handler.
+    waiting: Vec<Stay>,
     demand: Demand,
-    fetchers: BTreeMap<i32, Recipient<RoomFreed>>,
+    fetchers: BTreeMap<i32, Outlet<RoomFreed>>,
     /// The drivers that have asked for work in vain, by stream.
     idle: BTreeMap<u32, Waker>,
     /// Nothing is fetched while no handler runs.
@@ -156,6 +172,34 @@ impl State {
         self.fetchers.values().for_each(|fetcher| fetcher.do_send(RoomFreed));
     }
 
+    fn set_queued(&mut self, queued: usize) {
+        self.queued = queued;
+
+        for (index, waiting) in self.waiting.iter_mut().enumerate() {
+            waiting.resize(((queued + index) / self.streams) as u64);
+        }
+    }
+
+    /// Takes a retry, or new records for the `free` places or for a millisecond.
+    fn take(&mut self, free: usize) -> Option<Work> {
+        if self.unstored_bytes >= self.max_unstored_bytes {
+            return None;
+        }
+        if let Some(job) = self.retries.pop_front() {
+            return Some(Work::Again(job));
+        }
+
+        let at = self.runs.iter().position(|run| self.delivers(&run.lock.partition))?;
+        let most = free.max(self.demand.pace() / self.streams);
+        let run = &mut self.runs[at];
+        if run.records.len() <= most {
+            return self.runs.remove(at).map(Work::New);
+        }
+
+        let records = run.records.drain(..most).collect();
+        Some(Work::New(Run { lock: Arc::clone(&run.lock), batch: Arc::clone(&run.batch), records }))
+    }
+
     fn wake_drivers(&mut self) {
         std::mem::take(&mut self.idle).into_values().for_each(Waker::wake);
     }
@@ -178,11 +222,12 @@ impl Backlog {
     pub(super) fn new(
         config: &ConsumerConfig,
         registry: Arc<TopicRegistry>,
-        streams: usize,
+        handlers: &[ActorMeter],
         window: usize,
     ) -> Self {
         /// Renewals queue behind a fetch.
         const LONGEST_WAIT: Duration = Duration::from_millis(500);
+        let streams = handlers.len();
         let places = streams.saturating_mul(window).min(i32::MAX as usize);
         let state = State {
             streams,
@@ -190,6 +235,7 @@ impl Backlog {
             max_queued_bytes: streams.saturating_mul(config.queued_max_bytes as usize),
             max_unstored_bytes: streams.saturating_mul(config.output_max_bytes as usize),
             demand: Demand::new(places, config.fetch_wait_max.min(LONGEST_WAIT)),
+            waiting: handlers.iter().map(|handler| handler.enqueue(0)).collect(),
             ..State::default()
         };
         Self { state: Mutex::new(state), registry, changed: Notify::new() }
@@ -203,7 +249,7 @@ impl Backlog {
 /// What the session and the fetchers do.
 impl Backlog {
     /// Sets the fetchers that have partitions.
-    pub(super) fn set_fetchers(&self, fetchers: BTreeMap<i32, Recipient<RoomFreed>>) {
+    pub(super) fn set_fetchers(&self, fetchers: BTreeMap<i32, Outlet<RoomFreed>>) {
         let mut state = self.state();
         state.demand.set_brokers(fetchers.len());
         state.fetchers = fetchers;
@@ -232,6 +278,8 @@ impl Backlog {
         state.demand.note_round_trip(round_trip);
         if !runs.is_empty() {
             runs.iter().for_each(|run| state.partition(&run.lock.partition).unfinished += run.records.len());
+            let queued = state.queued + runs.iter().map(|run| run.records.len()).sum::<usize>();
+            state.set_queued(queued);
             state.runs.extend(runs);
             state.wake_drivers();
         }
@@ -262,26 +310,14 @@ impl Backlog {
     /// Takes a retry, or new records for the `free` places or for a millisecond. Otherwise `waker` is woken later.
     pub(super) fn take(&self, stream: u32, free: usize, waker: &Waker) -> Option<Work> {
         let mut state = self.state();
-        if state.unstored_bytes < state.max_unstored_bytes {
-            if let Some(job) = state.retries.pop_front() {
-                return Some(Work::Again(job));
-            }
-            if let Some(at) = state.runs.iter().position(|run| state.delivers(&run.lock.partition)) {
-                let most = free.max(state.demand.pace() / state.streams);
-                let run = &mut state.runs[at];
-                if run.records.len() <= most {
-                    return state.runs.remove(at).map(Work::New);
-                }
-                let records = run.records.drain(..most).collect();
-                return Some(Work::New(Run {
-                    lock: Arc::clone(&run.lock),
-                    batch: Arc::clone(&run.batch),
-                    records,
-                }));
-            }
-        }
-        state.idle.insert(stream, waker.clone());
-        None
+        let Some(work) = state.take(free) else {
+            state.idle.insert(stream, waker.clone());
+            return None;
+        };
+
+        let queued = state.queued - work.records();
+        state.set_queued(queued);
+        Some(work)
     }
 
     pub(super) fn count_drivers(&self, change: isize) {
@@ -292,6 +328,9 @@ impl Backlog {
 
     pub(super) fn put_back(&self, work: Work) {
         let mut state = self.state();
+        let queued = state.queued + work.records();
+        state.set_queued(queued);
+
         match work {
             Work::New(run) => state.runs.push_front(run),
             Work::Again(job) => state.retries.push_back(job),
@@ -383,6 +422,18 @@ impl Backlog {
             it.stop = None;
             !is_unreadable
         });
+    }
+
+    /// Delivers the records again that have found the application's actor ended.
+    pub(super) fn retry_for_new_actor(&self) {
+        let awaits_actor = |trouble: &Trouble| trouble.stop == Some(Stop::ActorEnded);
+
+        for waiting in self.troubles().iter().filter(|trouble| awaits_actor(trouble)) {
+            self.change_troubles(&waiting.lock.partition, |trouble| {
+                trouble.stop = trouble.stop.filter(|_| !awaits_actor(trouble));
+                true
+            });
+        }
     }
 
     /// Acknowledges a record, or all of an unreadable batch, whatever a handler still does with it.

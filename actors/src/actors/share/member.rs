@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use actix::{Addr, ArbiterHandle};
+use actix::ArbiterHandle;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::health::GRACE;
@@ -17,7 +17,9 @@ use tokio::time::Instant;
 use super::ShareFetcher;
 use super::backlog::Backlog;
 use crate::actors::group_session::new_member_id;
+use crate::base::actor_meter::ActorMeter;
 use crate::base::failure_log::FailureLog;
+use crate::base::mailbox::Address;
 use crate::base::sync::lock;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, MEMORY, Topics};
 use crate::data::registry::TopicRegistry;
@@ -48,6 +50,10 @@ pub(crate) struct MemberParts {
     /// Has the paused topics, the partition counts and the counts of given-up records, but no claim.
     pub(crate) registry: Arc<TopicRegistry>,
     pub(crate) fetching: ArbiterHandle,
+    /// The subscription's first topic.
+    pub(crate) name: String,
+    /// The meter of the session, which starts the fetchers.
+    pub(crate) session_meter: ActorMeter,
 }
 
 /// One subscription, as a member of its share group.
@@ -88,8 +94,7 @@ pub(crate) struct Standing {
 /// The fetcher of one broker, and the counts of all its instances.
 #[derive(Default)]
 pub(crate) struct Fetcher {
-    pub(crate) actor: Option<Addr<ShareFetcher>>,
-    pub(crate) restarts: u64,
+    pub(crate) actor: Option<Address<ShareFetcher>>,
     pub(crate) status: Broker,
 }
 
@@ -126,11 +131,11 @@ impl Subject {
 }
 
 impl Member {
-    /// A member with `streams` handlers, each of which has up to `window` records at once.
-    pub(crate) fn new(parts: MemberParts, streams: usize, window: usize) -> Arc<Self> {
+    /// A member with one stream for each of the `handlers`, each of which has up to `window` records at once.
+    pub(crate) fn new(parts: MemberParts, handlers: &[ActorMeter], window: usize) -> Arc<Self> {
         Arc::new(Self {
             id: new_member_id().into(),
-            backlog: Backlog::new(&parts.config, Arc::clone(&parts.registry), streams, window),
+            backlog: Backlog::new(&parts.config, Arc::clone(&parts.registry), handlers, window),
             parts,
             window,
             joined: watch::Sender::new(None),
@@ -139,6 +144,14 @@ impl Member {
             phase: Arc::new((Mutex::new(Phase::Running), Notify::new())),
             standing: Mutex::default(),
         })
+    }
+
+    pub(crate) fn fetcher_name(&self, broker: i32) -> String {
+        format!("share-fetcher/{}/{broker}", self.parts.name)
+    }
+
+    pub(crate) fn fetcher_meter(&self, broker: i32) -> ActorMeter {
+        self.parts.session_meter.child(&self.fetcher_name(broker))
     }
 
     pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {

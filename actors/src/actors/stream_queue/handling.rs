@@ -9,6 +9,7 @@ use kafka_troupe_proto::{Origin, TopicPartition};
 
 use super::delivery::answer::TimedOut;
 use super::delivery::mode::Mode;
+use super::delivery::target::AnyTarget;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::data::record::{ErrorKind, HandlerError, Record};
@@ -28,6 +29,8 @@ pub(crate) struct Handling {
     /// Dropping a call's future would not end the call, so `timeout` cannot apply.
     pub(crate) uncancellable: bool,
     pub(crate) mode: Mode,
+    /// Set if the handler is an actor that the application has started.
+    pub(crate) target: Option<Arc<dyn AnyTarget>>,
     /// Why the start must refuse the mode.
     pub(crate) refusal: Option<&'static str>,
     /// The group for spans, set when the stream starts.

@@ -8,7 +8,8 @@
 //!
 //! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
 //!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`; decisions of the failure policy ([`PartitionFailed`],
-//!   [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`] once a letter is stored.
+//!   [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`] once a letter is stored; `ActorEnded`, `ActorReplaced` and
+//!   `StandInRelieved`, if the handler is an actor of the application.
 //! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
 //!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
 //!   (`telemetry/report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
@@ -63,18 +64,19 @@ pub use delivery::pull::blocking::{BlockingStream, PullError};
 pub use delivery::pull::decoded::DecodedStream;
 pub use delivery::sequential::Attach;
 pub(crate) use delivery::sequential::{Addressed, ExistingActor};
+pub(crate) use delivery::target::{AnyTarget, Current, Mailbox, Target};
+pub(crate) use failure::ended_actor::ActorReplaced;
 pub use failure::ending::HandlerEnding;
-pub(crate) use failure::ending::{panic_error, panic_of};
 pub use failure::failing::{
     DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed,
 };
 use failure::known_failures::{FailedWith, KnownFailures};
+pub(crate) use failure::panicking::{Ending, panic_error};
 pub use failure::unreadable::Unreadable;
 pub(crate) use handling::Handling;
 use queue::queues::Queues;
 pub use queue::streams::{StreamHandle, Streams};
 pub use telemetry::meter::HandlerStatus;
-use telemetry::report::Reported;
 pub(crate) use telemetry::report::StreamReport;
 pub use telemetry::report::StreamStatus;
 #[cfg(feature = "share")]
@@ -83,13 +85,17 @@ pub(crate) use {
     delivery::in_flight::{Outcome, Part, Pending},
     failure::{
         advice::Advice,
-        policy::{HANDLER_ENDED, Marks, PARTITION_STOPPED},
+        ended_actor::why_stopped,
+        policy::{Cause, Marks, PARTITION_STOPPED},
     },
 };
 
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::{FetcherManager, StartFetching};
 use crate::actors::offset_committer::OffsetCommitter;
+use crate::base::mailbox::Address;
+use crate::base::mailbox::metered;
+use crate::base::panics::panic_of;
 use crate::base::supervise::{ExitGuard, RestartBudget, Slot};
 use crate::data::record::ConsumeError;
 use crate::data::registry::{Halt, HaltReason, Joint, OwnedPartition, TopicRegistry};
@@ -133,6 +139,19 @@ pub struct HandlerGone {
     life: u64,
     /// The record or batch that ended the handler, and any other unresolved failures.
     failed: Vec<FailedWith>,
+    ending: Ending,
+}
+
+impl HandlerGone {
+    /// The end of the handler with this number, whose driver is being dropped.
+    fn new(life: u64, mut failed: Vec<FailedWith>) -> Self {
+        let ending = Ending::current();
+        for failure in failed.iter_mut().filter(|failure| failure.is_unexplained()) {
+            failure.ending = ending.clone();
+        }
+
+        Self { life, failed, ending }
+    }
 }
 
 /// The settings and dependencies of a [`StreamQueue`].
@@ -181,6 +200,8 @@ pub struct StreamQueue {
     known: KnownFailures,
     /// The failure that stopped the stream.
     failed: Option<Failure>,
+    /// Why the last instance of the handler has ended.
+    last_ending: Ending,
     /// The number of the current handler instance.
     life: u64,
     budget: RestartBudget,
@@ -200,7 +221,7 @@ impl StreamQueue {
         report: StreamReport,
         committer: Slot<OffsetCommitter>,
     ) -> Self {
-        *report.lock() = Reported::default();
+        report.restart();
         Self {
             parts,
             queues: Queues::default(),
@@ -215,6 +236,7 @@ impl StreamQueue {
             gaps: BTreeSet::new(),
             known: KnownFailures::default(),
             failed: None,
+            last_ending: Ending::Unknown,
             life: 0,
             budget: RestartBudget::default(),
             stopped: false,
@@ -229,9 +251,10 @@ impl StreamQueue {
         {
             self.known.clean();
             let delivered = self.delivered();
-            let parts = factory.parts(ctx.address(), &self.parts, self.life, self.known.clone());
+            let parts = factory.parts(Address::of(ctx), &self.parts, self.life, self.known.clone());
             self.report.lock().running = Arc::clone(&parts.running);
             let panic = panic_of(|| factory.launch(parts));
+            panic.iter().for_each(|message| self.report.meter.actor().count_panic(message.clone()));
             self.report.lock().endings.made(delivered, panic);
         }
     }
@@ -272,11 +295,15 @@ impl StreamQueue {
     }
 }
 
+metered!(StreamQueue);
+
 impl Actor for StreamQueue {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.launch_handler(ctx);
+        // the previous instance may have missed a replacement
+        self.continue_with_new_actor(ctx);
     }
 }
 
@@ -284,7 +311,7 @@ impl Handler<FetchedChunk> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, mut chunk: FetchedChunk, ctx: &mut Self::Context) {
-        self.report.count_message();
+        chunk.leave_mailbox();
         let partition = Arc::clone(&chunk.partition);
         // a halted partition refetches these records when it resumes
         if partition.gate.is_closed() || partition.gate.is_halted() || self.is_stopped_with_stream(&partition)
@@ -309,7 +336,6 @@ impl Handler<Clear> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, Clear(partitions): Clear, ctx: &mut Self::Context) {
-        self.report.count_message();
         self.drop_stale();
         for tp in partitions {
             self.place_actor(&tp, ctx);
@@ -325,7 +351,6 @@ impl Handler<ChunkFailed> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, ChunkFailed { partition, error }: ChunkFailed, ctx: &mut Self::Context) {
-        self.report.count_message();
         if partition.gate.is_closed() {
             return;
         }
@@ -360,7 +385,6 @@ impl Handler<Describe> for StreamQueue {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.report.count_message();
         let StreamParts { name, credit, registry, .. } = &self.parts;
         MessageResult(self.report.describe(name, credit, registry, &registry.all()))
     }

@@ -126,6 +126,7 @@ pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<Clie
 /// when the lease has expired anyway.
 async fn ask(live: &Live, patience: Duration) -> Verdict {
     let path = live.registered().unwrap_or_else(|| ROOT.to_owned());
+    let _request = live.meter.begin_request();
     let mut answer = live.client.beat(&path);
     let third = live.client.session_timeout() / 3;
     let (asked, mut verdict) = (Instant::now(), Verdict::Unanswered);

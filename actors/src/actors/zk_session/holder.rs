@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use actix::WeakRecipient;
 use tokio::sync::Notify;
 
 use super::News;
 use super::SessionNews;
+use super::ZkSession;
 use super::heartbeat;
 use super::watches::Watches;
+use crate::base::actor_meter::{ActorMeter, Counter};
+use crate::base::mailbox::WeakAddress;
 use crate::base::sync::lock;
 use crate::clients::zookeeper::port::{EventSink, NodeChange, ZkClient, ZkEvent};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
@@ -21,6 +23,8 @@ pub struct ClientHolder {
     pub(super) lease: Arc<Lease>,
     pub(super) watches: Watches,
     pub(super) reconnects: AtomicU64,
+    /// The sessions that have expired, or were given up because they may have.
+    pub(crate) lost_sessions: Counter,
     /// Whether a session was ever established. Until then, a failed connect is not retried.
     pub(super) ever_connected: AtomicBool,
     inner: Mutex<Inner>,
@@ -31,7 +35,7 @@ struct Inner {
     last_session: SessionEpoch,
     live: Option<Arc<Live>>,
     /// The running actor. The reference is weak because the actor owns this holder.
-    actor: Option<WeakRecipient<SessionNews>>,
+    actor: Option<WeakAddress<ZkSession>>,
     /// Ids of our earlier sessions: their nodes are not ours any more.
     past_ids: BTreeSet<i64>,
 }
@@ -43,6 +47,7 @@ impl ClientHolder {
             lease,
             watches: Watches::default(),
             reconnects: AtomicU64::new(0),
+            lost_sessions: Counter::default(),
             ever_connected: AtomicBool::new(false),
             inner: Mutex::default(),
         })
@@ -52,7 +57,7 @@ impl ClientHolder {
         lock(&self.inner)
     }
 
-    pub(super) fn attach(&self, actor: WeakRecipient<SessionNews>) {
+    pub(super) fn attach(&self, actor: WeakAddress<ZkSession>) {
         self.inner().actor = Some(actor);
     }
 
@@ -112,7 +117,7 @@ impl ClientHolder {
             }
         }
         // release the lock before sending, so that a busy arbiter cannot prolong it
-        let actor = self.inner().actor.as_ref().and_then(WeakRecipient::upgrade);
+        let actor = self.inner().actor.as_ref().and_then(WeakAddress::upgrade);
         if let Some(actor) = actor {
             actor.do_send(SessionNews { session, news });
         }
@@ -142,6 +147,8 @@ impl Drop for ClientHolder {
 pub(super) struct Live {
     pub(super) session: SessionEpoch,
     pub(super) client: Arc<dyn ZkClient>,
+    /// The actor's meter, for the tasks that run on the client's runtime.
+    pub(super) meter: ActorMeter,
     /// Set when the session ends, so that a restarted actor notices.
     pub(super) over: AtomicBool,
     /// Requests an immediate heartbeat.
@@ -184,6 +191,7 @@ impl Live {
             over: AtomicBool::new(false),
             wake: Notify::new(),
             retry_registration: Notify::new(),
+            meter: ActorMeter::current(),
             claims: AtomicUsize::new(0),
             facts: Mutex::new(Facts { past_ids, ..Facts::default() }),
         }

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 
+use crate::base::mailbox::Outlet;
 use crate::clients::zookeeper::ZkError;
 use crate::clients::zookeeper::port::Stat;
 use crate::data::lease::SessionEpoch;
@@ -139,6 +140,11 @@ pub struct Subscribe(
     /// The subscriber.
     pub Recipient<SessionEvent>,
 );
+
+/// Like [`Subscribe`], for an actor whose messages are counted.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct SubscribeOutlet(pub(crate) Outlet<SessionEvent>);
 
 /// Waits until a session is established and a heartbeat answered. Fails if the first connect fails.
 #[derive(Debug, Clone, Copy, Message)]

@@ -50,6 +50,7 @@ use self::holder::Live;
 pub use self::messages::*;
 use self::port::{ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
 use self::watches::{WatchKey, WatchKind};
+use crate::base::mailbox::{Address, Outlet, metered};
 use crate::base::supervise::ExitGuard;
 use crate::base::tasks;
 pub use crate::clients::zookeeper::{
@@ -119,15 +120,13 @@ pub struct ZkSession {
     holder: Arc<ClientHolder>,
     /// Reports a panic to the parent, if there is one.
     guard: Option<ExitGuard>,
-    subscribers: Vec<Recipient<SessionEvent>>,
+    subscribers: Vec<Outlet<SessionEvent>>,
     /// Pending [`WaitConnected`] requests.
     waiting: Vec<oneshot::Sender<Result<SessionEpoch, ZkError>>>,
     /// The reported state. Once it is `Closed`, an `Opened` is discarded.
     state: SessionState,
     /// The error of a failed first connect.
     failure: Option<ZkError>,
-    /// Messages handled, for the metrics.
-    messages: u64,
 }
 
 impl ZkSession {
@@ -139,7 +138,17 @@ impl ZkSession {
         holder: Arc<ClientHolder>,
         guard: Option<ExitGuard>,
     ) -> Addr<Self> {
-        Self::start_in_arbiter(arbiter, move |_| Self {
+        Self::start_in_arbiter(arbiter, move |_| Self::new(config, connector, holder, guard))
+    }
+
+    /// Creates the actor without starting it.
+    pub(crate) fn new(
+        config: SessionConfig,
+        connector: Arc<dyn ZkConnector>,
+        holder: Arc<ClientHolder>,
+        guard: Option<ExitGuard>,
+    ) -> Self {
+        Self {
             config,
             connector,
             holder,
@@ -148,8 +157,7 @@ impl ZkSession {
             waiting: Vec::new(),
             state: SessionState::Connecting,
             failure: None,
-            messages: 0,
-        })
+        }
     }
 
     fn open(&mut self, ctx: &mut Context<Self>) {
@@ -157,7 +165,7 @@ impl ZkSession {
         let spec =
             ConnectSpec { lease: Some(self.holder.lease.clone()), ..ConnectSpec::new(session, &self.config) };
         let opening = self.connector.connect(spec, self.holder.sink(session));
-        let actor = ctx.address();
+        let actor = Address::of(ctx);
         // if the actor has stopped, the message is dropped, which ends the client
         tasks::spawn_local(async move { actor.do_send(Opened { session, at, result: opening.await }) });
     }
@@ -166,6 +174,7 @@ impl ZkSession {
     fn renew(&mut self, session: SessionEpoch, why: &str, ctx: &mut Context<Self>) {
         let Some(live) = self.holder.retire(session) else { return };
         tracing::warn!(session = session.0, why, "zookeeper session ended; opening a new one");
+        self.holder.lost_sessions.add(1);
         close_in_background(live);
         self.state = SessionState::Connecting;
         self.publish(&SessionEvent::Expired { session });
@@ -205,7 +214,7 @@ impl ZkSession {
     }
 
     fn publish(&mut self, event: &SessionEvent) {
-        self.subscribers.retain(Recipient::connected);
+        self.subscribers.retain(Outlet::connected);
         for subscriber in &self.subscribers {
             subscriber.do_send(event.clone());
         }
@@ -294,7 +303,9 @@ fn run_on<T: Send + 'static>(
 ) -> ResponseFuture<Result<T, ZkError>> {
     let (reply, answer) = oneshot::channel();
     let timed_out = ZkError::Timeout { call: call.clone(), after };
+    let request = live.meter.begin_request();
     live.client.spawn(Box::pin(async move {
+        let _request = request;
         let _ = reply.send(timeout(after, work).await.unwrap_or(Err(timed_out)));
     }));
     // the task is dropped only when the client, and thus the session, ends
@@ -312,11 +323,13 @@ fn close_in_background(live: Arc<Live>) {
 
 // ---- lifecycle
 
+metered!(ZkSession);
+
 impl Actor for ZkSession {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.holder.attach(ctx.address().downgrade().recipient());
+        self.holder.attach(Address::of(ctx).downgrade());
         if let Some(live) = self.holder.live() {
             self.state = if live.is_verified() { SessionState::Connected } else { SessionState::Suspended };
             if live.over.load(Ordering::Acquire) {
@@ -336,7 +349,6 @@ impl Handler<Closed> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, _: Closed, ctx: &mut Self::Context) {
-        self.messages += 1;
         if let Some(guard) = &mut self.guard {
             guard.dismiss();
         }
@@ -348,7 +360,6 @@ impl Handler<ConnectAgain> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, _: ConnectAgain, ctx: &mut Self::Context) {
-        self.messages += 1;
         if self.state == SessionState::Failed {
             (self.state, self.failure) = (SessionState::Connecting, None);
             ctx.run_later(RECONNECT_PAUSE, Self::open);
@@ -360,7 +371,6 @@ impl Handler<Opened> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Opened { session, at, result }: Opened, ctx: &mut Self::Context) {
-        self.messages += 1;
         match result {
             Ok(client) if self.state == SessionState::Closed => client.end(),
             Ok(client) => self.holder.install(session, at, client),
@@ -374,7 +384,6 @@ impl Handler<SessionNews> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, SessionNews { session, news }: SessionNews, ctx: &mut Self::Context) {
-        self.messages += 1;
         let Some(live) = self.holder.live().filter(|live| live.session == session) else { return };
         match news {
             News::Client(event) => self.client_event(session, event, ctx),

@@ -17,6 +17,9 @@ use super::messages::{
 };
 use super::watches::{Seen, WatchKey, WatchKind};
 use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations, watches};
+use crate::actors::zk_session::SubscribeOutlet;
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::Address;
 use crate::clients::zookeeper::port::Stat;
 use crate::clients::zookeeper::{ZkCall, ZkError};
 use crate::data::lease::SessionEpoch;
@@ -25,7 +28,6 @@ impl Handler<ReadChildren> for ZkSession {
     type Result = ResponseFuture<Result<Vec<String>, ZkError>>;
 
     fn handle(&mut self, ReadChildren { path, watch }: ReadChildren, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let key = WatchKey::new(&path, WatchKind::Children);
         if watch {
             self.holder.watches.want(key.clone());
@@ -46,7 +48,6 @@ impl Handler<ReadData> for ZkSession {
     type Result = ResponseFuture<Result<(Vec<u8>, Stat), ZkError>>;
 
     fn handle(&mut self, ReadData { path, watch }: ReadData, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let key = WatchKey::new(&path, WatchKind::Data);
         if watch {
             self.holder.watches.want(key.clone());
@@ -67,7 +68,6 @@ impl Handler<ReadStat> for ZkSession {
     type Result = ResponseFuture<Result<Option<Stat>, ZkError>>;
 
     fn handle(&mut self, ReadStat { path }: ReadStat, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         self.run(ZkCall::new("stat", &path), Duration::ZERO, |live| async move {
             live.client.exists(&path, false).await
         })
@@ -78,7 +78,6 @@ impl Handler<CreateEphemeral> for ZkSession {
     type Result = ResponseFuture<Result<Claim, ZkError>>;
 
     fn handle(&mut self, msg: CreateEphemeral, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let call = ZkCall::new("create", &msg.path);
         let (holder, key) = (self.holder.clone(), WatchKey::new(&msg.path, WatchKind::Data));
         let watched = holder.clone();
@@ -107,7 +106,6 @@ impl Handler<CreatePersistent> for ZkSession {
         CreatePersistent { session, path, data }: CreatePersistent,
         _: &mut Self::Context,
     ) -> Self::Result {
-        self.messages += 1;
         self.run_in(session, ZkCall::new("create", &path), |live| async move {
             operations::create_persistent(&live, &path, &data).await
         })
@@ -118,7 +116,6 @@ impl Handler<SetData> for ZkSession {
     type Result = ResponseFuture<Result<Stat, ZkError>>;
 
     fn handle(&mut self, msg: SetData, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let SetData { session, path, data, version } = msg;
         self.run_in(session, ZkCall::new("set data of", &path), |live| async move {
             live.client.set_data(&path, data, Some(version)).await
@@ -130,7 +127,6 @@ impl Handler<Delete> for ZkSession {
     type Result = ResponseFuture<Result<(), ZkError>>;
 
     fn handle(&mut self, Delete { session, path, version }: Delete, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         self.run_in(session, ZkCall::new("delete", &path), |live| {
             let claiming = live.claiming();
             async move {
@@ -145,7 +141,6 @@ impl Handler<Register> for ZkSession {
     type Result = ResponseFuture<Result<Registered, ZkError>>;
 
     fn handle(&mut self, Register { path, data }: Register, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let patience = operations::register_wait(self.config.session_timeout);
         self.run(ZkCall::new("register", &path), patience, |live| async move {
             operations::register(&live, &path, &data).await
@@ -157,7 +152,6 @@ impl Handler<Unwatch> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Unwatch { path }: Unwatch, _: &mut Self::Context) {
-        self.messages += 1;
         self.holder.watches.unwatch(&path);
     }
 }
@@ -165,8 +159,15 @@ impl Handler<Unwatch> for ZkSession {
 impl Handler<Subscribe> for ZkSession {
     type Result = ();
 
-    fn handle(&mut self, Subscribe(subscriber): Subscribe, _: &mut Self::Context) {
-        self.messages += 1;
+    fn handle(&mut self, Subscribe(subscriber): Subscribe, ctx: &mut Self::Context) {
+        self.handle(SubscribeOutlet(subscriber.into()), ctx);
+    }
+}
+
+impl Handler<SubscribeOutlet> for ZkSession {
+    type Result = ();
+
+    fn handle(&mut self, SubscribeOutlet(subscriber): SubscribeOutlet, _: &mut Self::Context) {
         // the new subscriber missed earlier events, so report every watch as changed
         self.holder.watches.forget_seen();
         match (&self.failure, self.holder.live()) {
@@ -187,7 +188,6 @@ impl Handler<WaitConnected> for ZkSession {
     type Result = ResponseFuture<Result<SessionEpoch, ZkError>>;
 
     fn handle(&mut self, _: WaitConnected, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let (sender, receiver) = oneshot::channel();
         match (&self.failure, self.holder.live()) {
             (Some(why), _) => drop(sender.send(Err(why.clone()))),
@@ -205,11 +205,10 @@ impl Handler<Shutdown> for ZkSession {
     type Result = ResponseFuture<bool>;
 
     fn handle(&mut self, _: Shutdown, ctx: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let was_connected =
             std::mem::replace(&mut self.state, SessionState::Closed) == SessionState::Connected;
         let live = self.holder.live().and_then(|live| self.holder.retire(live.session));
-        let actor = ctx.address();
+        let actor = Address::of(ctx);
         // without a current client, an abandoned session may still be alive on the server
         let ever_connected = self.holder.ever_connected.load(Ordering::Relaxed);
         Box::pin(async move {
@@ -246,7 +245,6 @@ impl Handler<Describe> for ZkSession {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let live = self.holder.live();
         MessageResult(SessionStatus {
             state: self.state,
@@ -254,7 +252,7 @@ impl Handler<Describe> for ZkSession {
             id: live.as_ref().and_then(|live| live.id()),
             session_timeout: live.as_ref().map(|live| live.client.session_timeout()),
             lease_remaining: self.holder.lease.remaining(),
-            messages: self.messages,
+            messages: ActorMeter::current().messages(),
             reconnects: self.holder.reconnects.load(Ordering::Relaxed),
             claims: live.as_ref().map_or(0, |live| live.claims()),
             in_flight: live.map_or(0, |live| live.client.in_flight()),

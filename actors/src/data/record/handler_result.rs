@@ -121,6 +121,10 @@ impl HandlerError {
         self.source_of().is::<E>()
     }
 
+    pub(crate) fn find<E: Error + 'static>(&self) -> Option<&E> {
+        self.source_of().downcast_ref()
+    }
+
     fn named(&self) -> Option<&At> {
         self.layers().chain(MarkedError::attributed(&*self.0)).find_map(|layer| layer.downcast_ref())
     }

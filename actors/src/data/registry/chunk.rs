@@ -1,12 +1,15 @@
 //! The message from a fetcher to a stream: one per chunk of a partition, never one per record.
 
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
 
 use actix::Message;
 use bytes::Bytes;
 use kafka_troupe_proto::kafka::fetch::AbortedTransaction;
 
 use super::{Joint, OwnedPartition, Round};
+use crate::base::occupancy::Stay;
+use crate::base::sync::lock;
 
 /// Consecutive records of one partition, as they came from the broker: a slice of the
 /// response, decoded where the user's code runs. Holds its stream's [`Credit`](super::Credit) until dropped.
@@ -30,6 +33,8 @@ pub struct FetchedChunk {
     returned: bool,
     /// The stream has looked for records that must not be delivered.
     pub(crate) is_screened: bool,
+    /// Counts the chunk as a waiting message, until the stream's queue takes it from its mailbox.
+    in_mailbox: Option<Stay>,
     charge: Arc<Charge>,
 }
 
@@ -37,6 +42,10 @@ pub struct FetchedChunk {
 struct Charge {
     partition: Arc<OwnedPartition>,
     bytes: usize,
+    /// The offsets of the chunk as it was fetched.
+    offsets: Range<i64>,
+    /// Counts the records that the handler has not received yet.
+    backlog: Mutex<Stay>,
 }
 
 impl Drop for Charge {
@@ -65,7 +74,16 @@ impl FetchedChunk {
     ) -> Self {
         partition.credit.take(records.len());
         partition.queue.add(records.len());
-        let charge = Arc::new(Charge { partition: Arc::clone(&partition), bytes: records.len() });
+
+        let in_mailbox = Some(partition.credit.queue_meter.enqueue(1));
+        let backlog = partition.credit.handler_meter.enqueue(distance(fetch_offset, next_offset));
+        let charge = Arc::new(Charge {
+            partition: Arc::clone(&partition),
+            bytes: records.len(),
+            offsets: fetch_offset..next_offset,
+            backlog: Mutex::new(backlog),
+        });
+
         partition.positions.chunk_sent();
         let round = partition.gate.round();
         Self {
@@ -78,6 +96,7 @@ impl FetchedChunk {
             on_the_way: true,
             returned: false,
             is_screened: false,
+            in_mailbox,
             charge,
         }
     }
@@ -90,6 +109,7 @@ impl FetchedChunk {
             aborted: self.aborted.clone(),
             on_the_way: false,
             returned: true,
+            in_mailbox: None,
             charge: Arc::clone(&self.charge),
             ..*self
         }
@@ -102,6 +122,21 @@ impl FetchedChunk {
         (rest.fetch_offset, rest.returned, self.next_offset) = (offset, false, offset);
         self.records.truncate(position);
         rest
+    }
+
+    /// Counts the chunk as a message that the stream's queue has taken from its mailbox.
+    pub(crate) fn leave_mailbox(&mut self) {
+        if self.in_mailbox.take().is_some() {
+            self.partition.credit.queue_meter.count_message();
+        }
+    }
+
+    /// Counts the undelivered records as waiting for the handler, except for the next `starting` ones.
+    pub(crate) fn count_backlog(&self, starting: u64) {
+        let Range { start, end } = self.charge.offsets;
+        let undelivered = distance(start.max(self.partition.positions.delivered()), end);
+
+        lock(&self.charge.backlog).resize(undelivered.saturating_sub(starting));
     }
 
     pub(crate) fn is_returned(&self) -> bool {
@@ -132,6 +167,11 @@ impl FetchedChunk {
             self.partition.positions.chunk_arrived();
         }
     }
+}
+
+/// The number of offsets in `from..to`.
+fn distance(from: i64, to: i64) -> u64 {
+    u64::try_from(to.saturating_sub(from)).unwrap_or(0)
 }
 
 impl Drop for FetchedChunk {

@@ -8,6 +8,8 @@ use kafka_troupe_proto::FailurePolicy;
 
 use super::Puller;
 use super::unit_limit::UnitLimit;
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::Outlet;
 use crate::base::sync::lock;
 
 /// A stream that was full has room again; sent to the fetchers that found it full.
@@ -34,6 +36,8 @@ pub struct Credit {
     open_records: AtomicUsize,
     /// Set if the stream is pulled with explicit acknowledgements.
     pub(crate) puller: OnceLock<Puller>,
+    /// The stream is not pulled.
+    pub(crate) has_handler: bool,
     /// Each of the stream's partitions has its own actor.
     pub(crate) has_partition_actors: bool,
     /// The policy of the stream's handler, which the writer applies to totals.
@@ -42,7 +46,11 @@ pub struct Credit {
     has_lost_actor: AtomicBool,
     pub(crate) unit_limit: UnitLimit,
     /// Fetchers that found no room.
-    waiting: Mutex<Vec<Recipient<CreditGranted>>>,
+    waiting: Mutex<Vec<Outlet<CreditGranted>>>,
+    /// Counts the chunks in the mailbox of the stream's queue.
+    pub(crate) queue_meter: ActorMeter,
+    /// Counts the records that wait for the stream's handler.
+    pub(crate) handler_meter: ActorMeter,
 }
 
 /// What one claim holds of its stream's limits for output and for open records.
@@ -65,11 +73,14 @@ impl Credit {
             output_bytes: AtomicUsize::new(0),
             open_records: AtomicUsize::new(0),
             puller: OnceLock::new(),
+            has_handler: false,
             has_partition_actors: false,
             failure_policy: FailurePolicy::default(),
             has_lost_actor: AtomicBool::new(false),
             unit_limit: UnitLimit::default(),
             waiting: Mutex::default(),
+            queue_meter: ActorMeter::default(),
+            handler_meter: ActorMeter::default(),
         }
     }
 
@@ -80,6 +91,11 @@ impl Credit {
 
     pub(crate) fn actor_lost(&self) {
         self.has_lost_actor.store(true, SeqCst);
+    }
+
+    /// Notes that the stream has a running actor. Returns whether it had lost its actor.
+    pub(crate) fn actor_replaced(&self) -> bool {
+        self.has_lost_actor.swap(false, SeqCst)
     }
 
     /// Replaces what a claim is `charged` with its current `usage`.
@@ -177,13 +193,13 @@ impl Credit {
 
     /// Sends [`CreditGranted`] once there is room; returns `false` instead if there is room now.
     pub fn notify_when_room(&self, fetcher: Recipient<CreditGranted>) -> bool {
-        self.notify_unless(fetcher, || self.has_room())
+        self.notify_unless(fetcher.into(), || self.has_room())
     }
 
     /// Sends [`CreditGranted`] when a partition may have gained room; returns `false` instead if `has_room` holds now.
     pub(crate) fn notify_unless(
         &self,
-        fetcher: Recipient<CreditGranted>,
+        fetcher: Outlet<CreditGranted>,
         has_room: impl FnOnce() -> bool,
     ) -> bool {
         let mut waiting = lock(&self.waiting);

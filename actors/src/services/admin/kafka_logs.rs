@@ -11,6 +11,7 @@ use kafka_troupe_proto::{Compression, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::{AdminError, KafkaAdmin};
+use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
@@ -93,7 +94,11 @@ impl KafkaAdmin {
             self.client.clone(),
             Settings::new(Compression::Gzip, self.client.options.backoff),
         );
-        setup.with(Arc::clone(&collector) as _).start(&actix::Arbiter::current(), None);
+        setup.with(Arc::clone(&collector) as _).start(
+            &actix::Arbiter::current(),
+            ActorMeter::default(),
+            None,
+        );
         let output = Output::new(collector, buffer, usize::MAX, false);
         output.set_running(true);
         output

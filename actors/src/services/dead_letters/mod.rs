@@ -35,6 +35,7 @@ pub(crate) use envelope::{LetterWait, REASON};
 pub use error::{DeadLetterError, DeadLetterProblem};
 pub(crate) use writing::{Address, EncodedLetter, Route};
 
+use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
@@ -132,11 +133,10 @@ impl Handler<Describe> for DeadLetterWriter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let ledger = lock(&self.setup.ledger);
         MessageResult(WriterStatus {
             letters: ledger.letters.clone(),
-            messages: self.messages,
+            messages: ActorMeter::current().messages(),
             output: ledger.describe(),
         })
     }

@@ -39,6 +39,8 @@ use kafka_troupe_proto::config::ServerAddress;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::base::actor_meter::{ActorMeter, Counter};
+use crate::base::mailbox::metered;
 use crate::base::retry::backoff;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectionError;
@@ -89,8 +91,7 @@ pub struct TopicMetadata {
     waiting: Vec<oneshot::Sender<()>>,
     /// The timer of the next poll.
     timer: Option<SpawnHandle>,
-    polls: u64,
-    messages: u64,
+    polls: Arc<Counter>,
 }
 
 impl TopicMetadata {
@@ -120,8 +121,7 @@ impl TopicMetadata {
             last_error: None,
             waiting: Vec::new(),
             timer: None,
-            polls: 0,
-            messages: 0,
+            polls: ActorMeter::current().kept(),
         }
     }
 
@@ -159,6 +159,7 @@ impl TopicMetadata {
         let scope = if listing.is_some() { Some(watched.clone()) } else { self.scope.clone() };
         self.sources.sort(&mut brokers, self.missing.as_ref());
         let asked = async move {
+            let _request = ActorMeter::current().begin_request();
             client.ask_any(brokers, |connection| ask(connection, known.as_deref(), &scope, &watched)).await
         };
         ctx.spawn(asked.into_actor(self).map(|mut outcome, this, ctx| {
@@ -210,7 +211,7 @@ impl TopicMetadata {
             tracing::info!("cluster metadata is available again");
         }
         (self.missing, self.failures) = (None, 0);
-        self.polls += 1;
+        self.polls.add(1);
         true
     }
 
@@ -300,6 +301,8 @@ async fn ask(
     Ok(picture)
 }
 
+metered!(TopicMetadata);
+
 impl Actor for TopicMetadata {
     type Context = Context<Self>;
 
@@ -322,7 +325,6 @@ impl Handler<ReadScope> for TopicMetadata {
     type Result = Read;
 
     fn handle(&mut self, ReadScope(scope): ReadScope, ctx: &mut Self::Context) -> Read {
-        self.messages += 1;
         if !covers(&self.scope, &scope) {
             let (client, watched) = (self.client.clone(), self.watched.clone());
             return Box::pin(fut::wrap_future(async move {
@@ -346,7 +348,6 @@ impl Handler<Follow> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Follow(scope): Follow, _: &mut Self::Context) {
-        self.messages += 1;
         self.scope = scope;
     }
 }
@@ -355,7 +356,6 @@ impl Handler<PollNow> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, _: PollNow, ctx: &mut Self::Context) {
-        self.messages += 1;
         self.prompted = true;
         self.poll_soon(ctx);
     }
@@ -365,7 +365,6 @@ impl Handler<Outdated> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Outdated { topic, id }: Outdated, ctx: &mut Self::Context) {
-        self.messages += 1;
         self.sources.mark_outdated(topic, id, self.known.as_ref().map(|(known, _)| known.as_ref()));
         self.poll_soon(ctx);
     }
@@ -375,7 +374,6 @@ impl Handler<Watch> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Watch(topics): Watch, ctx: &mut Self::Context) {
-        self.messages += 1;
         let exists =
             |name: &Arc<str>| self.known.as_ref().is_some_and(|(known, _)| known.topics.contains_key(name));
         if !topics.difference(&self.watched).all(exists) {
@@ -389,10 +387,9 @@ impl Handler<Describe> for TopicMetadata {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         MessageResult(TopicMetadataStatus {
-            messages: self.messages,
-            polls: self.polls,
+            messages: ActorMeter::current().messages(),
+            polls: self.polls.get(),
             age: self.known.as_ref().map(|(_, at)| at.elapsed()),
             last_error: self.last_error.clone(),
         })

@@ -53,6 +53,9 @@ pub(crate) use settings::Settings;
 pub(crate) use source::Source;
 pub use status::{OutputStatus, TransactionStatus};
 
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::Address;
+use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
 use crate::clients::brokers::{ClusterClient, MEMORY, Topics};
@@ -118,9 +121,9 @@ impl WriterSetup {
     }
 
     /// Starts the next instance.
-    pub(crate) fn start(&self, arbiter: &ArbiterHandle, guard: Option<ExitGuard>) {
+    pub(crate) fn start(&self, arbiter: &ArbiterHandle, meter: ActorMeter, guard: Option<ExitGuard>) {
         let setup = self.clone();
-        self.slot.set(Writer::start_in_arbiter(arbiter, move |_| Writer::with(setup, guard)));
+        self.slot.put(Address::start(arbiter, meter, move |_| Writer::with(setup, guard)));
         // an announcement may have gone to the previous instance
         self.slot.do_send(Announced::NOW);
     }
@@ -145,7 +148,6 @@ pub struct Writer {
     timers: [Option<(Instant, SpawnHandle)>; 3],
     will_poll: bool,
     guard: Option<ExitGuard>,
-    pub(crate) messages: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -160,15 +162,7 @@ enum Timer {
 
 impl Writer {
     pub(crate) fn with(setup: WriterSetup, guard: Option<ExitGuard>) -> Self {
-        Self {
-            setup,
-            links: OrderedMap::new(),
-            disconnects: 0,
-            timers: [None; 3],
-            will_poll: false,
-            guard,
-            messages: 0,
-        }
+        Self { setup, links: OrderedMap::new(), disconnects: 0, timers: [None; 3], will_poll: false, guard }
     }
 
     /// Applies an input. The producer is polled once the mailbox is empty, so that inputs share their requests.
@@ -182,7 +176,6 @@ impl Writer {
         }
         let ledger = &mut *lock(&self.setup.ledger);
         ledger.producer.set_time(ledger.now().as_millis() as u64);
-        self.messages += 1;
         input(ledger, &self.setup.sources)
     }
 
@@ -320,7 +313,7 @@ impl Writer {
     fn produce(&mut self, broker: i32, batches: Vec<Sending>, ledger: &Ledger, ctx: &mut Context<Self>) {
         if self.links.get(&broker).is_none_or(|(link, _)| link.is_closed()) {
             let ((link, requests), writer, disconnects) =
-                (unbounded_channel(), ctx.address(), self.disconnects);
+                (unbounded_channel(), Address::of(ctx), self.disconnects);
             let answered = move |outcomes, throttle| {
                 writer.do_send(Answered { broker, outcomes, throttle, disconnects });
             };
@@ -332,6 +325,8 @@ impl Writer {
         let _ = self.links[&broker].0.send(batches);
     }
 }
+
+metered!(Writer);
 
 impl Actor for Writer {
     type Context = Context<Self>;

@@ -13,6 +13,8 @@ use kafka_troupe_proto::{Compression, ErrorCode, OutputProblem as Problem, Topic
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 
+use crate::base::actor_meter::ActorMeter;
+use crate::base::occupancy::Stay;
 use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
@@ -78,6 +80,8 @@ struct Unanswered {
     id: Option<i32>,
     /// The size of each batch, or why it was left out.
     batches: Vec<(TopicPartition, Result<usize, Problem>)>,
+    /// Counts the time until the response.
+    _request: Stay,
 }
 
 /// The requests for one broker.
@@ -170,7 +174,11 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
         let size = |[head, body]: [&[u8]; 2]| head.len() + body.len();
         let batches =
             parts.map(|(key, parts)| (key.clone(), parts.map(size).map_err(Problem::clone))).collect();
-        self.unanswered.push_back(Unanswered { id: *id.as_ref().unwrap_or(&None), batches });
+        self.unanswered.push_back(Unanswered {
+            id: *id.as_ref().unwrap_or(&None),
+            batches,
+            _request: ActorMeter::current().begin_request(),
+        });
         id.map(drop)
     }
 

@@ -294,7 +294,7 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
     let (Some(topic), Some(letters)) = (parts.operator_topic(&claim), parts.dead_letters(handling)) else {
         return Err(no_letter_topic());
     };
-    let queue = parts.stream_of(&claim).and_then(|stream| stream.queue.get()).ok_or_else(shut_down)?;
+    let queue = parts.stream_of(&claim).and_then(|stream| stream.queue.address()).ok_or_else(shut_down)?;
     if blocker.offsets.end != offset + 1 {
         return Err(ActionError::Refused(format!(
             "the batch at offset {offset} is unreadable, and can only be skipped"

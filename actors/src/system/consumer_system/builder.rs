@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
-use actix::dev::{ToEnvelope, channel};
+use actix::dev::ToEnvelope;
 use actix::prelude::*;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::{ConsumerConfig, Coordination};
@@ -12,6 +12,7 @@ use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
 use super::application::Application;
+use super::children::STREAM;
 use super::co_partitioned::CoPartitioned;
 use super::first_join::StartGuard;
 use super::life::{Alive, Guard, Life};
@@ -24,6 +25,8 @@ use crate::actors::coordinator::Selection;
 use crate::actors::offset_committer::{Inherited, MemoryStore};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::Address;
 use crate::base::platform;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
@@ -38,9 +41,6 @@ use crate::services::rebalance_listener::{
 use crate::services::writer::Output;
 use crate::system::subscription::subscribed::{self, Subscribed};
 use crate::system::subscription::{Subscription, retry_topics};
-
-/// The default of actix.
-const MAILBOX_CAPACITY: usize = 16;
 
 /// Why a member or a producer could not start. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
@@ -95,7 +95,7 @@ pub struct Builder {
     /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
     /// The running system that the new member is added to.
-    to: Option<Addr<ConsumerSystem>>,
+    to: Option<Address<ConsumerSystem>>,
 }
 
 impl fmt::Debug for Builder {
@@ -122,7 +122,7 @@ impl Builder {
         }
     }
 
-    pub(super) fn add_to(mut self, system: Addr<ConsumerSystem>, ports: Ports) -> Self {
+    pub(super) fn add_to(mut self, system: Address<ConsumerSystem>, ports: Ports) -> Self {
         (self.to, self.ports) = (Some(system), ports);
         self
     }
@@ -328,8 +328,9 @@ impl Builder {
             .map_err(StartError::Output)?;
         let life = Life::new(self.config.shutdown_timeout);
         let application = Application::current(&life)?;
+        let meter = ActorMeter::default();
         let laid_out = self
-            .lay_out(&application.system, &life)
+            .lay_out(&application.system, &life, &meter)
             .and_then(|streams| Ok((streams, self.ports.threads.start(&life)?)));
         let ((streams, handlers, stream_arbiters), places) = laid_out.map_err(|error| {
             life.end();
@@ -361,6 +362,7 @@ impl Builder {
             listener: self.listener.map(|listener| Arc::new(listener.waiting_for(self.listener_start_limit))),
             offsets: self.offsets.clone(),
             commit_after: commit_after.clone(),
+            meter: meter.clone(),
             control: places.control.clone(),
             fetching: places.fetching,
             ports: self.ports.clone(),
@@ -392,16 +394,17 @@ impl Builder {
         let (control, ended) = places.thread.unzip();
         let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);
         // the address precedes the actor, so that the pending handle is set before any handler runs
-        let (sender, mailbox) = channel::channel(MAILBOX_CAPACITY);
-        let system = Addr::new(sender);
+        let (system, unstarted) = Address::<ConsumerSystem>::before_start(meter.clone());
         if let Some(alive) = ended {
-            let (system, life, limit) = (system.clone(), Arc::clone(&life), config.shutdown_timeout);
+            let (system, life, limit) =
+                (system.uncounted().clone(), Arc::clone(&life), config.shutdown_timeout);
             let host = application.tokio.is_some().then(|| application.system.clone());
             Guard { system, life, alive, limit, host }.watch(&application, &places.control);
         }
         let pulled = self.subscribed.into_iter().filter(|it| it.handler.is_none()).collect();
         let handle = ConsumerHandle {
             system,
+            meter,
             consumer_id,
             streams,
             pulled,
@@ -416,9 +419,7 @@ impl Builder {
             sharing: parts.sharing.as_ref().map(Arc::downgrade).unwrap_or_default(),
         };
         self.pending.0.get_or_init(|| handle.clone());
-        places
-            .control
-            .spawn_fn(|| _ = Context::with_receiver(mailbox).run(ConsumerSystem::new(parts, alive)));
+        unstarted.start(&places.control, |_| ConsumerSystem::new(parts, alive));
         StartGuard::begin(handle, self.to).await
     }
 
@@ -451,7 +452,7 @@ impl Builder {
     }
 
     /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
-    fn lay_out(&self, system: &System, life: &Life) -> io::Result<LaidOut> {
+    fn lay_out(&self, system: &System, life: &Life, meter: &ActorMeter) -> io::Result<LaidOut> {
         let (mut streams, mut handlers, mut places) =
             (Streams::default(), OrderedMap::new(), OrderedMap::new());
         for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
@@ -462,8 +463,10 @@ impl Builder {
                 credit.has_partition_actors =
                     handler.as_ref().is_some_and(|it| it.handling().mode.is_per_partition());
                 if let Some(handler) = handler {
+                    credit.has_handler = true;
                     credit.failure_policy = handler.handling().on_failure.clone();
                 }
+                credit.queue_meter = meter.child(&format!("{STREAM}{}", Streams::name(topics.name(), index)));
                 let name = streams.add(topics.name(), index, credit);
                 let place = match handler {
                     Some(handler) => {

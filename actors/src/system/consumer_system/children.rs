@@ -21,12 +21,16 @@ use crate::actors::offset_committer::{
 };
 use crate::actors::stream_queue::{StreamHandle, StreamParts, StreamQueue};
 use crate::actors::zk_session::ZkSession;
+use crate::base::mailbox::{Address, Metered};
 use crate::base::supervise::ExitGuard;
 use crate::clients::zookeeper::SessionConfig;
 use crate::data::record::ReadOptions;
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::{Changes, TopicMetadata, TopicMetadataParts};
 use crate::system::group_view::{GroupReader, ReaderParts};
+
+/// The name of the `ConsumerSystem` itself, in the actors' metrics.
+pub(super) const SYSTEM: &str = "consumer-system";
 
 // the children's names as the status shows them; `proto::health` lists the essential ones
 pub(crate) const SESSION: &str = "zk-session";
@@ -101,7 +105,7 @@ impl ConsumerSystem {
     pub(super) fn guard(&mut self, child: &str, ctx: &mut Context<Self>) -> ExitGuard {
         let life = self.lives.entry(child.to_owned()).or_default();
         *life += 1;
-        ExitGuard::new(child, *life, ctx.address().recipient())
+        ExitGuard::reporting_to(Address::of(ctx).outlet(), child, *life)
     }
 
     fn start_session(&mut self, ctx: &mut Context<Self>) {
@@ -117,7 +121,8 @@ impl ConsumerSystem {
             security: config.security.zookeeper.clone(),
         };
         let (connector, holder) = (Arc::clone(&parts.ports.connector), Arc::clone(&parts.holder));
-        parts.session.set(ZkSession::start(&parts.control, session, connector, holder, Some(guard)));
+        let start = move |_: &mut Context<ZkSession>| ZkSession::new(session, connector, holder, Some(guard));
+        parts.session.put(parts.start_child(SESSION, start));
     }
 
     fn start_group_session(&mut self, ctx: &mut Context<Self>) {
@@ -141,7 +146,7 @@ impl ConsumerSystem {
             guard,
         };
         let start = move |_: &mut Context<GroupSession>| GroupSession::new(session);
-        parts.group_session.set(GroupSession::start_in_arbiter(&parts.control, start));
+        parts.group_session.put(parts.start_child(GROUP_SESSION, start));
     }
 
     /// Starts the topic metadata actor if `bootstrap.servers` is set.
@@ -165,7 +170,7 @@ impl ConsumerSystem {
         let start = move |_: &mut Context<TopicMetadata>| {
             TopicMetadata::with(metadata, &cluster, scope).listing_within(max_age)
         };
-        parts.metadata.set(TopicMetadata::start_in_arbiter(&parts.control, start));
+        parts.metadata.put(parts.start_child(METADATA, start));
     }
 
     fn start_coordinator(&mut self, ctx: &mut Context<Self>) {
@@ -198,7 +203,7 @@ impl ConsumerSystem {
         };
         let start =
             move |_: &mut Context<RebalanceCoordinator>| RebalanceCoordinator::new(coordinator, guard);
-        parts.coordinator.set(RebalanceCoordinator::start_in_arbiter(&parts.control, start));
+        parts.coordinator.put(parts.start_child(COORDINATOR, start));
     }
 
     fn start_committer(&mut self, ctx: &mut Context<Self>) {
@@ -236,7 +241,7 @@ impl ConsumerSystem {
             guard,
         };
         let start = move |_: &mut Context<OffsetCommitter>| OffsetCommitter::with(committer);
-        parts.committer.set(OffsetCommitter::start_in_arbiter(&parts.control, start));
+        parts.committer.put(parts.start_child(COMMITTER, start));
     }
 
     fn start_fetchers(&mut self, ctx: &mut Context<Self>) {
@@ -250,19 +255,20 @@ impl ConsumerSystem {
         let (store, arbiter) = (ResetStore::slot(parts.committer.clone()), parts.fetching.clone());
         let start =
             move |_: &mut Context<FetcherManager>| FetcherManager::with(settings, store, arbiter, guard);
-        parts.fetchers.set(FetcherManager::start_in_arbiter(&parts.control, start));
+        parts.fetchers.put(parts.start_child(FETCHERS, start));
     }
 
     pub(super) fn start_writer(&mut self, ctx: &mut Context<Self>) {
         let guard = self.guard(self.parts.writing.name, ctx);
-        self.parts.writing.setup.start(&self.parts.fetching, Some(guard));
+        let meter = self.parts.meter.child(self.parts.writing.name);
+        self.parts.writing.setup.start(&self.parts.fetching, meter, Some(guard));
         self.parts.writing.output.set_running(true);
     }
 
     fn start_direct_writer(&mut self, ctx: &mut Context<Self>) {
         let Some(setup) = self.parts.writing.direct.clone() else { return };
         let guard = self.guard(DIRECT_WRITER, ctx);
-        setup.start(&self.parts.fetching, Some(guard));
+        setup.start(&self.parts.fetching, self.parts.meter.child(DIRECT_WRITER), Some(guard));
     }
 
     fn start_group_reader(&mut self, ctx: &mut Context<Self>) {
@@ -281,7 +287,7 @@ impl ConsumerSystem {
             guard,
         };
         let start = move |_: &mut Context<GroupReader>| GroupReader::new(reader);
-        parts.group_reader.set(GroupReader::start_in_arbiter(&parts.control, start));
+        parts.group_reader.put(parts.start_child(GROUP_READER, start));
     }
 
     fn start_stream(&mut self, stream: &StreamHandle, ctx: &mut Context<Self>) {
@@ -306,7 +312,7 @@ impl ConsumerSystem {
         let arbiter = its.unwrap_or(&self.parts.control);
         let committer = self.parts.committer.clone();
         let start = move |_: &mut Context<StreamQueue>| StreamQueue::in_member(parts, report, committer);
-        stream.queue.set(StreamQueue::start_in_arbiter(arbiter, start));
+        stream.queue.put(Address::start(arbiter, stream.credit.queue_meter.clone(), start));
     }
 
     /// Restarts a stream and renews its claims, so that records held by the old instance have no effect. Renewal also
@@ -343,6 +349,15 @@ impl ConsumerSystem {
 }
 
 impl Parts {
+    /// Starts the next instance of a child on the control thread.
+    fn start_child<A: Metered>(
+        &self,
+        name: &str,
+        create: impl FnOnce(&mut Context<A>) -> A + Send + 'static,
+    ) -> Address<A> {
+        Address::start(&self.control, self.meter.child(name), create)
+    }
+
     /// Restarts fetching for these claims.
     pub(super) fn fetch_again(&self, claims: Vec<Arc<OwnedPartition>>) {
         let assigned = claims.into_iter().filter_map(|partition| {

@@ -9,6 +9,7 @@ use super::life::Life;
 use super::{ConsumerHandle, ConsumerSystem, Parts, Shutdown, StartError};
 use crate::actors::coordinator::WaitRegistered;
 use crate::actors::zk_session::{ConnectAgain, WaitConnected};
+use crate::base::mailbox::Address;
 use crate::clients::zookeeper::ZkError;
 use crate::services::topic_metadata;
 
@@ -120,7 +121,7 @@ impl StartGuard {
     /// Attaches the member to the running system `to`, if there is one, and begins to wait for its join.
     pub(super) async fn begin(
         handle: ConsumerHandle,
-        to: Option<Addr<ConsumerSystem>>,
+        to: Option<Address<ConsumerSystem>>,
     ) -> Result<Self, StartError> {
         let guard = Self { handle, is_handed_over: false };
         let begun = async {

@@ -14,12 +14,15 @@ use kafka_troupe_proto::zk::ConsumerId;
 use tokio::time::timeout;
 
 use super::life::Life;
+use super::metrics::describe_actors;
 use super::ports::Ports;
 use super::{Builder, ConsumerSystem, GetStatus, Group, Offsets, Seek, SeekError, StartError, Status};
 use crate::actors::offset_committer::{CommitError, CommitOutcome};
 use crate::actors::stream_queue::{
     CommitAfter, DecodedStream, KafkaStream, OpenRecords, StreamHandle, Streams, Tally,
 };
+use crate::base::actor_meter::{ActorMeter, ActorMetrics};
+use crate::base::mailbox::Address;
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
 use crate::data::registry::{Habit, Puller, TopicRegistry};
@@ -33,7 +36,9 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// [`shutdown`](Self::shutdown), or until the runtime that started it ends.
 #[derive(Clone)]
 pub struct ConsumerHandle {
-    pub(super) system: Addr<ConsumerSystem>,
+    pub(super) system: Address<ConsumerSystem>,
+    /// The meter of the `ConsumerSystem`, which holds those of its children.
+    pub(super) meter: ActorMeter,
     pub(super) consumer_id: ConsumerId,
     pub(super) streams: Arc<Streams>,
     pub(super) pulled: Arc<[Subscribed]>,
@@ -77,7 +82,7 @@ impl fmt::Debug for ConsumerHandle {
 impl ConsumerHandle {
     /// The actor's address, to send [`Commit`](super::Commit) or [`Shutdown`](super::Shutdown) from other actors.
     pub fn address(&self) -> &Addr<ConsumerSystem> {
-        &self.system
+        self.system.uncounted()
     }
 
     /// Whether this member owns the partition, or reads it in a share group.
@@ -186,7 +191,13 @@ impl ConsumerHandle {
     /// # Errors
     /// [`MailboxError`] when the system has shut down.
     pub async fn status(&self) -> Result<Status, MailboxError> {
-        self.system.send(GetStatus).await
+        self.address().send(GetStatus).await
+    }
+
+    /// Returns the figures of this member's actors and handlers, as in [`Status::actor_metrics`]. It asks no actor, so it works
+    /// even while the member is too busy to report its status.
+    pub fn actor_metrics(&self) -> Vec<ActorMetrics> {
+        describe_actors(&self.meter, &self.streams)
     }
 
     /// Returns the whole group, including other processes and clients: the members, and each
@@ -197,7 +208,7 @@ impl ConsumerHandle {
     /// read, such as an end offset, is omitted and listed in [`GroupView::errors`].
     pub async fn group(&self) -> Result<GroupView, GroupViewError> {
         let ended = |_| GroupViewError::new(&self.config.group_id, "the consumer system has shut down");
-        self.system.send(Group).await.map_err(ended)?
+        self.address().send(Group).await.map_err(ended)?
     }
 
     /// Returns the health of this member and its [added](Self::subscribe) members, for liveness and readiness probes.

@@ -8,6 +8,7 @@ use actix::MailboxError;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::config::Coordination;
 use kafka_troupe_proto::group::peers::PeerFault;
 use kafka_troupe_proto::health::Health;
 use kafka_troupe_proto::schemas::rebalance::v1::Partition;
@@ -20,15 +21,16 @@ use super::partition_status::{describe, describe_halts, describe_retried, descri
 use super::sessions::{add_membership, describe_session};
 use super::{ConsumerSystem, GetStatus, GroupMembership, Metrics, Parts, Status, children};
 use crate::actors::coordinator;
-use crate::actors::coordinator::GroupStatus;
+use crate::actors::coordinator::{EventCounter, GroupStatus};
 use crate::actors::fetcher_manager;
 use crate::actors::fetcher_manager::FetchingStatus;
 use crate::actors::group_session::{DescribeMembership, MembershipStatus};
 use crate::actors::offset_committer;
 use crate::actors::offset_committer::CommitterStatus;
-use crate::actors::stream_queue::{PassedOver, StreamStatus, Unreadable};
+use crate::actors::stream_queue::{PassedOver, StreamStatus, Streams, Unreadable};
 use crate::actors::zk_session;
 use crate::actors::zk_session::SessionStatus;
+use crate::base::actor_meter::{ActorMeter, ActorMetrics};
 use crate::base::clock::{self, millis};
 use crate::base::sync::lock;
 use crate::services::dead_letters;
@@ -51,15 +53,15 @@ impl Handler<GetStatus> for ConsumerSystem {
     fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
         let added = self.describe_added();
         let parts = &self.parts;
-        let session = ask(parts.session.send(zk_session::Describe));
-        let member = ask(parts.group_session.send(DescribeMembership));
-        let topics = ask(parts.metadata.send(topic_metadata::Describe));
-        let group = ask(parts.coordinator.send(coordinator::DescribeGroup));
-        let committer = ask(parts.committer.send(offset_committer::Describe));
-        let fetchers = ask(parts.fetchers.send(fetcher_manager::Describe));
-        let letters = ask(parts.writer.send(dead_letters::Describe));
+        let session = ask(parts.session.probe(zk_session::Describe));
+        let member = ask(parts.group_session.probe(DescribeMembership));
+        let topics = ask(parts.metadata.probe(topic_metadata::Describe));
+        let group = ask(parts.coordinator.probe(coordinator::DescribeGroup));
+        let committer = ask(parts.committer.probe(offset_committer::Describe));
+        let fetchers = ask(parts.fetchers.probe(fetcher_manager::Describe));
+        let letters = ask(parts.writer.probe(dead_letters::Describe));
         let direct = parts.writing.direct.clone();
-        let reader = ask(parts.group_reader.send(group_view::Describe));
+        let reader = ask(parts.group_reader.probe(group_view::Describe));
         let (own, config) = (begin(parts), Arc::clone(&parts.config));
         let mut snapshot = own.snapshot;
         let streams = parts.describe_streams();
@@ -69,7 +71,12 @@ impl Handler<GetStatus> for ConsumerSystem {
         let (missing_topics, actions) = (self.topics.missing(), self.actions.counts.clone());
         let (is_leaving, is_starting) =
             (self.parts.is_stopping(), self.alive.life().joined.borrow().is_none());
-        let restarts: Vec<_> = self.lives.iter().map(|(child, life)| (child.clone(), life - 1)).collect();
+        let children = Vec::from_iter(self.lives.iter().map(|(name, life)| status::ActorStatus {
+            name: name.clone(),
+            restarts: life - 1,
+            handled: parts.meter.child(name).messages(),
+            answered_in_ms: None,
+        }));
         let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
         let life = Arc::clone(self.alive.life());
         #[cfg(feature = "share")]
@@ -82,8 +89,7 @@ impl Handler<GetStatus> for ConsumerSystem {
             }
             let asked =
                 Replies { session, member, topics, group, committer, fetchers, letters, reader, streams };
-            snapshot.actors =
-                restarts.into_iter().map(|(name, restarts)| asked.describe(name, restarts)).collect();
+            snapshot.actors = children.into_iter().map(|child| asked.with_response_time(child)).collect();
             asked.fill(&mut snapshot);
             asked.member.iter().for_each(|(member, _)| add_membership(&mut snapshot, member, &lease));
             // a broker group has its own report of a denied topic
@@ -134,6 +140,12 @@ fn begin(parts: &Parts) -> Status {
     let mut status = Status { group, consumer_id, snapshot, ..Status::default() };
     (status.skipping_resets, status.records_skipped_by_reset) = parts.registry.skipped.totals();
     status.handlers = parts.streams.describe_handlers();
+    status.actor_metrics = describe_actors(&parts.meter, &parts.streams);
+    status.lost_zookeeper_sessions = parts.config.zookeeper().map(|_| parts.holder.lost_sessions.get());
+    if parts.config.coordination != Coordination::Share {
+        status.rebalance_events =
+            Some(parts.meter.child(children::COORDINATOR).kept::<EventCounter>().events());
+    }
     for claim in &claims {
         let key = &claim.topic_partition;
         let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();
@@ -145,6 +157,13 @@ fn begin(parts: &Parts) -> Status {
     status.lag_ages =
         with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect_tree();
     status
+}
+
+/// The figures of the `ConsumerSystem` whose meter this is, of its children and of the streams' handlers.
+pub(super) fn describe_actors(system: &ActorMeter, streams: &Streams) -> Vec<ActorMetrics> {
+    let mut actors = system.describe_all(children::SYSTEM.to_owned());
+    actors.extend(streams.describe_handler_actors());
+    actors
 }
 
 /// How long an actor may take to describe itself.
@@ -173,29 +192,28 @@ struct Replies {
 }
 
 impl Replies {
-    fn describe(&self, name: String, restarts: u64) -> status::ActorStatus {
-        let answer = match name.as_str() {
-            children::SESSION => self.session.as_ref().map(|(session, took)| (session.messages, took)),
-            children::GROUP_SESSION => self.member.as_ref().map(|(member, took)| (member.messages, took)),
-            children::METADATA => self.topics.as_ref().map(|(topics, took)| (topics.messages, took)),
-            children::FETCHERS => self.fetchers.as_ref().map(|(fetchers, took)| (fetchers.messages, took)),
-            children::COORDINATOR => self.group.as_ref().map(|(group, took)| (group.messages, took)),
-            children::COMMITTER => {
-                self.committer.as_ref().map(|(committer, took)| (committer.messages, took))
-            }
-            children::WRITER | children::DIRECT_WRITER | children::LETTERS => {
-                self.letters.as_ref().map(|(writer, took)| (writer.messages, took))
-            }
-            children::GROUP_READER => self.reader.as_ref().map(|(messages, took)| (*messages, took)),
-            stream => {
-                let its =
-                    self.streams.iter().find(|it| stream.strip_prefix(children::STREAM) == Some(&it.name));
-                its.map(|status| (status.messages, &Duration::ZERO))
+    /// Adds the time that the child has taken to reply, if it has.
+    fn with_response_time(&self, child: status::ActorStatus) -> status::ActorStatus {
+        fn took<T>(answer: &Answer<T>) -> Option<Duration> {
+            answer.as_ref().map(|(_, took)| *took)
+        }
+
+        let took = match child.name.as_str() {
+            children::SESSION => took(&self.session),
+            children::GROUP_SESSION => took(&self.member),
+            children::METADATA => took(&self.topics),
+            children::FETCHERS => took(&self.fetchers),
+            children::COORDINATOR => took(&self.group),
+            children::COMMITTER => took(&self.committer),
+            children::WRITER | children::DIRECT_WRITER | children::LETTERS => took(&self.letters),
+            children::GROUP_READER => took(&self.reader),
+            queue => {
+                let stream = queue.strip_prefix(children::STREAM);
+                self.streams.iter().any(|alive| stream == Some(&alive.name)).then_some(Duration::ZERO)
             }
         };
-        let handled = answer.map_or(0, |(messages, _)| messages);
-        let answered_in_ms = answer.map(|(_, took)| as_millis(*took));
-        status::ActorStatus { name, restarts, handled, answered_in_ms }
+
+        status::ActorStatus { answered_in_ms: took.map(as_millis), ..child }
     }
 
     /// Copies the replies into the snapshot.

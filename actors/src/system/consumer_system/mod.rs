@@ -2,7 +2,7 @@
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,
-//!   `GetOutput`, `LogEnd`; events `ChildExited`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek`, `Added` (a second member, for
+//!   `GetOutput`, `LogEnd`, `FindTarget`; events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek`, `Added` (a second member, for
 //!   subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing or separated topics
@@ -50,6 +50,7 @@ mod pausing;
 mod ports;
 mod recovery;
 mod rejections;
+mod replacing;
 mod rewinding;
 mod seeking;
 mod selecting;
@@ -76,7 +77,9 @@ use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::registration::Subscription;
 
+pub use crate::actors::coordinator::RebalanceEvents;
 pub use crate::actors::stream_queue::HandlerStatus;
+pub use crate::base::actor_meter::{ActorMetrics, ActorPanic};
 pub use crate::data::share_status::{SharePartitionStatus, ShareStatus};
 pub use crate::system::subscription::Subscribed;
 pub use asking::{Ask, AskError};
@@ -88,6 +91,7 @@ pub use handle::{ConsumerHandle, PendingHandle};
 pub use life::ShutdownOutcome;
 pub use offsets::Offsets;
 pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
+pub use replacing::ReplaceError;
 pub use seeking::{Seek, SeekError};
 pub use sessions::GroupMembership;
 pub use shutdown::Shutdown;
@@ -104,6 +108,8 @@ use crate::actors::stream_queue::{
     CommitAfter, HandlerFactory, Handling, StreamHandle, StreamStatus, Streams,
 };
 use crate::actors::zk_session::{ClientHolder, ZkSession};
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::{Address, metered};
 use crate::base::supervise::{ChildExited, RestartBudget, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{Cluster, ClusterClient};
@@ -162,6 +168,8 @@ pub(crate) struct Parts {
     /// The commit handle that the builder gave out; receives this actor's address at the start.
     offsets: Offsets,
     commit_after: Option<Arc<CommitAfter>>,
+    /// The meter of the `ConsumerSystem`, which holds those of its children.
+    meter: ActorMeter,
     control: ArbiterHandle,
     fetching: ArbiterHandle,
     ports: Ports,
@@ -308,12 +316,14 @@ impl ConsumerSystem {
     }
 }
 
+metered!(ConsumerSystem);
+
 impl Actor for ConsumerSystem {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
         // before anything can be delivered
-        self.parts.offsets.set(ctx.address());
+        self.parts.offsets.set(Address::of(ctx));
         self.start_all(ctx);
         self.look_for_stuck_handlers(ctx);
         self.watch_for_rejections(ctx);
@@ -334,6 +344,7 @@ impl Handler<ChildExited> for ConsumerSystem {
         if self.parts.is_stopping() || self.lives.get(&child) != Some(&life) {
             return;
         }
+        self.parts.meter.child(&child).count_restart();
         let budget = self.budgets.entry(child.clone()).or_default();
         let delay = budget.next_delay().unwrap_or(Duration::from_secs(5));
         tracing::error!(

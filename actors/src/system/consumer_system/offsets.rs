@@ -18,6 +18,7 @@ use crate::actors::offset_committer::{
     CommitError, CommitNow, CommitOutcome, CommittedOffset, OffsetCommitter, ToCommit,
 };
 use crate::actors::stream_queue::CommitDue;
+use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::data::record::Record;
@@ -42,8 +43,8 @@ pub struct Offsets {
 
 impl Offsets {
     /// Connects this handle and its clones to the system.
-    pub(super) fn set(&self, system: Addr<ConsumerSystem>) {
-        self.system.set(system);
+    pub(super) fn set(&self, system: Address<ConsumerSystem>) {
+        self.system.put(system);
     }
 
     pub(super) fn system(&self) -> Slot<ConsumerSystem> {
@@ -162,7 +163,7 @@ type Answer = Option<Result<CommitOutcome, CommitError>>;
 async fn commit_by(committer: &Slot<OffsetCommitter>, what: &ToCommit, why: &'static str) -> Answer {
     let (mut left, mut restart_wait) = (what.clone(), RestartWait::default());
     let mut done: Option<CommitOutcome> = None;
-    while let Some(committer) = committer.get() {
+    while let Some(committer) = committer.address() {
         if let Ok(outcome) = committer.send(CommitNow { what: left.clone(), why }).await {
             let is_whole = !outcome.iter().any(|(_, outcome)| is_cut_off(outcome));
             if let ToCommit::Offsets(offsets) = &mut left {

@@ -14,6 +14,7 @@ use kafka_troupe_proto::group::{Remedy, Unstored};
 use super::recovery::{Fate, Outcome, Reason, Recovery};
 use super::{ConsumerSystem, Parts};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
+use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::clients::brokers::MEMORY;
 use crate::data::record::Record;
@@ -62,7 +63,7 @@ impl ConsumerSystem {
 async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<(), String> {
     let Some(rejection) = claim.rejection() else { return Ok(()) };
     let Some(handling) = parts.handling_of(claim) else { return Ok(()) };
-    let Some(queue) = parts.stream_of(claim).and_then(|stream| stream.queue.get()) else { return Ok(()) };
+    let Some(queue) = parts.stream_of(claim).and_then(|stream| stream.queue.address()) else { return Ok(()) };
 
     RejectedInput { parts, claim, handling, queue, rejection }.settle().await
 }
@@ -72,7 +73,7 @@ struct RejectedInput<'a> {
     parts: &'a Parts,
     claim: &'a Arc<OwnedPartition>,
     handling: &'a Handling,
-    queue: Addr<StreamQueue>,
+    queue: Address<StreamQueue>,
     rejection: Rejection,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
-use super::{ConsumerHandle, GroupMembership};
+use super::{ActorMetrics, ConsumerHandle, GroupMembership, RebalanceEvents};
 use crate::actors::stream_queue::HandlerStatus;
 use crate::base::sync::lock;
 use crate::data::share_status::ShareStatus;
@@ -39,6 +39,13 @@ pub struct Status {
     pub time_lags: BTreeMap<TopicPartition, Duration>,
     /// The duration, errors and retries of each stream's handler calls. They stay 0 for a pulled stream.
     pub handlers: Vec<HandlerStatus>,
+    /// The messages, waiting time, busy time, restarts and panics of each of Troupe's actors, and of each stream's handlers.
+    pub actor_metrics: Vec<ActorMetrics>,
+    /// The events that have made the member rebalance, by cause. `None` in a share group.
+    pub rebalance_events: Option<RebalanceEvents>,
+    /// How many of the member's ZooKeeper sessions have expired, or were given up because they may have. `None` if the member
+    /// does not use ZooKeeper.
+    pub lost_zookeeper_sessions: Option<u64>,
     /// What the member has written. `None` if it writes nothing, or while its writer is not responding.
     pub output: Option<OutputStatus>,
     /// The owned partitions of retry topics whose next record is not due, with the time that is left.

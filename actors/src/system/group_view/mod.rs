@@ -31,6 +31,8 @@ use kafka_troupe_proto::schemas::group::v1::GroupView;
 use tokio::time::Instant;
 
 use crate::actors::zk_session::ZkSession;
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
@@ -105,16 +107,17 @@ pub struct GroupReader {
     /// Locked during a read, so that concurrent requests share its result.
     last: Arc<tokio::sync::Mutex<Last>>,
     guard: ExitGuard,
-    messages: u64,
 }
 
 impl GroupReader {
     /// Creates the actor without starting it.
     pub fn new(parts: ReaderParts) -> Self {
         let (reading, guard) = MembersReading::new(parts);
-        Self { reading: Arc::new(reading), last: Arc::default(), guard, messages: 0 }
+        Self { reading: Arc::new(reading), last: Arc::default(), guard }
     }
 }
+
+metered!(GroupReader);
 
 impl Actor for GroupReader {
     type Context = Context<Self>;
@@ -124,7 +127,6 @@ impl Handler<ReadGroup> for GroupReader {
     type Result = ResponseFuture<Result<GroupView, GroupViewError>>;
 
     fn handle(&mut self, ReadGroup { own }: ReadGroup, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
         let (reading, last) = (Arc::clone(&self.reading), Arc::clone(&self.last));
         Box::pin(async move {
             let mut last = last.lock().await;
@@ -146,8 +148,7 @@ impl Handler<Describe> for GroupReader {
     type Result = u64;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        self.messages += 1;
-        self.messages
+        ActorMeter::current().messages()
     }
 }
 

@@ -14,6 +14,7 @@ use kafka_troupe_proto::OutputProblem;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::{ChildExited, ExitGuard, RestartBudget};
 use crate::clients::brokers::{ClusterClient, MEMORY, check_security};
 use crate::services::writer::{Buffer, WriterSetup};
@@ -83,7 +84,7 @@ impl Supervisor {
 
     fn start_writer(&mut self, ctx: &mut Context<Self>) {
         let guard = ExitGuard::new("writer", self.budget.restarts, ctx.address().recipient());
-        self.shared.writer.start(&Arbiter::current(), Some(guard));
+        self.shared.writer.start(&Arbiter::current(), ActorMeter::default(), Some(guard));
     }
 }
 

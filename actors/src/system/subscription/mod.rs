@@ -47,12 +47,15 @@ use actix::prelude::*;
 use kafka_troupe_proto::group::{FailurePolicy, Gather, InFlight};
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
+use crate::actors::stream_queue::Target;
 use crate::actors::stream_queue::{
     Actors, Addressed, Attach, ExistingActor, HandlerFactory, Handling, Host, Mode, RecordHost, SharedClosure,
 };
+use crate::data::record::HandlerResult;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Gathered, HandlerError, Record};
+use forward::Forwarded;
 pub use replies::{Reply, ReplyStream};
 pub use runtime::{on_runtime, on_runtime_cloned};
 pub use subscribed::Subscribed;
@@ -295,7 +298,8 @@ impl<D: Decoder> Subscription<D> {
     /// stream sends the actor one [`Attach`] message, and another after a restart by an actix `Supervisor`.
     ///
     /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is acknowledged,
-    /// and the partitions are reported as failed. `start` rejects an [in-flight](Self::in_flight) limit above one.
+    /// and the partitions are reported as failed, until [`replace_actor`](crate::ConsumerHandle::replace_actor) gives
+    /// them a new one. `start` rejects an [in-flight](Self::in_flight) limit above one.
     ///
     /// ```
     /// use actix::prelude::*;
@@ -334,8 +338,11 @@ impl<D: Decoder> Subscription<D> {
         A: Actor<Context = Context<A>> + Handler<Record<D::Output>> + Handler<Attach<A>>,
         <A as Handler<Record<D::Output>>>::Result: 'static,
     {
-        let handling = self.handling_in(Mode::Attached);
-        let actor: Arc<dyn ExistingActor> = Arc::new(Addressed { actor, decoder: Arc::new(self.decoder) });
+        let target = Target::new(actor);
+        let handling =
+            Handling { target: Some(Arc::clone(&target) as _), ..self.handling_in(Mode::Attached) };
+
+        let actor: Arc<dyn ExistingActor> = Arc::new(Addressed { target, decoder: Arc::new(self.decoder) });
         Subscribed::new(self.topics, self.streams).attached(actor, handling)
     }
 
@@ -344,14 +351,15 @@ impl<D: Decoder> Subscription<D> {
     /// each record costs a round trip between threads: 10 to 40 us of CPU time. [`attach_to`](Self::attach_to) avoids it.
     ///
     /// Troupe cannot restart this actor. If it ends, its streams stop, no further record is acknowledged, and the
-    /// partitions are reported as failed. An actix `Supervisor` restarts an actor after `ctx.stop()`, but not after a
+    /// partitions are reported as failed, until [`replace_recipient`](crate::ConsumerHandle::replace_recipient) gives
+    /// them a new one. An actix `Supervisor` restarts an actor after `ctx.stop()`, but not after a
     /// panic, which also ends the supervisor and closes the mailbox.
     pub fn send_to(mut self, recipient: Recipient<Record<D::Output>>) -> Subscribed
     where
         D::Output: Send,
     {
-        self.handling.uncancellable = true;
-        self.handle_async(forward::to(recipient))
+        let forward = self.forwarding_to(recipient);
+        self.handle_async(forward)
     }
 
     /// Sends [batches](Self::handle_batches) to the mailbox of an existing actor. This works like
@@ -360,8 +368,20 @@ impl<D: Decoder> Subscription<D> {
     where
         D::Output: Send,
     {
+        let forward = self.forwarding_to(recipient);
+        self.handle_batches_async(most, forward)
+    }
+
+    /// Makes `recipient` the subscription's actor, and returns the closure that sends to it.
+    fn forwarding_to<M: Forwarded>(
+        &mut self,
+        recipient: Recipient<M>,
+    ) -> impl AsyncFn(M) -> HandlerResult + Send + Sync + use<M, D> {
+        let target = Target::new(recipient);
         self.handling.uncancellable = true;
-        self.handle_batches_async(most, forward::to(recipient))
+        self.handling.target = Some(Arc::clone(&target) as _);
+
+        forward::to(target, self.handling.on_failure.clone())
     }
 
     fn one_by_one(self, host: impl Host<Record<D::Output>>) -> Subscribed {

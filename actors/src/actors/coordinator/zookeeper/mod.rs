@@ -23,7 +23,8 @@ pub(super) use self::znodes::Znodes;
 use super::starting::Start;
 use super::topics::TopicIdStore;
 use super::{Backend, CoordinatorParts, Core, Ctx, Source};
-use crate::actors::zk_session::Subscribe;
+use crate::actors::zk_session::SubscribeOutlet;
+use crate::base::mailbox::Address;
 use crate::data::lease::SessionEpoch;
 
 /// What a member knows of its group's znodes.
@@ -118,7 +119,7 @@ impl Backend for ZooKeeperGroup {
     }
 
     fn rejoin(&mut self, core: &mut Core, ctx: &mut Ctx) {
-        core.parts.session.do_send(Subscribe(ctx.address().recipient()));
+        core.parts.session.do_send(SubscribeOutlet(Address::of(ctx).outlet()));
     }
 
     fn step(&mut self, core: &mut Core, input: Input, ctx: &mut Ctx) {

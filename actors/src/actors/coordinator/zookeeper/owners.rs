@@ -12,6 +12,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::{Znodes, ZooKeeperGroup};
 use crate::actors::coordinator::backend::find;
 use crate::actors::coordinator::{Core, Ctx, RebalanceCoordinator};
+use crate::base::mailbox::Address;
 
 impl ZooKeeperGroup {
     /// Runs `operation` under the lock of the partition's node. The lock makes results reach the machine in ZooKeeper's
@@ -24,7 +25,7 @@ impl ZooKeeperGroup {
         operation: impl AsyncFnOnce(Znodes, TopicPartition) -> Input + 'static,
     ) {
         let node_lock = Arc::clone(self.node_locks.entry(partition.clone()).or_default());
-        let (znodes, actor) = (self.znodes.in_session(core.session), ctx.address());
+        let (znodes, actor) = (self.znodes.in_session(core.session), Address::of(ctx));
         core.spawn_operation(async move {
             let node_lock = node_lock.lock_owned().await;
             let result = AssertUnwindSafe(operation(znodes, partition)).catch_unwind().await;
@@ -55,7 +56,6 @@ impl Handler<OperationDone> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, OperationDone { result, _guard }: OperationDone, ctx: &mut Self::Context) {
-        self.messages += 1;
         // propagate a panic, or the machine would wait for the result forever
         let input = result.unwrap_or_else(|panic| resume_unwind(panic));
         if let Input::Claimed { partition, answer: ClaimAnswer::Held(_), .. } = &input {

@@ -60,7 +60,6 @@ impl Handler<SessionEvent> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, event: SessionEvent, ctx: &mut Self::Context) {
-        self.messages += 1;
         let zookeeper = find::<ZooKeeperGroup>(&mut *self.backend);
         if let Some(input) = zookeeper.and_then(|it| it.session_event(&mut self.core, event, ctx)) {
             self.step(input, ctx);
@@ -72,7 +71,6 @@ impl Handler<PartitionsLost> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, lost: PartitionsLost, ctx: &mut Self::Context) {
-        self.messages += 1;
         tracing::warn!(partition = %lost.partition, why = lost.why, "partition lost");
         if let Some(zookeeper) = find::<ZooKeeperGroup>(&mut *self.backend) {
             zookeeper.read_owner(&mut self.core, lost.partition, ctx);

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::ChannelSettings;
 use super::jobs::{Failure, Retry};
+use crate::base::actor_meter::ActorMeter;
 use crate::base::sync::lock;
 use crate::clients::brokers::{Acl, BrokerAddress, Cluster, ClusterClient, Connection, MEMORY, Unanswered};
 
@@ -123,6 +124,7 @@ impl GroupCoordinator {
         let Some(connection) = &mut self.connection else {
             return Err(Failure::later("not connected".to_owned()));
         };
+        let _request = ActorMeter::current().begin_request();
         let error = match connection.call(request).await {
             Ok(response) => return Ok(response),
             Err(error) => error,

@@ -34,7 +34,9 @@ use tokio::sync::oneshot;
 use super::backlog::RoomFreed;
 use super::member::Subject;
 use super::{Member, Phase, now};
+use crate::base::actor_meter::ActorMeter;
 use crate::base::failure_log::log_failure;
+use crate::base::mailbox::{Address, metered};
 use crate::base::retry::backoff;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::BrokerConnection;
@@ -110,12 +112,12 @@ pub(crate) struct ShareFetcher {
 }
 
 impl ShareFetcher {
-    pub(super) fn spawn(member: &Arc<Member>, id: i32) -> Addr<Self> {
+    pub(super) fn spawn(member: &Arc<Member>, id: i32, meter: ActorMeter) -> Address<Self> {
         let (arbiter, member) = (&member.parts.fetching, Arc::clone(member));
-        Self::start_in_arbiter(arbiter, move |ctx| {
+        Address::start(arbiter, meter, move |ctx| {
             // lock ids are those of one instance, so each has its own slot
             let slot = Slot::default();
-            slot.set(ctx.address());
+            slot.put(Address::of(ctx));
             Self {
                 locks: Holdings::new(Arc::clone(&member), slot.inbox()),
                 member,
@@ -157,7 +159,9 @@ impl ShareFetcher {
             self.member.backlog.withdraw(self.id);
         }
         self.is_busy = true;
+        let hold_ms = if let Request::Fetch(fetch) = &request { fetch.max_wait_ms.unsigned_abs() } else { 0 };
         let exchange = async move {
+            let _request = ActorMeter::current().begin_long_poll(Duration::from_millis(hold_ms.into()));
             let response = match &request {
                 Request::Fetch(it) => link.connection.share_fetch(it, &mut link.buffer).await,
                 Request::Acknowledge(it) | Request::Renew(it) => {
@@ -412,6 +416,8 @@ impl ShareFetcher {
         update(&mut self.member.standing().fetchers.entry(self.id).or_default().status);
     }
 }
+
+metered!(ShareFetcher);
 
 impl Actor for ShareFetcher {
     type Context = Context<Self>;

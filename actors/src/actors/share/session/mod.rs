@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use super::member::Subject;
 use super::{Member, Phase, Refused};
+use crate::base::mailbox::metered;
 use crate::base::retry::backoff;
 use crate::base::supervise::ExitGuard;
 use crate::clients::brokers::{Acl, Connection};
@@ -37,7 +38,7 @@ const REFRESH: Duration = Duration::from_secs(10);
 
 /// Requests the number of messages that the actor has handled.
 #[derive(Message)]
-#[rtype(result = "u64")]
+#[rtype(result = "()")]
 pub(crate) struct Describe;
 
 /// Ends the heartbeats and leaves the group. The reply is `false` if the coordinator may still list the member.
@@ -64,14 +65,15 @@ pub(crate) struct ShareSession {
     member: Arc<Member>,
     guard: ExitGuard,
     work: SpawnHandle,
-    messages: u64,
 }
 
 impl ShareSession {
     pub(crate) fn new(member: Arc<Member>, guard: ExitGuard) -> Self {
-        Self { member, guard, work: SpawnHandle::default(), messages: 0 }
+        Self { member, guard, work: SpawnHandle::default() }
     }
 }
+
+metered!(ShareSession);
 
 impl Actor for ShareSession {
     type Context = Context<Self>;
@@ -94,12 +96,9 @@ impl Actor for ShareSession {
 }
 
 impl Handler<Describe> for ShareSession {
-    type Result = u64;
+    type Result = ();
 
-    fn handle(&mut self, _: Describe, _: &mut Self::Context) -> u64 {
-        self.messages += 1;
-        self.messages
-    }
+    fn handle(&mut self, _: Describe, _: &mut Self::Context) {}
 }
 
 impl Handler<Leave> for ShareSession {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use actix::Addr;
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::{sleep, timeout};
 
@@ -11,6 +10,7 @@ use super::checks::state_topic_advice;
 use crate::actors::share::fetcher::Assign;
 use crate::actors::share::member::Subject;
 use crate::actors::share::{Member, ShareFetcher};
+use crate::base::mailbox::Address;
 use crate::base::retry::backoff;
 use crate::clients::brokers::Leaders;
 
@@ -69,7 +69,7 @@ fn place(member: &Arc<Member>, leaders: &Leaders) -> Result<(), String> {
     }
     assigned.iter().for_each(|key| member.count(key, |_| {}));
     member.standing().partitions.iter_mut().for_each(|(key, it)| it.is_assigned = assigned.contains(key));
-    member.backlog.set_fetchers(shares.keys().map(|id| (*id, fetcher_of(member, *id).recipient())).collect());
+    member.backlog.set_fetchers(shares.keys().map(|id| (*id, fetcher_of(member, *id).outlet())).collect());
     for (id, fetcher) in &member.standing().fetchers {
         fetcher.actor.iter().for_each(|actor| actor.do_send(shares.remove(id).unwrap_or_default()));
     }
@@ -77,18 +77,19 @@ fn place(member: &Arc<Member>, leaders: &Leaders) -> Result<(), String> {
     result
 }
 
-fn fetcher_of(member: &Arc<Member>, broker: i32) -> Addr<ShareFetcher> {
+fn fetcher_of(member: &Arc<Member>, broker: i32) -> Address<ShareFetcher> {
+    let meter = member.fetcher_meter(broker);
     let mut standing = member.standing();
     let fetcher = standing.fetchers.entry(broker).or_default();
     if fetcher.actor.take_if(|it| !it.connected()).is_some() {
-        fetcher.restarts += 1;
+        meter.count_restart();
         tracing::error!(
             child = "share-fetcher",
             broker,
-            fetcher.restarts,
+            fetcher.restarts = meter.restarts(),
             why = "it ended unexpectedly",
             "restarting actor"
         );
     }
-    fetcher.actor.get_or_insert_with(|| ShareFetcher::spawn(member, broker)).clone()
+    fetcher.actor.get_or_insert_with(|| ShareFetcher::spawn(member, broker, meter)).clone()
 }

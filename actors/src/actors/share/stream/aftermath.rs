@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::{Life, Stream};
 use crate::actors::share::backlog::{Backlog, Job, Work};
 use crate::actors::share::{Phase, Stop, Trouble};
-use crate::actors::stream_queue::{Advice, HANDLER_ENDED, PARTITION_STOPPED, PassedOver};
+use crate::actors::stream_queue::{Advice, Cause, Ending, PARTITION_STOPPED, PassedOver};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
 use crate::base::tasks;
@@ -78,13 +78,13 @@ impl Aftermath {
             self.report(not_ready.to_string(), 0, None);
             return self.continue_with(Step::Decoder(not_ready));
         }
-        self.why = error.map_or_else(|| HANDLER_ENDED.to_owned(), |error| format!("{error:#}"));
+        self.why = error.map_or_else(|| Ending::current().reason(), |error| format!("{error:#}"));
         let (key, handling) = (self.job.locked().lock.partition.clone(), &self.stream.handling);
         let history = self.job.history.get_or_insert_default();
         history.failures = history.failures.saturating_add(1);
         let (decision, is_stopped) =
             history.marks.decide(handling, (&key, self.job.record.offset()), history.failures, error);
-        handling.meter.failed(&self.why, error, matches!(decision, Decision::RetryAfter(_)));
+        handling.meter.failed(Cause::of(error), matches!(decision, Decision::RetryAfter(_)));
         let step = match decision {
             Decision::RetryAfter(delay) if is_stopped => self.stop(Stop::Reported, delay),
             Decision::RetryAfter(delay) => {
@@ -148,6 +148,8 @@ impl Aftermath {
         log_failure!(handling.log, error, "the stream is stopped", ACTOR_ENDED, stream, why = ACTOR_ENDED);
 
         self.report(ACTOR_ENDED.to_owned(), 0, Some(Stop::ActorEnded));
+        // the replacement may have overtaken this record
+        self.stream.continue_with_new_actor();
         Step::Wait(Duration::MAX)
     }
 

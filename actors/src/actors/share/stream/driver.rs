@@ -236,7 +236,10 @@ impl RecordDriver for Driver {
             // between turns the runtime serves its timers and sockets, which a plain wake-up would postpone
             true if self.desk.turn_ends == 0 => _ = pin!(tokio::task::yield_now()).poll(task),
             true => task.waker().wake_by_ref(),
-            false => self.desk.rest(task),
+            false => {
+                self.desk.rest(task);
+                self.pending.rest();
+            }
         }
         if self.review.is_none() {
             self.review(task);

@@ -3,7 +3,7 @@
 //! A driver on the handler's thread takes records from the backlog, and calls the handler (`driver.rs`). A record that
 //! has output or has failed continues as a task, which outlives the handler (`aftermath.rs`).
 //!
-//! - *Mailbox*: event `HandlerGone`.
+//! - *Mailbox*: events `HandlerGone`, `ActorReplaced`.
 //! - *State*: the handler's restart budget. The status is in the shared [`Stream`], because the handler can block this thread.
 //! - *Supervision*: restarts its handler, and is restarted by the `ConsumerSystem`. Either way, the records of the cancelled
 //!   calls return to the backlog under their locks.
@@ -23,9 +23,13 @@ use tokio::sync::oneshot;
 
 use super::{Member, Phase};
 use crate::actors::stream_queue::{
-    ExistingActor, Handling, PassedOver, RecordHost, StreamReport, StreamStatus, panic_of,
+    ActorReplaced, Ending, ExistingActor, Handling, PassedOver, RecordHost, StreamReport, StreamStatus,
+    why_stopped,
 };
 use crate::base::failure_log::log_failure;
+use crate::base::mailbox::Address;
+use crate::base::mailbox::metered;
+use crate::base::panics::panic_of;
 use crate::base::supervise::{ExitGuard, RestartBudget, Slot};
 use crate::data::record::Detached;
 use crate::services::dead_letters::DeadLetters;
@@ -82,6 +86,13 @@ impl Stream {
         self.handling.meter.describe(&self.name).calls
     }
 
+    /// Delivers the records that wait for a new actor, if the subscription has one.
+    fn continue_with_new_actor(&self) {
+        if self.handling.target.as_ref().is_some_and(|target| target.is_open()) {
+            self.member.backlog.retry_for_new_actor();
+        }
+    }
+
     /// Counts a record that has a dead letter, or is skipped.
     pub(crate) fn count_given_up(&self, record: PassedOver, has_letter: bool) {
         let status = &mut self.report.lock().status;
@@ -98,7 +109,7 @@ struct Life {
     stream: Arc<Stream>,
     /// The stream's own runtime, even if the handler runs elsewhere.
     runtime: Handle,
-    supervisor: Addr<ShareStream>,
+    supervisor: Address<ShareStream>,
     dismissed: oneshot::Receiver<()>,
     /// A record has ended the handler, and meets the failure policy.
     is_explained: bool,
@@ -108,11 +119,12 @@ struct Life {
 #[rtype(result = "()")]
 struct HandlerGone {
     is_explained: bool,
+    ending: Ending,
 }
 
 impl Drop for Life {
     fn drop(&mut self) {
-        self.supervisor.do_send(HandlerGone { is_explained: self.is_explained });
+        self.supervisor.do_send(HandlerGone { is_explained: self.is_explained, ending: Ending::current() });
     }
 }
 
@@ -123,34 +135,53 @@ pub(crate) struct ShareStream {
     budget: RestartBudget,
     /// Dropping this ends the driver.
     handler: Option<oneshot::Sender<()>>,
+    /// The timer of the next launch, while no handler runs.
+    relaunch: Option<SpawnHandle>,
+    /// Why the last running handler has ended.
+    last_ending: Ending,
 }
 
 impl ShareStream {
     pub(crate) fn new(stream: Arc<Stream>, guard: ExitGuard) -> Self {
-        Self { stream, guard, budget: RestartBudget::default(), handler: None }
+        Self {
+            stream,
+            guard,
+            budget: RestartBudget::default(),
+            handler: None,
+            relaunch: None,
+            last_ending: Ending::Unknown,
+        }
     }
 
     fn launch(&mut self, ctx: &mut Context<Self>) {
         let (stream, (handler, dismissed)) = (&self.stream, oneshot::channel());
         self.handler = Some(handler);
-        let (runtime, supervisor) = (Handle::current(), ctx.address());
+        self.relaunch = None;
+        let (runtime, supervisor) = (Handle::current(), Address::of(ctx));
         let life = Life { stream: Arc::clone(stream), runtime, supervisor, dismissed, is_explained: false };
         let (handled, mut launched) = (stream.handled(), Ok(()));
         let panic = panic_of(|| launched = (stream.launch.0)(life));
+        panic.iter().for_each(|message| stream.report.meter.actor().count_panic(message.clone()));
+
         let mut reported = stream.report.lock();
         reported.endings.made(handled, panic);
-        if let Err(detached) = &launched {
-            reported.endings.set_cause(detached.to_string());
+        reported.status.stopped = launched.err().map(|Detached| why_stopped(&self.last_ending));
+        match reported.status.stopped.clone() {
+            Some(why) => reported.endings.set_cause(why),
+            None => self.last_ending = Ending::Unknown,
         }
-        reported.status.stopped = launched.err().map(|error| error.to_string());
     }
 }
+
+metered!(ShareStream);
 
 impl Actor for ShareStream {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.launch(ctx);
+        // the previous instance may have missed a replacement
+        self.stream.continue_with_new_actor();
         ctx.spawn(self.stream.member.reached(Phase::Closing).into_actor(self).map(|(), this, ctx| {
             this.guard.dismiss();
             ctx.stop();
@@ -161,16 +192,20 @@ impl Actor for ShareStream {
 impl Handler<HandlerGone> for ShareStream {
     type Result = ();
 
-    fn handle(&mut self, HandlerGone { is_explained }: HandlerGone, ctx: &mut Self::Context) {
+    fn handle(&mut self, HandlerGone { is_explained, ending }: HandlerGone, ctx: &mut Self::Context) {
+        if let Some(message) = ending.panic() {
+            self.stream.report.meter.actor().count_panic(message.to_owned());
+            self.last_ending = ending.clone();
+        }
+
         let (stream, mut delay) = (&self.stream, Duration::ZERO);
-        stream.report.count_message();
         stream.report.lock().status.handler_restarts += 1;
         // otherwise the failure policy supplies the backoff
         if !is_explained {
-            stream.report.lock().endings.ended(stream.handled());
+            stream.report.lock().endings.ended(stream.handled(), &ending);
             delay = self.budget.next_delay().unwrap_or(Duration::from_secs(5));
         }
-        let why = "handler ended";
+        let why = &ending.describe_panic().unwrap_or_else(|| "handler ended".to_owned());
         log_failure!(
             stream.handling.log,
             error,
@@ -180,6 +215,19 @@ impl Handler<HandlerGone> for ShareStream {
             ?delay,
             why
         );
-        ctx.run_later(delay, Self::launch);
+        self.relaunch = Some(ctx.run_later(delay, Self::launch));
+    }
+}
+
+impl Handler<ActorReplaced> for ShareStream {
+    type Result = ();
+
+    fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
+        if let Some(timer) = self.relaunch.take() {
+            ctx.cancel_future(timer);
+            self.launch(ctx);
+        }
+
+        self.stream.continue_with_new_actor();
     }
 }

@@ -24,6 +24,7 @@ use crate::actors::stream_queue::telemetry::meter::Meter;
 use crate::actors::stream_queue::{
     Flush, Handling, KnownFailures, PartitionClaim, StreamParts, StreamQueue, Tally,
 };
+use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::Decoder;
@@ -42,7 +43,7 @@ type Launch = dyn Fn(DriverParts) + Send + Sync;
 
 /// The inputs of the driver for one handler instance.
 pub(crate) struct DriverParts {
-    pub(crate) queue: Addr<StreamQueue>,
+    pub(crate) queue: Address<StreamQueue>,
     pub(crate) options: ReadOptions,
     pub(crate) tally: Tally,
     pub(crate) life: u64,
@@ -119,7 +120,7 @@ impl HandlerFactory {
 
     pub(crate) fn attached(actor: Arc<dyn ExistingActor>, handling: Handling) -> Self {
         let is_cancellable = actor.is_cancellable();
-        Self::new(Arc::new(move |parts| attach(&*actor, parts)), handling, is_cancellable)
+        Self::new(Arc::new(move |parts| attach(&actor, parts)), handling, is_cancellable)
     }
 
     pub(crate) fn per_partition<D: Decoder, H, E: Into<HandlerError>>(
@@ -190,7 +191,7 @@ impl HandlerFactory {
 
     pub(crate) fn parts(
         &self,
-        queue: Addr<StreamQueue>,
+        queue: Address<StreamQueue>,
         stream: &StreamParts,
         life: u64,
         known: KnownFailures,

@@ -21,3 +21,4 @@ pub(super) mod partition_actors;
 pub(super) mod pull;
 pub(super) mod reader;
 pub(super) mod sequential;
+pub(super) mod target;

@@ -1,15 +1,13 @@
 //! Tracks handlers that cannot be created, or that end right after they start. No record is at fault, so no failure
 //! policy applies: the handler is restarted indefinitely, and only this report shows that the stream is not consuming.
 
-use std::any::Any;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::SystemTime;
 
 use kafka_troupe_proto::health::GRACE;
 use tokio::time::Instant;
 
+use super::panicking::Ending;
 use crate::base::clock;
-use crate::data::record::HandlerError;
 
 /// A handler that keeps ending without handling any record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,12 +45,13 @@ impl Endings {
     }
 
     /// Notes that the handler ended with no record at fault.
-    pub(crate) fn ended(&mut self, delivered: u64) {
+    pub(crate) fn ended(&mut self, delivered: u64, ending: &Ending) {
         let did_well = |(at, before): (Instant, u64)| at.elapsed() >= GRACE || delivered != before;
         if self.made.take().is_some_and(did_well) {
             self.last = None;
         }
-        let why = self.cause.take().unwrap_or_else(|| "the handler panicked or stopped".to_owned());
+        let known = self.cause.take().or_else(|| ending.describe_panic());
+        let why = known.unwrap_or_else(|| "the handler panicked or stopped".to_owned());
         let last = self.last.get_or_insert_with(|| HandlerEnding {
             since: clock::now(),
             times: 0,
@@ -66,21 +65,4 @@ impl Endings {
         let is_well = self.made.is_some_and(|(at, before)| at.elapsed() >= GRACE || delivered != before);
         self.last.clone().filter(|_| !is_well)
     }
-}
-
-/// Runs a handler's factory and returns the text of its panic, which must not end the stream.
-pub(crate) fn panic_of(make: impl FnOnce()) -> Option<String> {
-    catch_unwind(AssertUnwindSafe(make)).err().map(|panic| text(&*panic))
-}
-
-pub(crate) fn text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "(no panic message)".to_owned())
-}
-
-/// The error of a call that has panicked.
-#[cold]
-pub(crate) fn panic_error(who: &str, panic: &(dyn Any + Send)) -> HandlerError {
-    format!("the {who} panicked: {}", text(panic)).into()
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::{ACTOR_ENDED, times};
+use kafka_troupe_proto::health::times;
 
 use super::advice::Advice;
 use super::policy::PARTITION_STOPPED;
@@ -120,9 +120,7 @@ impl StreamQueue {
         let Failure { offset, attempts, .. } = *failure;
         let its_own = Arc::ptr_eq(partition, &failure.partition);
 
-        let halt = if self.parts.credit.has_lost_actor() {
-            Halt::now(ACTOR_ENDED)
-        } else if its_own {
+        let halt = if its_own {
             Halt { offset: Some(offset), attempts, ..Halt::now(&why) }
         } else {
             Halt::now(&why)
@@ -140,11 +138,12 @@ impl StreamQueue {
         let ended_with = self.known.blames(&failed);
         if ended_with.is_none() && !is_explained {
             let delivered = self.delivered();
-            self.report.lock().endings.ended(delivered);
+            self.report.lock().endings.ended(delivered, &self.last_ending);
         }
         let (at, failures) = ended_with.map(|it| (it.offset, it.failures)).unzip();
         let partition = ended_with.map(|it| it.partition.topic_partition.to_string());
-        let (stream, message, why) = (&self.parts.name, "restarting the handler", "handler ended");
+        let (stream, message) = (&self.parts.name, "restarting the handler");
+        let why = &self.last_ending.describe_panic().unwrap_or_else(|| "handler ended".to_owned());
         log_failure!(
             self.failure_log(),
             error,
@@ -162,12 +161,18 @@ impl StreamQueue {
 
     /// Stops a partition that is new to a stopped stream; returns whether it did.
     pub(crate) fn is_stopped_with_stream(&mut self, partition: &Arc<OwnedPartition>) -> bool {
-        let Some(failure) = self.failed.clone() else { return false };
-        let is_new = !self.partitions.contains_key(&partition.topic_partition);
-        if is_new {
-            self.stop_partition(&failure, partition, stopped_with(&failure));
+        if self.partitions.contains_key(&partition.topic_partition) {
+            return false;
         }
-        is_new
+
+        if let Some(failure) = self.failed.clone() {
+            self.stop_partition(&failure, partition, stopped_with(&failure));
+        } else if self.parts.credit.has_lost_actor() {
+            self.wait_for_actor(partition);
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Drops the chunks that were fetched before their claim was halted or closed.
@@ -212,7 +217,6 @@ impl Handler<PartitionFailed> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, PartitionFailed(failure): PartitionFailed, _: &mut Self::Context) {
-        self.report.count_message();
         let partition = Arc::clone(&failure.partition);
         if partition.gate.is_closed() {
             return;
@@ -227,16 +231,11 @@ impl Handler<StreamFailed> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, StreamFailed(failure): StreamFailed, _: &mut Self::Context) {
-        self.report.count_message();
         if failure.partition.gate.is_closed() {
             return;
         }
         let stream = &self.parts.name;
-        if self.parts.credit.has_lost_actor() {
-            tracing::error!(stream, why = ACTOR_ENDED, "the stream is stopped");
-        } else {
-            tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
-        }
+        tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
         for partition in self.assigned_partitions() {
             let its_own = Arc::ptr_eq(&partition, &failure.partition);
             let why = if its_own { failure.why.clone() } else { stopped_with(&failure) };
@@ -251,7 +250,6 @@ impl Handler<Skipped> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, Skipped(failure): Skipped, _: &mut Self::Context) {
-        self.report.count_message();
         tracing::error!(%failure, "the record is skipped by the failure policy");
         self.known.take_at(&failure.partition, failure.offset);
         self.report.count_skipped(1, failure);
@@ -262,7 +260,6 @@ impl Handler<DeadLettered> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, DeadLettered(failure): DeadLettered, _: &mut Self::Context) {
-        self.report.count_message();
         self.known.take_at(&failure.partition, failure.offset);
         let status = &mut self.report.lock().status;
         status.dead_letters += 1;
@@ -274,7 +271,6 @@ impl Handler<GivenUp> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, GivenUp(claim, offset): GivenUp, _: &mut Self::Context) {
-        self.report.count_message();
         self.known.take_at(&claim, offset);
     }
 }
@@ -283,7 +279,6 @@ impl Handler<HaltsChanged> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, HaltsChanged(partitions): HaltsChanged, ctx: &mut Self::Context) {
-        self.report.count_message();
         self.drop_stale();
         for partition in &partitions {
             // a seek has replaced the claim
@@ -297,14 +292,23 @@ impl Handler<HaltsChanged> for StreamQueue {
                 self.proceed(partition, ctx);
             }
         }
+
+        // a claim that replaces another may have inherited its wait for an actor
+        if partitions.iter().any(|partition| partition.gate.is_halted_as(HaltReason::Failed)) {
+            self.continue_with_new_actor(ctx);
+        }
     }
 }
 
 impl Handler<HandlerGone> for StreamQueue {
     type Result = ();
 
-    fn handle(&mut self, HandlerGone { life, failed }: HandlerGone, ctx: &mut Self::Context) {
-        self.report.count_message();
+    fn handle(&mut self, HandlerGone { life, failed, ending }: HandlerGone, ctx: &mut Self::Context) {
+        if let Some(message) = ending.panic() {
+            self.report.meter.actor().count_panic(message.to_owned());
+        }
+        self.last_ending = ending;
+
         if self.has_partition_actors() {
             return self.actor_gone(life, failed, ctx);
         }

@@ -9,6 +9,7 @@ use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::health::times;
 use tokio::time::Instant;
 
+use super::panicking::Ending;
 use super::policy::Marks;
 use crate::data::registry::OwnedPartition;
 
@@ -31,6 +32,8 @@ pub(crate) struct FailedWith {
     pub(crate) marks: Marks,
     /// The last attempt ended the handler, so the policy must decide before the next delivery.
     pub(crate) ended_handler: bool,
+    /// How the last attempt ended the handler.
+    pub(crate) ending: Ending,
     /// The reason and time of the last failure, once the policy has seen it. A handler restart must change neither.
     pub(crate) last: Option<(String, Instant)>,
 }
@@ -50,6 +53,7 @@ impl FailedWith {
             failures: 1,
             marks,
             ended_handler: true,
+            ending: Ending::Unknown,
             last: None,
         }
     }
@@ -62,6 +66,11 @@ impl FailedWith {
                 .epoch
                 .zip(partition.evidence.epoch_before(self.next))
                 .is_none_or(|(then, now)| then == now)
+    }
+
+    /// Whether all that is known of the last attempt is that the handler has ended during it.
+    pub(crate) fn is_unexplained(&self) -> bool {
+        self.ended_handler && self.last.is_none() && self.ending.panic().is_none()
     }
 
     /// Adds this failure to `before`, if both have the same claim and offset.
@@ -155,6 +164,12 @@ impl KnownFailures {
         }
         let known = self.0.remove(&(partition.topic_partition.clone(), offset))?;
         known.is_of(partition).then_some(known)
+    }
+
+    /// Removes the failures of a partition for which no record need be at fault, such as that of a call whose actor the
+    /// application has stopped.
+    pub(crate) fn forget_unexplained(&mut self, partition: &OwnedPartition) {
+        self.0.retain(|(of, _), failed| *of != partition.topic_partition || !failed.is_unexplained());
     }
 
     /// Removes all failures of a partition.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use actix::prelude::*;
 use kafka_troupe_proto::letters::shortened;
 use kafka_troupe_proto::{LetterFormat, OutputProblem};
 
@@ -13,6 +12,7 @@ use crate::actors::stream_queue::queue::turn::Wait;
 use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};
+use crate::base::mailbox::{self, WeakAddress};
 use crate::base::tasks;
 use crate::data::record::Record;
 use crate::data::registry::{LetterNote, OwnedPartition};
@@ -47,7 +47,7 @@ impl Destination {
         &self,
         record: &Record,
         failure: &Failure,
-        queue: &Addr<StreamQueue>,
+        queue: &mailbox::Address<StreamQueue>,
     ) -> Result<Letter, DeadLetterError> {
         let (why, attempts) = (shortened(&failure.why, REASON), failure.attempts);
         let encoded = self.letters.encode(&self.route, record, &failure.why, attempts)?;
@@ -69,7 +69,7 @@ impl Destination {
         &self,
         record: &Record,
         failure: &Failure,
-        queue: &Addr<StreamQueue>,
+        queue: &mailbox::Address<StreamQueue>,
     ) -> Result<(), Failure> {
         let (claim, offset) = (&failure.partition, record.offset());
         let stop = |error| Failure { offset, why: format!("{}; {error}", failure.why), ..failure.clone() };
@@ -105,7 +105,7 @@ impl Letter {
     }
 
     /// No commit can wait for this letter any more, so the partition and its drain do.
-    fn write_alone(self, claim: Arc<OwnedPartition>, queue: &Addr<StreamQueue>) {
+    fn write_alone(self, claim: Arc<OwnedPartition>, queue: &mailbox::Address<StreamQueue>) {
         let (wait, mut hold) =
             (Wait::begin(&claim, queue), Hold::new(Arc::clone(&claim), claim.gate.round()));
         hold.open();
@@ -129,7 +129,7 @@ struct Note {
     why: String,
     attempts: u32,
     since: SystemTime,
-    queue: actix::WeakAddr<StreamQueue>,
+    queue: WeakAddress<StreamQueue>,
     log: FailureLog,
 }
 

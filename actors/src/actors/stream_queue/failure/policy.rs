@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Addr, System};
+use actix::System;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Decision;
 
+use super::ended_actor::ActorEnded;
 use super::letters::Destination;
 use crate::actors::stream_queue::{Failure, Handling, PartitionFailed, Skipped, StreamFailed, StreamQueue};
 use crate::base::failure_log::log_failure;
+use crate::base::mailbox::Address;
 use crate::data::record::{Detached, ErrorKind, HandlerError, Record};
 use crate::services::dead_letters::DeadLetters;
-
-/// The reason of a failure that ended the handler.
-pub(crate) const HANDLER_ENDED: &str = "the handler panicked or stopped without returning a result";
 
 /// The log message of a stopped partition.
 pub(crate) const PARTITION_STOPPED: &str = "the partition is stopped";
@@ -41,6 +40,31 @@ enum MarkedAttempt {
     Undecodable(u32),
 }
 
+/// Why the policy is asked about a record.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause<'a> {
+    /// The handler or the decoder has returned this error.
+    Error(&'a HandlerError),
+    /// The attempt has ended the handler.
+    HandlerEnded,
+    /// The policy has already seen the attempt, in an earlier instance of the handler.
+    Inherited,
+}
+
+impl<'a> Cause<'a> {
+    /// The cause of a new failure, which has ended the handler unless it has an error.
+    pub(crate) fn of(error: Option<&'a HandlerError>) -> Self {
+        error.map_or(Self::HandlerEnded, Self::Error)
+    }
+
+    pub(crate) fn error(self) -> Option<&'a HandlerError> {
+        match self {
+            Self::Error(error) => Some(error),
+            Self::HandlerEnded | Self::Inherited => None,
+        }
+    }
+}
+
 /// What has become of a failed record or batch.
 pub(crate) enum Verdict {
     RetryAfter(Duration),
@@ -50,12 +74,14 @@ pub(crate) enum Verdict {
     PartitionStopped(Failure),
     /// The stream has been asked to stop all its partitions.
     StreamStopped(Failure),
+    /// The stream has been asked to stop all its partitions, because the application's actor has ended.
+    ActorEnded,
 }
 
 /// Applies a subscription's failure policy in one stream.
 pub(crate) struct Executor {
     handling: Arc<Handling>,
-    queue: Addr<StreamQueue>,
+    queue: Address<StreamQueue>,
     /// Set if a subscription names a dead-letter topic.
     letters: Option<DeadLetters>,
 }
@@ -63,26 +89,26 @@ pub(crate) struct Executor {
 impl Executor {
     pub(crate) fn new(
         handling: Arc<Handling>,
-        queue: Addr<StreamQueue>,
+        queue: Address<StreamQueue>,
         letters: Option<DeadLetters>,
     ) -> Self {
         Self { handling, queue, letters }
     }
 
-    /// Decides on a failure, adds it to `marks`, and carries out the decision. `error` is absent if the record ended the
-    /// handler. `records` is called for the records to give up.
+    /// Decides on a failure, adds it to `marks`, and carries out the decision. `records` is called for the records to give up.
     pub(crate) fn execute(
         &self,
         failure: Failure,
-        error: Option<&HandlerError>,
+        cause: Cause<'_>,
         marks: &mut Marks,
         records: &mut dyn FnMut() -> Vec<Record>,
     ) -> Verdict {
-        if error.is_some_and(HandlerError::is::<Detached>) {
+        let has_lost_actor = cause.error().is_some_and(HandlerError::is::<Detached>);
+        if has_lost_actor {
             failure.partition.credit.actor_lost();
         }
 
-        match (self.resolve(&failure, error, marks), &self.letters) {
+        match (self.resolve(&failure, cause, marks), &self.letters) {
             (Decision::RetryAfter(delay), _) => Verdict::RetryAfter(delay),
             (Decision::Skip, _) => {
                 let records = records();
@@ -106,6 +132,10 @@ impl Executor {
                     records.iter().try_for_each(|record| destination.send(record, &failure, &self.queue));
                 sent.map_or_else(|failure| self.stop_partition(failure), |()| Verdict::GivenUp)
             }
+            (Decision::StopStream, _) if has_lost_actor => {
+                self.queue.do_send(ActorEnded(failure.partition));
+                Verdict::ActorEnded
+            }
             (Decision::StopStream, _) => {
                 self.queue.do_send(StreamFailed(failure.clone()));
                 Verdict::StreamStopped(failure)
@@ -125,7 +155,8 @@ impl Executor {
     }
 
     /// Makes the decision, and reports it in the log, the status and the metrics.
-    fn resolve(&self, failure: &Failure, error: Option<&HandlerError>, marks: &mut Marks) -> Decision {
+    fn resolve(&self, failure: &Failure, cause: Cause<'_>, marks: &mut Marks) -> Decision {
+        let error = cause.error();
         let problems = &failure.partition.problems;
         // Without an error, the failure may be one that was resolved before the handler restarted.
         let before = failure.attempts.saturating_sub(error.is_some().into());
@@ -136,7 +167,7 @@ impl Executor {
             failure.attempts,
             error,
         );
-        self.handling.meter.failed(&failure.why, error, matches!(decision, Decision::RetryAfter(_)));
+        self.handling.meter.failed(cause, matches!(decision, Decision::RetryAfter(_)));
         if !matches!(decision, Decision::Skip | Decision::DeadLetter(_)) {
             failure.name();
         }

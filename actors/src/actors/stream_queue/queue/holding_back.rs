@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::turn::{TURN, Wait};
 use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, StreamQueue};
 use crate::base::clock;
+use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::registry::{Delayed, OwnedPartition};
 
@@ -84,7 +85,7 @@ impl StreamQueue {
         ctx: &mut Context<Self>,
     ) {
         let (claim, round) = (Arc::clone(&chunk.partition), chunk.round());
-        let wait = Wait::begin(&claim, &ctx.address());
+        let wait = Wait::begin(&claim, &Address::of(ctx));
         self.queues.put_back(chunk.for_next_turn());
         tasks::spawn_local(async move {
             tokio::select! {

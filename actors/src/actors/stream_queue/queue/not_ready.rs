@@ -6,6 +6,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 
 use crate::actors::stream_queue::{Failure, FetchedChunk, PartitionFailed, StreamQueue};
+use crate::base::mailbox::Address;
 use crate::data::record::decoder::NotReady;
 use crate::data::registry::{DecoderWait, Halt, HaltReason, OwnedPartition, Round};
 
@@ -22,9 +23,8 @@ impl Handler<AwaitDecoder> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, AwaitDecoder { chunk, offset, not_ready }: AwaitDecoder, ctx: &mut Self::Context) {
-        self.report.count_message();
         if chunk.is_current() {
-            let ready = until_ready(not_ready, &chunk.partition, chunk.round(), offset, ctx.address());
+            let ready = until_ready(not_ready, &chunk.partition, chunk.round(), offset, Address::of(ctx));
             self.hold_back(&chunk, ready, ctx);
             self.make_room(ctx);
         }
@@ -38,7 +38,7 @@ pub(crate) fn until_ready(
     partition: &Arc<OwnedPartition>,
     round: Round,
     offset: i64,
-    queue: Addr<StreamQueue>,
+    queue: Address<StreamQueue>,
 ) -> impl Future<Output = ()> + use<> {
     let partition = Arc::clone(partition);
     async move {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::turn::TURN;
 use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, NextChunk, Place, Queues, StreamQueue};
+use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
@@ -29,7 +30,7 @@ pub(crate) struct NextTurn(Option<(TopicPartition, u64)>, Request);
 impl NextTurn {
     /// Asks for a turn. The message brings its own channel, because a reply that waits would cost a task.
     pub(crate) fn ask(
-        queue: &Addr<StreamQueue>,
+        queue: &Address<StreamQueue>,
         of: Option<(TopicPartition, u64)>,
     ) -> oneshot::Receiver<Option<FetchedChunk>> {
         let (request, chunk) = oneshot::channel();
@@ -73,6 +74,7 @@ impl StreamQueue {
     ) -> Option<Request> {
         while let Some(chunk) = next(&mut self.queues) {
             let Some(chunk) = self.admit(chunk, ctx) else { continue };
+            chunk.count_backlog(1);
             if let Err(Some(chunk)) = request.send(Some(chunk)) {
                 self.queues.put_back(chunk);
             }
@@ -183,7 +185,6 @@ impl StreamQueue {
         request: Request,
         ctx: &mut Context<Self>,
     ) -> bool {
-        self.report.count_message();
         let has_backlog = match of {
             _ if self.stopped => return false,
             None => {
@@ -210,8 +211,8 @@ impl Handler<TurnEnded> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, TurnEnded(chunk): TurnEnded, ctx: &mut Self::Context) {
-        self.report.count_message();
         if chunk.is_current() && chunk.partition.positions.acked() < chunk.next_offset {
+            chunk.count_backlog(0);
             self.queues.put_back(chunk);
             self.make_room(ctx);
         }
@@ -222,7 +223,6 @@ impl Handler<WaitEnded> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, WaitEnded(partition): WaitEnded, ctx: &mut Self::Context) {
-        self.report.count_message();
         self.offer(ctx);
         self.offer_to(&partition, ctx);
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::actors::stream_queue::telemetry::meter::Meter;
 use crate::actors::stream_queue::{Credit, HandlerStatus, StreamQueue, StreamReport, StreamStatus};
+use crate::base::actor_meter::ActorMetrics;
 use crate::base::supervise::Slot;
 use crate::data::registry::TopicRegistry;
 
@@ -31,10 +33,16 @@ pub struct Streams {
 impl Streams {
     /// Adds a stream and returns its name.
     pub fn add(&mut self, topic: Option<&str>, index: u32, credit: Credit) -> String {
-        let name = topic.map_or_else(|| index.to_string(), |topic| format!("{topic}-{index}"));
+        let name = Self::name(topic, index);
+        let report = StreamReport::with(Meter::of(credit.handler_meter.clone()));
         let handle = StreamHandle { name: name.clone(), credit: Arc::new(credit), queue: Slot::default() };
-        self.by_key.insert((topic.map(Into::into), index), (handle, StreamReport::default()));
+        self.by_key.insert((topic.map(Into::into), index), (handle, report));
         name
+    }
+
+    /// The name of a stream: `topic-index`, or the index alone for a topic filter's stream.
+    pub(crate) fn name(topic: Option<&str>, index: u32) -> String {
+        topic.map_or_else(|| index.to_string(), |topic| format!("{topic}-{index}"))
     }
 
     /// Makes the topics of one subscription share the `count` streams of the first.
@@ -74,6 +82,12 @@ impl Streams {
     /// The handler calls of each stream. A pulled stream has none.
     pub(crate) fn describe_handlers(&self) -> Vec<HandlerStatus> {
         self.by_key.values().map(|(stream, report)| report.meter.describe(&stream.name)).collect()
+    }
+
+    /// The figures of the handlers of each stream that has any.
+    pub(crate) fn describe_handler_actors(&self) -> impl Iterator<Item = ActorMetrics> {
+        let handled = self.by_key.values().filter(|(stream, _)| stream.credit.has_handler);
+        handled.map(|(stream, report)| report.describe_handler_actor(&stream.name))
     }
 
     /// The status of each stream whose actor is alive, without waiting for its thread.

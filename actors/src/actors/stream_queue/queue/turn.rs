@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 use std::time::Duration;
 
-use actix::Addr;
 use futures_util::FutureExt as _;
 use tokio::task::{JoinHandle, yield_now};
 
 use super::scheduling::WaitEnded;
 use crate::actors::stream_queue::StreamQueue;
 use crate::base::clock::{self, Tick};
+use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
 
@@ -71,11 +71,11 @@ impl OwnTurns {
 /// While this guard lives, its partition gets no turn and is not fetched.
 pub(crate) struct Wait {
     partition: Arc<OwnedPartition>,
-    queue: Addr<StreamQueue>,
+    queue: Address<StreamQueue>,
 }
 
 impl Wait {
-    pub(crate) fn begin(partition: &Arc<OwnedPartition>, queue: &Addr<StreamQueue>) -> Self {
+    pub(crate) fn begin(partition: &Arc<OwnedPartition>, queue: &Address<StreamQueue>) -> Self {
         partition.queue.begin_wait();
         Self { partition: Arc::clone(partition), queue: queue.clone() }
     }

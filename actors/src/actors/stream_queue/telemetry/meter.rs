@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::actors::stream_queue::failure::policy::HANDLER_ENDED;
+use crate::actors::stream_queue::failure::panicking::Panicked;
+use crate::actors::stream_queue::failure::policy::Cause;
+use crate::base::actor_meter::ActorMeter;
 use crate::base::clock::{self, Tick};
 use crate::data::record::HandlerError;
 
@@ -50,9 +52,20 @@ struct Counters {
     micros: AtomicU64,
     errors: AtomicU64,
     retries: AtomicU64,
+    actor: ActorMeter,
 }
 
 impl Meter {
+    /// New counters, for handlers whose backlog, busy time and panics are counted in `actor`.
+    pub(crate) fn of(actor: ActorMeter) -> Self {
+        Self(Arc::new(Counters { actor, ..Counters::default() }))
+    }
+
+    /// The meter of the handlers' backlog, busy time and panics.
+    pub(crate) fn actor(&self) -> &ActorMeter {
+        &self.0.actor
+    }
+
     /// Counts a call that `began` at this time of the lease's clock, and ends now. Returns the time.
     #[inline]
     fn ended(&self, began: u64) -> u64 {
@@ -61,12 +74,18 @@ impl Meter {
         now
     }
 
-    /// Counts a failure that the policy has decided on. `error` is absent if an earlier handler instance had it.
-    pub(crate) fn failed(&self, why: &str, error: Option<&HandlerError>, is_retried: bool) {
-        // an error that the earlier instance returned was counted then
-        if error.is_some() || why == HANDLER_ENDED {
-            self.0.errors.fetch_add(1, Relaxed);
-            self.0.retries.fetch_add(is_retried.into(), Relaxed);
+    /// Counts a failure that the policy has decided on.
+    pub(crate) fn failed(&self, cause: Cause<'_>, is_retried: bool) {
+        if matches!(cause, Cause::Inherited) {
+            return;
+        }
+
+        self.0.errors.fetch_add(1, Relaxed);
+        self.0.retries.fetch_add(is_retried.into(), Relaxed);
+
+        // a panic that ends the handler is counted with its restart
+        if let Some(panic) = cause.error().and_then(HandlerError::find::<Panicked>) {
+            self.0.actor.count_panic(panic.message.clone());
         }
     }
 

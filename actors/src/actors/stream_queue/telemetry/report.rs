@@ -7,6 +7,7 @@ use super::meter::Meter;
 use crate::actors::stream_queue::failure::ending::Endings;
 use crate::actors::stream_queue::failure::unreadable::UnreadablePartitions;
 use crate::actors::stream_queue::{Credit, Failure, HandlerEnding, PassedOver, Unreadable};
+use crate::base::actor_meter::ActorMetrics;
 use crate::base::sync::lock;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
@@ -63,6 +64,10 @@ pub(crate) struct Reported {
 }
 
 impl StreamReport {
+    pub(crate) fn with(meter: Meter) -> Self {
+        Self { reported: Arc::default(), meter }
+    }
+
     pub(crate) fn lock(&self) -> MutexGuard<'_, Reported> {
         lock(&self.reported)
     }
@@ -73,8 +78,21 @@ impl StreamReport {
         status.last_skipped = Some(last.into());
     }
 
-    pub(crate) fn count_message(&self) {
-        self.lock().status.messages += 1;
+    /// Forgets the state of the stream's previous actor, and keeps what it has counted.
+    pub(crate) fn restart(&self) {
+        let mut reported = self.lock();
+        let status = StreamStatus { stopped: None, ..std::mem::take(&mut reported.status) };
+
+        *reported = Reported { status, ..Reported::default() };
+    }
+
+    /// The figures of all handlers of the stream with this name.
+    pub(crate) fn describe_handler_actor(&self, stream: &str) -> ActorMetrics {
+        ActorMetrics {
+            messages: self.meter.describe(stream).calls,
+            restarts: self.lock().status.handler_restarts,
+            ..self.meter.actor().describe(format!("handler/{stream}"))
+        }
     }
 
     /// The current status of the stream that has this name and credit. `owned` lists the member's partitions.
@@ -92,6 +110,7 @@ impl StreamReport {
         let mut reported = self.lock();
         StreamStatus {
             name: name.to_owned(),
+            messages: credit.queue_meter.messages(),
             queued_chunks,
             queued_bytes,
             in_flight: held.max(reported.running.load(Relaxed) as usize),

@@ -22,6 +22,7 @@ use crate::actors::share::{
     Close, Leave, Member, MemberParts, Phase, Refused, ShareSession, ShareStream, Stream,
 };
 use crate::actors::stream_queue::{Handling, Mode};
+use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::services::dead_letters::{DeadLetters, LetterWait};
@@ -34,8 +35,6 @@ pub(crate) struct Sharing(pub(crate) Vec<Share>);
 
 /// The actors of one subscription.
 pub(crate) struct Share {
-    /// The subscription's first topic.
-    name: String,
     pub(crate) member: Arc<Member>,
     pub(crate) session: Slot<ShareSession>,
     pub(crate) streams: Vec<Arc<Stream>>,
@@ -53,8 +52,12 @@ impl Share {
             client: parts.client(),
             registry: Arc::clone(&parts.registry),
             fetching: parts.fetching.clone(),
+            name: name.to_owned(),
+            session_meter: parts.meter.child(&session_name(name)),
         };
-        let member = Member::new(member, subscribed.streams as usize, window);
+        let streams = (0..subscribed.streams).filter_map(|index| parts.streams.get(Some(name), index));
+        let handlers = Vec::from_iter(streams.map(|stream| stream.credit.handler_meter.clone()));
+        let member = Member::new(member, &handlers, window);
         let stream = |index| {
             let name = parts.streams.get(Some(name), index)?.name.clone();
             let report = parts.streams.report_of(&name);
@@ -80,15 +83,11 @@ impl Share {
             }))
         };
         let streams = (0..subscribed.streams).map(stream).collect::<Option<_>>()?;
-        Some(Self { name: name.to_owned(), member, session: Slot::default(), streams })
+        Some(Self { member, session: Slot::default(), streams })
     }
 
     pub(crate) fn session_name(&self) -> String {
-        format!("share-session/{}", self.name)
-    }
-
-    pub(crate) fn fetcher_name(&self, broker: i32) -> String {
-        format!("share-fetcher/{}/{broker}", self.name)
+        session_name(&self.member.parts.name)
     }
 
     /// The records of each partition that the member has acquired, and neither accepted nor rejected.
@@ -131,6 +130,11 @@ impl Share {
         }
         self.member.enter(Phase::Ended);
     }
+}
+
+/// The name of the session of the subscription whose first topic this is.
+fn session_name(topic: &str) -> String {
+    format!("share-session/{topic}")
 }
 
 impl Parts {
@@ -203,12 +207,13 @@ impl ConsumerSystem {
             if wanted(&child) && !self.leaves_with_arbiter(&stream.name, ctx) {
                 let actor = ShareStream::new(Arc::clone(stream), self.guard(&child, ctx));
                 let arbiter = self.parts.stream_arbiters.get(&stream.name).unwrap_or(&self.parts.control);
-                stream.actor.set(ShareStream::start_in_arbiter(arbiter, |_| actor));
+                stream.actor.put(Address::start(arbiter, self.parts.meter.child(&child), |_| actor));
             }
         }
         for share in sharing.0.iter().filter(|it| wanted(&it.session_name())) {
             let actor = ShareSession::new(Arc::clone(&share.member), self.guard(&share.session_name(), ctx));
-            share.session.set(actor.start());
+            let meter = share.member.parts.session_meter.clone();
+            share.session.put(Address::start(&self.parts.control, meter, |_| actor));
             has_started = true;
         }
         has_started

@@ -25,11 +25,11 @@ impl Sharing {
 
     /// Completes a status that has no partitions, session or membership.
     pub(crate) async fn describe(self: Arc<Self>, status: &mut Status) {
-        let answers = tasks::join_all(self.0.iter().map(|share| ask(share.session.send(Describe)))).await;
+        let answers = tasks::join_all(self.0.iter().map(|share| ask(share.session.probe(Describe)))).await;
         for (share, answer) in self.0.iter().zip(answers) {
             let actor = status.snapshot.actors.iter_mut().find(|it| it.name == share.session_name());
-            if let Some((actor, (handled, took))) = actor.zip(answer) {
-                (actor.handled, actor.answered_in_ms) = (handled, Some(took.as_millis() as u64));
+            if let Some((actor, (_, took))) = actor.zip(answer) {
+                actor.answered_in_ms = Some(took.as_millis() as u64);
             }
             share.describe_standing(status);
             share.describe_work(&mut status.snapshot);
@@ -76,12 +76,10 @@ impl Share {
         for (id, fetcher) in
             standing.fetchers.iter().filter(|(_, it)| it.status.partitions > 0 || it.status.connected)
         {
-            let (name, restarts, handled) =
-                (self.fetcher_name(*id), fetcher.restarts, fetcher.status.requests);
             status.snapshot.actors.push(status::ActorStatus {
-                name,
-                restarts,
-                handled,
+                name: self.member.fetcher_name(*id),
+                restarts: self.member.fetcher_meter(*id).restarts(),
+                handled: fetcher.status.requests,
                 answered_in_ms: None,
             });
             status.snapshot.brokers.push(status::Broker { fetcher: number, ..fetcher.status.clone() });

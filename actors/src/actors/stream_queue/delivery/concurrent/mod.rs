@@ -287,6 +287,7 @@ impl RecordDriver for ConcurrentDriver {
         self.pending.register(task.waker());
         for _ in 0..STEPS_PER_POLL {
             if self.advance(callee, task).is_pending() {
+                self.pending.rest();
                 return self.rest(task);
             }
             if self.intake.has_ended() {

@@ -17,7 +17,7 @@ use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
 use crate::actors::stream_queue::delivery::in_flight::{Awaited, Intake, Memory, Part, Run, Size};
-use crate::actors::stream_queue::failure::policy::{Marks, Verdict};
+use crate::actors::stream_queue::failure::policy::{Cause, Marks, Verdict};
 use crate::base::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
 use crate::data::registry::Gate;
@@ -237,7 +237,7 @@ impl Batches {
             let failure = failure(&batch[0], format!("{error:#}"), 0);
             let (message, why) = ("a batch could not be handled; splitting it", &failure.why);
             log_failure!(self.intake.handling.log, warn, message, why, records = count, why);
-            self.intake.handling.meter.failed(&failure.why, Some(&error), true);
+            self.intake.handling.meter.failed(Cause::Error(&error), true);
         }
         self.backlog.put_back(batch.into_iter());
     }
@@ -250,7 +250,8 @@ impl Batches {
         for first in batch.iter().filter(|piece| partitions.insert(piece.partition())).skip(1) {
             first.run.claim.problems.set_retry(first.run.range().start, outages, &failure.why);
         }
-        let verdict = self.intake.policy.execute(failure, Some(error), &mut Marks::default(), &mut Vec::new);
+        let verdict =
+            self.intake.policy.execute(failure, Cause::Error(error), &mut Marks::default(), &mut Vec::new);
         if let Verdict::RetryAfter(delay) = verdict {
             self.delay = Some(Box::pin(sleep(delay)));
         }

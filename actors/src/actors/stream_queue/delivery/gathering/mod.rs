@@ -55,10 +55,12 @@ impl GatheringDriver {
             // deliver nothing while the handler is in `ctx.wait` or is stopping
             if is_spent || callee.is_waiting() {
                 task.waker().wake_by_ref();
-                break;
+                self.batches.intake.rest();
+                return Poll::Pending;
             }
         }
 
+        self.pending.rest();
         self.batches.intake.rest();
         Poll::Pending
     }

@@ -48,7 +48,7 @@ impl Piece {
     pub(super) fn split_off(&mut self, count: usize, intake: &mut Intake) -> Option<Self> {
         let run = (count < self.len()).then(|| self.run.split_off(count))?;
         intake.claims.split(self.run.extent(), run.range().start);
-        Some(Self { run, error: None, ..*self })
+        Some(Self { run, error: None, attempts: self.attempts.clone(), ..*self })
     }
 
     /// Separates the record at `index`, which has failed. Returns the earlier records, that one and the later ones.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::{Call, Callee, Drive, Host, OwnCall};
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
-use crate::base::tasks;
+use crate::actors::stream_queue::failure::panicking::spawn_handler;
 use crate::data::record::HandlerResult;
 
 /// A factory of handler actors.
@@ -52,7 +52,7 @@ pub(crate) fn start_actor<H: Actor<Context = Context<H>>>(
     });
 
     // `Context::run` would compile tokio's task again for each type of actor
-    tasks::spawn_local(ctx.into_future(make()));
+    spawn_handler(Box::pin(ctx.into_future(make())));
 }
 
 /// Polls `drive` in an actor's context until it is ready.

@@ -10,8 +10,8 @@ use pin_project_lite::pin_project;
 
 use super::{Call, Callee, Drive, Host, OwnCall};
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::failure::panicking::spawn_handler;
 use crate::actors::stream_queue::panic_error;
-use crate::base::tasks;
 use crate::data::record::{HandlerError, HandlerResult};
 
 /// An async closure that all streams of a subscription share.
@@ -51,7 +51,7 @@ where
         };
 
         let closure = Closure { begin, in_place: self.calls_in_place, current: Box::pin(None) };
-        tasks::spawn_local(Driving { closure, driver });
+        spawn_handler(Box::pin(Driving { closure, driver }));
     }
 }
 

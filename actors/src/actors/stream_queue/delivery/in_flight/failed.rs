@@ -3,36 +3,46 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use kafka_troupe_proto::health::ACTOR_ENDED;
+
 use super::{Awaited, Extent, Intake};
+use crate::actors::stream_queue::failure::ended_actor::halt_for_ended_actor;
 use crate::actors::stream_queue::failure::failing::stopped_with;
-use crate::actors::stream_queue::failure::policy::{HANDLER_ENDED, Marks, Verdict};
+use crate::actors::stream_queue::failure::policy::{Cause, Marks, Verdict};
 use crate::actors::stream_queue::queue::not_ready::until_ready;
-use crate::actors::stream_queue::{FailedWith, Failure, Mode, panic_error};
+use crate::actors::stream_queue::{Ending, FailedWith, Failure, Mode, panic_error};
 use crate::data::record::decoder::DecodeError;
 use crate::data::record::{HandlerError, Record};
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 
 /// The failed attempts at one record.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Attempts {
     pub(crate) failures: u32,
     marks: Marks,
     /// The last attempt ended the handler, so the policy must decide before the next delivery.
     pub(crate) ended_handler: bool,
+    /// How it did so. Boxed, because each record in flight has this field.
+    ending: Option<Box<Ending>>,
 }
 
 impl Attempts {
     /// Continues with what an earlier handler instance has left. The end of a handler during a batch of several records
     /// counts against none of them.
     pub(crate) fn inherit(known: &FailedWith) -> Self {
+        if known.records != 1 {
+            return Self::default();
+        }
+
         let FailedWith { failures, marks, ended_handler, .. } = *known;
-        if known.records == 1 { Self { failures, marks, ended_handler } } else { Self::default() }
+        let ending = ended_handler.then(|| Box::new(known.ending.clone()));
+        Self { failures, marks, ended_handler, ending }
     }
 
     /// What the next handler instance must know. A record that only awaits a retry needs this too, or a handler that returns
     /// an error and then stops would never exhaust its retries.
     pub(crate) fn bequeath(
-        self,
+        &self,
         claim: &Arc<OwnedPartition>,
         offset: i64,
         has_ended_handler: bool,
@@ -41,6 +51,7 @@ impl Attempts {
             failures: self.failures.saturating_add(has_ended_handler.into()),
             marks: self.marks,
             ended_handler: self.ended_handler || has_ended_handler,
+            ending: self.ending.as_deref().cloned().unwrap_or_default(),
             ..FailedWith::new(Arc::clone(claim), offset, offset + 1, 1)
         }
     }
@@ -75,12 +86,13 @@ impl Intake {
         }
         attempts.failures = attempts.failures.saturating_add(error.is_some().into());
         attempts.ended_handler = false;
-        let why = error.map_or_else(|| HANDLER_ENDED.to_owned(), |error| format!("{error:#}"));
+        let ending = attempts.ending.take().unwrap_or_default();
+        let why = error.map_or_else(|| ending.reason(), |error| format!("{error:#}"));
         let failure = Failure { partition: Arc::clone(claim), offset, why, attempts: attempts.failures };
         // a record that was rewound meanwhile is delivered again
         let is_current = self.claims.is_current(extent.origin);
         let mut records = || is_current.then(|| record.clone()).into_iter().collect();
-        match self.policy.execute(failure, error, &mut attempts.marks, &mut records) {
+        match self.policy.execute(failure, Cause::of(error), &mut attempts.marks, &mut records) {
             Verdict::RetryAfter(delay) => return Some(Awaited::after(delay, claim, round)),
             Verdict::GivenUp => {
                 self.finish(extent, record.size());
@@ -93,7 +105,10 @@ impl Intake {
             }
             Verdict::PartitionStopped(failure) => halt(&failure),
             // the record will be redelivered under a new claim, so the stream continues
-            Verdict::StreamStopped(_) if claim.gate.is_closed() => {}
+            Verdict::StreamStopped(_) | Verdict::ActorEnded if claim.gate.is_closed() => {}
+            Verdict::ActorEnded => {
+                self.claims.partitions().for_each(|partition| halt_for_ended_actor(partition, ACTOR_ENDED));
+            }
             Verdict::StreamStopped(failure) => {
                 halt(&failure);
                 let others = self.claims.partitions().filter(|it| !Arc::ptr_eq(it, claim));

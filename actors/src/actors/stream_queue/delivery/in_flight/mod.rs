@@ -18,8 +18,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 
-use actix::dev::Request;
-use actix::prelude::*;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::factory::DriverParts;
@@ -28,9 +26,11 @@ use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::queue::scheduling::TurnEnded;
 use crate::actors::stream_queue::queue::turn::Wait;
 use crate::actors::stream_queue::{
-    FailedWith, HandlerGone, Handling, KnownFailures, NextChunk, ReadOptions, StreamQueue, Tally,
+    FailedWith, FetchedChunk, HandlerGone, Handling, KnownFailures, NextChunk, ReadOptions, StreamQueue,
+    Tally,
 };
 use crate::base::clock;
+use crate::base::mailbox::{Address, Reply};
 use crate::data::registry::{Gate, OwnedPartition};
 use claims::Claims;
 pub(super) use claims::{Extent, Origin};
@@ -47,7 +47,7 @@ pub(super) struct Intake {
     /// Failures inherited from earlier instances of the handler.
     pub(super) known: KnownFailures,
     pub(super) policy: Executor,
-    queue: Addr<StreamQueue>,
+    queue: Address<StreamQueue>,
     life: u64,
     options: ReadOptions,
     tally: Tally,
@@ -60,7 +60,7 @@ pub(super) struct Intake {
 
 /// Where the next record comes from.
 enum Source {
-    Asking(Pin<Box<Request<StreamQueue, NextChunk>>>),
+    Asking(Reply<Option<FetchedChunk>>),
     Reading(Box<Walk>),
     /// The stream has ended normally.
     Ended,
@@ -75,7 +75,7 @@ impl Intake {
             claims: Claims::new(running),
             known,
             policy,
-            source: Source::Asking(Box::pin(queue.send(NextChunk))),
+            source: Source::Asking(queue.send(NextChunk)),
             queue,
             life,
             options,
@@ -103,7 +103,7 @@ impl Intake {
     /// Waits for the stream's answer, which begins a turn unless its chunk is stale or the stream has ended.
     pub(super) fn poll_turn(&mut self, task: &mut Task<'_>) -> Poll<()> {
         let Source::Asking(request) = &mut self.source else { return Poll::Ready(()) };
-        match ready!(request.as_mut().poll(task)) {
+        match ready!(Pin::new(request).poll(task)) {
             Ok(Some(chunk)) => match self.claims.register(&chunk) {
                 Some((origin, from)) => {
                     self.source = Source::Reading(Box::new(Walk::new(chunk, origin, from, &self.options)));
@@ -139,7 +139,7 @@ impl Intake {
 
     fn ask(&mut self) {
         self.fenced = None;
-        self.source = Source::Asking(Box::pin(self.queue.send(NextChunk)));
+        self.source = Source::Asking(self.queue.send(NextChunk));
     }
 
     /// Waits for the lease, and returns whether a record may be taken now. Otherwise the turn may have ended.
@@ -207,7 +207,7 @@ impl Intake {
     pub(super) fn close(&mut self, failed: Vec<FailedWith>) {
         self.claims.clear();
         if !self.has_ended() {
-            self.queue.do_send(HandlerGone { life: self.life, failed });
+            self.queue.do_send(HandlerGone::new(self.life, failed));
         }
     }
 }

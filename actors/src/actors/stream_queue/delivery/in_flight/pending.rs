@@ -13,6 +13,7 @@ use crate::actors::stream_queue::delivery::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::handler::Callee;
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::actors::stream_queue::telemetry::meter::CallTimer;
+use crate::base::occupancy::Stay;
 use crate::data::record::{HandlerError, HandlerResult};
 use crate::data::registry::{OwnedPartition, Round};
 
@@ -131,17 +132,38 @@ pub(crate) struct Pending<T> {
     calls: usize,
     /// The slot whose call is being made or polled, which is at fault if the handler ends now.
     active: Option<usize>,
+    /// Counts the handler as busy while it has a call, or the driver has work.
+    busy: Option<Stay>,
 }
 
 impl<T> Pending<T> {
     pub(crate) fn new(handling: &Arc<Handling>) -> Self {
         let timer = CallTimer::new(&handling.meter);
-        Self { slots: Slots::default(), handling: Arc::clone(handling), timer, calls: 0, active: None }
+        Self {
+            slots: Slots::default(),
+            handling: Arc::clone(handling),
+            timer,
+            calls: 0,
+            active: None,
+            busy: None,
+        }
     }
 
-    /// Registers the task to wake when a call or a wait can continue.
-    pub(crate) fn register(&self, task: &Waker) {
+    /// Begins a poll of the driver, and registers the task to wake when a call or a wait can continue.
+    #[inline]
+    pub(crate) fn register(&mut self, task: &Waker) {
         self.slots.register(task);
+        if self.busy.is_none() {
+            self.busy = Some(self.handling.meter.actor().begin_work());
+        }
+    }
+
+    /// Ends a poll in which the driver has run out of work.
+    #[inline]
+    pub(crate) fn rest(&mut self) {
+        if self.calls == 0 {
+            self.busy = None;
+        }
     }
 
     /// How many calls the handler has not answered yet.

@@ -13,8 +13,8 @@ use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::hold::{Hold, while_fenced};
 use crate::actors::stream_queue::delivery::sequential::hosted::{Hosted, StartActor};
-use crate::actors::stream_queue::failure::ending;
 use crate::base::failure_log::{FailureLog, log_failure};
+use crate::base::panics::message_of;
 use crate::data::record::HandlerError;
 use crate::data::registry::{ActorStep, OwnedPartition};
 
@@ -38,7 +38,7 @@ pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
         Ok(loaded) => loaded,
         Err(why) => {
             report(&parts.handling.log, &claim, why);
-            return parts.queue.do_send(HandlerGone { life, failed: Vec::new() });
+            return parts.queue.do_send(HandlerGone::new(life, Vec::new()));
         }
     };
     let loaded = Loaded { partition: claim.topic_partition.clone(), life, start };
@@ -69,7 +69,11 @@ async fn loaded(
         loaded = AssertUnwindSafe(async { load(handle.clone()).await }).catch_unwind() => loaded,
         never = hold_if_slow => never,
     };
-    let loaded = loaded.map_err(|panic| format!("the factory panicked: {}", ending::text(&*panic)))?;
+    let loaded = loaded.map_err(|panic| {
+        let message = message_of(&*panic);
+        claim.credit.handler_meter.count_panic(message.clone());
+        format!("the factory panicked: {message}")
+    })?;
     let actor = loaded.map_err(|error| format!("{error:#}"))?;
     match handle.chosen_start() {
         Some(offset) if offset < 0 => {

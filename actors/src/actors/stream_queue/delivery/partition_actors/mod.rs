@@ -21,7 +21,8 @@ use crate::actors::offset_committer::{CommitError, CommitSeek, CommitStart};
 use crate::actors::stream_queue::failure::failing::restart_delay;
 use crate::actors::stream_queue::queue::scheduling::Request;
 use crate::actors::stream_queue::queue::turn::Wait;
-use crate::actors::stream_queue::{FailedWith, KnownFailures, StreamQueue};
+use crate::actors::stream_queue::{Ending, FailedWith, KnownFailures, StreamQueue};
+use crate::base::mailbox::Address;
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{HaltReason, OwnedPartition};
 pub use api::{Flush, PartitionClaim, Receipt};
@@ -76,7 +77,7 @@ impl StreamQueue {
         self.places.remove(key);
         let is_own = |it: &Arc<OwnedPartition>| Arc::ptr_eq(&it.credit, &self.parts.credit);
         if let Some(claim) = self.parts.registry.get(key).filter(|it| is_own(it) && !it.gate.is_closed()) {
-            let (budget, loading) = (RestartBudget::default(), Some(Wait::begin(&claim, &ctx.address())));
+            let (budget, loading) = (RestartBudget::default(), Some(Wait::begin(&claim, &Address::of(ctx))));
             self.places.insert(
                 key.clone(),
                 Place { claim, life: 0, waiting: None, is_seeking: false, loading, budget },
@@ -91,7 +92,7 @@ impl StreamQueue {
         let (Some(place), Some(factory)) = (self.places.get_mut(key), &self.parts.handler) else { return };
         self.life += 1;
         place.life = self.life;
-        let mut parts = factory.parts(ctx.address(), &self.parts, self.life, KnownFailures::default());
+        let mut parts = factory.parts(Address::of(ctx), &self.parts, self.life, KnownFailures::default());
         parts.claim = Some(Arc::clone(&place.claim));
         parts.decompressor = Arc::clone(&self.decompressor);
         factory.launch(parts);
@@ -134,6 +135,7 @@ impl StreamQueue {
             };
             let why = format!("the start offset {offset} was not stored: {error}");
             loading::report(&this.failure_log(), &new, why);
+            this.last_ending = Ending::Unknown;
             this.actor_gone(life, Vec::new(), ctx);
             None
         }))
@@ -143,7 +145,7 @@ impl StreamQueue {
     pub(crate) fn actor_gone(&mut self, life: u64, failed: Vec<FailedWith>, ctx: &mut Context<Self>) {
         let place = self.places.values_mut().find(|it| it.life == life && !it.claim.gate.is_closed());
         let Some(place) = place else { return };
-        (place.waiting, place.loading) = (None, Some(Wait::begin(&place.claim, &ctx.address())));
+        (place.waiting, place.loading) = (None, Some(Wait::begin(&place.claim, &Address::of(ctx))));
         let claim = Arc::clone(&place.claim);
         let delay = restart_delay(&self.known, &failed, &mut place.budget);
         self.note_restart(failed, delay, claim.actor_failure().is_some());
@@ -194,6 +196,7 @@ impl Handler<Loaded> for StreamQueue {
             }
             // an offset reset has moved the claim
             Some(_) => {
+                self.last_ending = Ending::Unknown;
                 self.actor_gone(life, Vec::new(), ctx);
                 return Box::pin(fut::ready(None));
             }

@@ -12,7 +12,6 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use actix::MailboxError;
-use actix::dev::Request;
 use futures_util::Stream;
 use tokio::time::sleep;
 
@@ -25,6 +24,7 @@ use crate::actors::stream_queue::queue::scheduling::TurnEnded;
 use crate::actors::stream_queue::{
     ChunkFailed, FetchedChunk, NextChunk, OpenRecords, ReadOptions, StreamQueue, Tally,
 };
+use crate::base::mailbox::Reply;
 use crate::base::supervise::Slot;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
@@ -52,7 +52,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub struct KafkaStream {
     queue: Slot<StreamQueue>,
     options: ReadOptions,
-    request: Option<Pin<Box<Request<StreamQueue, NextChunk>>>>,
+    request: Option<Reply<Option<FetchedChunk>>>,
     reader: Option<ChunkReader>,
     tally: Tally,
     /// Set with explicit acknowledgements.
@@ -173,11 +173,11 @@ impl KafkaStream {
     fn poll_chunk(&mut self, task: &mut Context<'_>) -> Poll<Result<Option<FetchedChunk>, MailboxError>> {
         if self.request.is_none() {
             // an empty slot: the system has shut down
-            let Some(queue) = self.queue.get() else { return Poll::Ready(Ok(None)) };
-            self.request = Some(Box::pin(queue.send(NextChunk)));
+            let Some(queue) = self.queue.address() else { return Poll::Ready(Ok(None)) };
+            self.request = Some(queue.send(NextChunk));
         }
         let Some(request) = &mut self.request else { return Poll::Pending };
-        let answer = ready!(request.as_mut().poll(task));
+        let answer = ready!(Pin::new(request).poll(task));
         self.request = None;
         Poll::Ready(match answer {
             // a panicking queue also yields `None`; the stream has ended only if the slot is empty

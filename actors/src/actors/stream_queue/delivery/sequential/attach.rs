@@ -2,15 +2,18 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::task::{Context as Task, Poll};
 
 use actix::prelude::*;
 
 use super::feed::Unit;
 use super::{Driver, DriverParts};
 use crate::actors::stream_queue::delivery::handler::{
-    Drive as _, RecordDriver, RecordHost, Records, SharedClosure, is_cancellable, spawn_in,
+    Drive as _, RecordCallee, RecordDriver, RecordHost, Records, SharedClosure, is_cancellable, spawn_in,
 };
-use crate::actors::stream_queue::{HandlerGone, KnownFailures};
+use crate::actors::stream_queue::failure::ended_actor::StandInRelieved;
+use crate::actors::stream_queue::{AnyTarget as _, Ending, HandlerGone, KnownFailures, Target};
+use crate::base::panics::witnessed;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{Detached, HandlerResult, Record};
 
@@ -55,7 +58,7 @@ pub(crate) trait ExistingActor: Send + Sync {
 
 /// The [`ExistingActor`] at an address.
 pub(crate) struct Addressed<A: Actor, D> {
-    pub(crate) actor: Addr<A>,
+    pub(crate) target: Arc<Target<Addr<A>>>,
     pub(crate) decoder: Arc<D>,
 }
 
@@ -64,7 +67,7 @@ where
     A: Actor<Context = Context<A>> + Handler<Record<D::Output>, Result: 'static> + Handler<Attach<A>>,
 {
     fn is_connected(&self) -> bool {
-        self.actor.connected()
+        self.target.is_open()
     }
 
     fn is_cancellable(&self) -> bool {
@@ -74,16 +77,43 @@ where
     fn attach(&self, new_driver: NewDriver) {
         let decoder = Arc::clone(&self.decoder);
         let spawn = move |ctx: &mut Context<A>| {
-            let mut records = Records { driver: new_driver(), decoder };
+            let mut records = Records { driver: Attached::boxed(new_driver()), decoder };
             spawn_in(ctx, move |actor, task| records.poll(actor, task));
         };
 
-        self.actor.do_send(Attach::<A>(Box::new(spawn)));
+        self.target.current().mailbox.do_send(Attach::<A>(Box::new(spawn)));
+    }
+}
+
+/// A driver in the context of the application's actor, whose task Troupe does not poll. So it must notice a panic itself.
+struct Attached {
+    /// `None` only while this is dropped.
+    driver: Option<Box<dyn RecordDriver>>,
+    ending: Ending,
+}
+
+impl Attached {
+    fn boxed(driver: Box<dyn RecordDriver>) -> Box<dyn RecordDriver> {
+        Box::new(Self { driver: Some(driver), ending: Ending::Unknown })
+    }
+}
+
+impl RecordDriver for Attached {
+    fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+        let Some(driver) = &mut self.driver else { return Poll::Ready(()) };
+
+        witnessed(|| driver.poll(callee, task), |message| self.ending = Ending::Panic(message.into()))
+    }
+}
+
+impl Drop for Attached {
+    fn drop(&mut self) {
+        std::mem::take(&mut self.ending).explain_drop_of(self.driver.take());
     }
 }
 
 /// Attaches a driver to `actor`, or stops the stream at its next record if the actor has ended.
-pub(crate) fn attach(actor: &dyn ExistingActor, parts: DriverParts) {
+pub(crate) fn attach(actor: &Arc<dyn ExistingActor>, parts: DriverParts) {
     if actor.is_connected() {
         let unattached = Unattached(Some(parts));
         return actor.attach(Box::new(move || unattached.into_driver()));
@@ -91,8 +121,27 @@ pub(crate) fn attach(actor: &dyn ExistingActor, parts: DriverParts) {
 
     // without the known failures and the decoder, no policy can skip a record
     let parts = DriverParts { known: KnownFailures::default(), ..parts };
-    let stand_in = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached.into()));
-    RecordHost::new(Undecoded, stand_in).start(Box::new(Driver::new(parts, Unit::Record)));
+    let stand_in = StandIn { driver: Driver::new(parts, Unit::Record), actor: Arc::clone(actor) };
+    let refuse = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached.into()));
+    RecordHost::new(Undecoded, refuse).start(Box::new(stand_in));
+}
+
+/// The driver of a stream whose actor has ended. It gives way to a new actor when the next chunk wakes it.
+struct StandIn {
+    driver: Driver,
+    actor: Arc<dyn ExistingActor>,
+}
+
+impl RecordDriver for StandIn {
+    fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+        if !self.actor.is_connected() {
+            return self.driver.poll(callee, task);
+        }
+
+        self.driver.ended = true;
+        self.driver.queue.do_send(StandInRelieved);
+        Poll::Ready(())
+    }
 }
 
 /// The parts of a driver on their way to its actor.
@@ -109,7 +158,7 @@ impl Unattached {
 impl Drop for Unattached {
     fn drop(&mut self) {
         if let Some(parts) = self.0.take() {
-            parts.queue.do_send(HandlerGone { life: parts.life, failed: Vec::new() });
+            parts.queue.do_send(HandlerGone::new(parts.life, Vec::new()));
         }
     }
 }

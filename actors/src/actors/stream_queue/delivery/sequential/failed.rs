@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Driver, State};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
-use crate::actors::stream_queue::failure::policy::{HANDLER_ENDED, Verdict};
+use crate::actors::stream_queue::failure::policy::{Cause, Verdict};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
 use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, HandlerError};
@@ -46,7 +46,11 @@ impl Driver {
         }
         let failed = FailedWith::new(partition, offset, next, records);
         let failed = failed.after(self.failing.as_ref());
-        self.carry_out(cause.as_ref().or(Some(error)), failed, (format!("{error:#}"), Instant::now()));
+        self.carry_out(
+            Cause::Error(cause.as_ref().unwrap_or(error)),
+            failed,
+            (format!("{error:#}"), Instant::now()),
+        );
     }
 
     /// Ends a partition's actor as a panic would. Its successor receives the deferred records again, and applies the failure
@@ -64,11 +68,9 @@ impl Driver {
             "a call has failed after it had settled deferred records; recreating the partition's actor";
         log_failure!(self.handling.log, warn, message, &why, partition = %place.0, offset = failed.offset, why);
         // the successor counts neither the error nor its retry
-        self.handling.meter.failed(
-            &why,
-            Some(error),
-            failed.marks.would_retry(&self.handling, place, failed.failures),
-        );
+        self.handling
+            .meter
+            .failed(Cause::Error(error), failed.marks.would_retry(&self.handling, place, failed.failures));
 
         self.resume_at(failed.offset);
         self.failing = Some(FailedWith { last: Some((why, Instant::now())), ..failed });
@@ -109,16 +111,20 @@ impl Driver {
         let Some((offset, next)) = self.unit.failed(reader, None) else { return };
         let failed = FailedWith::new(partition, offset, next, records);
         let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
-        let last =
-            known.and_then(|known| known.last).unwrap_or_else(|| (HANDLER_ENDED.to_owned(), Instant::now()));
-        self.carry_out(None, failed, last);
+        match known {
+            Some(FailedWith { last: Some(last), .. }) => self.carry_out(Cause::Inherited, failed, last),
+            known => {
+                let ending = known.map(|known| known.ending).unwrap_or_default();
+                self.carry_out(Cause::HandlerEnded, failed, (ending.reason(), Instant::now()));
+            }
+        }
         if self.reader.is_some() {
             // the next turn looks for the next known failure
             self.end_turn();
         }
     }
 
-    fn carry_out(&mut self, error: Option<&HandlerError>, failed: FailedWith, (why, at): (String, Instant)) {
+    fn carry_out(&mut self, cause: Cause<'_>, failed: FailedWith, (why, at): (String, Instant)) {
         let FailedWith { ref partition, offset, next, failures, .. } = failed;
         let mut failure = Failure { partition: Arc::clone(partition), offset, why, attempts: failures };
         let failed = self.failing.insert(FailedWith { last: Some((failure.why.clone(), at)), ..failed });
@@ -136,7 +142,7 @@ impl Driver {
             (count, next) = (u32::try_from(records.len()).unwrap_or(u32::MAX), end);
             records
         };
-        match self.policy.execute(failure, error, &mut failed.marks, &mut records) {
+        match self.policy.execute(failure, cause, &mut failed.marks, &mut records) {
             Verdict::RetryAfter(delay) => self.retry_after(delay.saturating_sub(at.elapsed())),
             Verdict::GivenUp => {
                 self.failing = None;
@@ -144,7 +150,7 @@ impl Driver {
                 self.tally.add_all(count);
             }
             // the queue halts the partition before it sees the next request
-            Verdict::PartitionStopped(_) | Verdict::StreamStopped(_) => {
+            Verdict::PartitionStopped(_) | Verdict::StreamStopped(_) | Verdict::ActorEnded => {
                 self.failing = None;
                 self.ask();
             }

@@ -21,6 +21,7 @@ use crate::actors::stream_queue::delivery::handler::{Call, Decoding, start_actor
 use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
 use crate::actors::stream_queue::{Flush, Mode, PartitionClaim};
 use crate::base::failure_log::log_failure;
+use crate::base::occupancy::Stay;
 use crate::base::sync::lock;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerResult, Record};
@@ -97,6 +98,8 @@ pub(crate) struct Hosted {
     /// The flush in progress. It holds the gate.
     flushing: Option<(Later, Flush)>,
     holds_gate: bool,
+    /// Counts the handler as busy during a flush.
+    busy: Option<Stay>,
     answers_atomically: bool,
 }
 
@@ -128,6 +131,7 @@ impl Hosted {
             delay: None,
             flushing: None,
             holds_gate: false,
+            busy: None,
             answers_atomically: actor.answers_atomically,
         }
     }
@@ -213,6 +217,7 @@ impl Hosted {
                 Gate::Closed | Gate::Halted => return Poll::Pending,
             }
             let flush = Flush::new(self.claim.gate.is_closed(), self.claim.forces_flush().is_some());
+            self.busy = Some(self.driver.handling.meter.actor().begin_work());
             match callee.flush(flush.clone()) {
                 Answer::Now(result) => return Poll::Ready(Some((result, flush))),
                 Answer::Later(later) => {
@@ -226,6 +231,7 @@ impl Hosted {
     fn flushed(&mut self, mut result: HandlerResult, flush: &Flush) -> bool {
         let OwnedPartition { actor, gate, positions, topic_partition: partition, .. } = &*self.claim;
         (self.flushing, self.age) = (None, None);
+        self.busy = None;
         let (is_final, keeps_open) = (flush.is_final, flush.is_kept_open());
         if result.is_ok()
             && keeps_open

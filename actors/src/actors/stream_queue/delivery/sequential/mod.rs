@@ -12,7 +12,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 
-use actix::Addr;
 use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
@@ -32,6 +31,8 @@ use crate::actors::stream_queue::telemetry::meter::Stopwatch;
 use crate::actors::stream_queue::{
     ChunkFailed, FetchedChunk, HandlerGone, Handling, KnownFailures, ReadOptions, StreamQueue, Tally,
 };
+use crate::base::mailbox::Address;
+use crate::base::occupancy::Stay;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 pub use attach::Attach;
@@ -57,7 +58,7 @@ enum State {
 }
 
 pub(crate) struct Driver {
-    queue: Addr<StreamQueue>,
+    queue: Address<StreamQueue>,
     life: u64,
     /// The partition and the instance, if the handler is the actor of one partition.
     place: Option<(TopicPartition, u64)>,
@@ -67,6 +68,8 @@ pub(crate) struct Driver {
     reader: Option<ChunkReader>,
     tally: Tally,
     stopwatch: Stopwatch,
+    /// Counts the handler as busy during a turn.
+    busy: Option<Stay>,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     state: State,
@@ -95,6 +98,7 @@ impl Driver {
             place,
             options,
             stopwatch: Stopwatch::new(&handling.meter),
+            busy: None,
             handling,
             unit,
             reader: None,
@@ -121,6 +125,7 @@ impl Driver {
     fn ask(&mut self) {
         self.set_failure_aside();
         self.reader = None;
+        self.busy = None;
         self.state = State::Asking(NextTurn::ask(&self.queue, self.place.clone()));
     }
 
@@ -130,8 +135,13 @@ impl Driver {
             reader.stop_before(known.offset, known.records);
         }
         self.reader = Some(reader);
-        self.state = State::Reading;
+        self.start_reading();
         self.resume_failure();
+    }
+
+    fn start_reading(&mut self) {
+        self.busy = Some(self.handling.meter.actor().begin_work());
+        self.state = State::Reading;
     }
 
     /// Acknowledges the delivery or applies the failure policy. Returns whether the delivery has succeeded.
@@ -221,7 +231,10 @@ impl Driver {
             Step::Delivered(Err(error)) => self.failed(&error.into()),
             Step::FailedBefore => self.failed_before(),
             Step::Fenced => match &self.reader {
-                Some(reader) => self.state = State::Fenced(while_fenced(reader.partition())),
+                Some(reader) => {
+                    self.busy = None;
+                    self.state = State::Fenced(while_fenced(reader.partition()));
+                }
                 None => self.ask(),
             },
             Step::TurnOver => self.end_turn(),
@@ -355,7 +368,7 @@ impl Driver {
             },
             State::Fenced(delay) => {
                 ready!(delay.as_mut().poll(task));
-                self.state = State::Reading;
+                self.start_reading();
             }
         }
         Poll::Ready(Flow::GoOn)
@@ -395,7 +408,7 @@ impl Drop for Driver {
         self.reader = None;
         self.waiting.clear();
         if !self.ended {
-            self.queue.do_send(HandlerGone { life: self.life, failed });
+            self.queue.do_send(HandlerGone::new(self.life, failed));
         }
     }
 }

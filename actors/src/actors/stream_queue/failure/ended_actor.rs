@@ -1,0 +1,113 @@
+//! Stops a stream whose handler is an actor of the application that has ended, and continues when it has a new one.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::health::ACTOR_ENDED;
+
+use super::panicking::Ending;
+use crate::actors::stream_queue::StreamQueue;
+use crate::data::registry::{Halt, HaltReason, OwnedPartition};
+
+/// A record of this claim could not be delivered, because the application's actor has ended.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct ActorEnded(pub(crate) Arc<OwnedPartition>);
+
+/// The application has given the stream's subscription a new actor.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct ActorReplaced;
+
+/// The driver that answered for an actor that had ended has seen the new actor, and has ended.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct StandInRelieved;
+
+/// Why a stream is stopped whose actor has ended like this.
+pub(crate) fn why_stopped(ending: &Ending) -> String {
+    match ending.describe_panic() {
+        Some(panic) => format!("{ACTOR_ENDED}; {panic}"),
+        None => ACTOR_ENDED.to_owned(),
+    }
+}
+
+/// Halts a partition until its stream has a new actor. One that the failure policy has stopped keeps its own reason.
+pub(crate) fn halt_for_ended_actor(partition: &OwnedPartition, why: &str) {
+    if !partition.gate.is_halted_as(HaltReason::Failed) {
+        partition.gate.halt(HaltReason::Failed, Halt::now(why));
+    }
+}
+
+fn awaits_actor(partition: &OwnedPartition) -> bool {
+    partition.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.why.starts_with(ACTOR_ENDED))
+}
+
+impl StreamQueue {
+    /// Halts a partition of a stream that has lost its actor.
+    pub(crate) fn wait_for_actor(&mut self, partition: &OwnedPartition) {
+        halt_for_ended_actor(partition, &why_stopped(&self.last_ending));
+        self.known.forget_unexplained(partition);
+        self.drop_stale();
+    }
+
+    /// Continues the partitions that wait for a new actor, if the subscription has one.
+    pub(crate) fn continue_with_new_actor(&mut self, ctx: &mut Context<Self>) {
+        let target = self.parts.handler.as_ref().and_then(|handler| handler.handling().target.as_ref());
+        if !target.is_some_and(|target| target.is_open()) {
+            return;
+        }
+
+        if self.parts.credit.actor_replaced() {
+            tracing::info!(stream = self.parts.name, "the stream continues with a new actor");
+            self.report.lock().status.stopped = self.failed.as_ref().map(|failure| failure.why.clone());
+        }
+
+        for partition in self.assigned_partitions().iter().filter(|partition| awaits_actor(partition)) {
+            partition.gate.lift(&[HaltReason::Failed]);
+            self.proceed(partition, ctx);
+        }
+    }
+}
+
+impl Handler<ActorEnded> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, ActorEnded(claim): ActorEnded, ctx: &mut Self::Context) {
+        self.parts.credit.actor_lost();
+
+        if !claim.gate.is_closed() {
+            let why = why_stopped(&self.last_ending);
+            tracing::error!(stream = self.parts.name, why, "the stream is stopped");
+            self.report.lock().status.stopped = Some(why);
+
+            for partition in self.assigned_partitions() {
+                self.wait_for_actor(&partition);
+            }
+        }
+
+        // the replacement may have overtaken this message
+        self.continue_with_new_actor(ctx);
+    }
+}
+
+impl Handler<ActorReplaced> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
+        self.last_ending = Ending::Unknown;
+        self.continue_with_new_actor(ctx);
+    }
+}
+
+impl Handler<StandInRelieved> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, _: StandInRelieved, ctx: &mut Self::Context) {
+        self.life += 1;
+        self.waiting = None;
+
+        self.refetch(ctx);
+        self.launch_handler(ctx);
+    }
+}

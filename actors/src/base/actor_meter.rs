@@ -1,0 +1,214 @@
+//! The figures of each actor. They are kept outside the actor, so they survive its restarts, and can be read while it hangs.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::{LocalBoxFuture, poll_fn};
+
+use crate::base::clock;
+use crate::base::occupancy::{Occupancy, Stay};
+use crate::base::panics::witnessed;
+use crate::base::sync::lock;
+
+/// The figures of one actor of a member, since the member started. They include the actor's earlier instances.
+///
+/// Only [`waiting`](Self::waiting) can fall. Each duration includes what is still in progress, so it keeps growing while
+/// the actor hangs. Requests for the status are not counted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ActorMetrics {
+    /// The actor's name, such as `rebalance-coordinator`. The handlers of the stream `orders-0` are `handler/orders-0`.
+    pub name: String,
+    /// The messages that the actor has taken from its mailbox. For a handler, the calls that have ended.
+    pub messages: u64,
+    /// The messages that Troupe has sent to the actor, and that it has not taken yet. For a handler, the fetched records
+    /// that it has not received yet, estimated from their offsets.
+    pub waiting: u64,
+    /// The sum of the time that all messages have waited. Divide it by [`messages`](Self::messages) for the mean.
+    pub mailbox_time: Duration,
+    /// The time for which the actor has run on its thread. For a handler, the time for which it has had a call in progress.
+    pub busy_time: Duration,
+    /// The requests that the actor has sent to ZooKeeper or to a broker.
+    pub server_requests: u64,
+    /// The sum of the time that those requests have waited for a response, without the time for which a broker may hold a
+    /// fetch that finds no records.
+    pub server_time: Duration,
+    /// How often the actor has ended unexpectedly, and was restarted.
+    pub restarts: u64,
+    /// How often the actor has panicked.
+    pub panics: u64,
+    /// The most recent of those panics.
+    pub last_panic: Option<ActorPanic>,
+}
+
+/// A panic of an actor or a handler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ActorPanic {
+    /// The message of the panic.
+    pub message: String,
+    /// When the panic was noticed.
+    pub at: SystemTime,
+}
+
+/// A number that only grows.
+#[derive(Debug, Default)]
+pub(crate) struct Counter(AtomicU64);
+
+impl Counter {
+    pub(crate) fn add(&self, more: u64) {
+        self.0.fetch_add(more, Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+}
+
+/// Counts for all instances of one actor. Clones share their figures.
+#[derive(Clone, Default)]
+pub(crate) struct ActorMeter(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    messages: Counter,
+    mailbox: Occupancy,
+    work: Occupancy,
+    server_requests: Counter,
+    server: Occupancy,
+    restarts: Counter,
+    panics: Counter,
+    last_panic: Mutex<Option<ActorPanic>>,
+    /// The meters of the actors that this one starts, by name.
+    children: Mutex<BTreeMap<String, ActorMeter>>,
+    /// At most one value of each type: see [`ActorMeter::kept`].
+    kept: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
+}
+
+tokio::task_local! {
+    /// The meter of the actor that is being created or polled.
+    static CURRENT: ActorMeter;
+}
+
+impl fmt::Debug for ActorMeter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ActorMeter").finish_non_exhaustive()
+    }
+}
+
+impl ActorMeter {
+    /// The meter of the running actor, within its constructor, its handlers and the futures of its context. Anywhere else,
+    /// such as in a spawned task, this returns a new meter that nobody reads.
+    pub(crate) fn current() -> Self {
+        CURRENT.try_with(Self::clone).unwrap_or_default()
+    }
+
+    /// Creates an actor with `create`, and polls the resulting future. Counts its busy time and its panic.
+    pub(crate) async fn run(self, create: Box<dyn FnOnce() -> LocalBoxFuture<'static, ()>>) {
+        let meter = self.clone();
+        let mut create = Some(create);
+        let mut actor = None;
+
+        let metered = poll_fn(move |task| {
+            let _busy = meter.begin_work();
+            let poll = || {
+                actor = actor.take().or_else(|| create.take().map(|create| create()));
+                actor.as_mut().map_or(Poll::Ready(()), |actor| actor.as_mut().poll(task))
+            };
+            witnessed(poll, |message| meter.count_panic(message))
+        });
+
+        CURRENT.scope(self, metered).await;
+    }
+
+    /// The meter of the actor with this name, which this meter's actor starts. It is created at the first call.
+    pub(crate) fn child(&self, name: &str) -> Self {
+        lock(&self.0.children).entry(name.to_owned()).or_default().clone()
+    }
+
+    /// Further counters of the actor, which must not begin again at 0 after a restart. Each type has one value.
+    pub(crate) fn kept<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let mut kept = lock(&self.0.kept);
+        if let Some(known) = kept.iter().find_map(|value| Arc::clone(value).downcast().ok()) {
+            return known;
+        }
+
+        let created = Arc::new(T::default());
+        kept.push(Arc::clone(&created) as _);
+        created
+    }
+
+    /// Counts messages as waiting for as long as the result lives.
+    pub(crate) fn enqueue(&self, messages: u64) -> Stay {
+        self.0.mailbox.enter(messages)
+    }
+
+    /// Counts a message that the actor has taken from its mailbox.
+    pub(crate) fn count_message(&self) {
+        self.0.messages.add(1);
+    }
+
+    /// Counts the actor as busy for as long as the result lives.
+    pub(crate) fn begin_work(&self) -> Stay {
+        self.0.work.enter(1)
+    }
+
+    /// Counts a request to a server, which waits for its response for as long as the result lives.
+    pub(crate) fn begin_request(&self) -> Stay {
+        self.begin_long_poll(Duration::ZERO)
+    }
+
+    /// Like [`begin_request`](Self::begin_request), for a request that the server is asked to hold for `hold`.
+    pub(crate) fn begin_long_poll(&self, hold: Duration) -> Stay {
+        self.0.server_requests.add(1);
+        self.0.server.enter_with_grace(hold)
+    }
+
+    pub(crate) fn count_restart(&self) {
+        self.0.restarts.add(1);
+    }
+
+    pub(crate) fn count_panic(&self, message: String) {
+        *lock(&self.0.last_panic) = Some(ActorPanic { message, at: clock::now() });
+        self.0.panics.add(1);
+    }
+
+    pub(crate) fn messages(&self) -> u64 {
+        self.0.messages.get()
+    }
+
+    pub(crate) fn restarts(&self) -> u64 {
+        self.0.restarts.get()
+    }
+
+    /// The figures of this actor alone.
+    pub(crate) fn describe(&self, name: String) -> ActorMetrics {
+        let mailbox = self.0.mailbox.figures();
+
+        ActorMetrics {
+            name,
+            messages: self.messages(),
+            waiting: mailbox.present,
+            mailbox_time: mailbox.spent,
+            busy_time: self.0.work.figures().occupied,
+            server_requests: self.0.server_requests.get(),
+            server_time: self.0.server.figures().spent,
+            restarts: self.restarts(),
+            panics: self.0.panics.get(),
+            last_panic: lock(&self.0.last_panic).clone(),
+        }
+    }
+
+    /// The figures of this actor, followed by those of all actors below it.
+    pub(crate) fn describe_all(&self, name: String) -> Vec<ActorMetrics> {
+        let children = lock(&self.0.children).clone();
+        let below = children.into_iter().flat_map(|(name, child)| child.describe_all(name));
+
+        std::iter::once(self.describe(name)).chain(below).collect()
+    }
+}
