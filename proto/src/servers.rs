@@ -109,6 +109,14 @@ impl TryFrom<&str> for BootstrapServers {
     }
 }
 
+impl TryFrom<&String> for BootstrapServers {
+    type Error = ServerError;
+
+    fn try_from(text: &String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
 impl TryFrom<String> for BootstrapServers {
     type Error = ServerError;
 

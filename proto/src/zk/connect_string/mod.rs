@@ -118,6 +118,14 @@ impl TryFrom<&str> for ConnectString {
     }
 }
 
+impl TryFrom<&String> for ConnectString {
+    type Error = ConnectStringError;
+
+    fn try_from(text: &String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
 impl TryFrom<String> for ConnectString {
     type Error = ConnectStringError;
 
