@@ -51,6 +51,14 @@ struct History {
     address: String,
 }
 
+impl History {
+    /// Continues the counts that the manager's earlier instances have for the fetcher with this name.
+    fn of(fetcher: &str) -> Self {
+        let meter = ActorMeter::current().child(fetcher);
+        Self { stats: meter.kept(), meter, ..Self::default() }
+    }
+}
+
 impl Fetchers {
     pub(super) fn new(settings: Arc<FetchSettings>, arbiter: ArbiterHandle) -> Self {
         let (running, histories, budgets) = Default::default();
@@ -88,8 +96,7 @@ impl Fetchers {
         self.last_life += 1;
         let life = self.last_life;
         let name = self.sharing().name_of(id);
-        let meter = ActorMeter::current().child(&name);
-        let guard = ExitGuard::reporting_to(manager.outlet(), name, life);
+        let guard = ExitGuard::reporting_to(manager.outlet(), &name, life);
         let (settings, budget) = if self.sharing().is_apart(id.index) {
             let settings =
                 FetchSettings { isolation: IsolationLevel::ReadCommitted, ..(*self.settings).clone() };
@@ -98,15 +105,13 @@ impl Fetchers {
             let new_budget = || Arc::new(Budget::new(self.settings.fetchers));
             (Arc::clone(&self.settings), Arc::clone(self.budgets.entry(id.broker).or_insert_with(new_budget)))
         };
-        let history = self.histories.entry(id).or_default();
+        let history = self.histories.entry(id).or_insert_with(|| History::of(&name));
         history.address = address.address().to_string();
-        history.stats = meter.kept();
-        history.meter = meter.clone();
 
         let (broker, stats) = (address.clone(), Arc::clone(&history.stats));
         let manager = ManagerOutlets { failed: manager.outlet(), moved: manager.outlet() };
         let fetcher = BrokerFetcher::with(broker, id.index, settings, manager, guard, stats, budget);
-        let addr = Address::start(&self.arbiter, meter, |_| fetcher);
+        let addr = Address::start(&self.arbiter, history.meter.clone(), |_| fetcher);
         Running { address: address.clone(), life, addr }
     }
 

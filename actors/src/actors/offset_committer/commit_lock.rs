@@ -6,21 +6,23 @@ use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 
 use super::MemoryStore;
+use super::totals::Totals;
 use crate::base::sync::lock;
 use crate::clients::brokers::Cluster;
 
 /// The state shared by successive instances of a member's committer: the commit lock, because writes in progress
-/// outlive a panic, what the member knows about its brokers, and its offsets if it has no group.
+/// outlive a panic, what the member knows about its brokers, its counts, and its offsets if it has no group.
 #[derive(Debug, Default)]
 pub struct Inherited {
     pub(super) commit_lock: CommitLock,
     pub(super) cluster: Arc<Cluster>,
     pub(super) memory: Option<Arc<MemoryStore>>,
+    pub(super) totals: Arc<Totals>,
 }
 
 impl Inherited {
     pub(crate) fn new(cluster: &Arc<Cluster>, memory: Option<Arc<MemoryStore>>) -> Self {
-        Self { commit_lock: CommitLock::default(), cluster: Arc::clone(cluster), memory }
+        Self { cluster: Arc::clone(cluster), memory, ..Self::default() }
     }
 }
 

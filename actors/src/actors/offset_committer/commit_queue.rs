@@ -13,7 +13,6 @@ use tracing::Instrument;
 use super::commit_lock::{CommitLock, Inherited};
 use super::commit_span;
 use super::stores::Stores;
-use super::totals::Totals;
 use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, FailingCommit, PartitionsLost};
 use crate::base::clock;
 use crate::base::supervise::Inbox;
@@ -27,7 +26,6 @@ pub(super) struct CommitQueue {
     pub(super) stores: Stores,
     inherited: Arc<Inherited>,
     lost: Inbox<PartitionsLost>,
-    totals: Arc<Totals>,
     last_error: Mutex<Option<String>>,
     /// The current failure of each partition, so that a repeated error is logged only once.
     failing: Mutex<OrderedMap<TopicPartition, FailingCommit>>,
@@ -35,14 +33,7 @@ pub(super) struct CommitQueue {
 
 impl CommitQueue {
     pub(super) fn new(stores: Stores, lost: Inbox<PartitionsLost>, inherited: Arc<Inherited>) -> Self {
-        Self {
-            stores,
-            inherited,
-            lost,
-            totals: Totals::of_this_actor(),
-            last_error: Mutex::default(),
-            failing: Mutex::default(),
-        }
+        Self { stores, inherited, lost, last_error: Mutex::default(), failing: Mutex::default() }
     }
 
     fn commit_lock(&self) -> &CommitLock {
@@ -68,11 +59,11 @@ impl CommitQueue {
     pub(super) fn describe(&self) -> CommitterStatus {
         let kafka = &self.stores.kafka;
         CommitterStatus {
-            commits: self.totals.commits.get(),
-            to_zookeeper: self.totals.to_zookeeper.get(),
-            to_kafka: self.totals.to_kafka.get(),
+            commits: self.inherited.totals.commits.get(),
+            to_zookeeper: self.inherited.totals.to_zookeeper.get(),
+            to_kafka: self.inherited.totals.to_kafka.get(),
             coordinator: kafka.as_ref().and_then(|it| it.channel.coordinator()),
-            failures: self.totals.failures.get(),
+            failures: self.inherited.totals.failures.get(),
             messages: 0,
             last_error: lock(&self.last_error).clone(),
             failing: self.failing().values().cloned().collect(),
@@ -158,7 +149,7 @@ impl CommitQueue {
         });
         let outcome: CommitOutcome = outcomes.collect();
         let written = outcome.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.written)).count();
-        self.totals.commits.add(written as u64);
+        self.inherited.totals.commits.add(written as u64);
         tracing::debug!(written, why, "offsets committed");
         outcome
     }
@@ -167,8 +158,8 @@ impl CommitQueue {
     pub(super) fn committed(&self, claim: &OwnedPartition, is_requested: bool) {
         self.failing().remove(&claim.topic_partition);
         claim.commits.set_committed_now();
-        self.totals.commits.add((!is_requested).into());
-        self.totals.to_kafka.add(self.stores.kafka.is_some().into());
+        self.inherited.totals.commits.add((!is_requested).into());
+        self.inherited.totals.to_kafka.add(self.stores.kafka.is_some().into());
     }
 
     /// Validates explicit offsets and commits the valid ones.
@@ -218,7 +209,7 @@ impl CommitQueue {
         } else {
             tracing::debug!(%error, why, "commit failed again");
         }
-        self.totals.failures.add(1);
+        self.inherited.totals.failures.add(1);
         *lock(&self.last_error) = Some(text);
         if let CommitError::Lost { partition, why } = &error {
             (self.lost)(PartitionsLost { partition: partition.clone(), why: why.clone() });

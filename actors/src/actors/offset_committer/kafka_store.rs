@@ -20,8 +20,8 @@ pub(super) struct KafkaStore {
 }
 
 impl KafkaStore {
-    pub(super) fn new(channel: OffsetsChannel) -> Arc<Self> {
-        Arc::new(Self { channel, totals: Totals::of_this_actor() })
+    pub(super) fn new(channel: OffsetsChannel, totals: Arc<Totals>) -> Arc<Self> {
+        Arc::new(Self { channel, totals })
     }
 
     /// Rewrites the stored offset with its metadata and epoch, where it could expire. It is read first, because a claim

@@ -213,15 +213,16 @@ impl OffsetCommitter {
     /// Creates the actor without starting it.
     pub(crate) fn with(parts: CommitterSetup) -> Self {
         let has_zookeeper = parts.member.as_ref().is_none_or(|member| member.bridge);
-        let zookeeper =
-            has_zookeeper.then(|| ZookeeperStore::new(parts.paths.clone(), parts.session.clone()));
+        let totals = &parts.inherited.totals;
+        let zookeeper = has_zookeeper
+            .then(|| ZookeeperStore::new(parts.paths.clone(), parts.session.clone(), Arc::clone(totals)));
         let dual = parts.kafka.as_ref().is_some_and(|settings| settings.dual);
         let open = |settings| OffsetsChannel::new(settings, &parts.inherited.cluster, parts.member.clone());
         let (channel, task) = parts.kafka.clone().map(open).unzip();
         let (transactions, requests) = parts.transactions.as_ref().map(Transactions::new).unzip();
         let stores = match &parts.inherited.memory {
             Some(memory) => Stores::in_memory(memory),
-            None => Stores::new(zookeeper, channel.clone(), transactions, dual),
+            None => Stores::new(zookeeper, channel.clone(), transactions, dual, totals),
         };
         let mut tasks = Vec::from_iter(task.map(FutureExt::boxed_local));
         let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));

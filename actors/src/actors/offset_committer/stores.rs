@@ -23,6 +23,7 @@ use super::kafka_store::KafkaStore;
 use super::memory_store::MemoryStore;
 use super::offsets_channel::OffsetsChannel;
 use super::sink::Sink;
+use super::totals::Totals;
 use super::transactor::Transactions;
 use super::zookeeper_store::{ZookeeperStore, has_no_position};
 use super::{CommitError, CommitReset, Found, Stored, TopicNodes};
@@ -73,9 +74,10 @@ impl Stores {
         channel: Option<OffsetsChannel>,
         transactions: Option<Transactions>,
         dual: bool,
+        totals: &Arc<Totals>,
     ) -> Self {
         let (zookeeper, in_zookeeper) = (zookeeper.map(Arc::new), dual || channel.is_none());
-        let kafka = channel.map(KafkaStore::new);
+        let kafka = channel.map(|channel| KafkaStore::new(channel, Arc::clone(totals)));
         let mut sinks = Vec::<Arc<dyn Sink>>::new();
         sinks.extend(zookeeper.clone().filter(|_| in_zookeeper).map(|it| it as _));
         let is_only_store = !in_zookeeper;

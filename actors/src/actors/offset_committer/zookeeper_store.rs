@@ -65,8 +65,8 @@ impl Sink for ZookeeperStore {
 }
 
 impl ZookeeperStore {
-    pub(super) fn new(paths: GroupPaths, session: Slot<ZkSession>) -> Self {
-        Self { paths, session, totals: Totals::of_this_actor() }
+    pub(super) fn new(paths: GroupPaths, session: Slot<ZkSession>, totals: Arc<Totals>) -> Self {
+        Self { paths, session, totals }
     }
 
     /// Reads the offset and its node's version. A failed read or an invalid value is an error, never "no offset".

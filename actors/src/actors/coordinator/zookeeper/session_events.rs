@@ -60,9 +60,17 @@ impl Handler<SessionEvent> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, event: SessionEvent, ctx: &mut Self::Context) {
+        // the group's own notes of its cluster and its topics also make it rebalance, but change no partition
+        let is_own_note = matches!(
+            &event,
+            SessionEvent::DataChanged { path } | SessionEvent::Deleted { path } if path.starts_with(paths::CONSUMERS)
+        );
+
         let zookeeper = find::<ZooKeeperGroup>(&mut *self.backend);
-        if let Some(input) = zookeeper.and_then(|it| it.session_event(&mut self.core, event, ctx)) {
-            self.step(input, ctx);
+        match zookeeper.and_then(|group| group.session_event(&mut self.core, event, ctx)) {
+            Some(input) if is_own_note => self.step_uncounted(input, ctx),
+            Some(input) => self.step(input, ctx),
+            None => {}
         }
     }
 }

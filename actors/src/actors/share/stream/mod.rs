@@ -223,6 +223,7 @@ impl Handler<ActorReplaced> for ShareStream {
     type Result = ();
 
     fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
+        self.stream.report.lock().endings.actor_replaced();
         if let Some(timer) = self.relaunch.take() {
             ctx.cancel_future(timer);
             self.launch(ctx);

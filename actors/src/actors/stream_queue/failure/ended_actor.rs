@@ -96,6 +96,7 @@ impl Handler<ActorReplaced> for StreamQueue {
 
     fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
         self.last_ending = Ending::Unknown;
+        self.report.lock().endings.actor_replaced();
         self.continue_with_new_actor(ctx);
     }
 }

@@ -60,6 +60,12 @@ impl Endings {
         (last.times, last.why) = (last.times.saturating_add(1), why);
     }
 
+    /// Forgets the endings of an actor that the application has replaced.
+    pub(crate) fn actor_replaced(&mut self) {
+        self.cause = None;
+        self.last = None;
+    }
+
     /// The current restart loop, which is over once a handler survives for [`GRACE`] or handles a record.
     pub(crate) fn now(&self, delivered: u64) -> Option<HandlerEnding> {
         let is_well = self.made.is_some_and(|(at, before)| at.elapsed() >= GRACE || delivered != before);
