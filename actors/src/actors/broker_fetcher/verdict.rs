@@ -13,8 +13,9 @@ pub(super) enum Verdict {
     Nothing,
     /// At least one complete batch.
     Records { next_offset: i64, bytes: usize, leader_epoch: i32 },
-    /// Only a partial batch (before Fetch 3). `size` is its full size, if its header has arrived.
-    Oversize { size: Option<usize> },
+    /// Only a partial batch (before Fetch 3). `size` is its full size and `next_offset` the offset after it, as far as its
+    /// header has arrived.
+    Oversize { size: Option<usize>, next_offset: Option<i64> },
     /// Another replica is nearer (KIP-392).
     ReadFrom(i32),
     /// The partition must be returned to the manager.
@@ -37,7 +38,12 @@ pub(super) fn judge(topic: &str, asked: i64, follows: bool, fetched: &FetchedPar
         }
         (_, Some(error)) => retry(error.to_string()),
         (Some(next_offset), None) => retry(format!("the records end before offset {next_offset}")),
-        (None, None) => Verdict::Oversize { size: extent.partial.and_then(|partial| partial.size) },
+        (None, None) => {
+            // a message set of the old formats has the offset of its last record
+            let last_offset = extent.partial.and_then(|partial| partial.base_offset);
+            let next_offset = last_offset.filter(|last| *last >= asked).map(|last| last.saturating_add(1));
+            Verdict::Oversize { size: extent.partial.and_then(|partial| partial.size), next_offset }
+        }
     }
 }
 

@@ -1,9 +1,11 @@
 //! Applies a fetch response to the rotation, part by part.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use actix::Recipient;
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::skip_advice;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::Instant;
@@ -138,14 +140,21 @@ impl Rotation {
             }
             // the broker cut the record set inside its last batch
             Verdict::Oversize { .. } if !is_first => {}
-            Verdict::Oversize { size } => match raised(entry.max_bytes(), size, settings) {
-                Some(raised) => entry.raised = Some(raised),
-                None => {
-                    let why = too_large(entry.next, size, settings);
+            Verdict::Oversize { size, next_offset } => {
+                if let Some(raised) = raised(entry.max_bytes(), size, settings) {
+                    entry.raised = Some(raised);
+                } else if let Some(next_offset) = partition.omits(entry.next) {
+                    // the batch is skipped, so a chunk without records moves the stream past it
+                    outcome.chunks.push(entry.chunk(fetched, 0, next_offset, -1));
+                } else {
+                    let mut why = too_large(entry.next, size, settings);
+                    if let Some(next_offset) = next_offset {
+                        why = offer_skip(&partition, entry.next..next_offset, &why);
+                    }
                     outcome.oversize.push((partition, Disposition::Retry, why));
                     self.remove(key);
                 }
-            },
+            }
             Verdict::ReadFrom(replica) => {
                 outcome.moved.push((partition, replica));
                 self.remove(key);
@@ -178,6 +187,19 @@ fn too_large(offset: i64, size: Option<usize>, settings: &FetchSettings) -> Stri
          troupe.fetch.message.max.bytes.limit ({})",
         settings.partition_max_bytes, settings.partition_max_bytes_limit
     )
+}
+
+/// Lets an operator or the application skip the batch with these offsets. Returns `why` with advice on how.
+fn offer_skip(partition: &OwnedPartition, offsets: Range<i64>, why: &str) -> String {
+    let TopicPartition { topic, partition: number, .. } = &partition.topic_partition;
+    let advice = if offsets.end == offsets.start + 1 {
+        skip_advice(topic, *number, offsets.start)
+    } else {
+        format!("to give up its records, use Skip in the dashboard, or seek to offset {}", offsets.end)
+    };
+
+    partition.name(partition.blocker(offsets, why, 1));
+    format!("{why}; {advice}")
 }
 
 /// Records a successful fetch and the log end, which is the last stable offset under `read_committed`.

@@ -181,8 +181,8 @@ fn records_are_judged_by_their_whole_batches() {
     assert_eq!(judged(5, &[]), Verdict::Nothing);
     assert_eq!(judged(7, &two), records(15, two.len()));
     assert_eq!(judged(7, &two[..two.len() - 1]), records(10, first));
-    assert_eq!(judged(5, &two[..first - 1]), Verdict::Oversize { size: Some(first) });
-    assert_eq!(judged(5, &two[..11]), Verdict::Oversize { size: None });
+    assert_eq!(judged(5, &two[..first - 1]), Verdict::Oversize { size: Some(first), next_offset: Some(6) });
+    assert_eq!(judged(5, &two[..11]), Verdict::Oversize { size: None, next_offset: Some(6) });
     assert!(matches!(judged(15, &two), Verdict::Failed(Disposition::Retry, _)), "no progress");
     let mut bad = two;
     bad[16] = 9;
