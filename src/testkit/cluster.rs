@@ -155,6 +155,9 @@ impl TestCluster {
     /// # Errors
     /// Fails like [`Producer::start`], for example if broker 0 is stopped.
     pub async fn producer_with(&self, mut config: ProducerConfig) -> Result<Producer, StartError> {
+        // a producer has no connector for the ZooKeeper in memory
+        config.client_mut().bootstrap_servers =
+            BOOTSTRAP_SERVER.parse().expect("this fixed address is valid");
         replace_servers(config.client_mut());
         Producer::in_memory(config, self.brokers().clone()).await
     }
@@ -325,7 +328,7 @@ impl TestCluster {
 fn replace_servers(config: &mut ConsumerConfig) {
     let here = ConsumerConfig::builder().zookeeper_connect(ZOOKEEPER).bootstrap_servers(BOOTSTRAP_SERVER);
     let here = here.group_id("here").build().expect("this fixed configuration is valid");
-    if config.zookeeper().is_some() {
+    if config.zookeeper().is_some() || config.finds_brokers_in_zookeeper() {
         config.zookeeper_connect = here.zookeeper_connect;
     }
     // the servers in memory need neither certificates nor credentials

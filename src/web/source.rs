@@ -93,8 +93,11 @@ impl fmt::Debug for Source {
 impl From<ConsumerHandle> for Source {
     fn from(system: ConsumerHandle) -> Self {
         let config = system.config();
-        let cluster =
-            config.zookeeper().map_or_else(|| config.bootstrap_servers.to_string(), ToString::to_string);
+        let cluster = if config.zookeeper().is_some() || config.finds_brokers_in_zookeeper() {
+            config.zookeeper_connect.to_string()
+        } else {
+            config.bootstrap_servers.to_string()
+        };
         let (view, member) = (Arc::new(LastView::default()), Some(system.clone()));
         let source = Self::from_fn(&cluster, move |group| {
             let (system, view) = (system.clone(), Arc::clone(&view));

@@ -226,8 +226,6 @@ fn a_topic_is_read_to_its_end_without_a_group() {
             &admin.read_topic("other").await.err().unwrap().to_string(),
             &["other", "no such topic"],
         );
-        let zookeeper_only = kafka_troupe::admin::KafkaAdmin::from_config(cluster.config("g")).await;
-        assert_mentions(&zookeeper_only.unwrap_err().to_string(), &["bootstrap.servers"]);
     });
 }
 

@@ -16,6 +16,9 @@ const FRAMING: usize = 21;
 /// The headers of W3C Trace Context. Troupe adds them by itself, so they are dropped where a format has no headers.
 pub const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 
+/// The headers that Troupe adds by itself, and omits for a broker that has none.
+const OPTIONAL_HEADERS: [&str; 3] = [TRACE_HEADERS[0], TRACE_HEADERS[1], letter_fields::RETRY_TOPIC];
+
 /// A record on its way into a batch.
 #[derive(Clone, Copy)]
 pub(super) struct Queued<'a> {
@@ -49,7 +52,7 @@ impl<'a> Queued<'a> {
         let (key, value) = (take_field(rest), take_field(rest));
         for _ in 0..take_length(rest)? {
             let (name, _) = (take_field(rest)?, take_field(rest));
-            TRACE_HEADERS.iter().find(|it| it.as_bytes() == name)?;
+            OPTIONAL_HEADERS.iter().find(|optional| optional.as_bytes() == name)?;
         }
         Some(NewRecord { timestamp: self.timestamp, key, value, headers: &[] })
     }

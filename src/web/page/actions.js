@@ -23,7 +23,9 @@ import { route } from './live.js';
  */
 
 /** The states in which a record may hold up its partition, the most certain first. */
-const HELD = ['failed', 'unreadable', 'blocked', 'stuck', 'stalled', 'retrying'];
+const HELD = ['failed', 'unreadable', 'blocked', 'stuck', 'stalled', 'retrying', 'waiting'];
+/** A partition that waits to be fetched is held up by a record only if that is too large, and its reason then offers a skip. */
+const OFFERS_SKIP = 'use Skip in the dashboard';
 /** Each preview is a read from a broker. */
 const MOST_CARDS = 5;
 
@@ -95,7 +97,8 @@ const queryOf = (group, { topic, number, it }) => {
 export function drawActions({ key, group, partitions }) {
   if (!isEnabled) return;
   const rank = (/** @type {Partition} */ of) => HELD.indexOf(of.it.get('state'));
-  const held = partitions.filter(of => rank(of) >= 0 && of.it.has('stands_at') && !group.has('ended')).sort((a, b) => rank(a) - rank(b));
+  const isHeld = (/** @type {Partition} */ of) => rank(of) >= 0 && (of.it.get('state') !== 'waiting' || of.it.get('why')?.includes(OFFERS_SKIP));
+  const held = partitions.filter(of => isHeld(of) && of.it.has('stands_at') && !group.has('ended')).sort((a, b) => rank(a) - rank(b));
   const name = (/** @type {Partition} */ of) => JSON.stringify([key, of.topic, of.number, of.it.get('stands_at'), of.it.get('stands_since'), rank(of), token !== '']);
   keep(element('held'), held.slice(0, MOST_CARDS), name, (/** @type {Partition} */ of) => card(group, of));
   element('held').dataset.more = held.length > MOST_CARDS ? `${count(held.length - MOST_CARDS)} more follow when these are cleared.` : '';

@@ -23,8 +23,11 @@ fn only_brokers_are_required() {
         .unwrap();
     assert_eq!(config.client().client_id, "troupe-producer");
     assert_eq!((config.delivery_timeout().as_secs(), config.max_block().as_secs()), (120, 60));
-    let in_zookeeper = ProducerConfig::builder().zookeeper_connect("z:2181");
-    assert_eq!(refused(in_zookeeper), "missing required property `bootstrap.servers`");
+    let in_zookeeper = ProducerConfig::builder().zookeeper_connect("z:2181").group_id("g");
+    let in_zookeeper = in_zookeeper.property("zookeeper.connection.timeout.ms", "9000").strict();
+    let client = in_zookeeper.build_producer().unwrap().client().clone();
+    assert_eq!((&*client.client_id, client.zookeeper_connection_timeout.as_secs()), ("troupe-producer", 9));
+    assert_eq!(refused(ProducerConfig::builder()), "missing required property `bootstrap.servers`");
     let why = refused(ProducerConfig::builder().env("NO_SUCH"));
     assert_eq!(why, "property `bootstrap.servers`: required; set NO_SUCH_BOOTSTRAP_SERVERS");
 }

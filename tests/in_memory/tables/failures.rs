@@ -110,13 +110,26 @@ fn a_missing_topic_is_an_error_unless_it_is_allowed() {
 }
 
 #[test]
-fn a_table_needs_bootstrap_servers() {
+fn a_table_finds_its_brokers_in_zookeeper_and_keeps_no_session() {
     run(async |cluster| {
-        assert_mentions(&table(cluster).start().await.unwrap_err().to_string(), &["set bootstrap.servers"]);
         write(cluster, "a=1");
-        let cluster = cluster.clone().property("bootstrap.servers", "broker-0:9092");
-        assert_eq!(rows(&table(&cluster).start().await.unwrap()), "a=1");
+        assert_eq!(rows(&table(cluster).start().await.unwrap()), "a=1");
+        assert_eq!(cluster.zookeeper().sessions_of("member-1"), [0; 0]);
     });
+
+    run_on(
+        || TestCluster::kraft(1),
+        async |cluster| {
+            let config =
+                kafka_troupe::ConsumerConfig::builder().zookeeper_connect("zookeeper:2181").group_id("g");
+            let table = Table::builder(config.build().unwrap(), "orders", (Utf8, Utf8));
+            let refused = cluster.table(table).start().await.unwrap_err();
+            assert_mentions(
+                &refused.to_string(),
+                &["zookeeper.connect", "none is registered in /brokers/ids"],
+            );
+        },
+    );
 }
 
 #[test]

@@ -142,3 +142,16 @@ fn records_and_partitions_equal_those_of_the_console_producer() {
         ["by-troupe", "by-console"].map(|it| sorted(consume(cluster, &format!("{it} {all}"))));
     assert_eq!((ours.len(), ours), (5, theirs));
 }
+
+#[test]
+fn the_brokers_can_come_from_zookeeper() {
+    let (cluster, topic) = (Cluster::shared(V0_8_2_2), "produce-zookeeper");
+    cluster.create_topic(topic, 1, 1).unwrap();
+
+    let line = format!("produce --zookeeper {} --topic {topic}", cluster.zookeeper_connect());
+    let mut running = Troupe::spawn(troupe_command(&words(&line)).stdin(Stdio::piped()));
+    running.process.stdin.take().unwrap().write_all(b"a\nb\n").unwrap();
+    running.end().printed();
+
+    assert_eq!(consume(cluster, topic), ["a", "b"]);
+}

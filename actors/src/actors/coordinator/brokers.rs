@@ -17,6 +17,7 @@ use super::snapshot::{Read, own_member};
 use super::starting::Start;
 use super::topics::{Reading, TopicIdStore};
 use super::{Backend, CoordinatorParts, Core, Ctx, Source, Topics, replace, security};
+use crate::actors::coordinator::requirements;
 use crate::actors::group_session::{Join, MembershipEvent, Revoked};
 use crate::actors::offset_committer::ProveMembership;
 use crate::data::lease::SessionEpoch;
@@ -83,7 +84,7 @@ pub(super) fn read(core: &Core) -> impl Future<Output = Result<Read, String>> + 
     }
 }
 
-/// Like [`read`], but first waits for a bootstrap server and checks the security settings.
+/// Like [`read`], but first waits for a bootstrap server and checks the security settings and the brokers' version.
 pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
     let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
     let (read, until) = (read(core), Instant::now() + BOOTSTRAP.min(parts.client.options.socket_timeout));
@@ -92,6 +93,7 @@ pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<Read, Strin
             let has_metadata = source.open(session).await.is_ok();
             security::check(&parts, &source, has_metadata).await?;
             if has_metadata || Instant::now() >= until {
+                requirements::check(&parts, &source).await?;
                 return read.await;
             }
             sleep(BOOTSTRAP_RETRY).await;

@@ -40,6 +40,7 @@ mod groupless;
 mod rebalance_span;
 mod recreated;
 mod report;
+mod requirements;
 mod security;
 mod snapshot;
 mod starting;
@@ -88,6 +89,7 @@ pub(crate) use events::EventCounter;
 pub use events::RebalanceEvents;
 pub(crate) use groupless::Selection;
 use report::Traces;
+pub(crate) use requirements::Requirements;
 use starting::Ready;
 use survey::{GroupOffsets, Reads};
 use topics::{Incarnation, Source, Topics};
@@ -176,6 +178,7 @@ pub(crate) struct CoordinatorParts {
     pub(crate) client: ClusterClient,
     /// The outcome of the security check, which runs once per member.
     pub(crate) security_check: Arc<OnceLock<Result<(), String>>>,
+    pub(crate) requirements: Arc<Requirements>,
     pub(crate) listener: Option<Arc<RebalanceListener>>,
 }
 
@@ -258,6 +261,11 @@ impl RebalanceCoordinator {
     /// Passes an input to the back end, which steps the machine.
     fn step(&mut self, input: Input, ctx: &mut Ctx) {
         self.events.count_input(&input);
+        self.step_uncounted(input, ctx);
+    }
+
+    /// Like [`step`](Self::step), for an input that is none of the [`RebalanceEvents`].
+    fn step_uncounted(&mut self, input: Input, ctx: &mut Ctx) {
         if input == Input::Trigger(Reason::PartitionsChanged) && self.core.machine.phase() == Phase::Leaving {
             self.core.read_topics_while_leaving(ctx);
         }

@@ -5,7 +5,7 @@ use kafka_troupe_proto::zk::broker::BrokerError;
 
 use super::{CoordinatorParts, Source};
 use crate::clients::broker_connection::ExpectedCluster;
-use crate::clients::brokers::{BrokerAddress, check_security};
+use crate::clients::brokers::check_security;
 
 /// Runs the check, or repeats its outcome. `has_metadata` means that a bootstrap server has already responded.
 pub(super) async fn check(
@@ -20,9 +20,7 @@ pub(super) async fn check(
     connect.cluster = ExpectedCluster::default();
     let outcome = match source {
         Source::Metadata(..) if has_metadata => Ok(()),
-        Source::Metadata(..) => {
-            check_security(&BrokerAddress::seeds(parts.config.bootstrap_servers.addresses()), &connect).await
-        }
+        Source::Metadata(..) => check_security(&parts.client.cluster.seeds(), &connect).await,
         // a member without security settings waits for a usable broker, and reports that it has none
         Source::ZooKeeper(..) if connect.is_plain() => Ok(()),
         Source::ZooKeeper(znodes, protocol) => match znodes.brokers(*protocol, false).await {

@@ -165,6 +165,8 @@ impl ClusterClient {
         wait: Duration,
         requests: impl Fn(Connection) -> F,
     ) -> Result<(BrokerAddress, T), Unanswered> {
+        let brokers =
+            if self.cluster.awaits_seeds() { self.first_candidates().erased().await? } else { brokers };
         let awaited = Mutex::new(brokers.clone());
         let attempt = |broker| async {
             let answer = self.ask(&broker, &requests).await;
@@ -184,12 +186,28 @@ impl ClusterClient {
                 }
             }
         };
-        let (broker, answer) = tokio::select! {
+        let answered = tokio::select! {
             biased;
-            answered = first_success(brokers, wait, attempt) => answered.map_err(Unanswered)?,
-            answered = returned => answered,
+            answered = first_success(brokers, wait, attempt) => answered,
+            answered = returned => Ok(answered),
         };
+        if answered.is_err() {
+            // All brokers may have new addresses. If the search fails too, their errors still say more.
+            let _ = self.cluster.find_seeds().erased().await;
+        }
+
+        let (broker, answer) = answered.map_err(Unanswered)?;
         *lock(&self.turn) = Turn { last: Some(broker.clone()), is_over: false };
         Ok((broker, answer))
+    }
+
+    /// The candidates of a cluster that must find its seeds first.
+    async fn first_candidates(&self) -> Result<Vec<BrokerAddress>, Unanswered> {
+        if let Err(why) = self.cluster.find_seeds().await {
+            let problem = std::io::Error::other(why).into();
+            return Err(Unanswered(vec![ConnectionError::new("an address from zookeeper.connect", problem)]));
+        }
+
+        Ok(self.candidates())
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::pool::Pool;
 use super::{BrokerAddress, Leaders, Topics};
 use crate::base::sync::lock;
+use crate::clients::brokers::SeedFinder;
 
 /// How long leaders are cached at most, and the longest time between two attempts during an outage.
 pub(crate) const MEMORY: Duration = Duration::from_secs(60);
@@ -30,7 +31,9 @@ pub struct Cluster {
     /// The brokers of the last Metadata response.
     pub(super) reported: Mutex<Vec<BrokerAddress>>,
     /// The addresses to begin with, such as `bootstrap.servers`.
-    seeds: Vec<BrokerAddress>,
+    seeds: Mutex<Vec<BrokerAddress>>,
+    /// Replaces the seeds whenever no broker responds.
+    finder: Option<SeedFinder>,
     /// The last leader lookup of each topic.
     leaders: Mutex<OrderedMap<Arc<str>, Lookup>>,
     pub(super) coordinators: Mutex<BTreeMap<CoordinatorKey, Coordinator>>,
@@ -54,7 +57,29 @@ pub(super) enum Coordinator {
 
 impl Cluster {
     pub(crate) fn with_seeds(seeds: Vec<BrokerAddress>) -> Arc<Self> {
-        Arc::new(Self { seeds, ..Self::default() })
+        Arc::new(Self { seeds: Mutex::new(seeds), ..Self::default() })
+    }
+
+    pub(crate) fn with_finder(finder: SeedFinder) -> Arc<Self> {
+        Arc::new(Self { finder: Some(finder), ..Self::default() })
+    }
+
+    pub(crate) fn seeds(&self) -> Vec<BrokerAddress> {
+        lock(&self.seeds).clone()
+    }
+
+    /// Searches for new seeds, if the cluster has a finder. After a failure, it keeps the previous ones.
+    pub(super) async fn find_seeds(&self) -> Result<(), String> {
+        if let Some(finder) = &self.finder {
+            let found = finder.find().await?;
+            *lock(&self.seeds) = found;
+        }
+        Ok(())
+    }
+
+    /// Whether the cluster has a finder, which has not found any broker yet.
+    pub(super) fn awaits_seeds(&self) -> bool {
+        self.finder.is_some() && lock(&self.seeds).is_empty()
     }
 
     /// Replaces the list of registered brokers.
@@ -78,7 +103,7 @@ impl Cluster {
     /// The registered brokers, those of the last Metadata response, and the seeds. Each address occurs only once.
     pub(crate) fn brokers(&self) -> [Vec<BrokerAddress>; 3] {
         let (mut lists, mut seen) =
-            ([self.get(), lock(&self.reported).clone(), self.seeds.clone()], BTreeSet::new());
+            ([self.get(), lock(&self.reported).clone(), self.seeds()], BTreeSet::new());
         lists.iter_mut().for_each(|list| list.retain(|it| seen.insert(it.address())));
         lists
     }

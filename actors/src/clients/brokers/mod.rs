@@ -22,6 +22,7 @@ pub(crate) mod log_ends;
 mod lookups;
 mod pool;
 mod security_check;
+mod seed_finder;
 #[cfg(test)]
 mod tests;
 
@@ -42,6 +43,7 @@ pub(crate) use log_ends::{LeaderConnection, Listed};
 pub(crate) use lookups::metadata_request;
 pub(crate) use pool::Connection;
 pub(crate) use security_check::check_security;
+pub(crate) use seed_finder::SeedFinder;
 
 /// Topic names.
 pub(crate) type Topics = BTreeSet<Arc<str>>;

@@ -37,6 +37,7 @@ pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };
 use partition::{Named, Retried, SkippedByReset};
+pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
 pub(crate) use puller::{Habit, Puller};
 
@@ -125,7 +126,7 @@ impl TopicRegistry {
 
     /// Ends all commits of a lost partition, including retries.
     pub fn forget(&self, topic_partition: &TopicPartition) {
-        self.released(topic_partition);
+        self.paused.forget(topic_partition, pausing::LOST);
         let retired = self.retired.remove(topic_partition).map(|(_, partition)| partition);
         let flushed = self.flushed.remove(topic_partition).and_then(|(_, partition)| partition.upgrade());
         for partition in retired.iter().chain(&flushed) {
@@ -137,7 +138,7 @@ impl TopicRegistry {
 
     /// Clears the pause of a partition that was released to other members.
     pub fn released(&self, topic_partition: &TopicPartition) {
-        self.paused.forget(topic_partition);
+        self.paused.forget(topic_partition, pausing::RELEASED);
     }
 
     /// Suspends the commits of an owned or revoked partition of a recreated topic until its offset is reset.

@@ -1,5 +1,6 @@
 //! What the application has paused.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kafka_troupe_proto::TopicPartition;
@@ -8,6 +9,12 @@ use kafka_troupe_proto::collections::OrderedMap;
 use super::{Halt, HaltReason, OwnedPartition, TopicRegistry};
 use crate::base::sync::lock;
 use crate::data::lease::SessionEpoch;
+
+/// The reason of a pause that an operator has begun. The application learns of a rebalance, but an operator must be warned.
+pub(crate) const BY_OPERATOR: &str = "paused by an operator";
+/// The causes for which a pause ends without a resume.
+pub(super) const LOST: &str = "the member has lost the partition or its session";
+pub(super) const RELEASED: &str = "a rebalance has taken the partition from this member";
 
 /// Pauses that outlive a claim. The lock is held while claims are inserted, so that no claim misses a pause.
 #[derive(Default)]
@@ -20,6 +27,8 @@ pub(super) struct Paused {
     /// Paused partitions that this member may reclaim without releasing them: for another thread, or after a restart of
     /// the rebalance coordinator.
     kept: OrderedMap<TopicPartition, (SessionEpoch, Halt)>,
+    /// The partitions whose last pause by an operator has ended without a resume, each with the warning.
+    ended: BTreeMap<TopicPartition, String>,
 }
 
 impl Pauses {
@@ -34,31 +43,51 @@ impl Pauses {
         }
     }
 
-    /// Clears the pause of a released partition.
-    pub(super) fn forget(&self, partition: &TopicPartition) {
-        self.lock().kept.remove(partition);
+    /// Clears the pause of a partition that is [`LOST`] or [`RELEASED`].
+    pub(super) fn forget(&self, partition: &TopicPartition, cause: &str) {
+        self.lock().end(partition, cause);
     }
 }
 
 impl Paused {
+    /// Ends the pause that was kept for a partition, and warns if an operator has begun it.
+    fn end(&mut self, partition: &TopicPartition, cause: &str) {
+        if self.kept.remove(partition).is_some_and(|(_, halt)| halt.why == BY_OPERATOR) {
+            let advice = "pause it again at its next owner";
+            tracing::warn!(%partition, why = cause, advice, "an operator's pause has ended");
+            self.ended.insert(
+                partition.clone(),
+                format!("an operator's pause has ended, because {cause}; {advice}"),
+            );
+        }
+    }
+
     /// Pauses a new claim if necessary.
     pub(super) fn apply(&mut self, claim: &OwnedPartition) {
         if let Some(halt) = self.topics.get(&claim.topic_partition.topic) {
             claim.gate.halt(HaltReason::TopicPaused, halt.clone());
         }
-        if let Some((_, halt)) =
-            self.kept.remove(&claim.topic_partition).filter(|(epoch, _)| *epoch == claim.epoch)
-        {
+
+        let key = &claim.topic_partition;
+        if self.kept.get(key).is_some_and(|(epoch, _)| *epoch != claim.epoch) {
+            self.end(key, LOST);
+        } else if let Some((_, halt)) = self.kept.remove(key) {
             claim.gate.halt(HaltReason::Paused, halt);
         }
     }
 }
 
 impl TopicRegistry {
+    /// The partitions whose last pause by an operator has ended without a resume, each with the warning.
+    pub(crate) fn ended_pauses(&self) -> BTreeMap<TopicPartition, String> {
+        self.paused.lock().ended.clone()
+    }
+
     /// Pauses a partition until it is resumed or released. Returns its claim, if it is owned.
     pub(crate) fn pause(&self, partition: &TopicPartition, why: &str) -> Option<Arc<OwnedPartition>> {
-        let _pausing = self.paused.lock();
+        let mut paused = self.paused.lock();
         let claim = self.get(partition)?;
+        paused.ended.remove(partition);
         if !claim.gate.is_halted_as(HaltReason::Paused) {
             claim.gate.halt(HaltReason::Paused, Halt::now(why));
         }

@@ -6,18 +6,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use kafka_troupe_proto::config::{ConsumerConfigBuilder, ServerAddress};
+use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, ServerAddress};
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
 use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::AdminError;
+use crate::base::tasks::Erase as _;
 use crate::clients::broker_connection::{ConnectOptions, ConnectionError, ConnectionProblem};
 use crate::clients::brokers::{
     Acl, BrokerAddress, Cluster, ClusterClient, Connection, Topics, Unanswered, check_security,
 };
+use crate::clients::zookeeper::ZooKeeperAsync;
 use crate::data::record::ReadOptions;
+use crate::services::admin::zookeeper::seeds::registered_brokers;
 use crate::services::topic_metadata::{KnownTopic, Picture};
 
 /// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
@@ -116,7 +119,7 @@ impl KafkaAdmin {
     }
 
     /// Connects with the `bootstrap.servers`, security settings and `isolation.level` of a consumer's configuration, which
-    /// needs no `group.id`.
+    /// needs no `group.id`. Without `bootstrap.servers`, it uses the brokers that are registered at `zookeeper.connect`.
     ///
     /// # Errors
     /// [`AdminError::Refused`] if the configuration is invalid, and the errors of [`connect`](Self::connect).
@@ -129,12 +132,24 @@ impl KafkaAdmin {
             .iter()
             .filter(|notice| notice.key() != "group.id")
             .for_each(|notice| tracing::warn!("{notice}"));
-        if config.bootstrap_servers.is_empty() {
-            return Err(invalid("set bootstrap.servers: this client does not use ZooKeeper".to_owned()));
-        }
-        let admin = Self::connect(config.bootstrap_servers.addresses().to_vec(), (&config).into()).await?;
+        let admin = Self::of_client(&config).await?;
         let read = ReadOptions::from(&config);
         Ok(Self { read_committed: read.read_committed, read, ..admin })
+    }
+
+    /// Connects to the brokers of a member or a producer with this configuration.
+    ///
+    /// # Errors
+    /// Fails like [`connect`](Self::connect), or if the brokers cannot be read from ZooKeeper.
+    #[doc(hidden)]
+    pub async fn of_client(config: &ConsumerConfig) -> Result<Self, AdminError> {
+        let mut servers = config.bootstrap_servers.addresses().to_vec();
+        if servers.is_empty() {
+            let registered = registered_brokers(config, &ZooKeeperAsync).erased().await?;
+            servers = registered.iter().map(BrokerAddress::address).collect();
+        }
+
+        Self::connect(servers, config.into()).await
     }
 
     /// Creates a client for known brokers, such as those registered in ZooKeeper, without connecting.

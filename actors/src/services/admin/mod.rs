@@ -31,4 +31,5 @@ pub use kafka_troupe_proto::group::moving::{MoveBlocker, MovePlan, MoveStage, Mo
 pub use partition_reader::{
     PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };
+pub(crate) use zookeeper::seeds::cluster_of;
 pub use zookeeper::{ClusterChange, GroupMove, OffsetNode, ZooKeeperAdmin};

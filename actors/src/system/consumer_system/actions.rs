@@ -15,6 +15,7 @@ use super::recovery::{Fate, Outcome, Reason, Recovery};
 use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
+use crate::data::registry::BY_OPERATOR;
 use crate::data::registry::{Blocker, HaltReason, OwnedPartition};
 
 /// An operator's request for one partition.
@@ -272,9 +273,7 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
             if is_discarded { Ok(()) } else { Err(no_total(offset)) }
         }
         Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
-        Action::Pause => {
-            parts.registry.pause(partition, "paused by an operator").map(drop).ok_or(ActionError::NotOwned)
-        }
+        Action::Pause => parts.registry.pause(partition, BY_OPERATOR).map(drop).ok_or(ActionError::NotOwned),
         Action::Resume if is_paused => {
             parts.registry.unpause(partition).map(drop).ok_or(ActionError::NotOwned)
         }

@@ -21,7 +21,7 @@ use super::ports::Ports;
 use super::sharing;
 use super::writing::Writing;
 use super::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle, selecting};
-use crate::actors::coordinator::Selection;
+use crate::actors::coordinator::{Requirements, Selection};
 use crate::actors::offset_committer::{Inherited, MemoryStore};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
@@ -30,11 +30,12 @@ use crate::base::mailbox::Address;
 use crate::base::platform;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
-use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
+use crate::clients::brokers::ClusterClient;
 use crate::clients::zookeeper::{ZkError, port::ZkConnector};
 use crate::data::lease::Lease;
 use crate::data::record::Record;
 use crate::data::registry::{Credit, TopicRegistry};
+use crate::services::admin::cluster_of;
 use crate::services::rebalance_listener::{
     BeforeReleasingPartitions, BeforeStartingPartitions, ListeningMember, OwnershipLost, RebalanceListener,
 };
@@ -276,7 +277,7 @@ impl Builder {
     ///
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
-    /// is in use, a subscription is invalid, or a security setting is wrong. A missing topic or an unreachable broker
+    /// is in use, a subscription is invalid or needs newer brokers, or a security setting is wrong. A missing topic or an unreachable broker
     /// only logs a warning, since it may appear later.
     ///
     /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
@@ -321,7 +322,7 @@ impl Builder {
         }
         let mut connect = ConnectOptions::from(&self.config);
         connect.transport = self.ports.transport.clone();
-        let brokers = Cluster::with_seeds(BrokerAddress::seeds(self.config.bootstrap_servers.addresses()));
+        let brokers = cluster_of(&self.config, Arc::clone(&self.ports.connector));
         connect.prepare().await.map_err(StartError::Security)?;
         let client = ClusterClient::new(&brokers, connect.clone());
         let writing = Writing::new(&self.config, self.output.get(), &self.subscribed, client)
@@ -380,6 +381,7 @@ impl Builder {
             brokers,
             connect,
             security_check: Arc::default(),
+            requirements: Arc::new(Requirements::new(subscribed::refusal_without_headers(&self.subscribed))),
             stopping: false.into(),
             #[cfg(feature = "share")]
             sharing: None,

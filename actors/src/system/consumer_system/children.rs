@@ -149,9 +149,9 @@ impl ConsumerSystem {
         parts.group_session.put(parts.start_child(GROUP_SESSION, start));
     }
 
-    /// Starts the topic metadata actor if `bootstrap.servers` is set.
+    /// Starts the topic metadata actor, unless the member reads its topics from ZooKeeper.
     fn start_metadata(&mut self, ctx: &mut Context<Self>) {
-        if self.parts.config.bootstrap_servers.is_empty() {
+        if self.parts.config.bootstrap_servers.is_empty() && self.parts.config.has_group() {
             return;
         }
         let guard = self.guard(METADATA, ctx);
@@ -199,6 +199,7 @@ impl ConsumerSystem {
             committer: parts.committer.clone(),
             client: parts.client(),
             security_check: Arc::clone(&parts.security_check),
+            requirements: Arc::clone(&parts.requirements),
             listener: parts.listener.clone(),
         };
         let start =

@@ -18,6 +18,7 @@ use crate::services::topic_metadata;
 pub(super) enum JoinError {
     ZooKeeper(ZkError),
     Group(String),
+    Subscription(String),
     Security(String),
     Output(String),
 }
@@ -27,6 +28,7 @@ impl From<JoinError> for StartError {
         match error {
             JoinError::ZooKeeper(error) => Self::ZooKeeper(error),
             JoinError::Group(why) => Self::Group(why),
+            JoinError::Subscription(why) => Self::Subscription(why),
             JoinError::Security(why) => Self::Security(why),
             JoinError::Output(why) => Self::Output(why),
         }
@@ -102,6 +104,9 @@ async fn registered(parts: &Parts) -> Result<(), JoinError> {
         parts.session.send(WaitConnected).await.map_err(ended)?.map_err(JoinError::ZooKeeper)?;
     }
     let registered = parts.coordinator.send(WaitRegistered).await.map_err(ended)?;
+    if let Some(why) = parts.requirements.refusal() {
+        return Err(JoinError::Subscription(why));
+    }
     match parts.security_check.get() {
         Some(Err(why)) => return Err(JoinError::Security(why.clone())),
         _ => registered.map(drop).map_err(JoinError::Group)?,

@@ -94,6 +94,12 @@ impl ConsumerHandle {
         self.registry.get(partition).is_some()
     }
 
+    /// Returns the member's id, as in [`Status::consumer_id`].
+    #[doc(hidden)]
+    pub fn consumer_id(&self) -> &str {
+        self.consumer_id.as_str()
+    }
+
     /// Returns the member's configuration.
     pub fn config(&self) -> &ConsumerConfig {
         &self.config

@@ -140,6 +140,7 @@ fn begin(parts: &Parts) -> Status {
     let mut status = Status { group, consumer_id, snapshot, ..Status::default() };
     (status.skipping_resets, status.records_skipped_by_reset) = parts.registry.skipped.totals();
     status.handlers = parts.streams.describe_handlers();
+    status.ended_pauses = parts.registry.ended_pauses();
     status.actor_metrics = describe_actors(&parts.meter, &parts.streams);
     status.lost_zookeeper_sessions = parts.config.zookeeper().map(|_| parts.holder.lost_sessions.get());
     if parts.config.coordination != Coordination::Share {

@@ -100,7 +100,7 @@ pub use skipping::SkipError;
 pub use status::Status as StatusDetails;
 pub use status::{Status, TableStatus};
 
-use crate::actors::coordinator::{RebalanceCoordinator, Selection};
+use crate::actors::coordinator::{RebalanceCoordinator, Requirements, Selection};
 use crate::actors::fetcher_manager::FetcherManager;
 use crate::actors::group_session::GroupSession;
 use crate::actors::offset_committer::{CommitError, CommitOutcome, Inherited, OffsetCommitter, ToCommit};
@@ -201,6 +201,7 @@ pub(crate) struct Parts {
     connect: ConnectOptions,
     /// The outcome of the rebalance coordinator's security check.
     security_check: Arc<OnceLock<Result<(), String>>>,
+    requirements: Arc<Requirements>,
     /// A shutdown has begun.
     stopping: AtomicBool,
 }

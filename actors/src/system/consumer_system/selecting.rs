@@ -43,8 +43,10 @@ pub(super) fn check(
             ),
         };
     }
-    if config.bootstrap_servers.is_empty() {
-        return Err("reading without a group does not use ZooKeeper; set bootstrap.servers".to_owned());
+    if config.bootstrap_servers.is_empty() && !config.finds_brokers_in_zookeeper() {
+        return Err(
+            "the configuration names no server; set bootstrap.servers or zookeeper.connect".to_owned()
+        );
     }
     for Subscribed { topics, handler, .. } in all {
         if handler.as_ref().is_some_and(|it| !it.handling().on_failure.stages().is_empty()) {

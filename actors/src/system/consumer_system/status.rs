@@ -58,6 +58,9 @@ pub struct Status {
     /// The number of operators' actions, by action and outcome.
     #[doc(hidden)]
     pub actions: BTreeMap<(&'static str, &'static str), u64>,
+    /// The partitions whose last pause by an operator has ended without a resume, each with a warning.
+    #[doc(hidden)]
+    pub ended_pauses: BTreeMap<TopicPartition, String>,
     /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper` or `none`, or while the actor
     /// that keeps the membership is not responding.
     pub membership: Option<GroupMembership>,

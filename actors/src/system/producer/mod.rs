@@ -19,7 +19,9 @@ use tokio::time::timeout;
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::broker_connection::{ConnectOptions, Transport};
-use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
+use crate::clients::brokers::ClusterClient;
+use crate::clients::zookeeper::ZooKeeperAsync;
+use crate::services::admin::cluster_of;
 use crate::services::writer::{
     Buffer, Delivery, Limits, OutputError, OutputStatus, Settings, Undelivered, WriterSetup, Written,
     trace_context,
@@ -160,11 +162,15 @@ impl Producer {
         let limit = self.running.config.client().socket_timeout.min(START_LIMIT);
         let mut contacts = self.running.shared.contact.subscribe();
         let _ = timeout(limit, contacts.wait_for(|it| !matches!(it, Contact::Unreached(_)))).await;
+        let config = self.running.config.client();
+        let servers =
+            if config.finds_brokers_in_zookeeper() { "zookeeper.connect" } else { "bootstrap.servers" };
+
         match contacts.borrow().clone() {
             Contact::Made => Ok(self),
             Contact::Refused(why) => Err(StartError::Security(why)),
             Contact::Unreached(why) => Err(StartError::Output(format!(
-                "no broker has responded in {limit:?}: {why}; check bootstrap.servers"
+                "no broker has responded in {limit:?}: {why}; check {servers}"
             ))),
         }
     }
@@ -186,7 +192,7 @@ async fn prepare(config: &ProducerConfig, transport: Transport) -> Result<Arc<Sh
     let mut connect = ConnectOptions::from(config);
     connect.transport = transport;
     connect.prepare().await.map_err(StartError::Security)?;
-    let brokers = Cluster::with_seeds(BrokerAddress::seeds(config.bootstrap_servers.addresses()));
+    let brokers = cluster_of(config, Arc::new(ZooKeeperAsync));
     let limits = Limits {
         linger: config.output_linger,
         max_bytes: config.output_max_bytes as usize,

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use kafka_troupe_proto::Then;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::zk::registration::Subscription;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
+use kafka_troupe_proto::{LetterFormat, Then};
 
 #[cfg(feature = "share")]
 use crate::actors::share::Launch;
@@ -195,6 +195,24 @@ pub(crate) fn check_transactional(all: &[Subscribed]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Why the subscriptions cannot work with brokers that have no record headers, if that is so.
+pub(crate) fn refusal_without_headers(all: &[Subscribed]) -> Option<String> {
+    all.iter().find_map(|Subscribed { topics, handler, .. }| {
+        let policy = &handler.as_ref()?.handling().on_failure;
+        let has_spring_letters =
+            policy.letter_format() == LetterFormat::Spring && policy.dead_letter_topics().next().is_some();
+
+        let why = if !policy.stages().is_empty() {
+            "remove the retry topics, which need the record headers of Kafka 0.11"
+        } else if has_spring_letters {
+            "use LetterFormat::Envelope, because Spring's letters need the record headers of Kafka 0.11"
+        } else {
+            return None;
+        };
+        Some(format!("{topics}: {why}"))
+    })
 }
 
 /// The topics to which the subscriptions' failure policies may write dead letters, each once.

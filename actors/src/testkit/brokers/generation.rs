@@ -30,6 +30,8 @@ pub enum Generation {
     /// Kafka 4.1, whose share groups cannot renew locks. It advertises their requests, but serves no share fetches.
     #[doc(hidden)]
     Kafka4_1,
+    /// Kafka 0.10.2, whose records have timestamps but no headers.
+    Kafka0_10,
 }
 
 /// How a broker reacts to a request.
@@ -76,6 +78,21 @@ impl Generation {
                 (OffsetFetch, 1, 1),
                 (FindCoordinator, 0, 0),
                 (JoinGroup, 0, 0),
+                (SyncGroup, 0, 0),
+                (Heartbeat, 0, 0),
+                (LeaveGroup, 0, 0),
+                (DescribeGroups, 0, 0),
+            ],
+            Self::Kafka0_10 => &[
+                (Produce, 0, 2),
+                (Fetch, 0, 3),
+                (ListOffsets, 0, 1),
+                (Metadata, 0, 2),
+                (OffsetCommit, 1, 2),
+                (OffsetFetch, 1, 2),
+                (FindCoordinator, 0, 0),
+                (ApiVersions, 0, 0),
+                (JoinGroup, 0, 1),
                 (SyncGroup, 0, 0),
                 (Heartbeat, 0, 0),
                 (LeaveGroup, 0, 0),
@@ -173,7 +190,7 @@ impl Generation {
     pub(super) fn session_timeouts(self) -> RangeInclusive<i32> {
         match self {
             Self::Kafka0_9 => 6_000..=30_000,
-            Self::Kafka1_1 => 6_000..=300_000,
+            Self::Kafka0_10 | Self::Kafka1_1 => 6_000..=300_000,
             _ => 6_000..=1_800_000,
         }
     }

@@ -232,7 +232,8 @@ impl Offsets {
 
     /// Deletes the offsets of a deleted topic. Old brokers keep them (KAFKA-2000).
     pub(super) fn forget_topic(&mut self, topic: &str, generation: Option<&Generation>) {
-        if !matches!(generation, Some(Generation::Kafka0_8_2 | Generation::Kafka0_9)) {
+        if !matches!(generation, Some(Generation::Kafka0_8_2 | Generation::Kafka0_9 | Generation::Kafka0_10))
+        {
             self.stored.retain(|(_, partition), _| &*partition.topic != topic);
         }
     }

@@ -33,6 +33,14 @@ impl ConsumerConfig {
         self.coordination != Coordination::None
     }
 
+    /// Whether a client without a group reads its first brokers from `zookeeper.connect`, because it has no `bootstrap.servers`.
+    #[doc(hidden)]
+    pub fn finds_brokers_in_zookeeper(&self) -> bool {
+        !self.has_group()
+            && self.bootstrap_servers.is_empty()
+            && self.zookeeper_connect != parse_default(NO_ZOOKEEPER)
+    }
+
     /// What the application expects of its share group's start and isolation level, as far as it has set them.
     pub(crate) fn expectations(&self) -> (Option<OffsetReset>, Option<IsolationLevel>) {
         let (has_reset, has_level) = self.has_expectations;
@@ -139,7 +147,19 @@ impl ConsumerConfigBuilder {
     /// Whether the settings name ZooKeeper and do not rule it out.
     pub(super) fn may_use_zookeeper(&self) -> bool {
         self.given.contains_key(ZOOKEEPER_CONNECT)
-            && self.coordination.is_none_or(Coordination::uses_zookeeper)
+            && (self.coordination.is_none_or(Coordination::uses_zookeeper)
+                || self.finds_brokers_in_zookeeper())
+    }
+
+    /// Whether the settings name ZooKeeper, and no broker.
+    pub(super) fn has_only_zookeeper(&self) -> bool {
+        self.given.contains_key(ZOOKEEPER_CONNECT)
+            && !self.has_brokers()
+            && !self.given.contains_key(BROKER_LIST)
+    }
+
+    fn finds_brokers_in_zookeeper(&self) -> bool {
+        self.coordination == Some(Coordination::None) && self.has_only_zookeeper()
     }
 
     /// Applies librdkafka's name for `bootstrap.servers`, before the brokers decide the coordination. Beside
@@ -184,7 +204,10 @@ impl ConsumerConfigBuilder {
         if coordination.uses_zookeeper() && !self.given.contains_key(ZOOKEEPER_CONNECT) {
             self.record(ZOOKEEPER_CONNECT, Err(why.clone()));
         }
-        if coordination != Coordination::Zookeeper && !self.has_brokers() {
+        if coordination != Coordination::Zookeeper
+            && !self.has_brokers()
+            && !self.finds_brokers_in_zookeeper()
+        {
             self.record(BOOTSTRAP_SERVERS, Err(why));
         }
     }
@@ -241,7 +264,12 @@ impl ConsumerConfigBuilder {
         self.dual_commit_enabled = Some(false);
         // a restarted actor resumes at the position that was committed to memory
         self.auto_commit_enable = Some(true);
-        self.omit_zookeeper("troupe.coordination=none does not use ZooKeeper");
+
+        if self.finds_brokers_in_zookeeper() {
+            self.auto_commit_interval.get_or_insert(Duration::from_secs(5));
+        } else {
+            self.omit_zookeeper("troupe.coordination=none does not use ZooKeeper");
+        }
     }
 
     fn by_locks(&mut self) {

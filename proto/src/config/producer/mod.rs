@@ -42,7 +42,8 @@ pub struct ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Starts a configuration, with the builder that members also use. It needs only `bootstrap_servers`.
+    /// Starts a configuration, with the builder that members also use. It needs only `bootstrap_servers` or
+    /// `zookeeper_connect`.
     pub fn builder() -> ConsumerConfigBuilder {
         ConsumerConfigBuilder::default()
     }
@@ -84,7 +85,8 @@ impl ConsumerConfigBuilder {
     /// Checks the settings of a `Producer`, and reports all problems at once. The producer logs the warnings when it
     /// starts.
     ///
-    /// Only `bootstrap.servers` is required. The producer properties of Java and librdkafka apply. A group's properties
+    /// Only `bootstrap.servers` is required, or else `zookeeper.connect`, where the producer then looks up the brokers. The
+    /// producer properties of Java and librdkafka apply. A group's properties
     /// are skipped, even in [strict](Self::strict) mode, so a member and a producer can share a file or an environment.
     pub fn build_producer(mut self) -> Result<ProducerConfig, ConfigErrors> {
         self.apply(EXACTLY_ONCE, EXACTLY_ONCE);
@@ -95,7 +97,9 @@ impl ConsumerConfigBuilder {
         builder.answer_producer_keys();
         let delivery_timeout = builder.delivery_timeout.unwrap_or(DEFAULT_DELIVERY_TIMEOUT);
         let max_block = builder.max_block.unwrap_or(DEFAULT_MAX_BLOCK);
-        let lacks_brokers = !builder.has_brokers() && !builder.given.contains_key(BROKER_LIST);
+        let lacks_brokers = !builder.has_brokers()
+            && !builder.given.contains_key(BROKER_LIST)
+            && !builder.has_only_zookeeper();
 
         let (Parsed { config, mut report }, mut problems) = builder.finish();
         if lacks_brokers {
@@ -119,12 +123,16 @@ impl ConsumerConfigBuilder {
     /// Replaces the group's settings with valid placeholders, and drops their errors and warnings.
     fn without_group(mut self) -> Self {
         let has_group = self.given.contains_key("group.id");
-        let stays = |key: &str| !keys::is_for_member(key, has_group);
+        let needs_zookeeper = self.has_only_zookeeper();
+        let stays = |key: &str| {
+            !keys::is_for_member(key, has_group) || (needs_zookeeper && key.starts_with("zookeeper."))
+        };
         self.given.retain(|key, _| stays(key));
         self.deferred.retain(|key, _| keys::is_common(key));
         self.problems.retain(|problem| problem.property().is_none_or(stays));
         self.notices.retain(|notice| stays(notice.key()));
-        Self {
+
+        let common = Self {
             coordination: Some(Coordination::Kafka),
             // the default of `client.id`
             group_id: Some(DEFAULT_CLIENT_ID.to_owned()),
@@ -140,7 +148,7 @@ impl ConsumerConfigBuilder {
             output_linger: self.output_linger,
             output_max_bytes: self.output_max_bytes,
             output_record_max_bytes: self.output_record_max_bytes,
-            security: self.security.without_zookeeper(),
+            security: if needs_zookeeper { self.security } else { self.security.without_zookeeper() },
             providers: self.providers,
             given: self.given,
             deferred: self.deferred,
@@ -149,6 +157,18 @@ impl ConsumerConfigBuilder {
             variables: self.variables,
             strict: self.strict,
             ..Self::default()
+        };
+        if !needs_zookeeper {
+            return common;
+        }
+
+        Self {
+            coordination: Some(Coordination::None),
+            client_id: common.client_id.clone().or_else(|| Some(DEFAULT_CLIENT_ID.to_owned())),
+            zookeeper_connect: self.zookeeper_connect,
+            zookeeper_session_timeout: self.zookeeper_session_timeout,
+            zookeeper_connection_timeout: self.zookeeper_connection_timeout,
+            ..common
         }
     }
 

@@ -14,8 +14,11 @@ use crate::input_file;
 pub struct Args {
     /// The Kafka brokers: host:port,host:port
     #[arg(long, alias = "broker-list", value_name = "HOSTS")]
-    #[arg(required_unless_present_any = ["command_config", "producer_config", "producer_property"])]
+    #[arg(required_unless_present_any = ["command_config", "producer_config", "producer_property", "zookeeper"])]
     bootstrap_server: Option<String>,
+    /// Use the brokers that are registered in this ZooKeeper, instead of --bootstrap-server
+    #[arg(long, value_name = "HOSTS/CHROOT")]
+    zookeeper: Option<String>,
     /// The topic, which must exist
     #[arg(long, value_parser = topic_name)]
     pub topic: String,
@@ -98,8 +101,11 @@ impl Args {
     pub fn config(&self) -> Result<ProducerConfig, Failure> {
         let files = self.command_config.iter().chain(&self.producer_config);
         let mut properties = merged(files, &self.producer_property)?;
-        let flags =
-            [("bootstrap.servers", &self.bootstrap_server), ("compression.type", &self.compression_codec)];
+        let flags = [
+            ("bootstrap.servers", &self.bootstrap_server),
+            ("zookeeper.connect", &self.zookeeper),
+            ("compression.type", &self.compression_codec),
+        ];
         for (key, value) in flags.into_iter().chain(self.property_flags.by_key()) {
             properties.extend(value.clone().map(|value| (key.to_owned(), value)));
         }

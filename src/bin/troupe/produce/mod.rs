@@ -54,8 +54,7 @@ pub async fn run(args: Args, output: Output) -> Outcome {
 /// Finds wrong addresses, credentials and names before any input is consumed.
 async fn check_target(args: &Args, config: &ConsumerConfig) -> Result<(), Failure> {
     let Args { topic, partition, .. } = args;
-    let servers = config.bootstrap_servers.addresses().to_vec();
-    let admin = KafkaAdmin::connect(servers, config.into()).await?;
+    let admin = KafkaAdmin::of_client(config).await?;
     let Some(known) = admin.topics_including([topic]).await?.remove(topic.as_str()) else {
         return Err(Failure::No(format!(
             "topic {topic} does not exist: check the name, or run `troupe topics create --topic {topic}` with the \

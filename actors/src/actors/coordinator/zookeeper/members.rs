@@ -14,7 +14,7 @@ use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
 
 use super::{Znodes, ZooKeeperGroup, cluster};
 use crate::actors::coordinator::snapshot::{Read, own_member};
-use crate::actors::coordinator::{Core, Ctx, security, spawn};
+use crate::actors::coordinator::{Core, Ctx, requirements, security, spawn};
 use crate::actors::zk_session::Registered;
 use crate::base::clock;
 use crate::clients::zookeeper::ZkError;
@@ -35,6 +35,7 @@ impl ZooKeeperGroup {
         let io = async move {
             let reading = source.open(session).await;
             security::check(&parts, &source, reading.is_ok()).await?;
+            requirements::check(&parts, &source).await?;
             // brokers that do not answer yet are verified when the group is read
             if let Ok(reading) = reading {
                 cluster::verify(&parts, &reading, &BTreeSet::new()).await?;

@@ -5,6 +5,7 @@ mod deleting;
 mod moving;
 mod offsets;
 mod retrying;
+pub(crate) mod seeds;
 mod viewing;
 
 use std::sync::Arc;
