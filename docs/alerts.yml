@@ -22,7 +22,14 @@ groups:
         annotations:
           summary: A topic that the member reads, or needs for its dead letters, does not exist.
       - alert: TroupeRecordsLate
-        expr: max by (group, topic) (troupe_partition_lag_seconds) > 300
+        # The second clause covers records without timestamps, as in Kafka 0.8 and 0.9. The third covers share groups, whose
+        # members know the lag but not its age: it fires when a partition has had lag, and no accepted record, for five minutes.
+        expr: |
+          max by (group, topic) (troupe_partition_lag_seconds) > 300
+          or max by (group, topic) (troupe_partition_end_offset offset 5m > troupe_partition_acked_offset
+            unless troupe_partition_lag_seconds unless troupe_partition_retry_due_seconds)
+          or max by (group, topic) (troupe_partition_lag_records offset 5m > 0 and min_over_time(troupe_partition_lag_records[5m]) > 0
+            and on (group, topic, partition) sum by (group, topic, partition) (increase(troupe_share_accepted_records_total[5m])) == 0)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -61,7 +68,9 @@ groups:
       - alert: TroupeSessionLost
         expr: |
           sum by (group) (increase(troupe_group_lost_sessions_total[15m]) > 0
-            or (troupe_group_lost_sessions_total > 0 unless last_over_time(troupe_group_lost_sessions_total[1h] offset 15m)))
+            or (troupe_group_lost_sessions_total > 0 unless last_over_time(troupe_group_lost_sessions_total[1h] offset 15m))
+            or increase(troupe_zookeeper_lost_sessions_total[15m]) > 0
+            or (troupe_zookeeper_lost_sessions_total > 0 unless last_over_time(troupe_zookeeper_lost_sessions_total[1h] offset 15m)))
         labels: {severity: warning}
         annotations:
           summary: A member lost its place in the group, so records since its last commit are repeated.

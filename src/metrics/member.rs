@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::actors;
 use super::emitter::Emitter;
 use super::share::is_share_member;
 use crate::proto::config::Coordination;
@@ -61,6 +62,11 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
     for handler in &details.handlers {
         to.counter("troupe_handler_errors_total", &[("stream", &handler.stream)], handler.errors);
         to.counter("troupe_handler_retries_total", &[("stream", &handler.stream)], handler.retries);
+    }
+    details.actor_metrics.iter().for_each(|actor| actors::emit(actor, to));
+    details.rebalance_events.iter().for_each(|events| actors::emit_events(events, to));
+    if let Some(lost) = details.lost_zookeeper_sessions {
+        to.counter("troupe_zookeeper_lost_sessions_total", &[], lost);
     }
     for topic in &details.missing_topics {
         to.gauge("troupe_topic_missing", &[("topic", topic)], 1.0);

@@ -14,6 +14,7 @@
 //!
 #![doc = include_str!("../../docs/metrics.md")]
 
+mod actors;
 mod emitter;
 mod histogram;
 mod member;
@@ -44,7 +45,7 @@ pub async fn scrape_with_producers(
     let mut all: Vec<_> =
         join_all(systems.into_iter().map(ConsumerHandle::status)).await.into_iter().flatten().collect();
     let snapshots: Vec<_> = all.iter_mut().map(|status| std::mem::take(&mut status.snapshot)).collect();
-    render_with(&snapshots, &all, producers)
+    render_with(&snapshots, &all, producers, &[])
 }
 
 /// Records a status, including its added members, with the current recorder of the [`metrics`] crate.
@@ -63,7 +64,7 @@ pub fn emit_producers(producers: &[Producer]) {
 /// Renders the series of the snapshots alone.
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub fn render(snapshots: &[StatusSnapshot]) -> String {
-    render_with(snapshots, &[], &[])
+    render_with(snapshots, &[], &[], &[])
 }
 
 /// Records the series of a snapshot alone.
@@ -79,17 +80,23 @@ pub fn emit_details(details: &[Status]) {
     details.iter().flat_map(Status::members).for_each(histogram::emit);
 }
 
-/// Renders what [`record`] records, the producers and the histogram as Prometheus text (version 0.0.4).
+/// Renders what [`record`] records, the producers and the histogram as Prometheus text (version 0.0.4). Members that are
+/// `silent` have returned no status, and have only the series of their actors.
 pub(crate) fn render_with(
     snapshots: &[StatusSnapshot],
     details: &[Status],
     producers: &[Producer],
+    silent: &[ConsumerHandle],
 ) -> String {
     // a reused recorder would keep stale series
     let recorder = PrometheusBuilder::new().build_recorder();
     ::metrics::with_local_recorder(&recorder, || {
         record(snapshots, details, true);
         producer::emit(producers, true);
+        for member in silent {
+            let to = Emitter::new(&member.config().group_id, member.consumer_id(), true);
+            member.actor_metrics().iter().for_each(|actor| actors::emit(actor, &to));
+        }
     });
     recorder.handle().render() + &histogram::render(details)
 }

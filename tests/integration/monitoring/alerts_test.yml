@@ -115,6 +115,40 @@ tests:
           - exp_labels: {severity: critical, group: g}
             exp_annotations:
               summary: An offset reset skipped records, for example after retention deleted them.
+  - interval: 1m
+    input_series:
+      - series: 'troupe_zookeeper_lost_sessions_total{group="g",consumer_id="a"}'
+        values: 0x55 1x5
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeSessionLost}
+      - eval_time: 60m
+        alertname: TroupeSessionLost
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g}
+            exp_annotations:
+              summary: A member lost its place in the group, so records since its last commit are repeated.
+  # records without timestamps, and a share group: both keep up with a small lag, and then stand still
+  - interval: 1m
+    input_series:
+      - series: 'troupe_partition_end_offset{group="g",consumer_id="a",topic="t",partition="0"}'
+        values: 10+100x61
+      - series: 'troupe_partition_acked_offset{group="g",consumer_id="a",topic="t",partition="0"}'
+        values: 0+100x40 4000x20
+      - series: 'troupe_partition_lag_records{group="q",consumer_id="a",topic="t",partition="0"}'
+        values: 10x61
+      - series: 'troupe_share_accepted_records_total{group="q",consumer_id="a",topic="t",partition="0"}'
+        values: 0+100x40 4000x20
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupeRecordsLate}
+      - eval_time: 60m
+        alertname: TroupeRecordsLate
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t}
+            exp_annotations:
+              summary: A record has waited for over five minutes.
+          - exp_labels: {severity: warning, group: q, topic: t}
+            exp_annotations:
+              summary: A record has waited for over five minutes.
   # a reset at the start precedes the first scrape
   - interval: 1m
     input_series:

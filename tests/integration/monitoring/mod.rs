@@ -2,6 +2,7 @@
 
 mod alerts;
 mod exposition;
+mod hung;
 mod metrics;
 mod metrics_text;
 mod output;
