@@ -26,10 +26,11 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PROTOBUF: &str = "application/x-protobuf";
 
 /// The files of the page, by name and type.
-pub(super) const FILES: [(&str, &str, &str); 12] = [
+pub(super) const FILES: [(&str, &str, &str); 14] = [
     (PAGE, "text/html; charset=utf-8", include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("lists.css", "text/css; charset=utf-8", include_str!("page/lists.css")),
+    ("diagram.css", "text/css; charset=utf-8", include_str!("page/diagram.css")),
     ("icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
     ("page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
     ("dom.js", "text/javascript; charset=utf-8", include_str!("page/dom.js")),
@@ -37,6 +38,7 @@ pub(super) const FILES: [(&str, &str, &str); 12] = [
     ("partitions.js", "text/javascript; charset=utf-8", include_str!("page/partitions.js")),
     ("plots.js", "text/javascript; charset=utf-8", include_str!("page/plots.js")),
     ("lists.js", "text/javascript; charset=utf-8", include_str!("page/lists.js")),
+    ("diagram.js", "text/javascript; charset=utf-8", include_str!("page/diagram.js")),
     ("share.js", "text/javascript; charset=utf-8", include_str!("page/share.js")),
     ("actions.js", "text/javascript; charset=utf-8", include_str!("page/actions.js")),
 ];
@@ -174,11 +176,17 @@ fn faults(health: &Health) -> &[String] {
     if let Health::Failing { why } = health { why } else { &[] }
 }
 
-/// A system that has shut down has no series.
+/// A system that has shut down has no series. One that does not respond has those of its actors.
 async fn metrics(dashboard: &Dashboard) -> Response {
-    let systems = observe_all(&dashboard.sources).await.into_iter().flatten();
+    let observed = observe_all(&dashboard.sources).await;
+
+    let unobserved = dashboard.sources.iter().zip(&observed).filter(|(_, observation)| observation.is_none());
+    let members = unobserved.filter_map(|(source, _)| source.member.clone());
+    let silent = Vec::from_iter(members.filter(|member| member.address().connected()));
+
+    let systems = observed.into_iter().flatten();
     let (snapshots, details): (Vec<_>, Vec<_>) = systems.map(|it| (it.status, it.details)).unzip();
-    ok(CONTENT_TYPE, render_with(&snapshots, &details.concat(), &dashboard.producers))
+    ok(CONTENT_TYPE, render_with(&snapshots, &details.concat(), &dashboard.producers, &silent))
 }
 
 /// The query of `/status` and `/group`.

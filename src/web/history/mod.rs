@@ -6,6 +6,7 @@
 //! - *Talks to*: the systems, every 2 s until they shut down; pages, by a broadcast. A page that falls behind gets the
 //!   full state again.
 
+mod actors;
 mod commits;
 mod memory;
 

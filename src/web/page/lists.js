@@ -1,5 +1,6 @@
 // Lists: partitions furthest behind, rebalances, members, actors, errors.
 
+import { drawDiagram, duration, shownName } from './diagram.js';
 import { ageOf, byId, bytes, chip, clock, count, el, keep, lagOf, linkTo, reasons, short, span, text, trend } from './dom.js';
 import { now } from './live.js';
 import { RECORDS, readers, settingsOf } from './share.js';
@@ -200,7 +201,8 @@ function calls(handler) {
 
 function drawActors() {
   const here = view.members.filter(of => of.member.get('here'));
-  const make = of => el('details', { open: here.length <= 2 }, el('summary', {}, chip(of.mark, of.id), el('span', { class: 'name' }, of.id), ' ', el('span', { class: 'quiet' })), el('div'), el('div'), el('div'), el('div', { class: 'writer' }, el('div'), el('p', { class: 'quiet' })));
+  const make = of => el('details', { open: here.length <= 2 }, el('summary', {}, chip(of.mark, of.id), el('span', { class: 'name' }, of.id), ' ', el('span', { class: 'quiet' })),
+    el('div', { class: 'diagram', role: 'region', 'aria-label': `Diagram of the actors of ${of.id}`, tabindex: '0' }), el('div'), el('div'), el('div'), el('div', { class: 'writer' }, el('div'), el('p', { class: 'quiet' })));
   keep(byId('actor-tables'), here, of => of.id, make, (child, of) => {
     const actors = [...of.member.get('actors')].sort();
     const restarts = actors.reduce((sum, [, actor]) => sum + actor.get('restarts'), 0);
@@ -208,20 +210,22 @@ function drawActors() {
     const answers = (name, actor) => {
       const took = actor.get('answered');
       if (took !== undefined) return took > 250 ? { like: took, make: () => el('span', { 'data-is': 'bad' }, `${count(took)} ms`) } : `${count(took)} ms`;
-      return /^(broker|share)-fetcher/.test(name) ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no response') };
+      // these are never asked
+      return /^((broker|share)-fetcher|handler\/|consumer-system)/.test(name) ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no response') };
     };
     const times = number => (number ? { like: number, make: () => el('span', { 'data-is': 'bad' }, count(number)) } : '0');
     const streams = [...of.member.get('streams')].sort();
     const queueOf = name => of.member.get('actors').get(`stream-queue/${name}`);
-    const others = actors.filter(([, actor]) => !streams.some(([name]) => queueOf(name) === actor));
-    table(child.children[1], `Streams of ${of.id}`, [['Stream'], ['Queued', 'number'], ['Mean call', 'number'], ['Errors', 'number'], ['Retries', 'number'], ['Skipped', 'number'], ['Dead letters', 'number'], ['Handler restarts', 'number'], ['Restarts', 'number']], streams, ([name]) => name,
+    const load = actor => (actor.has('load') ? [duration(actor.get('load').get('wait_ms')), `${actor.get('load').get('busy_percent')}%`] : ['–', '–']);
+    drawDiagram(child.children[1], of.member, view.group.has('share'));
+    table(child.children[2], `Streams of ${of.id}`, [['Stream'], ['Queued', 'number'], ['Mean call', 'number'], ['Errors', 'number'], ['Retries', 'number'], ['Skipped', 'number'], ['Dead letters', 'number'], ['Handler restarts', 'number'], ['Restarts', 'number']], streams, ([name]) => name,
       ([name, stream]) => [name, view.group.has('share') ? '–' : `${count(stream.get('chunks'))} chunks, ${bytes(stream.get('bytes'))}`, ...calls(stream.get('handler')), count(stream.get('skipped')), count(stream.get('dead_letters')), times(stream.get('restarts')), times(queueOf(name)?.get('restarts'))], 'No streams.');
-    table(child.children[2], `Actors of ${of.id}`, [['Actor'], ['Messages', 'number'], ['Response time', 'number'], ['Restarts', 'number']], others, ([name]) => name,
-      ([name, actor]) => [name === 'dead-letter-writer' ? 'writer' : name, count(actor.get('handled')), answers(name, actor), times(actor.get('restarts'))], 'No actors.');
+    table(child.children[3], `Actors of ${of.id}`, [['Actor'], ['Messages', 'number'], ['Waiting', 'number'], ['Mean wait', 'number'], ['Busy', 'number'], ['Response time', 'number'], ['Restarts', 'number'], ['Last panic']], actors, ([name]) => name,
+      ([name, actor]) => [shownName(name), count(actor.get('handled')), count(actor.get('waiting')), ...load(actor), answers(name, actor), times(actor.get('restarts')), actor.get('panic') || '–'], 'No actors.');
     const brokers = [...of.member.get('brokers')].sort();
-    table(child.children[3], `Brokers of ${of.id}`, [['Broker'], ['Connection'], ['Partitions', 'number'], ['Fetches', 'number'], ['Bytes', 'number']], brokers, ([name]) => name,
+    table(child.children[4], `Brokers of ${of.id}`, [['Broker'], ['Connection'], ['Partitions', 'number'], ['Fetches', 'number'], ['Bytes', 'number']], brokers, ([name]) => name,
       ([name, broker]) => [`${name.replace(/-0$/, '')} at ${broker.get('address')}`, broker.get('connected') ? 'connected' : { like: 'not', make: () => el('span', { 'data-is': 'bad' }, 'not connected') }, count(broker.get('partitions')), count(broker.get('requests')), bytes(broker.get('bytes'))], 'No broker connections.');
-    drawWriter(child.children[4], of);
+    drawWriter(child.children[5], of);
   });
   note('actor-tables', here.length ? '' : 'No member of this process is known.');
 }

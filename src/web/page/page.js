@@ -1,6 +1,7 @@
 // The entry point: group selection, summary tiles, the attention list, the theme and the connection status.
 
 import { drawActions, startActions } from './actions.js';
+import { bottlenecksOf } from './diagram.js';
 import { ageOf, byId, bytes, clock, count, el, fine, isElsewhere, keep, linkTo, short, span, text, trend } from './dom.js';
 import { follow, groups, link, now, samples } from './live.js';
 import { drawDetail, drawPartitions, select, startPartitions } from './partitions.js';
@@ -177,6 +178,7 @@ function drawAttention({ group, members, partitions, samples }) {
       }
       const writer = member.get('writer');
       if (writer?.has('error') && writer.get('unstored_records')) add('warn', `The writer of ${id} has unstored records: ${writer.get('error')}`, '#actors');
+      for (const words of bottlenecksOf(id, member)) add('warn', words, '#actors');
       if (member.get('error')) add('warn', `${id}: ${member.get('error')}`, '#members');
     }
     for (const words of givenUp(group, samples)) add('warn', words, '#handlers');

@@ -8,8 +8,9 @@ use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
 use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};
 use serde::Serialize;
 
+use super::actor::{self, Actor};
 use super::{LocalIds, Observed, Rebalance};
-use crate::{GroupMembership, HandlerStatus, OutputStatus};
+use crate::{GroupMembership, HandlerStatus, OutputStatus, Status};
 
 /// A member. For one in another process, only its entry in the group view is known.
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
@@ -144,15 +145,6 @@ impl From<GroupMembership> for Membership {
 }
 
 #[derive(Serialize, Default, Clone, PartialEq, Debug)]
-pub(in crate::web) struct Actor {
-    restarts: u64,
-    handled: u64,
-    /// The response time in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    answered: Option<u64>,
-}
-
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
 pub(in crate::web) struct Stream {
     chunks: u32,
     bytes: u64,
@@ -160,6 +152,8 @@ pub(in crate::web) struct Stream {
     /// Records skipped by the failure policy.
     skipped: u64,
     dead_letters: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stopped: bool,
     /// Absent without the member's details.
     #[serde(skip_serializing_if = "Option::is_none")]
     handler: Option<Handler>,
@@ -210,7 +204,9 @@ impl Member {
         }
     }
 
-    pub(super) fn of(status: &StatusSnapshot, handlers: &[HandlerStatus]) -> Self {
+    pub(super) fn of(status: &StatusSnapshot, details: Option<&Status>) -> Self {
+        let handlers = details.map_or(&[][..], |details| &details.handlers);
+        let actor_metrics = details.map_or(&[][..], |details| &details.actor_metrics);
         let commits = status.commits.clone().unwrap_or_default();
         Self {
             here: true,
@@ -221,7 +217,7 @@ impl Member {
             bytes: status.bytes,
             commits: commits.written,
             failed_commits: commits.failures,
-            actors: status.actors.iter().map(actor).collect(),
+            actors: actor::by_name(&status.actors, actor_metrics),
             streams: status.streams.iter().map(|it| stream(it, handlers)).collect(),
             brokers: status.brokers.iter().map(broker).collect(),
             ..Self::default()
@@ -232,11 +228,6 @@ impl Member {
 fn session(session: &status::Session, needs_lease: bool) -> Session {
     let (timeout, lease) = (session.negotiated_timeout_ms, needs_lease.then_some(session.lease_remaining_ms));
     Session { state: session.state().word(), id: format!("{:#x}", session.id), timeout, lease }
-}
-
-fn actor(actor: &status::ActorStatus) -> (String, Actor) {
-    let (restarts, handled, answered) = (actor.restarts, actor.handled, actor.answered_in_ms);
-    (actor.name.clone(), Actor { restarts, handled, answered })
 }
 
 fn stream(stream: &status::Stream, handlers: &[HandlerStatus]) -> (String, Stream) {
@@ -252,6 +243,7 @@ fn stream(stream: &status::Stream, handlers: &[HandlerStatus]) -> (String, Strea
         restarts: stream.handler_restarts,
         skipped: stream.skipped,
         dead_letters: stream.dead_letters,
+        stopped: !stream.stopped.is_empty(),
         handler,
     };
     (stream.name.clone(), it)

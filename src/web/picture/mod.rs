@@ -1,5 +1,6 @@
 //! The JSON of the `picture` event: each group's view, overlaid with the status of the members in this process.
 
+mod actor;
 mod member;
 mod partition;
 mod problems;
@@ -13,6 +14,7 @@ use serde::Serialize;
 use super::source::Observation;
 use crate::metrics::share::is_share_member;
 use crate::{Status, TableStatus};
+pub(super) use actor::{Load, Mark};
 pub(super) use member::{Counts, Member};
 pub(super) use partition::Partition;
 pub(super) use problems::{Problems, Reported, problems};
@@ -256,7 +258,7 @@ impl Group {
             let its = details.iter().find(|it| it.consumer_id == status.consumer_id);
             let membership = its.and_then(|it| it.membership.clone()).map(Into::into);
             let writer = its.and_then(|it| it.output.clone()).map(Into::into);
-            let member = Member::of(status, its.map_or(&[], |it| &it.handlers));
+            let member = Member::of(status, its);
             self.members.insert(status.consumer_id.clone(), Member { since, membership, writer, ..member });
             if let Some(share) = its.and_then(|it| it.share.as_ref()) {
                 share::add_own(&mut self.topics, status, share);

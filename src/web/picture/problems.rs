@@ -33,6 +33,13 @@ pub(in crate::web) fn problems(Observation { status, details, .. }: &Observation
                 output.unstored_records > 0,
             );
         }
+        for (key, warning) in its.iter().flat_map(|details| &details.ended_pauses) {
+            note(format!("{} {}, pause", key.topic, key.partition), warning, false);
+        }
+        for actor in its.iter().flat_map(|details| &details.actor_metrics) {
+            let panic = actor.last_panic.as_ref().map(|panic| format!("panicked: {}", panic.message));
+            note(format!("actor {}", actor.name), &panic.unwrap_or_default(), false);
+        }
         partitions(status, &mut |place, text| note(place, text, true));
         others(status, &mut |place, text| note(place, text, true));
     }

@@ -4,6 +4,7 @@
 //! - [`served`]: path prefixes, proxies, and servers and systems that stop.
 //! - [`rebalance`]: a member joins a group on a real cluster.
 //! - [`actions`]: an operator clears bad records on a real cluster, in the page and by the log's command.
+//! - [`diagram`]: the diagram of the actors points to a slow handler, broker or ZooKeeper.
 //! - [`share`]: the page and the actions of a share group, on a real cluster.
 //! - [`tables`]: the page of a table, whose member has no group.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
@@ -12,6 +13,7 @@
 
 mod actions;
 mod browser;
+mod diagram;
 mod fixture;
 mod rebalance;
 mod served;

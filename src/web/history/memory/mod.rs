@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::{Value, json};
 
+use super::actors::ActorLoads;
 use super::commits::{Commits, TREND_LEAST_MS, TREND_MS, round};
 use crate::web::picture::{Change, Counts, Group, Partition, Problem, Problems, Rebalance, Reported, Totals};
 
@@ -29,6 +30,7 @@ pub(super) struct Memory {
     /// Aligned with the end of `times`; shorter for a partition that appeared later.
     lags: BTreeMap<(String, i32), VecDeque<i64>>,
     commits: Commits,
+    actors: ActorLoads,
     /// The counts of each member, and when they were taken.
     counted: BTreeMap<String, Counts>,
     counted_at: Option<i64>,
@@ -53,6 +55,7 @@ impl Memory {
         if group.ended.is_none() {
             self.note_lags(group);
             self.commits.note(group);
+            self.actors.note(group);
             self.note_totals(group);
             self.note_errors(group.at, problems);
         } else {
