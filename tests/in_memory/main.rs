@@ -2,6 +2,7 @@
 
 mod acknowledging;
 mod actions;
+mod actors;
 mod avro;
 mod bridge;
 mod broker_groups;
@@ -22,6 +23,7 @@ mod in_flight;
 mod intent;
 mod jobs;
 mod kafka_offsets;
+mod kinds;
 mod lag;
 mod limits;
 mod listener;

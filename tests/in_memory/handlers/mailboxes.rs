@@ -6,7 +6,7 @@ impl Supervised for Script {}
 
 #[derive(Message)]
 #[rtype(result = "()")]
-struct End;
+pub struct End;
 
 impl Handler<End> for Script {
     type Result = ();

@@ -5,7 +5,7 @@ mod dead_letters;
 mod decoders;
 mod fairness;
 mod functions;
-mod mailboxes;
+pub mod mailboxes;
 mod outages;
 mod runtimes;
 mod undecodable_batches;

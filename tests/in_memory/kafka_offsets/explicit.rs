@@ -34,8 +34,7 @@ fn a_pending_commit_by_count_is_not_requested_again() {
         let messages = async || actor(&handle, "offset-committer").await.handled;
         let before = messages().await;
         sleep(secs(11)).await;
-        // only the status request
-        assert_eq!(messages().await - before, 1);
+        assert_eq!(messages().await, before);
         handle.shutdown().await;
         assert_eq!(in_kafka(cluster, 0), Some(2));
     });

@@ -2,6 +2,7 @@
 
 mod filters;
 mod handlers;
+mod kinds;
 mod listener;
 mod modes;
 mod shutdown;
