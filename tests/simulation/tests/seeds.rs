@@ -226,6 +226,23 @@ fn a_job_reports_a_failed_last_flush_and_a_stop_is_no_false_alarm() {
     check(COMBINATION_SEEDS + 31159);
 }
 
+#[test]
+fn an_application_replaces_its_ended_actors_and_loses_no_record() {
+    for (seed, kind) in [(50627, "Attached"), (50830, "Attached"), (51143, "Mailbox"), (72998, "Mailbox")] {
+        let report = replay(COMBINATION_SEEDS + seed);
+        let replaced = format!("replaces its {kind} actor: Ok");
+
+        assert!(report.wrong.is_none(), "{report}");
+        assert!(report.trace.iter().any(|line| line.contains(&replaced)), "seed {seed} replaces no actor");
+    }
+}
+
+/// The call whose output is rejected also closes a window, so health advises to discard the output instead of a skip.
+#[test]
+fn an_operator_discards_a_rejected_total() {
+    check(COMBINATION_SEEDS + 50023);
+}
+
 /// Each restart of a failing actor chooses another start offset, or a loop stops pulling several partitions.
 #[test]
 fn neither_new_start_offsets_nor_the_turns_of_an_idle_stream_hide_a_stall() {

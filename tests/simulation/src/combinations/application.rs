@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
-use kafka_troupe_actors::consumer_system::{Builder, Subscribed};
+use kafka_troupe_actors::consumer_system::{Builder, PendingHandle, Subscribed};
 use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
 use kafka_troupe_proto::{FailurePolicy, Gather, InFlight, Outgoing, Then};
 use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
+use super::existing::Existing;
 use super::journal::Excuse;
 use super::lookups::Prices;
 use super::standstill::Stall;
@@ -28,6 +29,8 @@ pub const WIDTH: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a call hangs unless it times out. This exceeds the drain timeout.
 const HANG: Duration = Duration::from_secs(7);
+/// The number, in each of two partitions, of the record whose output the topic rejects.
+pub const REJECTED_RECORD: i64 = 17;
 
 pub struct Application {
     pub scene: Arc<Scene>,
@@ -59,7 +62,7 @@ impl Attempt {
         let scene = &self.app.scene;
         for record in self.records.iter().filter(|_| scene.has(Emits)) {
             let id = Id::of(record);
-            if id.1 == 17 && id.0 < 2 && scene.meets(RejectedWrites) {
+            if id.1 == REJECTED_RECORD && id.0 < 2 && scene.meets(RejectedWrites) {
                 if scene.has(SettledRejections) {
                     scene.journal().failed.insert(id);
                     if [Batches, GatheredBatches, PartitionActor, Transactions]
@@ -205,20 +208,21 @@ impl Application {
     }
 
     pub fn subscribe(self: Arc<Self>, builder: Builder) -> Builder {
+        let member = builder.pending_handle();
         if !self.scene.has(CoPartitioned) {
-            return builder.subscription(self.consume(Subscription::topic(INPUT)));
+            return builder.subscription(self.consume(Subscription::topic(INPUT), member));
         }
         let builder = builder.co_partitioned([INPUT, PARTNER]);
         if self.scene.has(PartitionActor) {
             // the actors' database knows a partition only by its number
             let partner = Subscription::topic(PARTNER).handle_async(async |_| HandlerResult::Ok(()));
-            builder.subscription(partner).subscription(self.consume(Subscription::topic(INPUT)))
+            builder.subscription(partner).subscription(self.consume(Subscription::topic(INPUT), member))
         } else {
-            builder.subscription(self.consume(Subscription::topics([INPUT, PARTNER])))
+            builder.subscription(self.consume(Subscription::topics([INPUT, PARTNER]), member))
         }
     }
 
-    fn consume(self: Arc<Self>, topic: Subscription) -> Subscribed {
+    fn consume(self: Arc<Self>, topic: Subscription, member: PendingHandle) -> Subscribed {
         let scene = Arc::clone(&self.scene);
         let mut topic = self.policy().into_iter().fold(topic, Subscription::on_failure);
         if scene.has(Timeouts) {
@@ -250,7 +254,10 @@ impl Application {
                 topic.handle_gathered_async(gather, async move |it| app().call(it.to_vec(), false).await)
             }
             () if scene.has(StreamActor) || (!scene.has(Closure) && scene.chance.once_in(2)) => {
-                topic.handle(move || Worker(app()))
+                match Existing::chosen_in(&scene) {
+                    Some(existing) => existing.subscribe(app(), topic, member),
+                    None => topic.handle(move || Worker(app())),
+                }
             }
             () => topic.handle_async(async move |it| app().call(vec![it], false).await),
         }
@@ -287,7 +294,7 @@ impl Application {
     }
 }
 
-struct Worker(Arc<Application>);
+pub struct Worker(pub Arc<Application>);
 
 impl Actor for Worker {
     type Context = Context<Self>;

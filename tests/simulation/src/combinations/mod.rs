@@ -5,6 +5,7 @@
 
 mod application;
 mod choices;
+mod existing;
 mod job;
 mod journal;
 mod lookups;

@@ -8,14 +8,15 @@ use futures_util::future::join_all;
 use kafka_troupe_actors::ConsumerHandle;
 use kafka_troupe_actors::consumer_system::Status;
 use kafka_troupe_actors::consumer_system::actions::Action;
+use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::Health;
 use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
-use super::application::{Application, OUTPUT_BYTES, WIDTH};
+use super::application::{Application, OUTPUT_BYTES, REJECTED_RECORD, WIDTH};
 use super::journal::Excuse;
-use super::{MAX_OUTPUT_BYTES, PARTITIONS, Scene};
-use crate::advice::{advised_skip, partition_named};
+use super::{Id, MAX_OUTPUT_BYTES, PARTITIONS, Scene};
+use crate::advice::{advised_discard, advised_skip, partition_named};
 
 /// Runs until the member has ended.
 pub async fn watch(app: Arc<Application>, member: ConsumerHandle) {
@@ -36,6 +37,10 @@ pub async fn watch(app: Arc<Application>, member: ConsumerHandle) {
 async fn follow(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
     scene.trace.log(format_args!("the operator reads: {line}"));
     let excuse = || scene.journal().excuse(Excuse::LostProgress, Instant::now(), Duration::from_secs(10));
+    if let Some((partition, offset)) = advised_discard(line) {
+        excuse();
+        return discard_output(scene, member, &partition, offset).await;
+    }
     if scene.has(Actions) {
         excuse();
         return act(scene, member, line).await;
@@ -55,6 +60,21 @@ async fn follow(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()
         };
         scene.trace.log(format_args!("the operator has given up {key}@{offset}: {outcome}"));
     }
+    Some(())
+}
+
+/// The rejected output counts as a total if its call has also closed a window. Only the record that has emitted it loses output.
+async fn discard_output(
+    scene: &Scene,
+    member: &ConsumerHandle,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Option<()> {
+    let Id(source, _) = scene.id_at(partition, offset)?;
+    scene.journal().given_up.insert(Id(source, REJECTED_RECORD));
+
+    let outcome = member.discard_output(&partition.topic, partition.partition, offset).await;
+    scene.trace.log(format_args!("the operator has discarded output of {partition}@{offset}: {outcome:?}"));
     Some(())
 }
 

@@ -1,0 +1,92 @@
+//! A handler actor that the application starts itself, and replaces some time after it has ended.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_actors::consumer_system::{PendingHandle, Subscribed};
+use kafka_troupe_actors::{Attach, Record, Subscription};
+use tokio::time::{Instant, sleep};
+
+use super::Choice::*;
+use super::application::{Application, Worker};
+use super::journal::Excuse;
+use super::{ALL_CHOICES, INPUT, Scene};
+use crate::chance::chooses;
+
+/// How records reach the application's actor.
+#[derive(Clone, Copy, Debug)]
+pub enum Existing {
+    Attached,
+    Mailbox,
+}
+
+impl Handler<Attach<Self>> for Worker {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
+    }
+}
+
+/// Ends the actor, while calls may be running. The panic of a call's future does not end the actor of `send_to`.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Stop;
+
+impl Handler<Stop> for Worker {
+    type Result = ();
+
+    fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
+        self.0.scene.journal().excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
+        ctx.stop();
+    }
+}
+
+impl Existing {
+    /// Whether the seed's application starts its own actor, in place of those that Troupe would create.
+    pub fn chosen_in(scene: &Scene) -> Option<Self> {
+        let is_chosen = |name| scene.seed >= ALL_CHOICES && chooses(scene.seed, name, 2);
+
+        if scene.has(StreamActor) && is_chosen("AttachedActor") {
+            Some(Self::Attached)
+        } else {
+            // a timeout cannot cancel a message
+            (!scene.has(Timeouts) && is_chosen("MailboxActor")).then_some(Self::Mailbox)
+        }
+    }
+
+    pub fn subscribe(self, app: Arc<Application>, topic: Subscription, member: PendingHandle) -> Subscribed {
+        let actor = Worker(Arc::clone(&app)).start();
+        actix::spawn(self.keep_replacing(app, actor.clone(), member));
+
+        match self {
+            Self::Attached => topic.attach_to(actor),
+            Self::Mailbox => topic.send_to(actor.recipient()),
+        }
+    }
+
+    async fn keep_replacing(self, app: Arc<Application>, mut actor: Addr<Worker>, member: PendingHandle) {
+        loop {
+            sleep(app.scene.chance.millis(10, 600)).await;
+            app.alive().await;
+            let Ok(member) = member.get() else { continue };
+            if !member.address().connected() {
+                return;
+            }
+            if actor.connected() {
+                if app.scene.is_troubled() && app.scene.chance.once_in(8) && app.scene.meets(PanickingCalls) {
+                    actor.do_send(Stop);
+                }
+                continue;
+            }
+
+            actor = Worker(Arc::clone(&app)).start();
+            let replaced = match self {
+                Self::Attached => member.replace_actor(INPUT, actor.clone()).await,
+                Self::Mailbox => member.replace_recipient(INPUT, actor.clone().recipient::<Record>()).await,
+            };
+            app.scene.trace.log(format_args!("the application replaces its {self:?} actor: {replaced:?}"));
+        }
+    }
+}
