@@ -2,7 +2,7 @@
 //! has 500, or its first record has waited for 200 ms.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example batch_sink`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe, tokio, anyhow.
+//! Dependencies: kafka-troupe, tokio, anyhow, tracing-subscriber.
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ async fn store(batch: Gathered) -> anyhow::Result<()> {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),

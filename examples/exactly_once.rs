@@ -13,7 +13,7 @@
 //! another file.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example exactly_once`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe, actix, anyhow, rusqlite.
+//! Dependencies: kafka-troupe, actix, anyhow, rusqlite, tracing-subscriber.
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -105,6 +105,7 @@ fn open(path: &str) -> rusqlite::Result<Connection> {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),

@@ -2,7 +2,7 @@
 //! `kafka_troupe::migration`. Each step restarts the members one at a time with new properties, and then checks the
 //! committed offsets.
 //!
-//! Run: `ZOOKEEPER=host:2181 cargo run --example migration`. Dependencies: kafka-troupe, actix, anyhow.
+//! Run: `ZOOKEEPER=host:2181 cargo run --example migration`. Dependencies: kafka-troupe, actix, anyhow, tracing-subscriber.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,6 +40,7 @@ impl Handler<Record> for Jobs {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let zookeeper = std::env::var("ZOOKEEPER").context("set ZOOKEEPER to an address such as host:2181")?;
     let (handled, mut members) = (Arc::new(AtomicU64::new(0)), BTreeMap::new());
     for step in STEPS {

@@ -2,7 +2,7 @@
 //! is retried if the handler fails. Start the program twice, and the two processes share the partitions.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example minimal`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe, actix, anyhow.
+//! Dependencies: kafka-troupe, actix, anyhow, tracing-subscriber.
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -25,6 +25,7 @@ impl Handler<Record> for Printer {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),

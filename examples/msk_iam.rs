@@ -6,7 +6,7 @@
 //! a provider of the crate aws-config. The role needs `kafka-cluster:Connect`, and access to the topic and the group.
 //!
 //! Run: `BROKERS=host:9098 AWS_REGION=eu-west-1 cargo run --example msk_iam`
-//! Dependencies: kafka-troupe, actix, anyhow, aws-credential-types, aws-sigv4, base64, url.
+//! Dependencies: kafka-troupe, actix, anyhow, aws-credential-types, aws-sigv4, base64, tracing-subscriber, url.
 
 use std::time::{Duration, SystemTime};
 
@@ -45,6 +45,7 @@ pub fn token(region: &str, credentials: Credentials, now: SystemTime) -> anyhow:
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let brokers = std::env::var("BROKERS").context("set BROKERS")?;
     let region = std::env::var("AWS_REGION").context("set AWS_REGION")?;
     let iam = OAuthConfig::callback(move || {

@@ -2,7 +2,7 @@
 //! next one is requested.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example pull`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe, actix, anyhow, futures-util.
+//! Dependencies: kafka-troupe, actix, anyhow, futures-util, tracing-subscriber.
 
 use anyhow::Context as _;
 use futures_util::{StreamExt, TryStreamExt};
@@ -10,6 +10,7 @@ use kafka_troupe::{ConsumerConfig, ConsumerSystem};
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),

@@ -2,7 +2,7 @@
 //! waits, its stream stops fetching as soon as its queue is full.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example rate_limit`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe, anyhow, governor, tokio.
+//! Dependencies: kafka-troupe, anyhow, governor, tokio, tracing-subscriber.
 
 use std::num::NonZeroU32;
 
@@ -12,6 +12,7 @@ use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),

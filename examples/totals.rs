@@ -7,7 +7,7 @@
 //!
 //! Run: `BROKERS=host:9092 PORT=8081 cargo run --example totals`, and again with another port. Set `ZOOKEEPER=host:2181`
 //! instead for a ZooKeeper group. All processes share the folder `STATE`; `TOPIC` selects another topic.
-//! Dependencies: kafka-troupe (feature `axum`), actix, anyhow, axum, serde, serde_json, tokio.
+//! Dependencies: kafka-troupe (feature `axum`), actix, anyhow, axum, serde, serde_json, tokio, tracing-subscriber.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write as _};
@@ -119,6 +119,7 @@ async fn total(
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let port = env::var("PORT").map_or(Ok(8080), |port| port.parse()).context("invalid PORT")?;
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await?;
     let topic = env::var("TOPIC").unwrap_or_else(|_| "transfers".to_owned());

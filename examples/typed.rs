@@ -1,7 +1,7 @@
 //! Decodes the topic `readings` as Protobuf and skips invalid values, until Ctrl-C.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example typed`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe, actix, anyhow, prost.
+//! Dependencies: kafka-troupe, actix, anyhow, prost, tracing-subscriber.
 
 use actix::prelude::*;
 use anyhow::Context as _;
@@ -40,6 +40,7 @@ impl Handler<Record<Reading>> for Warmest {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),

@@ -3,7 +3,7 @@
 //! `ACTION_TOKEN` to let an operator pause partitions and clear records.
 //!
 //! Run: `BROKERS=host:9092 cargo run --example web`, or set `ZOOKEEPER=host:2181` for a ZooKeeper group.
-//! Dependencies: kafka-troupe (feature `web`), actix, actix-web, anyhow.
+//! Dependencies: kafka-troupe (feature `web`), actix, actix-web, anyhow, tracing-subscriber.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -36,6 +36,7 @@ async fn count(clicks: web::Data<Clicks>) -> String {
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
     let (key, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),

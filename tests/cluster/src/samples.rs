@@ -25,6 +25,8 @@ impl Running {
         self.fill_with("prices", 2, &[("cleanup.policy", "compact")], prices)?;
         self.fill("purchases", 4, [("apple", 2), ("pear", 3), ("plum", 1)].map(keyed))?;
         self.fill("receipts", 1, std::iter::empty::<String>())?;
+        self.fill("sales", 1, [("bob", 0), ("alice", 30), ("alice", 12)].map(sale))?;
+        self.fill("sales.dead", 1, std::iter::empty::<String>())?;
         let invalid = ProduceRecord::value("not Protobuf");
         self.fill("readings", 1, std::iter::once(invalid).chain((0..1_000).map(reading)))
     }
@@ -51,4 +53,9 @@ fn reading(number: u32) -> ProduceRecord {
     ProduceRecord::value(
         [&[0x0a, sensor.len() as u8], sensor.as_bytes(), &[0x11], &celsius.to_le_bytes()].concat(),
     )
+}
+
+/// The Protobuf message `{ string customer = 1; uint64 cents = 2; }`, for fewer than 128 cents.
+fn sale((customer, cents): (&str, u8)) -> ProduceRecord {
+    ProduceRecord::value([&[0x0a, customer.len() as u8], customer.as_bytes(), &[0x10, cents]].concat())
 }

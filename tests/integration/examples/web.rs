@@ -1,4 +1,4 @@
-//! The actix-web example.
+//! The actix-web examples.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -60,4 +60,26 @@ fn web_stays_live_while_no_server_responds_to_its_start() {
     assert!(get(server, "/troupe/livez").starts_with("HTTP/1.1 200 "));
     assert!(get(server, "/troupe/readyz").starts_with("HTTP/1.1 503 "));
     example.terminate();
+}
+
+#[test]
+fn actors_replaces_its_actor_until_the_order_that_ends_it_is_a_dead_letter() {
+    let mut example = Example::start("actors", &[("PORT", "0")]);
+    let address = example.wait_for_line("its address", |line| line.starts_with("http://"));
+    let server = address.trim_start_matches("http://").trim_end_matches("/troupe/");
+    until("the orders after the bad one are added up", || {
+        let answer = get(server, "/totals/alice");
+        if answer.ends_with("\r\n42") { Ok(()) } else { Err(answer) }
+    });
+
+    let status = get(server, "/troupe/status");
+    assert!(status.contains("the handler panicked: an order of bob is free"), "{status}");
+    let metrics = get(server, "/troupe/metrics");
+    let is_counted =
+        |line: &str| line.starts_with("troupe_actor_panics_total") && line.ends_with("handler/sales-0\"} 2");
+    assert!(metrics.lines().any(is_counted), "{metrics}");
+
+    example.terminate();
+    assert_eq!(cluster().zookeeper_offsets("ledger", "sales").unwrap()[&0], 3);
+    assert_eq!(cluster().client().unwrap().log_end_offsets("sales.dead").unwrap(), [1]);
 }
