@@ -23,6 +23,7 @@
 //!
 //! #[actix::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     tracing_subscriber::fmt().with_env_filter("warn").init(); // problems are reported through tracing
 //!     let config = ConsumerConfig::builder()
 //!         .bootstrap_servers("localhost:9092") // or, for a ZooKeeper group: .zookeeper_connect("localhost:2181")
 //!         .group_id("billing")
@@ -46,9 +47,11 @@
 //! | Configure and start a member | [`ConsumerConfig`], [`Builder`], [`Builder::spawn`] |
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
+//! | Use actors in an actix-web application, supervise them, and find the slow one | [`ActorMetrics`], and `docs/actors.md` in the package |
 //! | Keep state per partition, and query it | [`Subscription::handle_partitions`], and `docs/state.md` in the package |
 //! | Produce records, also exactly once | [`Producer`], [`Output`], and `docs/producing.md` and `docs/exactly-once.md` in the package |
 //! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
+//! | Run a group through ZooKeeper, or replace the Scala consumer | `docs/zookeeper-groups.md` in the package |
 //! | Run without ZooKeeper | [`broker_groups`] |
 //! | Use a topic as a queue, in a share group | `docs/share-groups.md` in the package |
 //! | Read without a group, look up keys in a topic, or run a job | [`Table`], [`ConsumerHandle::run_to_end`], and `docs/tables.md` in the package |
@@ -112,7 +115,7 @@ macro_rules! test_pages {
 }
 
 mod manual {
-    test_pages!(avro configuration deployment failures handlers producing rdkafka security state tables tutorial);
+    test_pages!(actors avro configuration deployment failures handlers producing rdkafka security state tables tutorial);
 
     #[cfg(doctest)]
     #[doc = include_str!("../README.md")]
