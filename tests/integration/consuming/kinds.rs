@@ -9,8 +9,9 @@ use kafka_troupe::{
     Builder, ConsumerConfig, ConsumerConfigBuilder, ConsumerSystem, Outgoing, Producer, ProducerConfig,
     StartError, Subscription, Table, TableBuilder, Utf8,
 };
-use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Proxy, until_async};
+use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Proxy, until, until_async};
 
+use crate::support::Znodes;
 use table::Servers;
 
 impl Servers for Cluster {
@@ -99,8 +100,11 @@ async fn an_expired_zookeeper_session_shows_in_the_series_of_its_alert() {
     let member = cluster.builder(config).subscription(all).start().await.unwrap();
 
     zookeeper.cut();
-    let znodes = crate::support::Znodes::of(cluster);
-    until_async("the session has expired", async || znodes.members(name).is_empty()).await;
+    let await_expiry = move || {
+        let znodes = Znodes::of(cluster);
+        until("the session has expired", || znodes.members(name).is_empty());
+    };
+    tokio::task::spawn_blocking(await_expiry).await.unwrap();
     zookeeper.heal();
 
     until_async("both series count it", async || {
