@@ -28,7 +28,7 @@
 //!   in rotation.
 //! * Those brokers also truncate a batch that exceeds the partition's fetch size. The size is then raised, up to
 //!   `troupe.fetch.message.max.bytes.limit`. Beyond that, the partition is retried every [`OVERSIZE_REST`] until
-//!   retention deletes the batch; the fetcher never skips it.
+//!   retention deletes the batch, or an operator or the application skips it. The fetcher never does so by itself.
 
 mod budget;
 mod fetch;

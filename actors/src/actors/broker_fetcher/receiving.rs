@@ -72,8 +72,9 @@ impl BrokerFetcher {
         let pipe = &mut self.pipes[at];
         if response.bytes >= pipe.accepted_bytes {
             let left = PATIENCE.max(pipe.round_trip * 4).saturating_sub(pipe.hold.total);
-            let is_full =
-                |it: &Arc<Credit>| it.notify_unless(Address::of(ctx).outlet(), || it.free_bytes() > 0);
+            let is_full = |credit: &Arc<Credit>| {
+                credit.notify_unless(Address::of(ctx).outlet(), || credit.free_bytes() > 0)
+            };
             if left.is_zero() {
                 pipe.rotation.discard_overflow(&response.part);
             } else if pipe.rotation.full_streams(&response.part).iter().any(is_full) {

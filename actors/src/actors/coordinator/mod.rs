@@ -15,6 +15,9 @@
 //! | `bridge/` | Both back ends above, the stage of the move | Those of ZooKeeper, and the actions of `Bridge` |
 //! | `groupless.rs` | A chosen partition that is missing | Read the topics, and grant their partitions |
 //!
+//! Before the member first registers, `security.rs` and `requirements.rs` check that the brokers suit its settings and its
+//! subscriptions. `events.rs` counts the machine's inputs by cause.
+//!
 //! A further kind of group is one more module that implements `Backend`, and one more arm in `backend::choose`.
 //!
 //! - *Mailbox*: requests [`DescribeGroup`], `DescribeShare`, [`WaitRegistered`], [`Shutdown`]; events

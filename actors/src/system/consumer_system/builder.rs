@@ -277,8 +277,8 @@ impl Builder {
     ///
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
-    /// is in use, a subscription is invalid or needs newer brokers, or a security setting is wrong. A missing topic or an unreachable broker
-    /// only logs a warning, since it may appear later.
+    /// is in use, a subscription is invalid or needs newer brokers, or a security setting is wrong. A missing topic or an
+    /// unreachable broker only logs a warning, since it may appear later.
     ///
     /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
     /// or if the broker or the group refuses a setting.

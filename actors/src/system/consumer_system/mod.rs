@@ -4,7 +4,7 @@
 //!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,
 //!   `GetOutput`, `LogEnd`, `FindTarget`; events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek`, `Added` (a second member, for
 //!   subscriptions added at runtime).
-//! - *State*: the children's shared parts (`Parts`), a restart budget per child, the added members, stuck handlers
+//! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing or separated topics
 //!   (`named_topics.rs`), operators' actions (`actions.rs`), the lag refreshes in progress (`lag.rs`), and a guard
 //!   that stops the threads when this actor is dropped (`life.rs`).
@@ -16,6 +16,7 @@
 //!   or that must catch up, and the metadata and settings of retry and dead-letter topics). It also applies the failure policy to rejected output
 //!   (`rejections.rs`), and reads a record again for that or for an operator's preview or dead letter. It warns of the
 //!   rate of skipped and dead-lettered records (`given_up.rs`). Whenever it replaces a claim, it does so in `recovery.rs`.
+//!   It tells the streams when the application has given them a new actor (`replacing.rs`).
 //!
 //! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit partitions.
 //!
