@@ -126,7 +126,7 @@ function sink(member, name) {
 function mostUrgent(chains) {
   if (chains.length <= MOST_ROWS) return chains;
   const isCalm = (/** @type {Chain} */ chain) => Number(chain.every(part => !part.mark));
-  return chains.toSorted((a, b) => isCalm(a) - isCalm(b)).slice(0, MOST_ROWS);
+  return [...chains].sort((a, b) => isCalm(a) - isCalm(b)).slice(0, MOST_ROWS);
 }
 
 /**
