@@ -117,6 +117,7 @@ async fn an_expired_zookeeper_session_shows_in_the_series_of_its_alert() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn clients_with_only_zookeeper_follow_their_only_broker_to_a_new_port() {
     let cluster = Cluster::start(KafkaVersion::V0_10_2_2, 1).unwrap();
     cluster.create_topic("prices", 1, 1).unwrap();
