@@ -54,6 +54,7 @@ impl GatheringDriver {
             let is_spent = work >= WORK_PER_POLL || !has_budget_remaining();
             // deliver nothing while the handler is in `ctx.wait` or is stopping
             if is_spent || callee.is_waiting() {
+                // the handler stays busy, because work is left
                 task.waker().wake_by_ref();
                 self.batches.intake.rest();
                 return Poll::Pending;
