@@ -143,6 +143,9 @@ fn no_counter_falls_when_an_actor_panics_and_the_panic_is_reported() {
             let while_down = totals().await;
             sleep(secs(60)).await;
 
+            for series in before.keys().filter(|series| series.starts_with("troupe_actor_received_total")) {
+                assert!(while_down.contains_key(series), "{name}: {series} has vanished");
+            }
             for (series, now) in while_down.iter().chain(&totals().await) {
                 assert!(
                     before.get(series).is_none_or(|before| before <= now),
@@ -164,6 +167,8 @@ fn the_number_of_series_does_not_grow_with_the_partitions() {
             let actors = topic().handle_partitions(async |_| anyhow::Ok(reports::Picky));
             let member = start(&cluster, &[], actors).await;
             sleep(secs(5)).await;
+            assert_eq!(status(&member).await.partitions.len(), partitions);
+
             series(&member, &["troupe_actor_", "troupe_rebalance_events_total"]).await.len()
         })
     };

@@ -88,6 +88,36 @@ async fn an_oversized_message_of_0_8_2_can_be_skipped() {
 }
 
 #[actix::test]
+async fn a_seek_passes_an_oversized_compressed_set_of_0_8_2_as_its_fault_advises() {
+    let (cluster, name) = (Cluster::shared(KafkaVersion::V0_8_2_2), "kinds-oversized-set");
+    cluster.create_topic(name, 1, 1).unwrap();
+    cluster.produce(name, [ProduceRecord::value("first")]).unwrap();
+
+    // one set of three records, which gzip cannot shrink below the limit of a fetch
+    let producer = Producer::start(cluster.config(name).property("linger.ms", "5000")).await.unwrap();
+    for first in [0_u64, 1_000, 2_000] {
+        let value: String = (first..first + 1_000).map(|number| number.pow(3).to_string()).collect();
+        drop(producer.enqueue(Outgoing::to(name).value(value)).await.unwrap());
+    }
+    producer.close(std::time::Duration::from_secs(30)).await.unwrap();
+    cluster.produce(name, [ProduceRecord::value("last")]).unwrap();
+
+    let config = cluster.config(name).property("fetch.message.max.bytes", "1024").build().unwrap();
+    let all = Subscription::topic(name).handle_async(async |_| anyhow::Ok(()));
+    let member = cluster.builder(config).subscription(all).start().await.unwrap();
+    until_async("the advice", async || {
+        let status = member.status().await.unwrap();
+        status.partitions.iter().any(|partition| partition.unfetched.contains("seek to offset 4"))
+    })
+    .await;
+
+    member.seek(name, 0, 4).await.unwrap();
+    until_async("the last record", async || member.status().await.unwrap().partitions[0].acked == 5).await;
+    assert_eq!(member.status().await.unwrap().records, 2);
+    member.shutdown().await;
+}
+
+#[actix::test]
 async fn an_expired_zookeeper_session_shows_in_the_series_of_its_alert() {
     let (cluster, name) = (Cluster::shared(KafkaVersion::V0_8_2_2), "kinds-expired");
     cluster.create_topic(name, 1, 1).unwrap();
