@@ -1,4 +1,4 @@
-//! Server addresses, and the list in `bootstrap.servers`: `host:port,host:port`.
+//! Server addresses, and the list in `bootstrap.servers`: `host:port,host:port`. The default port is 9092.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,6 +6,9 @@ use std::str::FromStr;
 use thiserror::Error;
 
 use crate::secrets::without_credentials;
+
+/// The port of a broker whose address has none, as in librdkafka.
+const DEFAULT_PORT: u16 = 9092;
 
 /// The brokers to contact first, in the order given. May be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +31,7 @@ pub enum ServerError {
     /// The host is empty or contains invalid characters.
     #[error("{0:?} is not host:port, or [address]:port for IPv6")]
     Address(String),
-    /// The port is missing.
+    /// The entry is only a number.
     #[error("{0:?} has no port: write host:port")]
     NoPort(String),
     /// A port outside 1 to 65535.
@@ -80,7 +83,14 @@ impl FromStr for ServerAddress {
             None => entry,
         };
         let (host, port) = split_host_port(entry).ok_or_else(|| ServerError::Address(shown.clone()))?;
-        let port = port.ok_or_else(|| ServerError::NoPort(shown.clone()))?;
+        let Some(port) = port else {
+            // in `kafka,9092`, the number was meant as a port
+            if host.chars().all(|character| character.is_ascii_digit()) {
+                return Err(ServerError::NoPort(shown));
+            }
+            return Ok(Self::new(host, DEFAULT_PORT));
+        };
+
         let number = port.parse().ok().filter(|port| *port != 0);
         let port = number.ok_or_else(|| ServerError::Port(shown, port.to_owned()))?;
         Ok(Self { host: host.to_owned(), port })
@@ -163,10 +173,14 @@ mod tests {
     }
 
     #[test]
+    fn the_default_port_is_9092() {
+        assert_eq!(parsed("a,b:1,[::1],PLAINTEXT://c"), Ok("a:9092,b:1,[::1]:9092,c:9092".into()));
+    }
+
+    #[test]
     fn invalid_addresses_are_rejected_with_the_reason() {
         for (text, why) in [
-            ("a", "\"a\" has no port: write host:port"),
-            ("a:9092,[::1]", "\"[::1]\" has no port: write host:port"),
+            ("a,9092", "\"9092\" has no port: write host:port"),
             ("a:0", "\"0\" is not a port (1 to 65535) in \"a:0\""),
             ("a:x", "\"x\" is not a port (1 to 65535) in \"a:x\""),
             ("a:70000", "\"70000\" is not a port (1 to 65535) in \"a:70000\""),

@@ -215,7 +215,7 @@ declare! {
         }
         bootstrap_servers: BootstrapServers {
             "bootstrap.servers", "host:port,host:port", default "none" => BootstrapServers::default();
-            "The brokers to ask for metadata. A ZooKeeper group needs them for a KRaft cluster, and should otherwise omit them: polling finds new partitions later than watches do, which can fail a Scala consumer's rebalance."
+            "The brokers to ask for metadata. The default port is 9092. A ZooKeeper group needs them for a KRaft cluster, and should otherwise omit them: polling finds new partitions later than watches do, which can fail a Scala consumer's rebalance."
         }
         metadata_max_age: Duration {
             "metadata.max.age.ms", "milliseconds", default "5000", check checks::millis::<1>;
