@@ -16,7 +16,7 @@ wait_until() {
 # start_cluster PROGRAM FLAG...: starts servers with that build of `cluster`, and exports ZOOKEEPER and BROKERS.
 start_cluster() {
   cluster_program=$1
-  "$cluster_program" --state "$PWD/running" up "${@:2}" &
+  "$cluster_program" --state "$PWD/running" up --any-ports "${@:2}" &
   wait_until grep -qs '^zookeeper=' running
   ZOOKEEPER=$(sed -n 's/^zookeeper=//p' running)
   BROKERS=$(sed -n 's/^bootstrap=//p' running)

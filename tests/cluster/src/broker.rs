@@ -4,6 +4,7 @@ use crate::{
     Client, ClusterBuilder, ClusterError, Ensemble, KafkaVersion, Proxy, free_port,
     jvm::{BROKER, Jvm},
     poll::{Look, until},
+    port::port_or_free,
     properties::{Description, Listener},
     scratch::Scratch,
     server::Server,
@@ -17,6 +18,9 @@ use std::{
         atomic::{AtomicU16, Ordering},
     },
 };
+
+/// The port that the README's programs expect.
+const USUAL_PORT: u16 = 9092;
 
 /// Of KRaft clusters: any 16 bytes in base 64 that are not all zero, since each cluster is alone in its folder.
 const CLUSTER_ID: &str = "dHJvdXBlLWNsdXN0ZXIwMA";
@@ -70,7 +74,8 @@ impl std::ops::Deref for Broker {
 impl Broker {
     /// Launches the process; [`Broker::wait_until_up`] is for the caller, so that brokers start side by side.
     pub(crate) fn launch_new(id: i32, shared: &Shared<'_>) -> Result<Self, ClusterError> {
-        let (port, settings) = (free_port()?, shared.settings);
+        let settings = shared.settings;
+        let port = port_or_free((settings.usual_ports && id == 0).then_some(USUAL_PORT))?;
         let mut listener_proxies = Vec::new();
         let listeners = settings.listeners.iter().enumerate().map(|(index, name)| {
             let port = if index == 0 { port } else { free_port()? };

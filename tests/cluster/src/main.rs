@@ -13,7 +13,7 @@ use std::{
 use troupe_cluster::secure::{Listener, SecureCluster};
 use troupe_cluster::{Client, Cluster, ClusterBuilder, KafkaVersion, ProduceRecord, Running, cache_root};
 
-/// Real ZooKeeper and Kafka servers on free ports of 127.0.0.1.
+/// Real ZooKeeper and Kafka servers on 127.0.0.1.
 #[derive(Parser)]
 #[command(name = "cluster")]
 struct Arguments {
@@ -43,6 +43,9 @@ enum Command {
         /// Add TLS and SASL listeners and an authorizer, and print a client.properties for SASL_SSL
         #[arg(long)]
         secure: bool,
+        /// Use random ports, even if 9092 and 2181 are free
+        #[arg(long)]
+        any_ports: bool,
     },
     /// Create a topic, or add partitions to it
     Topic {
@@ -111,7 +114,7 @@ fn run(arguments: Arguments) -> Result {
     let state = arguments.state.unwrap_or_else(|| cache_root().join("running"));
     let order = |order: &str, server: &str| Ok(Running::find(&state)?.order(&format!("{order} {server}"))?);
     match arguments.command {
-        Command::Up { kafka, brokers, zookeepers, chroot, secure } => {
+        Command::Up { kafka, brokers, zookeepers, chroot, secure, any_ports } => {
             if Running::find(&state).is_ok() {
                 let state = state.display();
                 return Err(format!(
@@ -119,8 +122,9 @@ fn run(arguments: Arguments) -> Result {
                 )
                 .into());
             }
-            let sized =
-                |builder: ClusterBuilder| builder.brokers(brokers).zookeepers(zookeepers).chroot(chroot);
+            let sized = |builder: ClusterBuilder| {
+                builder.brokers(brokers).zookeepers(zookeepers).chroot(chroot).usual_ports(!any_ports)
+            };
             if !secure {
                 return serving::serve(Box::new(sized(Cluster::builder().kafka(kafka)).start()?), &state);
             }

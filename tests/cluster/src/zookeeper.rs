@@ -1,8 +1,9 @@
 //! A ZooKeeper server.
 
 use crate::{
-    ClusterBuilder, ClusterError, TransactionLog, ZooKeeperVersion, free_port,
+    ClusterBuilder, ClusterError, TransactionLog, ZooKeeperVersion,
     jvm::{Jvm, ZOOKEEPER},
+    port::port_or_free,
     scratch::Scratch,
     server::Server,
 };
@@ -15,6 +16,9 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+
+/// The port that the README's programs expect.
+const USUAL_PORT: u16 = 2181;
 
 /// Of ZooKeeper's clock; sessions expire in whole ticks, so a short one makes expiry quick (ZooKeeper's own
 /// example has 2000 ms).
@@ -51,7 +55,7 @@ impl ZooKeeper {
         let zookeeper = Self {
             server,
             version: cluster.zookeeper,
-            port: free_port()?,
+            port: port_or_free((cluster.usual_ports && number == 1).then_some(USUAL_PORT))?,
             sessions: cluster.sessions,
             settings,
         };

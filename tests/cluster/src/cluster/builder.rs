@@ -20,6 +20,7 @@ pub struct ClusterBuilder {
     pub(crate) two_log_directories: bool,
     pub(crate) proxied_control: Option<i32>,
     pub(crate) chroot: String,
+    pub(crate) usual_ports: bool,
 }
 
 impl ClusterBuilder {
@@ -132,6 +133,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn chroot(mut self, path: impl Into<String>) -> Self {
         self.chroot = path.into().trim_end_matches('/').to_owned();
+        self
+    }
+
+    /// Gives the first broker port 9092, and the first ZooKeeper server 2181, where those are free.
+    #[must_use]
+    pub fn usual_ports(mut self, usual_ports: bool) -> Self {
+        self.usual_ports = usual_ports;
         self
     }
 

@@ -104,6 +104,7 @@ impl Cluster {
             two_log_directories: false,
             proxied_control: None,
             chroot: String::new(),
+            usual_ports: false,
         }
     }
 

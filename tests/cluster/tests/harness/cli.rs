@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     io::{BufRead, BufReader},
+    net::TcpListener,
     path::Path,
     process::{Command, Output, Stdio},
 };
@@ -21,9 +22,13 @@ struct Up {
 
 impl Up {
     fn start(kafka: &str) -> Result<Self> {
+        Self::with(&["--kafka", kafka, "--any-ports"])
+    }
+
+    fn with(flags: &[&str]) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let mut up = cluster(folder.path());
-        let mut process = Process::spawn(up.args(["up", "--kafka", kafka]).stdout(Stdio::piped()))?;
+        let mut process = Process::spawn(up.arg("up").args(flags).stdout(Stdio::piped()))?;
         let stdout = process.stdout.take().ok_or("no stdout")?;
         let mut up = Self { process, printed: HashMap::new(), folder };
         for line in BufReader::new(stdout).lines() {
@@ -97,5 +102,24 @@ fn commands_act_on_the_running_cluster() -> Result {
     up.succeed(&["down"])?;
     assert!(up.process.wait()?.success());
     up.assert_nothing_left();
+    Ok(())
+}
+
+#[test]
+#[ignore = "long run"]
+fn the_ports_of_the_readme_are_used_only_while_they_are_free() -> Result {
+    let usual = [("bootstrap", "127.0.0.1:9092"), ("zookeeper", "127.0.0.1:2181")];
+    // the machine may run servers of its own
+    let were_free = usual.map(|(_, address)| TcpListener::bind(address).is_ok());
+
+    let first = Up::with(&["--kafka", "1.1.1"])?;
+    let second = Up::with(&["--kafka", "1.1.1"])?;
+
+    for ((key, address), was_free) in usual.into_iter().zip(were_free) {
+        assert_eq!(first.printed[key] == address, was_free, "{:?}", first.printed);
+        assert_ne!(second.printed[key], address);
+    }
+    first.succeed(&["topic", "events", "--partitions", "1"])?;
+    second.succeed(&["topic", "events", "--partitions", "1"])?;
     Ok(())
 }
