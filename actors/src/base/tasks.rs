@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 
+use async_compat::Compat;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -35,6 +36,12 @@ pub(crate) trait Erase: Future + Send + Sized {
 }
 
 impl<F: Future + Send> Erase for F {}
+
+/// Lets a public future use timers and sockets even if its caller has no tokio runtime, as under a plain `block_on`. It then
+/// borrows a runtime that starts on first use, and lasts as long as the process.
+pub(crate) fn with_runtime<F: Future>(future: F) -> Compat<F> {
+    Compat::new(future)
+}
 
 /// Runs `task` on this thread's arbiter.
 pub(crate) fn spawn_local(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {

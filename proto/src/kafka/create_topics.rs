@@ -9,23 +9,49 @@ use std::sync::Arc;
 /// The first version in which the brokers supply a missing partition count or replication factor (KIP-464).
 pub const DEFAULTS_FROM: i16 = 4;
 
-/// A topic to create.
+/// A topic to create. What is not set has the brokers' default. Brokers before Kafka 2.4 report none, so there a topic gets
+/// one partition, and one replica per broker up to three.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[must_use = "pass the topic to KafkaAdmin::create_topic"]
+#[non_exhaustive]
 pub struct NewTopic {
     /// The topic name.
     pub name: Arc<str>,
-    /// The partition count; `None` needs version [`DEFAULTS_FROM`].
+    /// The partition count.
     pub partitions: Option<i32>,
-    /// The replicas of each partition; `None` needs version [`DEFAULTS_FROM`].
+    /// The replicas of each partition.
     pub replication_factor: Option<i16>,
     /// The topic's settings, such as `retention.ms`.
     pub configs: Vec<(String, String)>,
 }
 
+impl NewTopic {
+    /// Describes a topic with this name and the default settings.
+    pub fn new(name: impl Into<Arc<str>>) -> Self {
+        Self { name: name.into(), partitions: None, replication_factor: None, configs: Vec::new() }
+    }
+
+    /// Sets the number of partitions.
+    pub fn partitions(self, count: i32) -> Self {
+        Self { partitions: Some(count), ..self }
+    }
+
+    /// Sets the number of replicas of each partition.
+    pub fn replication_factor(self, count: i16) -> Self {
+        Self { replication_factor: Some(count), ..self }
+    }
+
+    /// Adds a setting of the topic, such as `cleanup.policy`.
+    pub fn config(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.configs.push((key.into(), value.into()));
+        self
+    }
+}
+
 /// Creates one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTopicsRequest {
-    /// The topic.
+    /// The topic. Below version [`DEFAULTS_FROM`], it needs a partition count and a replication factor.
     pub topic: NewTopic,
     /// How long the controller may wait for the creation, in ms.
     pub timeout_ms: i32,

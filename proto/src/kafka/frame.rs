@@ -75,6 +75,10 @@ pub enum ApiKey {
     ShareAcknowledge = 79,
     /// Reads the start offsets and the lag of share groups.
     DescribeShareGroupOffsets = 90,
+    /// Deletes topics.
+    DeleteTopics = 20,
+    /// Adds partitions to topics.
+    CreatePartitions = 37,
 }
 
 impl ApiKey {

@@ -54,7 +54,11 @@ pub mod consumer_group_heartbeat;
 #[doc(hidden)]
 pub mod consumer_protocol;
 #[doc(hidden)]
+pub mod create_partitions;
+#[doc(hidden)]
 pub mod create_topics;
+#[doc(hidden)]
+pub mod delete_topics;
 #[doc(hidden)]
 pub mod describe_configs;
 #[doc(hidden)]

@@ -2,8 +2,7 @@
 
 use clap::value_parser;
 use kafka_troupe::TopicFilter;
-use kafka_troupe::admin::AdminError;
-use kafka_troupe::proto::kafka::create_topics::NewTopic;
+use kafka_troupe::admin::{AdminError, NewTopic};
 use kafka_troupe::proto::kafka::metadata::Topic;
 use kafka_troupe::proto::kafka::offsets_topic::OFFSETS_TOPIC;
 use serde::Serialize;
@@ -95,7 +94,11 @@ impl Command {
 
 async fn create(args: CreateArgs, output: Output) -> Outcome {
     let CreateArgs { servers, topic: name, partitions, replication_factor, config, if_not_exists } = args;
-    let topic = NewTopic { name: name.as_str().into(), partitions, replication_factor, configs: config };
+    let mut topic = NewTopic::new(name.as_str());
+    topic.partitions = partitions;
+    topic.replication_factor = replication_factor;
+    topic.configs = config;
+
     let admin = servers.kafka().await?;
     match admin.create_topic(&topic).await {
         Ok(true) => say!("created topic {name}"),

@@ -13,7 +13,7 @@ use kafka_troupe_proto::kafka::offsets_topic::OFFSETS_TOPIC;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::AdminError;
-use crate::base::tasks::Erase as _;
+use crate::base::tasks::{Erase as _, with_runtime};
 use crate::clients::broker_connection::{ConnectOptions, ConnectionError, ConnectionProblem};
 use crate::clients::brokers::{
     Acl, BrokerAddress, Cluster, ClusterClient, Connection, Topics, Unanswered, check_security,
@@ -26,8 +26,8 @@ use crate::services::topic_metadata::{KnownTopic, Picture};
 /// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
 ///
 /// Clones share their connections. Each call retries transient errors (a leader or coordinator that moves, loads or
-/// restarts) until the [timeout](Self::with_timeout). No call creates a topic, except that [`commit`](Self::commit) and
-/// [`coordinator_of`](Self::coordinator_of) make the brokers create `__consumer_offsets`.
+/// restarts) until the [timeout](Self::with_timeout). Only [`create_topic`](Self::create_topic) creates a topic, except that
+/// [`commit`](Self::commit) and [`coordinator_of`](Self::coordinator_of) make the brokers create `__consumer_offsets`.
 #[derive(Clone, Debug)]
 pub struct KafkaAdmin {
     pub(super) client: ClusterClient,
@@ -106,7 +106,9 @@ impl KafkaAdmin {
     /// [`AdminError::Unreachable`] if no server responds; [`AdminError::Security`] for a wrong security setting.
     pub async fn connect(servers: Vec<ServerAddress>, options: ConnectOptions) -> Result<Self, AdminError> {
         let admin = Self::from_brokers(BrokerAddress::seeds(&servers), options).verified().await?;
-        let Err(errors) = admin.client.metadata(Some(&Topics::new())).await else { return Ok(admin) };
+        let Err(errors) = with_runtime(admin.client.metadata(Some(&Topics::new()))).await else {
+            return Ok(admin);
+        };
         // a broker that is starting will have the metadata soon
         if errors.0.iter().any(|it| matches!(it.problem, ConnectionProblem::NoMetadata)) {
             return Ok(admin);
@@ -145,7 +147,7 @@ impl KafkaAdmin {
     pub async fn of_client(config: &ConsumerConfig) -> Result<Self, AdminError> {
         let mut servers = config.bootstrap_servers.addresses().to_vec();
         if servers.is_empty() {
-            let registered = registered_brokers(config, &ZooKeeperAsync).erased().await?;
+            let registered = with_runtime(registered_brokers(config, &ZooKeeperAsync).erased()).await?;
             servers = registered.iter().map(BrokerAddress::address).collect();
         }
 
@@ -178,7 +180,7 @@ impl KafkaAdmin {
     async fn check_security(&self) -> Result<(), AdminError> {
         let refused = |why| AdminError::Security { why };
         self.client.options.prepare().await.map_err(refused)?;
-        check_security(&self.brokers(), &self.client.options).await.map_err(refused)
+        with_runtime(check_security(&self.brokers(), &self.client.options)).await.map_err(refused)
     }
 
     /// Sets the timeout of each call, including retries. The default is the options' `socket.timeout.ms` (30 s).
@@ -292,7 +294,7 @@ impl KafkaAdmin {
     /// [`AdminError::TimedOut`] without a coordinator; [`AdminError::Refused`] if access to the group is denied.
     pub async fn coordinator_of(&self, group: &str) -> Result<BrokerAddress, AdminError> {
         let what = format!("coordinator of group {group:?}");
-        self.retry_for_group(what, group, async || self.locate(group).await).await
+        self.retry_for_group(what, group, || self.locate(group)).await
     }
 
     async fn locate(&self, group: &str) -> Result<BrokerAddress, AttemptError> {
@@ -307,20 +309,31 @@ impl KafkaAdmin {
     }
 
     /// Retries `ask` until it succeeds, fails permanently or times out.
-    pub(super) async fn retry<T>(
+    ///
+    /// `ask` is no `AsyncFn`, because the compiler cannot prove that the future of such a closure is `Send`.
+    pub(super) async fn retry<T, F: Future<Output = Result<T, AttemptError>>>(
         &self,
         what: impl Display,
-        ask: impl AsyncFn() -> Result<T, AttemptError>,
+        ask: impl Fn() -> F,
     ) -> Result<T, AdminError> {
         self.retry_for_group(what, "", ask).await
     }
 
     /// Like [`Self::retry`], with the `group` to name in errors.
-    pub(super) async fn retry_for_group<T>(
+    pub(super) async fn retry_for_group<T, F: Future<Output = Result<T, AttemptError>>>(
         &self,
         what: impl Display,
         group: &str,
-        ask: impl AsyncFn() -> Result<T, AttemptError>,
+        ask: impl Fn() -> F,
+    ) -> Result<T, AdminError> {
+        with_runtime(self.attempt_until_timeout(what, group, ask)).await
+    }
+
+    async fn attempt_until_timeout<T, F: Future<Output = Result<T, AttemptError>>>(
+        &self,
+        what: impl Display,
+        group: &str,
+        ask: impl Fn() -> F,
     ) -> Result<T, AdminError> {
         let (limit, group) = (self.limit, group.to_owned());
         let deadline = Instant::now() + limit;

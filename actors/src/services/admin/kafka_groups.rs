@@ -1,8 +1,8 @@
 //! Listing, describing and deleting broker-coordinated groups.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
@@ -107,7 +107,7 @@ impl KafkaAdmin {
                 Err(AdminError::Unreachable { why: reasons.join("; ") })
             }
             _ => {
-                reasons.extend(self.retry("leaders", async || self.leaderless().await).await?);
+                reasons.extend(self.retry("leaders", || self.leaderless()).await?);
                 Ok((groups.into_values().collect(), reasons))
             }
         }
@@ -162,10 +162,10 @@ impl KafkaAdmin {
     pub async fn delete_group(&self, group: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
         let request = DeleteGroupsRequest { groups: vec![group.into()] };
-        let was_sent = Cell::new(false);
+        let was_sent = AtomicBool::new(false);
         let deleted = async || {
             let coordinator = self.coordinator_if_any(group).await?;
-            let was_sent = was_sent.replace(true);
+            let was_sent = was_sent.swap(true, Relaxed);
             let answer = coordinator.ok_or(AttemptError::NoSuchGroup)?.call(&request).await?;
             let error = answer.results.first().map_or(ErrorCode::UnknownServerError, |(_, error)| *error);
             match error.ok().map_err(|error| AttemptError::needing(Acl::Delete, group, error)) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 use kafka_troupe_proto::{Compression, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
@@ -39,8 +40,7 @@ enum Question {
 
 impl KafkaAdmin {
     /// Looks up each partition's offset for `at`, which is a timestamp in milliseconds since the Unix epoch or one of
-    /// [`LATEST`](kafka_troupe_proto::kafka::list_offsets::LATEST),
-    /// [`EARLIEST`](kafka_troupe_proto::kafka::list_offsets::EARLIEST).
+    /// [`LATEST`] and [`EARLIEST`].
     ///
     /// A timestamp gives the first record at or after that time, or `None` if all records are older. Brokers before
     /// 0.10.1 use segment modification times instead: they give the start of the newest segment that was not modified
@@ -55,10 +55,12 @@ impl KafkaAdmin {
         self.ask_leaders(keys, Question::Position(at)).await
     }
 
-    /// The offset of the first record at or after `time`, or else the log end.
+    /// The offset of the first record at or after `time`, or else the log end. `time` may be `EARLIEST` or `LATEST`.
     pub(crate) async fn offset_at(&self, key: &TopicPartition, time: i64) -> Result<i64, String> {
-        let found =
-            self.ask_leaders(std::slice::from_ref(key), Question::ExactPosition(time)).await.remove(key);
+        let is_end = time == EARLIEST || time == LATEST;
+        let question = if is_end { Question::Position(time) } else { Question::ExactPosition(time) };
+
+        let found = self.ask_leaders(std::slice::from_ref(key), question).await.remove(key);
         found.transpose()?.flatten().ok_or_else(|| "the leader returned no offset".to_owned())
     }
 
@@ -105,6 +107,10 @@ impl KafkaAdmin {
     }
 
     async fn ask_leaders(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
+        tasks::with_runtime(self.ask_leaders_until_timeout(keys, question)).await
+    }
+
+    async fn ask_leaders_until_timeout(&self, keys: &[TopicPartition], question: Question) -> LogOffsets {
         let deadline = Instant::now() + self.limit;
         let (mut reported, mut open) = (LogOffsets::new(), keys.to_vec());
         loop {

@@ -1,8 +1,8 @@
 //! Offsets that groups store in Kafka.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
@@ -43,7 +43,7 @@ impl KafkaAdmin {
         keys: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
         let what = format!("offsets of group {group:?} in kafka");
-        self.retry_for_group(what, group, async || self.fetch_committed(group, keys).await).await
+        self.retry_for_group(what, group, || self.fetch_committed(group, keys)).await
     }
 
     /// Like [`committed`](Self::committed) for all partitions, but includes those that have metadata and the offset -1.
@@ -52,7 +52,7 @@ impl KafkaAdmin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
         let what = format!("offsets of group {group:?} in kafka");
-        self.retry_for_group(what, group, async || self.fetch_stored(group, None).await).await
+        self.retry_for_group(what, group, || self.fetch_stored(group, None)).await
     }
 
     async fn fetch_committed(
@@ -126,9 +126,9 @@ impl KafkaAdmin {
         let request = OffsetCommitRequest { group: group.into(), generation: -1, member: "".into(), topics };
         let what = format!("commit of offsets of group {group:?} to kafka");
         let before = self.committed(group, Some(&keys(offsets))).await?;
-        let was_sent = Cell::new(false);
+        let was_sent = AtomicBool::new(false);
         let commit = async || {
-            if was_sent.replace(true) {
+            if was_sent.swap(true, Relaxed) {
                 self.check_unchanged(group, offsets, &before).await?;
             }
             self.send_commit(&request).await
@@ -194,10 +194,10 @@ impl KafkaAdmin {
     pub async fn delete_group_topic(&self, group: &str, topic: &str) -> Result<(), AdminError> {
         self.check_type(group).await?;
         let what = format!("deletion of offsets of topic {topic} of group {group:?} in kafka");
-        let was_sent = Cell::new(false);
+        let was_sent = AtomicBool::new(false);
         let deleted = async || self.delete_offsets(group, topic, &was_sent).await;
         match self.retry_for_group(what, group, deleted).await {
-            Ok(()) if !was_sent.get() => {
+            Ok(()) if !was_sent.load(Relaxed) => {
                 self.check_access([topic]).await?;
                 Err(AdminError::NothingOfTopic { group: group.to_owned(), topic: topic.to_owned() })
             }
@@ -211,7 +211,7 @@ impl KafkaAdmin {
         &self,
         group: &str,
         topic: &str,
-        was_sent: &Cell<bool>,
+        was_sent: &AtomicBool,
     ) -> Result<(), AttemptError> {
         let committed = self.fetch_committed(group, None).await?;
         let partitions: Vec<_> =
@@ -221,7 +221,7 @@ impl KafkaAdmin {
         }
         let topics = vec![(topic.into(), partitions)];
         let mut coordinator = self.coordinator(group).await?;
-        was_sent.set(true);
+        was_sent.store(true, Relaxed);
         let answer = coordinator.call(&OffsetDeleteRequest { group: group.into(), topics }).await?;
         answer.error.ok().map_err(|error| AttemptError::needing(Acl::Delete, group, error))?;
         for (_, error) in answer.topics.into_iter().flat_map(|topic| topic.partitions) {

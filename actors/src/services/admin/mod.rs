@@ -5,7 +5,8 @@
 //!
 //! - [`ZooKeeperAdmin`]: ZooKeeper-coordinated groups, their offsets, and the brokers and topics registered there.
 //!   It also [moves a group](ZooKeeperAdmin::move_group) to the brokers and back.
-//! - [`KafkaAdmin`]: topics, log offsets, groups and committed offsets, as the brokers report them.
+//! - [`KafkaAdmin`]: topics, log offsets, groups and committed offsets, as the brokers report them. It also creates, grows
+//!   and deletes topics.
 //! - [`PartitionReader`]: the records of chosen partitions, or of [a whole topic](KafkaAdmin::read_topic).
 
 mod error;
@@ -26,8 +27,11 @@ pub use kafka::KafkaAdmin;
 pub use kafka_groups::{KafkaGroup, KafkaGroupListing, KafkaMember};
 pub use kafka_logs::LogOffsets;
 pub use kafka_offsets::Committed;
+pub use kafka_topics::PartitionDescription;
 #[doc(inline)]
 pub use kafka_troupe_proto::group::moving::{MoveBlocker, MovePlan, MoveStage, MoveStep, MoveTarget};
+#[doc(inline)]
+pub use kafka_troupe_proto::kafka::create_topics::NewTopic;
 pub use partition_reader::{
     PartitionReadError, PartitionReadOptions, PartitionReader, ReadProgress, ReadUntil, StartAt,
 };

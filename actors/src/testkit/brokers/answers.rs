@@ -85,6 +85,12 @@ impl MemoryBrokers {
                 },
                 Err(error) => Err(error),
             },
+            ApiKey::CreateTopics => wire::CreateTopicsRequest::decode(&mut request, version)
+                .and_then(|request| self.create_topics(request).encode(&mut out, version)),
+            ApiKey::CreatePartitions => wire::CreatePartitionsRequest::decode(&mut request, version)
+                .and_then(|request| self.create_partitions(request).encode(&mut out, version)),
+            ApiKey::DeleteTopics => wire::DeleteTopicsRequest::decode(&mut request, version)
+                .and_then(|request| self.delete_topics(request).encode(&mut out, version)),
             ApiKey::FindCoordinator => wire::FindCoordinatorRequest::decode(&mut request, version)
                 .and_then(|_| view.state().find_coordinator(broker, fate).encode(&mut out, version)),
             ApiKey::OffsetFetch => {

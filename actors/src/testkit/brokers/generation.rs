@@ -172,6 +172,9 @@ impl Generation {
                 (TxnOffsetCommit, 3, 3),
                 (EndTxn, 1, 1),
                 (ListGroups, 0, 5),
+                (CreateTopics, 2, 4),
+                (CreatePartitions, 0, 1),
+                (DeleteTopics, 1, 3),
                 #[cfg(feature = "share")]
                 (ShareGroupHeartbeat, 1, 1),
                 #[cfg(feature = "share")]

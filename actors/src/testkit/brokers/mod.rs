@@ -25,6 +25,7 @@ mod sessions;
 mod share;
 mod stale;
 mod stored;
+mod topics;
 mod transactions;
 mod znodes;
 

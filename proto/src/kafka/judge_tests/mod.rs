@@ -2,7 +2,6 @@
 
 mod consumer_groups;
 mod consumer_protocol;
-mod create_topics;
 mod groups;
 mod groups_golden;
 mod leader_epoch;
@@ -15,6 +14,7 @@ mod records;
 mod requests;
 mod responses;
 mod sasl;
+mod topics;
 
 use super::frame::{Request, Response, encode_request, split_response};
 use bytes::{Buf, Bytes, BytesMut};

@@ -276,15 +276,16 @@ impl Reading {
     }
 
     async fn offsets(&self, found: &mut Found) {
-        let read = self.nodes.each(&found.partitions, async |key: &TopicPartition| {
-            let path = self.nodes.paths.offset(key);
+        // with borrowed keys, the compiler cannot prove that the future is `Send`
+        let read = self.nodes.each(found.partitions.clone(), async |key: TopicPartition| {
+            let path = self.nodes.paths.offset(&key);
             match self.nodes.data(&path).await {
                 Ok(None) => None,
                 Ok(Some((data, _))) => {
                     let offset = parse_offset(&path, &data).map_err(|error| error.to_string()).transpose()?;
-                    Some((key.clone(), offset))
+                    Some((key, offset))
                 }
-                Err(error) => Some((key.clone(), Err(error.to_string()))),
+                Err(error) => Some((key, Err(error.to_string()))),
             }
         });
         found.committed = read.await.into_iter().flatten().collect_tree();

@@ -39,6 +39,7 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::Instant;
 
 use super::{AdminError, KafkaAdmin};
+use crate::base::tasks::with_runtime;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient};
 use crate::data::record::{ConsumeError, ReadOptions, Record, why_unreadable};
@@ -181,7 +182,7 @@ impl PartitionReader {
             fetches: OrderedMap::new(),
         };
         while !reader.readings.values().all(|it| it.is_begun() || in_background && it.retry.cause.is_some()) {
-            reader.poll_once(false).await;
+            with_runtime(reader.poll_once(false)).await;
         }
         reader
     }
@@ -199,7 +200,7 @@ impl PartitionReader {
             if self.is_over() && !self.is_unverified && !self.is_verifying {
                 return None;
             }
-            self.poll_once(true).await;
+            with_runtime(self.poll_once(true)).await;
         }
     }
 

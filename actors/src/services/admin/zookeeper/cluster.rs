@@ -76,5 +76,5 @@ impl ZooKeeperAdmin {
 }
 
 async fn picture(kafka: &KafkaAdmin) -> Result<Picture, AdminError> {
-    kafka.retry("the cluster id", async || kafka.picture().await).await
+    kafka.retry("the cluster id", || kafka.picture()).await
 }

@@ -20,6 +20,7 @@ use kafka_troupe_proto::zk::paths::{self, GroupPaths};
 use kafka_troupe_proto::zk::topic;
 
 use super::AdminError;
+use crate::base::tasks::with_runtime;
 use crate::clients::brokers::BrokerAddress;
 use crate::clients::zookeeper::port::{ConnectSpec, ZkConnector};
 use crate::clients::zookeeper::{SessionConfig, ZooKeeperAsync};
@@ -82,7 +83,7 @@ impl ZooKeeperAdmin {
     ) -> Result<Self, AdminError> {
         (config.connection_timeout, config.operation_timeout) = (timeout, timeout);
         let spec = ConnectSpec::new(SessionEpoch(1), &config);
-        let client = connector.connect(spec, Arc::new(|_| {})).await?;
+        let client = with_runtime(async { connector.connect(spec, Arc::new(|_| {})).await }).await?;
         Ok(Self { client: RetryingClient::new(client, timeout) })
     }
 
@@ -169,7 +170,7 @@ impl ZooKeeperAdmin {
 
     /// Ends the session.
     pub async fn close(self) {
-        self.client.close().await;
+        with_runtime(self.client.close()).await;
     }
 
     fn nodes(&self, group: &str) -> Nodes {

@@ -12,6 +12,7 @@ use kafka_troupe_proto::group::moving::{
 use tokio::time::{Instant, sleep};
 
 use super::{AdminError, ZooKeeperAdmin};
+use crate::base::tasks::with_runtime;
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::nodes::Nodes;
@@ -103,7 +104,7 @@ impl ZooKeeperAdmin {
             let facts = match self.facts(group, kafka, how).await {
                 Err(error) if is_transient(&error) && began.elapsed() < how.timeout => {
                     tracing::warn!(group, %error, "cannot read the moving group; retrying");
-                    sleep(POLL).await;
+                    pause().await;
                     continue;
                 }
                 facts => facts?,
@@ -123,7 +124,7 @@ impl ZooKeeperAdmin {
             match plan.step {
                 MoveStep::Done => return Ok(plan),
                 MoveStep::Switch => awaited = Some(self.switch(group, how.to).await?),
-                _ if began.elapsed() < how.timeout => sleep(POLL).await,
+                _ if began.elapsed() < how.timeout => pause().await,
                 _ => {
                     return Err(AdminError::MoveIncomplete { group: group.to_owned(), plan: Box::new(plan) });
                 }
@@ -222,6 +223,10 @@ async fn registered(nodes: &Nodes, id: &str) -> Result<Registered, ZkError> {
         Some((_, stat)) if stat.ephemeral_owner != bridge.ephemeral_owner => Registered::Other,
         _ => Registered::Bridge(bridge::acknowledged(&data)),
     })
+}
+
+async fn pause() {
+    with_runtime(async { sleep(POLL).await }).await;
 }
 
 fn is_transient(error: &AdminError) -> bool {

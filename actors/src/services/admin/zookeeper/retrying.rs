@@ -10,6 +10,7 @@ use futures_util::future::{Either, select};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep};
 
+use crate::base::tasks::with_runtime;
 use crate::clients::zookeeper::port::{NodeMode, Stat, ZkClient, ZkFuture};
 use crate::clients::zookeeper::{ZkCall, ZkError};
 use crate::services::admin::group::nodes::ReadNodes;
@@ -41,6 +42,13 @@ impl RetryingClient {
         F: Future<Output = Result<T, ZkError>>,
     {
         let _permit = self.window.acquire().await;
+        with_runtime(self.until_answered(ask)).await
+    }
+
+    async fn until_answered<T, F>(&self, ask: impl Fn(&dyn ZkClient) -> F) -> Result<T, ZkError>
+    where
+        F: Future<Output = Result<T, ZkError>>,
+    {
         let until = Instant::now() + self.patience;
         loop {
             match ask(&*self.client).await {
