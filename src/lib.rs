@@ -31,7 +31,7 @@
 //!         .build()?;
 //!     // four streams share the partitions; each has its own thread and handler
 //!     let system = ConsumerSystem::builder(config).handle("orders", 4, || Orders).spawn().await?;
-//!     system.run_until_terminated().await?;
+//!     system.run_until_terminated().await?.into_result()?;
 //!     Ok(())
 //! }
 //! ```
@@ -47,6 +47,7 @@
 //! | Configure and start a member | [`ConsumerConfig`], [`Builder`], [`Builder::spawn`] |
 //! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
 //! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
+//! | Write to a database from a tokio service | [`StreamRuntime`], [`Builder::on_assigned`], and `docs/database.md` in the package |
 //! | Use actors in an actix-web application, supervise them, and find the slow one | [`ActorMetrics`], and `docs/actors.md` in the package |
 //! | Keep state per partition, and query it | [`Subscription::handle_partitions`], and `docs/state.md` in the package |
 //! | Produce records, also exactly once | [`Producer`], [`Output`], and `docs/producing.md` and `docs/exactly-once.md` in the package |
@@ -58,7 +59,7 @@
 //! | Retry, skip or dead-letter records | [`FailurePolicy`], and `docs/failures.md` in the package |
 //! | Commit, seek, skip, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
 //! | Monitor health, metrics and traces | [`observing`] |
-//! | Inspect or reset a group without joining it | [`admin`] |
+//! | Manage topics, or inspect or reset a group without joining it | [`admin`] |
 //! | Run beside Scala members, or move a group | [`migration`] |
 //!
 //! # Features
@@ -136,7 +137,7 @@ pub use kafka_troupe_actors::consumer_system::{
     ActorMetrics, ActorPanic, Ask, AskError, Builder, CatchUpError, Commit, DiscardError, Group,
     GroupMembership, HandlerStatus, Offsets, Pause, PauseError, PauseTopic, PendingHandle, RebalanceEvents,
     ReplaceError, Resume, ResumeTopic, Seek, SeekError, SharePartitionStatus, ShareStatus, Shutdown,
-    SkipError, Status, Subscribed, TableStatus,
+    ShutdownError, SkipError, Status, Subscribed, TableStatus,
 };
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};
@@ -144,7 +145,8 @@ pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};
 pub use kafka_troupe_actors::decoder::Json;
 pub use kafka_troupe_actors::decoder::{self, Decoder, Protobuf, Utf8};
 pub use kafka_troupe_actors::rebalance_listener::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
+    AssignedPartitions, BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
+    StartOffsets,
 };
 pub use kafka_troupe_actors::{
     AckToken, AckTokenError, Attach, BlockingStream, CommitError, CommitOutcome, CommittedOffset,
@@ -152,8 +154,8 @@ pub use kafka_troupe_actors::{
     DecodedStream, Delivery, Flush, Gathered, GroupViewError, HandlerError, HandlerResult, Header,
     KafkaStream, MarkError, MarkedError, Output, OutputError, OutputStatus, PartitionClaim, Producer,
     ProducerStatus, PullError, Receipt, Record, RecordBatch, Reply, ReplyStream, ShutdownOutcome, StartError,
-    Subscription, Table, TableBuilder, TableError, TableProblem, TimestampType, ToCommit, TransactionStatus,
-    Undelivered, Written, on_runtime, on_runtime_cloned,
+    StreamRuntime, Subscription, Table, TableBuilder, TableError, TableProblem, TimestampType, ToCommit,
+    TransactionStatus, Undelivered, Written, on_runtime, on_runtime_cloned,
 };
 pub use kafka_troupe_proto::config::{
     Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupIds, GroupProtocol, KerberosConfig,

@@ -14,7 +14,7 @@ const ORDER: &str = "
     services::avro
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator actors::share
-    system::threads system::subscription system::group_view system::consumer_system system::table system::producer
+    system::stream_runtime system::threads system::subscription system::group_view system::consumer_system system::table system::producer
     compat chaos testkit";
 
 /// The production code of a file or folder, without comments.

@@ -62,6 +62,7 @@ pub use stream_queue::{
 };
 pub use subscription::{Reply, ReplyStream, Subscription, on_runtime, on_runtime_cloned};
 pub use system::producer::{Producer, ProducerStatus};
+pub use system::stream_runtime::StreamRuntime;
 pub use system::table::{Table, TableBuilder, TableError, TableProblem};
 pub use topic_metadata::KnownTopic;
 

@@ -11,7 +11,6 @@ use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper, StoredRecord}
 use kafka_troupe_actors::{ConnectOptions, Transport};
 use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, ProducerConfig, ServerAddress};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
-use kafka_troupe_proto::kafka::records::NewRecord;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use kafka_troupe_proto::{Partitioner, TopicPartition};
 
@@ -183,15 +182,9 @@ impl TestCluster {
         let record = record.into();
         let count = self.partitions(topic).len();
         let partition = record.partition.unwrap_or_else(|| self.choose(topic, &record, count) as i32);
-        let headers: Vec<_> =
-            record.headers.iter().map(|(name, value)| (name.as_str(), Some(&value[..]))).collect();
-        let new = NewRecord {
-            timestamp: record.timestamp,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &headers,
-        };
-        match self.servers.brokers.append_record(&TopicPartition::new(topic, partition), &new) {
+
+        let key = TopicPartition::new(topic, partition);
+        match record.with_fields(|fields| self.servers.brokers.append_record(&key, fields)) {
             Some(offset) => (partition, offset),
             None => panic!("topic {topic} has no partition {partition}: use one in 0..{count}"),
         }

@@ -13,7 +13,7 @@ pub use group::TestGroup;
 pub use kafka_troupe_actors::testkit::MemoryRegistry;
 pub use kafka_troupe_actors::testkit::clock::on_paused_clock as run;
 pub use kafka_troupe_actors::testkit::{
-    BrokerGroup, BrokerGroupMember, Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord,
+    BrokerGroup, BrokerGroupMember, Generation, MemoryBrokers, MemoryZooKeeper, StoredRecord, gathered,
 };
 #[cfg(feature = "share")]
 pub use kafka_troupe_actors::testkit::{ShareRecord, ShareState};

@@ -1,13 +1,18 @@
 //! Records that a test produces.
 
-/// A record for [`TestCluster::produce`](super::TestCluster::produce).
+use kafka_troupe_actors::testkit::record_at;
+use kafka_troupe_proto::kafka::records::NewRecord;
+
+use crate::{Record, TopicPartition};
+
+/// A record for [`TestCluster::produce`](super::TestCluster::produce), or for [a direct call](Self::into_record) of a handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TestRecord {
     pub(super) partition: Option<i32>,
     pub(super) key: Option<Vec<u8>>,
-    pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(String, Vec<u8>)>,
-    pub(super) timestamp: i64,
+    value: Option<Vec<u8>>,
+    headers: Vec<(String, Vec<u8>)>,
+    timestamp: i64,
 }
 
 impl TestRecord {
@@ -43,6 +48,33 @@ impl TestRecord {
     pub fn timestamp(mut self, milliseconds: i64) -> Self {
         self.timestamp = milliseconds;
         self
+    }
+
+    /// Returns the [`Record`] that a handler would receive at `offset` of `topic`, in partition 0 unless one is set. It needs
+    /// no cluster and no runtime. No member has delivered it, so it is never fenced, and `Output::emit` refuses it.
+    ///
+    /// ```
+    /// use kafka_troupe::{Utf8, testkit::TestRecord};
+    ///
+    /// let record = TestRecord::value("250").key("alice").into_record("invoices", 7);
+    /// assert_eq!(record.decode_with(&Utf8).unwrap().decoded(), "250");
+    /// ```
+    pub fn into_record(self, topic: &str, offset: i64) -> Record {
+        let partition = TopicPartition::new(topic, self.partition.unwrap_or(0));
+        self.with_fields(|fields| record_at(partition, offset, fields))
+    }
+
+    /// Lends the record's fields in the form that is encoded.
+    pub(super) fn with_fields<T>(&self, encode: impl FnOnce(&NewRecord<'_>) -> T) -> T {
+        let headers: Vec<_> =
+            self.headers.iter().map(|(name, value)| (name.as_str(), Some(&value[..]))).collect();
+
+        encode(&NewRecord {
+            timestamp: self.timestamp,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &headers,
+        })
     }
 }
 

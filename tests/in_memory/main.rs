@@ -46,6 +46,7 @@ mod replying;
 mod restarts;
 mod scale;
 mod seeking;
+mod sendable;
 mod settling;
 mod several_topics;
 mod share;
@@ -55,5 +56,6 @@ mod starting;
 mod stuck;
 mod tables;
 mod testkit;
+mod topic_admin;
 
 use harness::*;

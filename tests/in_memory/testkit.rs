@@ -339,3 +339,37 @@ fn a_produced_key_follows_the_partitioner_of_the_cluster() {
         assert_eq!(cluster.produce("orders", TestRecord::value("").key("123456789")), (262, 0));
     });
 }
+
+#[test]
+fn a_handler_is_called_directly_without_a_cluster() {
+    let order = TestRecord::value("tea").key("alice").header("trace", "t1").partition(2).timestamp(5);
+    let record = order.into_record("orders", 7);
+    assert_eq!((record.topic(), record.partition(), record.origin().offset), ("orders", 2, 7));
+    assert_eq!((record.timestamp(), record.is_fenced()), (Some(5), false));
+    assert_eq!(testkit::gathered([record.clone(), record.clone()]).len(), 2);
+
+    let books = Books::default();
+    Orders(books.clone()).handle(record, &mut Context::new()).unwrap();
+
+    let entries = books.0.lock().unwrap();
+    let Entry { key, value, trace, .. } = &entries[0];
+    assert_eq!((key.as_deref(), &**value, trace.as_deref()), (Some("alice"), "tea", Some("t1")));
+}
+
+#[tokio::test]
+#[should_panic(expected = "replace #[tokio::test] with #[test]")]
+async fn run_refuses_a_test_that_has_a_runtime() {
+    testkit::run(async {});
+}
+
+#[tokio::test]
+async fn a_member_and_a_producer_that_start_outside_run_advise_it() {
+    let cluster = TestCluster::new().topic("orders", 1);
+    let member = cluster.builder(cluster.config("g").build().unwrap()).pull("orders", 1).start().await;
+    let producer = cluster.producer_with(cluster.config("g").build_producer().unwrap()).await;
+
+    for refusal in [member.err(), producer.err()] {
+        let advice = refusal.unwrap().to_string();
+        assert!(advice.contains("testkit::run") && !advice.contains("tokio::main"), "{advice}");
+    }
+}

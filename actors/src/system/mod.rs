@@ -3,6 +3,7 @@
 pub mod consumer_system;
 pub mod group_view;
 pub(crate) mod producer;
+pub(crate) mod stream_runtime;
 pub mod subscription;
 pub(crate) mod table;
 mod threads;

@@ -1,5 +1,6 @@
 //! Starts and stops the threads of a member or a producer.
 
+use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -7,7 +8,9 @@ use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use actix::{Arbiter, ArbiterHandle, System};
+use tokio::runtime::Runtime;
 
+use super::stream_runtime::StreamRuntime;
 use crate::base::platform;
 use crate::base::tasks;
 
@@ -41,6 +44,7 @@ impl Thread {
         let (tell, told) = channel();
         let (living, alive) = channel();
         let run = move || {
+            enter_for_good(&runtime);
             run_system(runtime, &tell);
             at_end();
             drop(living);
@@ -50,22 +54,32 @@ impl Thread {
         Ok(Self { name: name.to_owned(), kind: Kind::Own(system, thread), alive })
     }
 
-    /// An arbiter for the handler of a stream. Its `System::current()` is the application's, but `System::stop` does not
-    /// end it: the member first lets the handler finish, as in any shutdown.
-    pub(super) fn of_stream(stream: &str, application: System) -> io::Result<Self> {
-        let (living, alive) = channel::<()>();
+    /// An arbiter for code of the application, which `name` describes. Its `System::current()` is the application's, but
+    /// `System::stop` does not end it: the member first lets its handlers finish, as in any shutdown.
+    pub(super) fn of_handler(
+        name: String,
+        application: System,
+        shared: Option<&StreamRuntime>,
+    ) -> io::Result<Self> {
+        let (living, alive) = channel();
+        let shared = shared.map(StreamRuntime::started).transpose()?;
+
         let arbiter = detached_arbiter(move || {
             platform::name_thread(STREAM);
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            // the runtime drops its tasks after the arbiter's local tasks, so after every `Actor::stopped`
-            tasks::spawn_on(runtime.handle(), async move {
-                let _living: Sender<()> = living;
-                std::future::pending::<()>().await;
-            });
+            let runtime = match shared {
+                Some(runtime) => {
+                    DROPPED_AT_EXIT.set(Some(living));
+                    runtime
+                }
+                None => Arc::new(runtime_holding(living)?),
+            };
+
+            enter_for_good(&runtime);
             Ok(runtime)
         })?;
+
         arbiter.spawn_fn(|| System::set_current(application));
-        Ok(Self { name: format!("handler of stream {stream}"), kind: Kind::Handler(arbiter), alive })
+        Ok(Self { name, kind: Kind::Handler(arbiter), alive })
     }
 
     pub(super) fn arbiter(&self) -> ArbiterHandle {
@@ -112,10 +126,35 @@ impl Thread {
     }
 }
 
+thread_local! {
+    /// Signals the end of a handler's thread whose runtime continues.
+    static DROPPED_AT_EXIT: Cell<Option<Sender<()>>> = const { Cell::new(None) };
+}
+
+/// A runtime for one handler's thread. It drops `living` after the arbiter's local tasks, so after every `Actor::stopped`,
+/// but before it waits for the application's blocking tasks.
+fn runtime_holding(living: Sender<()>) -> io::Result<Runtime> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    tasks::spawn_on(runtime.handle(), async move {
+        let _living = living;
+        std::future::pending::<()>().await;
+    });
+    Ok(runtime)
+}
+
+/// Makes `runtime` the current one until the calling thread ends.
+///
+/// actix drops an arbiter's actors and tasks after it has left the runtime. A destructor that spawns would panic there, as
+/// that of a pooled connection does, and a second such panic would abort the process.
+fn enter_for_good(runtime: &Runtime) {
+    // the thread's own state holds the runtime's handle, so nothing leaks
+    std::mem::forget(runtime.enter());
+}
+
 /// An arbiter that no `System` stops. An arbiter registers with the `System` of the thread that creates it, so a
 /// short-lived thread with a `System` of its own creates this one.
 fn detached_arbiter(
-    runtime: impl FnOnce() -> io::Result<tokio::runtime::Runtime> + Send + 'static,
+    runtime: impl FnOnce() -> io::Result<Arc<Runtime>> + Send + 'static,
 ) -> io::Result<Arbiter> {
     let create = move || {
         let own = tokio::runtime::Builder::new_current_thread().build()?;
@@ -131,7 +170,7 @@ pub(super) fn has_ended(alive: &Receiver<()>, until: Instant) -> bool {
     !matches!(alive.recv_timeout(left), Err(RecvTimeoutError::Timeout))
 }
 
-fn run_system(runtime: tokio::runtime::Runtime, tell: &Sender<System>) {
+fn run_system(runtime: Runtime, tell: &Sender<System>) {
     let runtime = Arc::new(runtime);
     let shared = Arc::clone(&runtime);
     let runner = System::with_tokio_rt(move || shared);

@@ -8,6 +8,7 @@
 pub mod clock;
 
 mod brokers;
+mod records;
 #[cfg(feature = "avro")]
 mod registry;
 mod zookeeper;
@@ -22,6 +23,9 @@ pub use brokers::{
 #[cfg(feature = "share")]
 pub use brokers::{LockEnd, ShareLock, ShareRecord, ShareState, ShareSupport};
 use kafka_troupe_proto::config::ConsumerConfig;
+pub use records::gathered;
+#[doc(hidden)]
+pub use records::record_at;
 #[cfg(feature = "avro")]
 pub use registry::MemoryRegistry;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};

@@ -95,9 +95,7 @@ pub enum OutputProblem {
     #[error("the producer is closed")]
     Closed,
     /// The producer's buffer had no room for the record in time.
-    #[error(
-        "the buffer has had no room for {waited:?} (max.block.ms); check the producer's health, or raise buffer.memory"
-    )]
+    #[error("{}; check the producer's health, or raise buffer.memory", no_room(*waited))]
     #[non_exhaustive]
     BufferFull {
         /// How long the record has waited.
@@ -126,6 +124,13 @@ pub enum OutputProblem {
 }
 
 #[doc(hidden)]
+fn no_room(waited: Duration) -> String {
+    if waited.is_zero() {
+        return "the buffer has no room now".to_owned();
+    }
+    format!("the buffer has had no room for {waited:?} (max.block.ms)")
+}
+
 impl OutputProblem {
     /// The problem of a broker's error code that does not concern a record.
     pub fn refused(broker: &str, error: ErrorCode) -> Self {

@@ -188,6 +188,7 @@ pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
         let state = match it.reason.as_str() {
             "failed" => "failed",
             "unreadable" => "unreadable",
+            "starting" => "waiting",
             _ => "paused",
         };
         note(&it.topic, it.partition, state, &it.why, Some((it.offset, it.since_ms)));

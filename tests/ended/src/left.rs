@@ -19,6 +19,14 @@ pub fn describe() -> String {
     }
 }
 
+/// Counts all threads and all file descriptors of the process, including those of runtimes.
+pub fn in_use() -> String {
+    std::thread::sleep(Duration::from_millis(200));
+
+    let count = |folder| fs::read_dir(folder).expect("it can be read").count();
+    format!("{} {}", count("/proc/self/task"), count("/proc/self/fd"))
+}
+
 fn threads() -> Vec<String> {
     let tasks = fs::read_dir("/proc/self/task").expect("it can be read").flatten();
     let names = tasks.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());

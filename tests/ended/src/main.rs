@@ -4,6 +4,7 @@
 //! Arguments: how it ends (after `slow-` for handlers that block), the topic, KEY=VALUE properties.
 
 mod left;
+mod pooling;
 mod producing;
 mod ways;
 

@@ -5,9 +5,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use actix::prelude::*;
 use actix_web::{App, HttpServer};
 use futures_util::{FutureExt as _, StreamExt as _};
+use kafka_troupe::StreamRuntime;
 use kafka_troupe::web::{self, Dashboard};
 
-use super::{Told, producing, say};
+use super::{Told, pooling, producing, say};
 
 pub fn end(how: &str, told: &Told) {
     match how {
@@ -33,6 +34,12 @@ pub fn end(how: &str, told: &Told) {
         "producer-kept" => System::new().block_on(producing::kept(told.clone())),
         "tokio-producer-dropped" => under_tokio(told, producing::dropped),
         "tokio-producer-kept" => under_tokio(told, producing::kept),
+        "pool-10-members" => under_tokio(told, |told| pooling::members_in_turn(told, 10)),
+        "pool-1000-members" => under_tokio(told, |told| pooling::members_in_turn(told, 1_000)),
+        "pool-blocked" => under_tokio(told, pooling::beside_a_blocked_stream),
+        "pool-cut-off" => under_tokio(told, |told| pooling::cut_off(told, None)),
+        "pool-cut-off-shared" => under_tokio(told, |told| pooling::cut_off(told, Some(StreamRuntime::new()))),
+        "handler-arbiter" => under_tokio(told, pooling::arbiter_stopped),
         unknown => panic!("{unknown} is no way to end"),
     }
 }

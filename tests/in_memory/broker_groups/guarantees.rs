@@ -234,3 +234,18 @@ fn only_one_of_two_members_with_an_instance_id_delivers_and_the_other_names_the_
         assert!(log.lines().any(|it| it.contains("group.instance.id=a")));
     });
 }
+
+#[test]
+fn the_outcome_of_a_fenced_member_is_an_error_and_that_of_its_successor_is_not() {
+    Protocol::Cooperative.run(async |cluster| {
+        let work = Workload::new(cluster);
+        let fenced = work.join("first", STATIC_A).await;
+        work.flowing(1).await;
+        let successor = work.join("second", STATIC_A).await;
+        sleep(SESSION).await;
+
+        let outcome = fenced.shutdown().await;
+        assert_mentions(&outcome.into_result().unwrap_err().to_string(), &["group.instance.id"]);
+        assert_eq!(successor.shutdown().await.into_result(), Ok(()));
+    });
+}

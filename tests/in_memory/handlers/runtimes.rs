@@ -1,10 +1,12 @@
 //! Closures on the application's runtime.
 
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 
 use futures_util::FutureExt as _;
-use kafka_troupe::on_runtime;
+use kafka_troupe::testkit::TestRecord;
+use kafka_troupe::{on_runtime, on_runtime_cloned};
 use tokio::runtime::{Handle, Runtime};
+use tokio::task::block_in_place;
 
 use super::*;
 
@@ -69,12 +71,49 @@ fn an_async_closure_keeps_its_captured_handle_on_another_runtime() {
     run(async |cluster| {
         produce(cluster, &["0", "1"]);
         let (seen, pool) = Recorder::pair();
-        let handler = kafka_troupe::on_runtime_cloned(Handle::current(), async move |record: Record| {
+        let handler = on_runtime_cloned(Handle::current(), async move |record: Record| {
             sleep(secs(1)).await;
             pool.push(record.offset());
             anyhow::Ok(())
         });
         start(cluster, &[], topic().handle_async(handler)).await;
         assert_eq!(seen.settled().await, [0, 1]);
+    });
+}
+
+#[test]
+fn the_timeout_of_a_blocking_call_delays_its_retry_and_no_other_key() {
+    let runtime = Runtime::new().unwrap();
+
+    // the other runtime cannot follow the paused clock
+    System::new().block_on(async {
+        let cluster = &TestCluster::new().topic("orders", 1);
+        cluster.produce("orders", TestRecord::value("blocks").key("a"));
+
+        let (seen, sink) = Recorder::pair();
+        let (release, released) = mpsc::channel::<()>();
+        let released = Arc::new(Mutex::new(released));
+        let handler = on_runtime_cloned(runtime.handle().clone(), async move |record: Record| {
+            sink.push(record.text().into_owned());
+            if record.text() == "blocks" {
+                let _ = block_in_place(|| released.lock().unwrap().recv_timeout(secs(20)));
+                sleep(millis(1)).await;
+                sink.push("stored".to_owned());
+            }
+            anyhow::Ok(())
+        });
+        let by_key = topic().in_flight(InFlight::by_key(4)).timeout(millis(500)).on_failure(retry(100));
+        let member = start(cluster, &[], by_key.handle_async(handler)).await;
+
+        seen.reaches(1).await;
+        sleep(secs(1)).await;
+        cluster.produce("orders", TestRecord::value("other").key("b"));
+        assert_eq!(seen.take(2).await, ["blocks", "other"]);
+        sleep(millis(300)).await;
+        assert_eq!(seen.count(), 2, "the retry has begun beside the blocked call");
+
+        drop(release);
+        assert_eq!(seen.take(2).await, ["blocks", "stored"]);
+        member.shutdown().await;
     });
 }

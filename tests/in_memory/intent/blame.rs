@@ -102,3 +102,35 @@ fn a_seek_by_time_and_an_exact_seek_pass_all_records_that_are_being_retried() {
         });
     }
 }
+
+#[test]
+fn an_error_keeps_its_mark_and_its_record_through_anyhow_and_a_box() {
+    type Convert = fn(HandlerError) -> HandlerError;
+    let through_anyhow: Convert = |error| anyhow::Error::from(error.into_error()).context("storing").into();
+    let through_a_box: Convert =
+        |error| Box::<dyn std::error::Error + Send + Sync>::from(error.into_error()).into();
+
+    for convert in [through_anyhow, through_a_box] {
+        on_brokers(async |cluster| {
+            produce_batch(cluster, &["0", "bad", "2"]);
+            let (attempts, sink) = Recorder::pair();
+            let store = async move |batch: kafka_troupe::Gathered| {
+                sink.push(batch.len());
+                if sink.count() < 4 {
+                    return Err(convert(HandlerError::transient("the database is down")));
+                }
+
+                let Some(bad) = batch.iter().find(|record| record.text() == "bad") else { return Ok(()) };
+                Err(convert(HandlerError::at(bad, HandlerError::permanent("no number"))))
+            };
+            let policy = retry(2).then(Then::DeadLetter(DEAD.into()));
+            start(cluster, &[], topic().on_failure(policy).handle_gathered_async(Gather::records(3), store))
+                .await;
+
+            // the outage uses up no retry, and the bad record needs neither a retry nor a search
+            let attempts = attempts.settled().await;
+            assert_eq!((&attempts[..4], attempts[4..].iter().sum()), (&[3; 4][..], 2), "{attempts:?}");
+            assert_eq!(letters(cluster), [1]);
+        });
+    }
+}

@@ -2,10 +2,12 @@
 //! which record is at fault.
 
 mod blame;
+mod closures;
 mod letters;
 mod listeners;
 mod pulling;
 mod rejections;
+mod stream_seeks;
 mod windows;
 
 use std::collections::BTreeMap;

@@ -120,7 +120,7 @@ impl Cell {
             "A topic filter" => topic = Subscription::matching(TopicFilter::white_list(&self.name).unwrap()),
             "A start at a time" => config = config.property("auto.offset.reset", "by_duration:PT1H"),
             "`read_committed`" => config = config.property("isolation.level", "read_committed"),
-            "State per partition" | "A rebalance listener" => {}
+            "State per partition" | "A rebalance listener" | "Rebalance closures" => {}
             other => panic!("the manual has the unknown feature {other}"),
         }
 
@@ -128,6 +128,14 @@ impl Cell {
         if self.feature == "A rebalance listener" {
             builder = builder.rebalance_listener(seen.clone().start());
         }
+        if self.feature == "Rebalance closures" {
+            let seen = seen.clone();
+            builder = builder.on_assigned(async move |_| {
+                seen.note("assigned");
+                anyhow::Ok(())
+            });
+        }
+
         let subscribed = match self.feature {
             "State per partition" => topic.handle_partitions(async move |_| anyhow::Ok(worker.clone())),
             _ => topic.handle(move || worker.clone()),
@@ -136,6 +144,7 @@ impl Cell {
         let member = builder.subscription(subscribed).start().await.map_err(refusal)?;
         self.until(async || VALUES.iter().all(|value| seen.has(value))).await;
         assert_eq!(seen.has("starting"), self.feature == "A rebalance listener", "{self}");
+        assert_eq!(seen.has("assigned"), self.feature == "Rebalance closures", "{self}");
         member.shutdown().await;
         Ok(())
     }

@@ -225,17 +225,15 @@ fn a_commit_covers_the_acknowledged_records() {
 
 /// `ConsumerContext::pre_rebalance`, `post_rebalance`
 #[test]
-fn a_listener_and_a_partitions_actor_flush_before_the_hand_over() {
+fn a_closure_and_a_partitions_actor_flush_before_the_hand_over() {
     follow(&[], async |cluster| {
         let (store, buffer) = (backlog(cluster), Recorder::default());
         let (from, to) = (buffer.clone(), store.clone());
-        let flushing = listener(move |notice| {
-            if let Notice::Release(_) = notice {
-                from.unread().into_iter().for_each(|row| to.push(row));
-            }
-            sleep(secs(1))
+        let member = builder(cluster, "a", &[]).on_revoked(async move |_| {
+            sleep(secs(1)).await;
+            from.unread().into_iter().for_each(|row| to.push(row));
+            anyhow::Ok(())
         });
-        let member = builder(cluster, "a", &[]).rebalance_listener(flushing);
         let member = member.subscription(storing(topic(), &buffer)).start().await.unwrap();
         midway(&buffer).await;
         member.shutdown().await;
@@ -353,4 +351,67 @@ fn fetches_grow_once_their_sizes_are_removed() {
             assert_eq!(shut_down(cluster, &member).await, Some(150));
         });
     }
+}
+
+/// `store_offset_from_message` of a later record
+#[test]
+fn one_token_acknowledges_the_earlier_records_and_no_later_one() {
+    follow(&[MANUAL_STORE], async |cluster| {
+        let (store, (member, mut stream)) = (backlog(cluster), pull(cluster, &[]).await);
+        let mut tokens = Vec::new();
+        for _ in 0..60 {
+            let record = next_record(&mut stream).await;
+            tokens.push(record.ack_token().unwrap());
+            if record.offset() < 50 {
+                work(&record, &store).await;
+            }
+        }
+
+        tokens.swap_remove(49).ack_with_earlier();
+        assert_eq!(shut_down(cluster, &member).await, Some(50));
+        assert_successor_completes(cluster, &store).await;
+    });
+}
+
+/// `seek`
+#[test]
+fn a_loop_retries_a_record_by_seeking_back() {
+    follow(&[], async |cluster| {
+        let (store, (member, mut stream)) = (backlog(cluster), pull(cluster, &[]).await);
+        let pulling = async {
+            let mut attempts = 0;
+            while let Some(record) = stream.next().await.transpose().unwrap() {
+                attempts += 1;
+                if attempts % 2 == 0 {
+                    work(&record, &store).await;
+                } else {
+                    sleep(WORK).await;
+                    let _ = stream.seek(record.topic(), record.partition(), record.offset()).await;
+                }
+            }
+        };
+        tokio::join!(pulling, assert_hands_over(cluster, &member, &store));
+    });
+}
+
+/// `Offset::Beginning`, `Offset::End`
+#[test]
+fn a_seek_finds_the_oldest_record_and_the_end() {
+    follow(&[], async |cluster| {
+        backlog(cluster);
+        cluster.brokers().delete_before(&orders(0), 20);
+        let (member, mut stream) = pull(cluster, &[]).await;
+        take(&mut stream, 5).await;
+
+        assert_eq!(stream.seek_to_beginning("orders", 0).await.unwrap(), 20);
+        assert_eq!(next(&mut stream).await, "20");
+        assert_eq!(stream.seek_to_end("orders", 0).await.unwrap(), ALL as i64);
+        assert_delivered(cluster, &mut stream, "new").await;
+        stream.ack();
+
+        assert_eq!(member.seek_to_beginning("orders", 0).await.unwrap(), 20);
+        assert_eq!(committed(cluster, 0), Some(20));
+        assert_eq!(member.seek_to_end("orders", 0).await.unwrap(), ALL as i64 + 1);
+        assert_delivered(cluster, &mut stream, "newer").await;
+    });
 }

@@ -1,6 +1,7 @@
 //! Follows each row of the tables of calls and settings in `docs/rdkafka.md`, with a stop in the middle of the work. A
 //! test's doc comment is the first cell of its row.
 
+mod administering;
 mod consuming;
 mod producing;
 
@@ -22,7 +23,9 @@ fn every_row_has_a_test() {
     let bodies = tables.split("---|\n").skip(1);
     let rows =
         bodies.flat_map(|body| body.lines().map_while(|row| row.strip_prefix("| ")?.split(" | ").next()));
-    let sources = [include_str!("consuming.rs"), include_str!("producing.rs")].concat();
+    let sources =
+        [include_str!("administering.rs"), include_str!("consuming.rs"), include_str!("producing.rs")]
+            .concat();
     let lines = Vec::from_iter(sources.lines());
     let tests =
         lines.windows(2).filter(|pair| pair[1] == "#[test]").filter_map(|pair| pair[0].strip_prefix("/// "));

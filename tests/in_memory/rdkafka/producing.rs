@@ -1,7 +1,7 @@
 //! The rows about producers and transactions.
 
 use kafka_troupe::testkit::StoredRecord;
-use kafka_troupe::{Delivery, Producer};
+use kafka_troupe::{Delivery, OutputProblem, Producer};
 
 use super::*;
 
@@ -229,5 +229,24 @@ fn a_member_writes_each_result_once() {
         assert_mentions(&cluster.config("g").build_producer().unwrap_err().to_string(), &[EXACTLY_ONCE.0]);
         copy_through_a_crash(cluster, &[EXACTLY_ONCE]).await;
         assert_eq!(invoices(cluster), numbers());
+    });
+}
+
+/// `BaseProducer::send`, `QueueFull`
+#[test]
+fn a_record_that_finds_the_buffer_full_is_refused_at_once_and_not_stored() {
+    follow(&[("queue.buffering.max.kbytes", "2048")], async |cluster| {
+        let producer = cluster.producer().await;
+        outage(cluster, secs(10));
+
+        let value = "x".repeat(100_000);
+        let results = Vec::from_iter((0..100).map(|_| producer.try_enqueue(invoice(&value))));
+        let accepted = results.iter().take_while(|result| result.is_ok()).count();
+        let refusal = results[accepted].as_ref().err().unwrap();
+        assert!(matches!(refusal.problem, OutputProblem::BufferFull { .. }), "{refusal}");
+
+        producer.flush().await.unwrap();
+        producer.try_enqueue(invoice("after the outage")).unwrap().await.unwrap();
+        assert!(accepted > 10 && invoices(cluster).len() == accepted + 1, "{accepted} were accepted");
     });
 }

@@ -1,7 +1,7 @@
 //! The admin client against each generation of brokers, with groups of the Java consumer.
 
 use kafka_troupe::TopicPartition;
-use kafka_troupe::actors::admin::{AdminError, KafkaAdmin};
+use kafka_troupe::actors::admin::{AdminError, KafkaAdmin, NewTopic};
 use kafka_troupe::actors::broker_connection::ConnectOptions;
 use kafka_troupe::proto::config::ServerAddress;
 use kafka_troupe::proto::kafka::list_offsets::{EARLIEST, LATEST};
@@ -10,6 +10,8 @@ use troupe_cluster::free_port;
 use crate::support::*;
 
 on_versions!([V0_8_2_2, V4_1_1], long [V0_9_0_1, V1_1_1, V3_9_1]: logs_offsets_and_groups_are_administered);
+
+on_versions!([V0_8_2_2, V4_1_1], long [V1_1_1, V3_9_1]: topics_are_created_grown_described_and_deleted);
 
 fn connect(ports: [u16; 2]) -> Result<KafkaAdmin, AdminError> {
     let servers = ports.map(|port| ServerAddress::new("127.0.0.1", port)).to_vec();
@@ -153,4 +155,40 @@ fn a_silent_broker_fails_only_its_partitions_and_a_restart_is_awaited() {
         assert_eq!(committed(&patient, "silent", None), [1, 2]);
     });
     assert_eq!(offsets(patient.log_offsets(&all, LATEST)), [5, 5]);
+}
+
+fn topics_are_created_grown_described_and_deleted(version: KafkaVersion) {
+    const NAME: &str = "admin-topic";
+    let cluster = Cluster::shared(version);
+    let admin = admin(cluster);
+    let topic = NewTopic::new(NAME).partitions(2).config("retention.ms", "3600000");
+
+    if version == V0_8_2_2 {
+        let created = admin.create_topic(&topic).wait().map(drop);
+        for result in
+            [created, admin.create_partitions(NAME, 3).wait(), admin.delete_topic(NAME).wait().map(drop)]
+        {
+            assert!(matches!(result, Err(AdminError::Unsupported { .. })), "{result:?}");
+        }
+        return;
+    }
+
+    assert_eq!(admin.create_topic(&topic).wait(), Ok(true));
+    assert_eq!(admin.create_topic(&topic).wait(), Ok(false));
+    for _ in 0..2 {
+        admin.create_partitions(NAME, 3).wait().unwrap();
+    }
+    assert_contains(&admin.create_partitions(NAME, 2).wait().unwrap_err().to_string(), &[NAME, "3"]);
+
+    let partitions = admin.describe_topic(NAME).wait().unwrap();
+    assert_eq!(Vec::from_iter(partitions.iter().map(|description| description.partition)), [0, 1, 2]);
+    for description in partitions {
+        let leader = description.leader.unwrap();
+        assert_eq!([description.replicas, description.in_sync_replicas], [[leader], [leader]]);
+    }
+
+    assert_eq!(admin.delete_topic(NAME).wait(), Ok(true));
+    assert!(!admin.topics().wait().unwrap().contains_key(NAME));
+    assert!(matches!(admin.describe_topic(NAME).wait(), Err(AdminError::Refused { .. })));
+    assert_eq!(admin.delete_topic("admin-never-created").wait(), Ok(false));
 }

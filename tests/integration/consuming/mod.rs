@@ -5,5 +5,6 @@ mod handlers;
 mod kinds;
 mod listener;
 mod modes;
+mod runtimes;
 mod shutdown;
 mod streams;

@@ -29,7 +29,8 @@
 //!   owner nodes or which grant the session has, and continues from there ([`Machine::adopt`]).
 //! - *The core talks to*: `TopicMetadata` (topics and brokers, with `bootstrap.servers`), `OffsetCommitter` (positions,
 //!   final commit), `FetcherManager` (start, stop, brokers, recreated topics), `StreamQueue` (discard chunks),
-//!   brokers (the group's offsets), the application's [listener](crate::rebalance_listener).
+//!   brokers (the group's offsets), the application's [listener](crate::rebalance_listener). With rebalance closures, a
+//!   partition starts halted, and the `ConsumerSystem` ends that halt when `on_assigned` has succeeded.
 //! - *The back ends talk to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
 //!   `OffsetCommitter` (proofs of membership, a bridge's tags), `TopicMetadata` (which topics to poll); brokers (log
 //!   ends, to verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).

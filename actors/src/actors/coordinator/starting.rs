@@ -11,14 +11,16 @@ use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
 
-use super::{Core, Ctx, Incarnation, RebalanceCoordinator, spawn};
+use super::{CoordinatorParts, Core, Ctx, Incarnation, RebalanceCoordinator, spawn};
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
 use crate::actors::offset_committer::{CommitSought, Found, ReadPosition, ReadStores};
 use crate::actors::stream_queue::Claimed;
 use crate::base::mailbox::Address;
-use crate::data::registry::{Claim, OwnedPartition, Position};
-use crate::services::rebalance_listener::{RebalanceListener, ReleaseCall, ReleaseReason};
+use crate::data::registry::{Claim, Halt, HaltReason, OwnedPartition, Position};
+use crate::services::rebalance_listener::{
+    AssignedPartitions, RebalanceListener, ReleaseCall, ReleaseReason,
+};
 use crate::services::topic_metadata::PollNow;
 
 /// A partition, and the rebalance and claim under which it starts.
@@ -171,6 +173,9 @@ impl Core {
         let owned = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let mut owned = owned.starting_as(&decided);
         owned.start = chosen.start;
+        if self.parts.listener.as_ref().is_some_and(|listener| listener.halts_partitions()) {
+            owned.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
+        }
         owned.follows_recreation |= self.parts.registry.history.is_new_log(partition);
         if let Some(offset) = target.take_if(|offset| owned.may_be_of_old_log(*offset)) {
             tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
@@ -208,9 +213,9 @@ impl Core {
 }
 
 impl RebalanceCoordinator {
-    /// Calls the listener for the ready partitions of one rebalance, then starts them together.
+    /// Calls the listener for the ready partitions of one rebalance, and starts them together.
     fn ask(
-        &self,
+        &mut self,
         listener: &Arc<RebalanceListener>,
         generation: Generation,
         ready: Vec<Ready>,
@@ -218,6 +223,22 @@ impl RebalanceCoordinator {
     ) {
         let positions =
             ready.iter().map(|it| (it.start.partition.clone(), it.position.offset)).collect_tree();
+
+        // Closures may take any time, and need the lease. Only a member with claims can renew that, or show their lag.
+        if listener.halts_partitions() {
+            listener.begin_start(generation, &positions);
+            for partition in ready {
+                self.finish_start(partition, ctx);
+            }
+
+            let CoordinatorParts { consumer_id, registry, .. } = &*self.core.parts;
+            return listener.assign(AssignedPartitions::new(
+                consumer_id.to_string(),
+                positions,
+                Arc::clone(registry),
+            ));
+        }
+
         let assignment = match (self.core.machine.grant(), self.backend.peers()) {
             (None, Some(peers)) => Arc::clone(peers.plan()),
             _ => Arc::new(self.core.machine.plan().clone()),

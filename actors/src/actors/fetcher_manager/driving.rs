@@ -195,9 +195,9 @@ impl FetcherManager {
                 }
             }
             Ok(Outcome::Postponed) => {
-                let (at, why) = (Place::Resolving { broker }, "the partition's actor is loading");
+                let (at, why) = (Place::Resolving { broker }, "the application is choosing the start offset");
                 self.placements.failed(&at, &partition, Disposition::Retry, why, self.retry_at());
-                // the stream reports a load that fails or hangs
+                // the stream or the listener reports a choice that fails or hangs
                 partition.problems.clear_fetch_failure();
             }
             Ok(outcome) => {

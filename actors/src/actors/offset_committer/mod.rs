@@ -37,6 +37,7 @@ mod outcome;
 mod reading;
 mod resetting;
 mod rewriting;
+mod seek_error;
 mod seeking;
 mod sink;
 mod stores;
@@ -65,6 +66,7 @@ pub use resetting::CommitReset;
 #[cfg(feature = "chaos")]
 pub(crate) use rewriting::PLAIN_PROOFS;
 pub(crate) use rewriting::{ProveMembership, TagOffsets};
+pub use seek_error::SeekError;
 pub use seeking::CommitSeek;
 pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
 pub(crate) use transactor::{Rewind, Transacting, TransactorSetup};

@@ -49,6 +49,7 @@ use tokio::time::Instant;
 
 pub use crate::data::record::ReadOptions;
 pub use crate::data::registry::{Credit, CreditGranted, FetchedChunk};
+pub(crate) use delivery::cancelling::leave_to_driver;
 pub use delivery::commit_after::CommitAfter;
 pub(crate) use delivery::commit_after::{CommitDue, Tally};
 pub use delivery::factory::HandlerFactory;
@@ -62,6 +63,7 @@ pub(crate) use delivery::pull::acknowledging::OpenRecords;
 pub use delivery::pull::acknowledging::{AckToken, AckTokenError};
 pub use delivery::pull::blocking::{BlockingStream, PullError};
 pub use delivery::pull::decoded::DecodedStream;
+pub(crate) use delivery::pull::seeking::{SeekTarget, StreamSeek, TakenBack};
 pub use delivery::sequential::Attach;
 pub(crate) use delivery::sequential::{Addressed, ExistingActor};
 pub(crate) use delivery::target::{AnyTarget, Current, Mailbox, Target};

@@ -105,13 +105,27 @@ impl HandlerError {
         self.source_of().downcast_ref()
     }
 
-    /// Returns the boxed error, to convert it to another error type.
+    /// Converts this to a type that implements `Error`, which `?` can then convert to `anyhow::Error` or to a boxed error
+    /// such as tower's `BoxError`. The mark and the named record still apply if a handler returns the result.
     ///
     /// ```
-    /// # use kafka_troupe_actors::HandlerError;
-    /// let error = anyhow::Error::from_boxed(HandlerError::from("disk is full").into_inner());
-    /// assert_eq!(error.to_string(), "disk is full");
+    /// # use kafka_troupe_actors::{HandlerError, HandlerResult};
+    /// fn store() -> HandlerResult {
+    ///     Err(HandlerError::transient("the database is down"))
+    /// }
+    ///
+    /// fn handle() -> anyhow::Result<()> {
+    ///     store().map_err(HandlerError::into_error)?; // still transient
+    ///     Ok(())
+    /// }
+    /// # assert_eq!(handle().unwrap_err().to_string(), "the database is down");
     /// ```
+    pub fn into_error(self) -> MarkedError {
+        MarkedError::keeping_marks(self.0)
+    }
+
+    /// Returns the boxed error, for example to downcast it. To pass the error on, use [`into_error`](Self::into_error),
+    /// because other wrappers can hide which record the box names.
     pub fn into_inner(self) -> Box<dyn Error + Send + Sync> {
         self.0
     }
@@ -126,7 +140,8 @@ impl HandlerError {
     }
 
     fn named(&self) -> Option<&At> {
-        self.layers().chain(MarkedError::attributed(&*self.0)).find_map(|layer| layer.downcast_ref())
+        let wrapped = MarkedError::attributed(&*self.0).flat_map(layers_of);
+        self.layers().chain(wrapped).find_map(|layer| layer.downcast_ref())
     }
 
     /// The underlying error, without the record's location and the mark.
@@ -134,13 +149,19 @@ impl HandlerError {
         self.layers().last().unwrap_or(&*self.0)
     }
 
-    /// The locations and marks around the underlying error, from the outside, and then that error.
     fn layers(&self) -> impl Iterator<Item = &(dyn Error + Send + Sync + 'static)> {
-        std::iter::successors(Some(&*self.0), |&layer| match layer.downcast_ref::<At>() {
-            Some(at) => Some(&*at.error),
-            None => layer.downcast_ref().map(MarkedError::get_ref),
-        })
+        layers_of(&*self.0)
     }
+}
+
+/// The locations and marks around an underlying error, from the outside, and then that error.
+fn layers_of<'a>(
+    error: &'a (dyn Error + Send + Sync + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + Send + Sync + 'static)> {
+    std::iter::successors(Some(error), |&layer| match layer.downcast_ref::<At>() {
+        Some(at) => Some(&*at.error),
+        None => layer.downcast_ref().map(MarkedError::get_ref),
+    })
 }
 
 /// An error, and the record at which it happened.

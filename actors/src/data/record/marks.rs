@@ -34,7 +34,7 @@ pub struct MarkedError(Mark);
 /// not that of its source.
 #[derive(Debug)]
 struct Mark {
-    /// `None` if the mark only names a record, which `error` then holds.
+    /// `None` if the mark only keeps `error` visible, which may name a record.
     kind: Option<ErrorKind>,
     error: Box<dyn Error + Send + Sync>,
 }
@@ -56,10 +56,17 @@ impl MarkedError {
         Self(Mark { kind: None, error: HandlerError::at(record, error).into_inner() })
     }
 
-    /// What the outermost [`at`](Self::at) in an error's chain of causes holds.
-    pub(super) fn attributed(error: &dyn Error) -> Option<&(dyn Error + Send + Sync + 'static)> {
-        let mut marks = causes(error).filter_map(|cause| cause.downcast_ref::<Mark>());
-        marks.find(|mark| mark.kind.is_none()).map(|mark| &*mark.error)
+    /// Wraps the contents of a `HandlerError`, and adds no mark.
+    pub(super) fn keeping_marks(error: Box<dyn Error + Send + Sync>) -> Self {
+        Self(Mark { kind: None, error })
+    }
+
+    /// The errors in a chain of causes that may name a record, from the outside.
+    pub(super) fn attributed(
+        error: &dyn Error,
+    ) -> impl Iterator<Item = &(dyn Error + Send + Sync + 'static)> {
+        let marks = causes(error).filter_map(|cause| cause.downcast_ref::<Mark>());
+        marks.filter(|mark| mark.kind.is_none()).map(|mark| &*mark.error)
     }
 
     /// Returns the error without its mark.

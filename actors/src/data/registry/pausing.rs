@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
-use super::{Halt, HaltReason, OwnedPartition, TopicRegistry};
+use super::{Halt, HaltReason, ListenerStart, OwnedPartition, TopicRegistry};
 use crate::base::sync::lock;
 use crate::data::lease::SessionEpoch;
 
@@ -108,6 +108,28 @@ impl TopicRegistry {
         let mut paused = self.paused.lock();
         paused.kept.remove(partition);
         self.get(partition).inspect(|claim| claim.gate.lift(&[HaltReason::Paused]))
+    }
+
+    /// The current claim of a partition, unless that has started again since `start`.
+    pub(crate) fn claim_of(
+        &self,
+        partition: &TopicPartition,
+        start: &Arc<ListenerStart>,
+    ) -> Option<Arc<OwnedPartition>> {
+        self.get(partition).filter(|claim| Arc::ptr_eq(&claim.start, start))
+    }
+
+    /// Ends a partition's wait for `on_assigned`. Returns its claim, if it has waited.
+    pub(crate) fn end_starting(
+        &self,
+        partition: &TopicPartition,
+        start: &Arc<ListenerStart>,
+    ) -> Option<Arc<OwnedPartition>> {
+        let _pausing = self.paused.lock();
+        let claim = self.claim_of(partition, start).filter(|claim| claim.is_starting())?;
+
+        claim.gate.lift(&[HaltReason::Starting]);
+        Some(claim)
     }
 
     /// Pauses a topic, including partitions that are claimed later. Returns the current claims.

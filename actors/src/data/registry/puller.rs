@@ -123,6 +123,21 @@ impl OwnedPartition {
         self.credit.puller.get().is_some_and(is_busy) && self.positions.with(|it| it.first_open()).is_some()
     }
 
+    /// Whether a record before `offset` is open while the application has tokens that may acknowledge it.
+    pub(super) fn expects_token_before(&self, offset: i64) -> bool {
+        let first_open = self.positions.with(|outbox| outbox.first_open());
+        self.tokens.load(SeqCst) > 0 && first_open.is_some_and(|(first_open, _)| first_open < offset)
+    }
+
+    /// Whether a loop has pulled a record or batch and committed it, but has not pulled again. Nothing waits for that pull.
+    pub(crate) fn holds_only_committed_records(&self) -> bool {
+        // in this order, a pull that is just returning a further record does not count
+        let acked = self.positions.acked();
+        let delivered = self.positions.delivered();
+
+        !self.credit.has_handler && acked < delivered && self.commits.committed() == delivered
+    }
+
     /// The first open record, unless it waits for a loop to collect more records.
     pub(crate) fn overdue_acknowledgement(&self) -> Option<Retried> {
         let puller = self.credit.puller.get()?;

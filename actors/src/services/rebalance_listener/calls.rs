@@ -13,12 +13,17 @@ use kafka_troupe_proto::group::assignor::Plan;
 use kafka_troupe_proto::schemas::status::v1 as status;
 use tokio::time::timeout;
 
+use super::closures::{Assign, ClosureListener, ListenerParts, RebalanceClosures, Reports};
 use super::replies::{Flush, PendingStarts};
-use super::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason};
+use super::{
+    AssignedPartitions, BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
+};
 use crate::base::sync::lock;
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
+/// The capacity with which an actix mailbox has no limit.
+const UNBOUNDED: usize = 0;
 const FAILED: &str = "the listener panicked or stopped";
 /// What health advises for a listener that has failed.
 const RESTART: &str = "unless a Supervisor restarts the listener, restart the process";
@@ -28,12 +33,23 @@ pub(crate) struct RebalanceListener {
     /// The actor's type, for logs.
     name: &'static str,
     releasing: Recipient<BeforeReleasingPartitions>,
-    starting: Recipient<BeforeStartingPartitions>,
+    kind: Kind,
     lost: Recipient<OwnershipLost>,
     /// How long a start waits for the listener.
     start_limit: Duration,
     history: Mutex<CallHistory>,
     pub(crate) pending: Arc<PendingStarts>,
+}
+
+enum Kind {
+    /// An actor of the application.
+    Actor(Recipient<BeforeStartingPartitions>),
+    Closures {
+        listener: Addr<ClosureListener>,
+        reports: Arc<Reports>,
+        /// The application has set `on_revoked`.
+        flushes: bool,
+    },
 }
 
 /// Partitions with the rebalance that started them, which distinguishes a later start of the same partition.
@@ -69,12 +85,50 @@ impl RebalanceListener {
         Self {
             name: std::any::type_name::<A>(),
             releasing: listener.clone().recipient(),
-            starting: listener.clone().recipient(),
+            kind: Kind::Actor(listener.clone().recipient()),
             lost: listener.clone().recipient(),
             start_limit: Self::START_LIMIT,
             history: Mutex::default(),
             pending: Arc::default(),
         }
+    }
+
+    /// Starts the actor that runs `closures` on `arbiter`. `loss_limit` is the time limit of `on_lost`.
+    pub(crate) fn of_closures(
+        closures: RebalanceClosures,
+        arbiter: &ArbiterHandle,
+        loss_limit: Duration,
+    ) -> Self {
+        let flushes = closures.revoked.is_some();
+        let pending = Arc::default();
+        let reports = Arc::default();
+
+        let parts = ListenerParts {
+            closures,
+            pending: Arc::clone(&pending),
+            reports: Arc::clone(&reports),
+            loss_limit,
+        };
+        let listener = ClosureListener::start_in_arbiter(arbiter, |ctx| {
+            // a release that waited for room could be overtaken by the partition's next assignment
+            ctx.set_mailbox_capacity(UNBOUNDED);
+            ClosureListener::new(parts)
+        });
+
+        Self {
+            name: "(closures)",
+            releasing: listener.clone().recipient(),
+            lost: listener.clone().recipient(),
+            kind: Kind::Closures { listener, reports, flushes },
+            start_limit: Self::START_LIMIT,
+            history: Mutex::default(),
+            pending,
+        }
+    }
+
+    /// Whether partitions are claimed before the listener is called, and stay halted until it has succeeded.
+    pub(crate) fn halts_partitions(&self) -> bool {
+        matches!(self.kind, Kind::Closures { .. })
     }
 
     /// Sets the start timeout.
@@ -86,7 +140,24 @@ impl RebalanceListener {
         lock(&self.history)
     }
 
-    /// Sends [`BeforeStartingPartitions`] immediately. The returned future waits for the reply.
+    /// Notes that these partitions start, each with its stored position. Returns the number of their call.
+    pub(crate) fn begin_start(
+        &self,
+        generation: Generation,
+        positions: &BTreeMap<TopicPartition, Option<i64>>,
+    ) -> u64 {
+        self.history().started.extend(positions.keys().map(|partition| (partition.clone(), generation)));
+        self.pending.begin(self.name, positions)
+    }
+
+    /// Calls `on_assigned` until it succeeds, for partitions that are claimed and halted.
+    pub(crate) fn assign(&self, assigned: AssignedPartitions) {
+        if let Kind::Closures { listener, .. } = &self.kind {
+            listener.do_send(Assign(assigned));
+        }
+    }
+
+    /// Sends [`BeforeStartingPartitions`] to the application's actor immediately. The returned future waits for the reply.
     pub(crate) fn before_starting(
         self: &Arc<Self>,
         call_context: CallContext,
@@ -95,8 +166,7 @@ impl RebalanceListener {
     ) -> impl Future<Output = ()> + use<> {
         let CallContext { consumer_id, generation } = call_context;
         let (names, limit) = (partitions.keys().cloned().collect::<Vec<_>>(), self.start_limit);
-        self.history().started.extend(names.iter().map(|tp| (tp.clone(), generation)));
-        let call = self.pending.begin(self.name, &partitions);
+        let call = self.begin_start(generation, &partitions);
         let message = BeforeStartingPartitions {
             consumer_id,
             generation,
@@ -107,7 +177,8 @@ impl RebalanceListener {
             call,
         };
 
-        let request = self.starting.send(message);
+        let Kind::Actor(actor) = &self.kind else { unreachable!("closures are called through `assign`") };
+        let request = actor.send(message);
         let pending = Arc::clone(&self.pending);
         let answer = async move {
             let answer = request.await;
@@ -119,7 +190,9 @@ impl RebalanceListener {
         };
 
         let this = Arc::clone(self);
-        async move { this.wait("start", &names, limit, answer).await }
+        async move {
+            this.wait("start", &names, limit, answer).await;
+        }
     }
 
     /// Sends [`OwnershipLost`] for those of `partitions` that were started.
@@ -149,13 +222,14 @@ impl RebalanceListener {
         started
     }
 
+    /// Returns whether the listener has replied in time.
     async fn wait(
         self: &Arc<Self>,
         step: &'static str,
         partitions: &[TopicPartition],
         limit: Duration,
         answer: impl Future<Output = Result<(), MailboxError>> + 'static,
-    ) {
+    ) -> bool {
         let mut answer = Box::pin(answer);
         let in_time = timeout(limit, answer.as_mut()).await;
         let mut history = self.history();
@@ -164,7 +238,7 @@ impl RebalanceListener {
         let why = match in_time {
             Ok(Ok(())) => {
                 calls.failing.clear();
-                return;
+                return true;
             }
             Err(_) => {
                 calls.late += 1;
@@ -190,6 +264,7 @@ impl RebalanceListener {
             why,
             "rebalance listener failed; continuing with the {step}"
         );
+        false
     }
 
     /// Updates the failure when a late call ends, unless a later call has ended too.
@@ -208,7 +283,12 @@ impl RebalanceListener {
     }
 
     pub(crate) fn describe(&self) -> status::RebalanceListener {
-        status::RebalanceListener { name: self.name.to_owned(), ..self.history().calls.clone() }
+        let mut listener =
+            status::RebalanceListener { name: self.name.to_owned(), ..self.history().calls.clone() };
+        if let Kind::Closures { reports, .. } = &self.kind {
+            reports.add_to(&mut listener, self.start_limit);
+        }
+        listener
     }
 }
 
@@ -251,8 +331,10 @@ impl ReleaseCall {
         if names.is_empty() {
             return;
         }
+        // until a claim has moved to the offset from `on_assigned`, its position says nothing about the application's store
+        let positioned = stopped.iter().filter(|claim| !claim.is_starting());
         let positions: BTreeMap<_, _> =
-            stopped.iter().map(|it| (&it.topic_partition, it.committable())).collect_tree();
+            positioned.map(|it| (&it.topic_partition, it.committable())).collect_tree();
         let position = |tp| positions.get(tp).copied().filter(|acked| *acked != NO_OFFSET);
         let partitions: BTreeMap<_, _> = names.iter().map(|tp| (tp.clone(), position(tp))).collect_tree();
         let flush = Flush::of(stopped.iter().filter(|it| partitions.contains_key(&it.topic_partition)));
@@ -264,7 +346,12 @@ impl ReleaseCall {
             answer_within: limit,
             flush: Arc::clone(&flush),
         };
-        listener.wait("release", &names, limit, listener.releasing.send(message)).await;
+        let has_replied = listener.wait("release", &names, limit, listener.releasing.send(message)).await;
+        if !has_replied && matches!(listener.kind, Kind::Closures { flushes: true, .. }) {
+            lock(&flush)
+                .fail(|_| true, "on_revoked has not finished in time (troupe.drain.timeout.ms)".to_owned());
+        }
+
         // not `failing`: the records are redelivered, and no later call may come that would clear it
         if let Some(why) = lock(&flush).failure.take() {
             let calls = &mut listener.history().calls;

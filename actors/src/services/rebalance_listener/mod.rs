@@ -1,6 +1,9 @@
 //! The rebalance listener: an application actor that is called before partitions start and before they are released
 //! (`ConsumerRebalanceListener` of the old consumer, Kafka 0.9 to 1.1).
 //!
+//! An actor needs an actix `System`. The async closures of [`Builder::on_assigned`], `on_revoked` and `on_lost` also work under
+//! tokio, and can fail. Prefer them for a database.
+//!
 //! The listener receives three messages. Each start of a partition is followed by exactly one release or loss:
 //!
 //! | message | sent | timeout |
@@ -85,10 +88,13 @@
 //! With `auto.commit.enable=false` a listener that holds the [`ConsumerHandle`] may
 //! [commit](crate::ConsumerHandle::commit) in `BeforeReleasingPartitions`. The commit includes the revoked partitions.
 //!
+//! [`Builder::on_assigned`]: crate::consumer_system::Builder::on_assigned
 //! [`Builder::rebalance_listener_timeout`]: crate::consumer_system::Builder::rebalance_listener_timeout
 //! [`ConsumerHandle`]: crate::ConsumerHandle
 
+mod assigned;
 mod calls;
+mod closures;
 mod replies;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,7 +108,9 @@ use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::assignor::Plan;
 
 use crate::base::sync::lock;
+pub use assigned::{AssignedPartitions, StartOffsets};
 pub(crate) use calls::{CallContext, RebalanceListener, ReleaseCall};
+pub(crate) use closures::{Closure, RebalanceClosures};
 use replies::{Flush, PendingStarts};
 pub(crate) use replies::{LateSeek, ListeningMember};
 
@@ -118,7 +126,7 @@ pub struct BeforeReleasingPartitions {
     /// This member's sequence number for the rebalance that revokes the partitions.
     pub generation: Generation,
     /// The revoked partitions, each with the next offset to consume: all earlier records are acknowledged. `None` if
-    /// the partition never had a position.
+    /// the partition never had a position, or had not yet moved to the offset from `on_assigned`.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
     /// The reason for the release.
     pub why: ReleaseReason,

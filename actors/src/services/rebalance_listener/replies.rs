@@ -13,7 +13,8 @@ use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
 use crate::data::registry::{ListenerAnswer, ListenerStart, OwnedPartition};
 
-/// The listener has sought in a partition that has started without its reply. `start` has the offset.
+/// The listener has sought in a partition that has started without its reply, or `on_assigned` has succeeded. `start` has the
+/// offset, if there is one.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct LateSeek {
@@ -116,6 +117,18 @@ impl PendingStarts {
         pending.start.set_answer(ListenerAnswer::Seeking(offset));
         (member.late_seeks)(LateSeek { partition: partition.clone(), start: Arc::clone(&pending.start) });
         true
+    }
+
+    /// Takes the result of `on_assigned` for one partition, which is claimed and waits for it.
+    pub(super) fn choose(&self, partition: TopicPartition, start: Arc<ListenerStart>, offset: Option<i64>) {
+        match offset {
+            Some(offset) => start.set_answer(ListenerAnswer::Seeking(offset)),
+            None => start.replace_answer(ListenerAnswer::Awaited, ListenerAnswer::NoSeek),
+        }
+
+        if let Some(member) = self.member.get() {
+            (member.late_seeks)(LateSeek { partition, start });
+        }
     }
 
     /// Takes a seek through the member's handle. Returns `false` unless the partition waits for the listener.

@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::added::ListAdded;
 use super::key_sampling::KeyMapped;
 use super::{ConsumerHandle, ConsumerSystem};
+use crate::base::tasks::with_runtime;
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
 use crate::services::admin::KafkaAdmin;
 
@@ -178,6 +179,14 @@ impl<A> Ask<A> {
     /// # Errors
     /// See [`AskError`]. The actor may have handled the message despite an error, so ask only to read.
     pub async fn send<M>(self, message: M) -> Result<M::Result, AskError>
+    where
+        A: Actor<Context = Context<A>> + Handler<M>,
+        M: Message<Result: Send> + Send + 'static,
+    {
+        with_runtime(self.exchange(message)).await
+    }
+
+    async fn exchange<M>(self, message: M) -> Result<M::Result, AskError>
     where
         A: Actor<Context = Context<A>> + Handler<M>,
         M: Message<Result: Send> + Send + 'static,

@@ -37,9 +37,11 @@ use crate::data::record::Record;
 use crate::data::registry::{Credit, TopicRegistry};
 use crate::services::admin::cluster_of;
 use crate::services::rebalance_listener::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, ListeningMember, OwnershipLost, RebalanceListener,
+    BeforeReleasingPartitions, BeforeStartingPartitions, ListeningMember, OwnershipLost, RebalanceClosures,
+    RebalanceListener,
 };
 use crate::services::writer::Output;
+use crate::system::stream_runtime::StreamRuntime;
 use crate::system::subscription::subscribed::{self, Subscribed};
 use crate::system::subscription::{Subscription, retry_topics};
 
@@ -75,6 +77,12 @@ pub enum StartError {
     /// A [`PendingHandle`] was used before its member existed.
     #[error("the member has not been started; call start or spawn on its builder first")]
     NotStarted,
+    /// A member or a producer of the testkit was started outside `testkit::run`.
+    #[error(
+        "the testkit needs its own runtime: mark the test with #[test] instead of #[tokio::test], and wrap its body in \
+         testkit::run(async {{ .. }})"
+    )]
+    OutsideTestkit,
 }
 
 /// Configures and starts a [`ConsumerSystem`].
@@ -89,6 +97,7 @@ pub struct Builder {
     pub(super) selection: Selection,
     ports: Ports,
     listener: Option<RebalanceListener>,
+    pub(super) closures: RebalanceClosures,
     listener_start_limit: Duration,
     offsets: Offsets,
     output: OnceLock<Output>,
@@ -114,6 +123,7 @@ impl Builder {
             selection: Selection::default(),
             ports: Ports::default(),
             listener: None,
+            closures: RebalanceClosures::default(),
             listener_start_limit: RebalanceListener::START_LIMIT,
             offsets: Offsets::default(),
             output: OnceLock::new(),
@@ -193,6 +203,9 @@ impl Builder {
     /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
     /// `setConsumerRebalanceListener`. See [`rebalance_listener`](crate::rebalance_listener). There is none by default,
     /// and an [added](ConsumerHandle::subscribe) member does not inherit it.
+    ///
+    /// An actor needs an actix `System`. Under `#[tokio::main]`, or to retry after an error, use [`on_assigned`](Self::on_assigned)
+    /// instead.
     pub fn rebalance_listener<A>(mut self, listener: Addr<A>) -> Self
     where
         A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
@@ -208,7 +221,8 @@ impl Builder {
     /// warning. A longer timeout leaves more time to load state, but lets a hung listener block the partitions for
     /// longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for them.
     ///
-    /// An offset reset keeps waiting for the listener if it would skip records, or if commits are not automatic.
+    /// An offset reset keeps waiting for the listener if it would skip records, or if commits are not automatic. Partitions
+    /// always keep waiting for [`on_assigned`](Self::on_assigned), and after this time the member reports that as a fault.
     pub fn rebalance_listener_timeout(mut self, before_start: Duration) -> Self {
         self.listener_start_limit = before_start;
         self
@@ -245,6 +259,15 @@ impl Builder {
     /// stream was handling. Each failed commit before the crash adds another `records`.
     pub fn commit_after(mut self, records: u32) -> Self {
         self.commit_after = records;
+        self
+    }
+
+    /// Lets the member's handlers and rebalance closures create their sockets, timers and tasks on a runtime that outlasts the
+    /// member. Use this if they share a connection pool with the rest of the application.
+    ///
+    /// [Added](ConsumerHandle::subscribe) members inherit the runtime. A member of the testkit ignores it, and uses the test's.
+    pub fn stream_runtime(mut self, runtime: &StreamRuntime) -> Self {
+        self.ports.stream_runtime = Some(runtime.clone());
         self
     }
 
@@ -310,6 +333,7 @@ impl Builder {
                     Ok(())
                 }
             })
+            .and_then(|()| self.check_listener())
             .and_then(|()| self.check_share_group())
             .and_then(|()| selecting::check(&self.config, &self.selection, &self.subscribed))
             .and_then(|()| retry_topics::subscribe(&mut self.subscribed, uses_zookeeper))
@@ -318,7 +342,7 @@ impl Builder {
             set.prepare(&self.subscribed, &mut self.config).map_err(StartError::Subscription)?;
         }
         if !self.ports.threads.are_own() && !System::is_registered() {
-            return Err(StartError::NoSystem);
+            return Err(StartError::OutsideTestkit);
         }
         let mut connect = ConnectOptions::from(&self.config);
         connect.transport = self.ports.transport.clone();
@@ -331,7 +355,8 @@ impl Builder {
         let application = Application::current(&life)?;
         let meter = ActorMeter::default();
         let laid_out = self
-            .lay_out(&application.system, &life, &meter)
+            .start_closures(&application.system, &life)
+            .and_then(|()| self.lay_out(&application.system, &life, &meter))
             .and_then(|streams| Ok((streams, self.ports.threads.start(&life)?)));
         let ((streams, handlers, stream_arbiters), places) = laid_out.map_err(|error| {
             life.end();
@@ -425,12 +450,36 @@ impl Builder {
         StartGuard::begin(handle, self.to).await
     }
 
+    fn check_listener(&self) -> Result<(), String> {
+        if self.listener.is_some() && !self.closures.is_empty() {
+            let why = "a member has one rebalance listener; remove either rebalance_listener, or on_assigned, on_revoked and on_lost";
+            return Err(why.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Makes the rebalance closures, if there are any, the member's listener. They get a thread of their own, so that they
+    /// delay neither heartbeats nor handlers.
+    fn start_closures(&mut self, system: &System, life: &Life) -> io::Result<()> {
+        let closures = std::mem::take(&mut self.closures);
+        if closures.is_empty() {
+            return Ok(());
+        }
+
+        let arbiter = self.ports.arbiter_for("rebalance closures".to_owned(), system, life)?;
+        self.listener = Some(RebalanceListener::of_closures(closures, &arbiter, self.config.drain_timeout));
+        Ok(())
+    }
+
     /// Refuses what needs the order or the offsets that a share group lacks.
     fn check_share_group(&self) -> Result<(), String> {
         let why = match () {
             () if self.config.coordination != Coordination::Share => return Ok(()),
             () if self.listener.is_some() => {
                 "a member of a share group owns no partitions; remove the rebalance listener"
+            }
+            () if !self.closures.is_empty() => {
+                "a member of a share group owns no partitions; remove on_assigned, on_revoked and on_lost"
             }
             () if !self.co_partitioned.is_empty() => {
                 "a share group gives the records of a key to any member; remove co_partitioned"
@@ -473,7 +522,7 @@ impl Builder {
                 let place = match handler {
                     Some(handler) => {
                         handlers.insert(name.clone(), handler.clone());
-                        Some(self.ports.threads.of_stream(&name, system, life)?)
+                        Some(self.ports.arbiter_for(format!("handler of stream {name}"), system, life)?)
                     }
                     None => Arbiter::try_current(),
                 };

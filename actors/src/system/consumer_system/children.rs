@@ -343,6 +343,7 @@ impl ConsumerSystem {
             && self.parts.stream_arbiters.get(stream).is_some_and(|arbiter| !arbiter.alive());
         if has_ended {
             tracing::error!(stream, "the handler's arbiter has stopped; shutting down the member");
+            self.alive.life().set_fault(format!("the arbiter of the handler of stream {stream} has stopped"));
             ctx.notify(Shutdown { within: None, why: "the arbiter of a handler has ended" });
         }
         has_ended

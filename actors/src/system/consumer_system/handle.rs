@@ -23,6 +23,7 @@ use crate::actors::stream_queue::{
 };
 use crate::base::actor_meter::{ActorMeter, ActorMetrics};
 use crate::base::mailbox::Address;
+use crate::base::tasks::with_runtime;
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
 use crate::data::registry::{Habit, Puller, TopicRegistry};
@@ -158,7 +159,8 @@ impl ConsumerHandle {
         let options = ReadOptions::from(&*self.config);
         let stream = |stream: &StreamHandle| {
             let tally = Tally::new(self.commit_after.clone());
-            let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout);
+            let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout)
+                .seeking_through(self.offsets.system().inbox());
             if self.config.auto_offset_store && !needs_acks {
                 return pulled;
             }
@@ -221,7 +223,7 @@ impl ConsumerHandle {
     /// [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if the system has
     /// shut down or does not respond within 5 s.
     pub async fn health(&self) -> Health {
-        match timeout(HEALTH_TIMEOUT, self.status()).await {
+        match with_runtime(async { timeout(HEALTH_TIMEOUT, self.status()).await }).await {
             Ok(Ok(status)) => Health::of(&status),
             _ => Health::Ended,
         }
@@ -257,8 +259,8 @@ impl ConsumerHandle {
     /// records before it are still delivered. The same holds for an [unreadable](crate::ConsumeError) batch.
     /// [`seek_exactly`](Self::seek_exactly) always moves.
     ///
-    /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. With a
-    /// [`KafkaStream`], call [`ack`](KafkaStream::ack) first.
+    /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. A loop that pulls
+    /// the partition would wait for itself, so it calls [`KafkaStream::seek`] instead.
     ///
     /// With automatic commits the new position is committed at once, otherwise by your next commit. The committed
     /// offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.

@@ -1,4 +1,5 @@
-//! Applies the seek of a rebalance listener that has outlasted its timeout.
+//! Applies a start offset to a partition that is already claimed: that of `on_assigned`, or the seek of a rebalance listener
+//! that has outlasted its timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use tokio::time::sleep;
 
 use super::recovery::{Outcome, Reason, Recovery};
 use super::{ConsumerSystem, Parts};
+use crate::actors::stream_queue::Claimed;
 use crate::clients::brokers::MEMORY;
 use crate::data::registry::{ListenerAnswer, OwnedPartition};
 use crate::services::rebalance_listener::LateSeek;
@@ -27,8 +29,7 @@ impl Handler<LateSeek> for ConsumerSystem {
 async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
     while let seeking @ ListenerAnswer::Seeking(offset) = start.answer() {
         // a later start of the partition has a call of its own
-        let claim = parts.registry.get(&partition).filter(|claim| Arc::ptr_eq(&claim.start, &start));
-        let Some(claim) = claim else { return };
+        let Some(claim) = parts.registry.claim_of(&partition, &start) else { return };
 
         if claim.may_be_of_old_log(offset) {
             tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
@@ -36,13 +37,19 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
             && let Outcome::SeekFailed(error) = Recovery::new(parts, claim, Reason::Seek(offset)).run().await
         {
             if parts.brokers.is_news(&partition, &error.to_string(), MEMORY) {
-                tracing::warn!(%error, "the listener's late seek has failed; retrying");
+                tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
             }
             sleep(RETRY_DELAY).await;
             continue;
         }
 
         start.replace_answer(seeking, ListenerAnswer::Sought);
+    }
+
+    if let Some(claim) = parts.registry.end_starting(&partition, &start)
+        && let Some(stream) = parts.stream_of(&claim)
+    {
+        stream.queue.do_send(Claimed(partition));
     }
 }
 

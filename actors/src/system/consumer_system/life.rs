@@ -31,6 +31,17 @@ pub struct ShutdownOutcome {
     /// For each partition, how many pulled records the application had not acknowledged. The next owner receives them again.
     /// A loop may leave records open on purpose, so these do not make the shutdown [incomplete](Self::is_complete).
     pub open_records: BTreeMap<TopicPartition, u64>,
+    /// Why the member has ended by itself, if every step of its shutdown could still finish.
+    pub(super) fault: Option<String>,
+}
+
+/// A member has ended by itself, or its shutdown was not complete. Created by [`ShutdownOutcome::into_result`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the member did not end cleanly: {}", reasons.join("; "))]
+#[non_exhaustive]
+pub struct ShutdownError {
+    /// The causes, and the steps that did not finish. Never empty.
+    pub reasons: Vec<String>,
 }
 
 impl ShutdownOutcome {
@@ -38,6 +49,17 @@ impl ShutdownOutcome {
     /// session closed and the threads ended.
     pub fn is_complete(&self) -> bool {
         self.cut_off.is_empty()
+    }
+
+    /// Turns the outcome into an error, unless the member was asked to end and has done so cleanly. Pass that error out of
+    /// `main`: a supervisor such as systemd with `Restart=on-failure` does not restart a process that exits with 0.
+    ///
+    /// # Errors
+    /// Fails if the member has ended by itself, for example because another has taken its `group.instance.id`, or if the
+    /// shutdown is not [complete](Self::is_complete).
+    pub fn into_result(self) -> Result<(), ShutdownError> {
+        let reasons: Vec<_> = self.fault.into_iter().chain(self.cut_off).collect();
+        if reasons.is_empty() { Ok(()) } else { Err(ShutdownError { reasons }) }
     }
 }
 
@@ -111,6 +133,11 @@ impl Life {
 
     pub(super) fn add_to_outcome(&self, what: String) {
         self.state().outcome.cut_off.push(what);
+    }
+
+    /// Records why the member ends by itself.
+    pub(super) fn set_fault(&self, why: String) {
+        self.state().outcome.fault.get_or_insert(why);
     }
 
     pub(super) fn add_open_records(&self, partition: TopicPartition, count: u64) {

@@ -2,7 +2,7 @@
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,
-//!   `GetOutput`, `LogEnd`, `FindTarget`; events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek`, `Added` (a second member, for
+//!   `GetOutput`, `LogEnd`, `FindTarget`; events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek`, `StreamSeek`, `Added` (a second member, for
 //!   subscriptions added at runtime).
 //! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing or separated topics
@@ -49,6 +49,7 @@ mod offsets;
 mod partition_status;
 mod pausing;
 mod ports;
+mod rebalance_closures;
 mod recovery;
 mod rejections;
 mod replacing;
@@ -79,6 +80,7 @@ use kafka_troupe_proto::zk::ConsumerId;
 use kafka_troupe_proto::zk::registration::Subscription;
 
 pub use crate::actors::coordinator::RebalanceEvents;
+pub use crate::actors::offset_committer::SeekError;
 pub use crate::actors::stream_queue::HandlerStatus;
 pub use crate::base::actor_meter::{ActorMetrics, ActorPanic};
 pub use crate::data::share_status::{SharePartitionStatus, ShareStatus};
@@ -89,11 +91,11 @@ pub use catching_up::CatchUpError;
 pub use discarding::DiscardError;
 pub use group::Group;
 pub use handle::{ConsumerHandle, PendingHandle};
-pub use life::ShutdownOutcome;
+pub use life::{ShutdownError, ShutdownOutcome};
 pub use offsets::Offsets;
 pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
 pub use replacing::ReplaceError;
-pub use seeking::{Seek, SeekError};
+pub use seeking::Seek;
 pub use sessions::GroupMembership;
 pub use shutdown::Shutdown;
 pub use skipping::SkipError;

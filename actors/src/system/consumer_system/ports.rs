@@ -13,6 +13,7 @@ use kafka_troupe_proto::zk::ConsumerId;
 use super::life::Life;
 use crate::clients::broker_connection::Transport;
 use crate::clients::zookeeper::{ZooKeeperAsync, port::ZkConnector};
+use crate::system::stream_runtime::StreamRuntime;
 use crate::system::threads::{CONTROL, FETCHING, Thread};
 
 #[derive(Clone)]
@@ -20,6 +21,8 @@ pub(super) struct Ports {
     pub(super) connector: Arc<dyn ZkConnector>,
     pub(super) transport: Transport,
     pub(super) threads: Threads,
+    /// `None` if each handler's thread has a runtime of its own.
+    pub(super) stream_runtime: Option<StreamRuntime>,
 }
 
 impl Default for Ports {
@@ -28,6 +31,28 @@ impl Default for Ports {
             connector: Arc::new(ZooKeeperAsync),
             transport: Transport::default(),
             threads: Threads::default(),
+            stream_runtime: None,
+        }
+    }
+}
+
+impl Ports {
+    /// An arbiter for code of the application, which `name` describes. Its `System::current()` is `system`.
+    pub(super) fn arbiter_for(
+        &self,
+        name: String,
+        system: &System,
+        life: &Life,
+    ) -> io::Result<ArbiterHandle> {
+        match self.threads {
+            Threads::Own => {
+                let thread = Thread::of_handler(name, system.clone(), self.stream_runtime.as_ref())?;
+                let arbiter = thread.arbiter();
+                life.add(thread);
+                Ok(arbiter)
+            }
+            #[cfg(feature = "testkit")]
+            Threads::Here => Ok(Arbiter::current()),
         }
     }
 }
@@ -98,20 +123,6 @@ impl Threads {
             Self::Here => {
                 Ok(Places { control: Arbiter::current(), fetching: Arbiter::current(), thread: None })
             }
-        }
-    }
-
-    /// The arbiter for one stream's handler: its `System::current()` is `system`.
-    pub(super) fn of_stream(self, stream: &str, system: &System, life: &Life) -> io::Result<ArbiterHandle> {
-        match self {
-            Self::Own => {
-                let thread = Thread::of_stream(stream, system.clone())?;
-                let arbiter = thread.arbiter();
-                life.add(thread);
-                Ok(arbiter)
-            }
-            #[cfg(feature = "testkit")]
-            Self::Here => Ok(Arbiter::current()),
         }
     }
 }

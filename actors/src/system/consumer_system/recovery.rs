@@ -17,7 +17,7 @@ use kafka_troupe_proto::TopicPartition;
 
 use super::{Parts, SeekError};
 use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip};
-use crate::actors::stream_queue::{Clear, Failure, Letter};
+use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
 use crate::data::registry::{Blocker, HaltReason, OwnedPartition};
 
 /// Why a claim is replaced.
@@ -29,6 +29,8 @@ pub(super) enum Reason {
     SeekOrSkip(i64),
     /// One record is not delivered again. All other unsettled records are.
     GiveUp(Blocker, Fate),
+    /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered again.
+    Redelivery,
     /// A transaction was aborted, and has closed the claim. Its records are delivered again.
     Abort,
     /// The claim's stream has panicked, and has dropped its handler.
@@ -63,11 +65,24 @@ pub(super) struct Recovery<'a> {
     parts: &'a Parts,
     claim: Arc<OwnedPartition>,
     reason: Reason,
+    /// Set if the loop that pulls the partition has asked for this recovery.
+    taken_back: Option<TakenBack>,
 }
 
 impl<'a> Recovery<'a> {
     pub(super) fn new(parts: &'a Parts, claim: Arc<OwnedPartition>, reason: Reason) -> Self {
-        Self { parts, claim, reason }
+        Self { parts, claim, reason, taken_back: None }
+    }
+
+    /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it.
+    pub(super) fn after(self, taken_back: Option<TakenBack>) -> Self {
+        Self { taken_back, ..self }
+    }
+
+    /// The first offset that the pulling loop has taken back from the current claim.
+    fn held_from(&self) -> Option<i64> {
+        let taken_back = self.taken_back.as_ref()?;
+        Arc::ptr_eq(&taken_back.claim, &self.claim).then_some(taken_back.held_from)
     }
 
     /// Closes, drains, copies and restarts the claim.
@@ -86,7 +101,7 @@ impl<'a> Recovery<'a> {
             }
 
             // whoever has replaced the claim has also rewound it
-            if matches!(self.reason, Reason::Abort | Reason::StreamRestart) {
+            if matches!(self.reason, Reason::Abort | Reason::StreamRestart | Reason::Redelivery) {
                 return Outcome::NotOwned;
             }
             match self.parts.registry.get(self.partition()) {
@@ -117,16 +132,20 @@ impl<'a> Recovery<'a> {
             Reason::Abort => {
                 self.clear_queue();
                 // a record must not be delivered again while its handler is still running
-                self.claim.gate.drained(limit).await;
+                self.claim.handed_back(limit).await;
             }
-            Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::GiveUp(..) => {
-                if !matches!(self.reason, Reason::GiveUp(..)) {
+            Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::GiveUp(..) | Reason::Redelivery => {
+                let held_from = self.held_from();
+                if held_from.is_none() && matches!(self.reason, Reason::Seek(_) | Reason::SeekOrSkip(_)) {
                     self.claim.require_finish();
                 }
                 self.claim.gate.begin_drain();
                 self.clear_queue();
 
-                let has_finished = self.claim.wound_up(limit).await;
+                let has_finished = match held_from {
+                    Some(offset) => self.claim.wound_up_before(offset, limit).await,
+                    None => self.claim.wound_up(limit).await,
+                };
                 self.claim.gate.close();
 
                 // a call may have failed during the drain
@@ -171,7 +190,7 @@ impl<'a> Recovery<'a> {
                 tracing::debug!(partition = %self.partition(), offset = copy.positions.acked(), "rewinding after an abort");
                 self.install(copy, Outcome::Done)
             }
-            Reason::StreamRestart => self.install(self.claim.renewed(), Outcome::Done),
+            Reason::StreamRestart | Reason::Redelivery => self.install(self.claim.renewed(), Outcome::Done),
         }
     }
 
@@ -225,6 +244,14 @@ impl<'a> Recovery<'a> {
 
             let letters = positions.progress(|progress| progress.released().letters().len());
             tracing::warn!(%partition, from = held, letters, "the seek skips handled records whose output or letters are not stored");
+        }
+
+        // Records 5 to 7 are open, and the loop retries 7. The commit of that seek would lose 5 and 6 in a crash.
+        if let Some(held_from) = self.held_from()
+            && let Some((first_open, _)) = positions.with(|outbox| outbox.first_open())
+            && first_open < held_from.min(offset)
+        {
+            return Err(SeekError::NotAcknowledged { partition, offset: first_open });
         }
 
         if deferred < handled.min(offset) {

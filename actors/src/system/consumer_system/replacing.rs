@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{ConsumerHandle, ConsumerSystem};
 use crate::actors::stream_queue::{ActorReplaced, AnyTarget, HandlerFactory, Mailbox, Target};
+use crate::base::tasks::with_runtime;
 
 /// How long a replacement waits for the previous actor, whose mailbox is still open during `Actor::stopped`.
 const ENDING_LIMIT: Duration = Duration::from_secs(1);
@@ -108,7 +109,7 @@ impl ConsumerHandle {
             if Instant::now() >= deadline {
                 return Err(ReplaceError::StillRunning(topic.to_owned()));
             }
-            sleep(ENDING_CHECK).await;
+            with_runtime(async { sleep(ENDING_CHECK).await }).await;
         }
 
         self.system.do_send(TargetReplaced(any_target));

@@ -6,10 +6,12 @@ use std::time::SystemTime;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::IsolationLevel;
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
 
 use super::recovery::{Outcome, Reason, Recovery};
 use super::{ConsumerHandle, ConsumerSystem, Parts};
-use crate::actors::offset_committer::CommitError;
+use crate::actors::offset_committer::SeekError;
+use crate::actors::stream_queue::{SeekTarget, StreamSeek, TakenBack};
 use crate::base::clock;
 use crate::services::admin::KafkaAdmin;
 use crate::services::rebalance_listener::BeforeStartingPartitions;
@@ -24,82 +26,28 @@ pub struct Seek {
     pub offset: i64,
 }
 
-/// Why a seek failed. The partition keeps its position.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum SeekError {
-    /// This member does not own the partition.
-    #[error(
-        "seek {0}: this member does not own the partition; seek on its owner, or wait until it is assigned here"
-    )]
-    NotOwned(TopicPartition),
-    /// The requested offset is negative.
-    #[error("seek {partition}: invalid offset {offset}; use 0 or higher")]
-    Negative {
-        /// The partition to move.
-        partition: TopicPartition,
-        /// The requested offset.
-        offset: i64,
-    },
-    /// The commit of the new position failed, or its result is unknown. The next commit stores the partition's actual
-    /// position. If the member dies before then, the next owner may start at the requested offset.
-    #[error("seek {partition} to {offset}: {source}")]
-    NotStored {
-        /// The partition to move.
-        partition: TopicPartition,
-        /// The requested offset.
-        offset: i64,
-        /// Why the commit failed.
-        source: CommitError,
-    },
-    /// The partition's actor did not [flush](crate::Flush), so the seek would have skipped its deferred records. They are
-    /// redelivered to a new actor.
-    #[error(
-        "seek {partition}: the partition's actor did not flush the records from offset {deferred}; seek again once it can flush"
-    )]
-    #[non_exhaustive]
-    NotFlushed {
-        /// The partition to move.
-        partition: TopicPartition,
-        /// The first deferred offset.
-        deferred: i64,
-    },
-    /// The seek would have skipped records whose [output](crate::Output::emit) is not stored. They are redelivered.
-    #[error(
-        "seek {partition}: the output of the records from offset {offset} is not stored; seek again once it can be written, or skip a record whose output is rejected"
-    )]
-    #[non_exhaustive]
-    OutputNotStored {
-        /// The partition to move.
-        partition: TopicPartition,
-        /// The first offset that is redelivered.
-        offset: i64,
-    },
-    /// The system has shut down.
-    #[error("seek {0}: the consumer system has shut down")]
-    NotRunning(TopicPartition),
-    /// The partition's leader did not report the offset for a time.
-    #[error("seek {partition} by time: {why}")]
-    #[non_exhaustive]
-    TimeNotFound {
-        /// The partition to move.
-        partition: TopicPartition,
-        /// Why the lookup failed.
-        why: String,
-    },
-    /// The member belongs to a share group, which has no position to move.
-    #[error(
-        "seek {0}: a share group has no position; stop its members, and use kafka-share-groups.sh --reset-offsets"
-    )]
-    ShareGroup(TopicPartition),
-}
-
 impl Parts {
     /// A client for which the logs of `topic` end where they do for the member's streams.
     pub(super) fn admin_for(&self, topic: &str) -> KafkaAdmin {
         let read_committed = self.config.isolation_level == IsolationLevel::ReadCommitted
             || self.writing.delays.contains_key(topic);
         KafkaAdmin::with(self.client()).with_read_committed(read_committed)
+    }
+
+    /// The offset for the target of a seek, which the partition's leader may have to look up.
+    async fn offset_of(&self, partition: TopicPartition, target: SeekTarget) -> Result<i64, SeekError> {
+        let time = match target {
+            SeekTarget::Offset(offset) => return Ok(offset),
+            SeekTarget::Time(time) => clock::millis(time),
+            SeekTarget::Beginning => EARLIEST,
+            SeekTarget::End => LATEST,
+        };
+
+        let found = self.admin_for(&partition.topic).offset_at(&partition, time).await;
+        found.map_err(|why| match target {
+            SeekTarget::Time(_) => SeekError::TimeNotFound { partition, why },
+            _ => SeekError::EndNotFound { partition, why },
+        })
     }
 }
 
@@ -112,17 +60,17 @@ struct SeekRequest {
     may_skip: bool,
 }
 
-/// Looks up the offset for a time in epoch milliseconds.
+/// Looks up the offset for the target of a seek.
 #[derive(Message)]
-#[rtype(result = "Result<i64, String>")]
-struct OffsetAt(TopicPartition, i64);
+#[rtype(result = "Result<i64, SeekError>")]
+struct OffsetAt(TopicPartition, SeekTarget);
 
 impl Handler<OffsetAt> for ConsumerSystem {
-    type Result = ResponseFuture<Result<i64, String>>;
+    type Result = ResponseFuture<Result<i64, SeekError>>;
 
-    fn handle(&mut self, OffsetAt(partition, time): OffsetAt, _: &mut Self::Context) -> Self::Result {
-        let admin = self.parts.admin_for(&partition.topic);
-        Box::pin(async move { admin.offset_at(&partition, time).await })
+    fn handle(&mut self, OffsetAt(partition, target): OffsetAt, _: &mut Self::Context) -> Self::Result {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move { parts.offset_of(partition, target).await })
     }
 }
 
@@ -157,12 +105,34 @@ impl ConsumerHandle {
         partition: i32,
         time: SystemTime,
     ) -> Result<i64, SeekError> {
+        self.seek_to(topic, partition, SeekTarget::Time(time)).await
+    }
+
+    /// [Seeks exactly](Self::seek_exactly) to the oldest record that the partition still has. Returns the new offset.
+    ///
+    /// # Errors
+    /// The errors of [`seek`](Self::seek), and [`SeekError::EndNotFound`] if the leader does not answer within
+    /// `socket.timeout.ms`.
+    pub async fn seek_to_beginning(&self, topic: &str, partition: i32) -> Result<i64, SeekError> {
+        self.seek_to(topic, partition, SeekTarget::Beginning).await
+    }
+
+    /// [Seeks exactly](Self::seek_exactly) past all records that the partition has now. With `read_committed`, the log ends
+    /// at its first open transaction. Returns the new offset.
+    ///
+    /// # Errors
+    /// The errors of [`seek_to_beginning`](Self::seek_to_beginning).
+    pub async fn seek_to_end(&self, topic: &str, partition: i32) -> Result<i64, SeekError> {
+        self.seek_to(topic, partition, SeekTarget::End).await
+    }
+
+    async fn seek_to(&self, topic: &str, partition: i32, target: SeekTarget) -> Result<i64, SeekError> {
         let key = TopicPartition::new(topic, partition);
-        let offset = match self.system.send(OffsetAt(key.clone(), clock::millis(time))).await {
-            Ok(found) => found.map_err(|why| SeekError::TimeNotFound { partition: key, why })?,
-            Err(_) => return Err(SeekError::NotRunning(key)),
-        };
-        self.seek_exactly(topic, partition, offset).await.map(|()| offset)
+        let found = self.system.send(OffsetAt(key.clone(), target)).await;
+        let offset = found.unwrap_or(Err(SeekError::NotRunning(key)))?;
+
+        self.seek_exactly(topic, partition, offset).await?;
+        Ok(offset)
     }
 }
 
@@ -219,7 +189,7 @@ impl Handler<SeekRequest> for ConsumerSystem {
         let parts = Arc::clone(&self.parts);
         let added = self.added.clone();
         let sought = async move {
-            match seek_own(&parts, request.clone()).await {
+            match seek_own(&parts, request.clone(), None).await {
                 Err(SeekError::NotOwned(_)) => seek_in(&added, request).await,
                 outcome => outcome,
             }
@@ -234,6 +204,49 @@ impl Handler<SeekRequest> for ConsumerSystem {
     }
 }
 
+impl Handler<StreamSeek> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(&mut self, seek: StreamSeek, ctx: &mut Self::Context) {
+        let StreamSeek { partition, target, taken_back, reply } = seek;
+        let sought = seek_for_stream(Arc::clone(&self.parts), partition.clone(), target, taken_back);
+
+        ctx.spawn(sought.into_actor(self).map(move |outcome, this, _| {
+            if outcome.is_ok() {
+                this.settling.forget(&partition);
+            }
+            // the application may have stopped waiting
+            let _ = reply.send(outcome);
+        }));
+    }
+}
+
+/// Seeks for the loop that pulls the partition, and returns the new offset.
+async fn seek_for_stream(
+    parts: Arc<Parts>,
+    partition: TopicPartition,
+    target: SeekTarget,
+    taken_back: Option<TakenBack>,
+) -> Result<i64, SeekError> {
+    let sought = async {
+        let offset = parts.offset_of(partition.clone(), target).await?;
+        let request = SeekRequest { seek: Seek { partition: partition.clone(), offset }, may_skip: false };
+        seek_own(&parts, request, taken_back.clone()).await?;
+        Ok(offset)
+    };
+    let outcome = sought.await;
+
+    // The stream has closed its claim, so a seek that has failed early must still replace that.
+    if let Some(taken_back) = taken_back
+        && let Some(claim) = parts.registry.get(&partition)
+        && Arc::ptr_eq(&claim, &taken_back.claim)
+    {
+        Recovery::new(&parts, claim, Reason::Redelivery).after(Some(taken_back)).run().await;
+    }
+
+    outcome
+}
+
 /// Forwards the seek to the added member that owns the partition.
 async fn seek_in(added: &[ConsumerHandle], request: SeekRequest) -> Result<(), SeekError> {
     for member in added {
@@ -245,7 +258,11 @@ async fn seek_in(added: &[ConsumerHandle], request: SeekRequest) -> Result<(), S
     Err(SeekError::NotOwned(request.seek.partition))
 }
 
-async fn seek_own(parts: &Parts, request: SeekRequest) -> Result<(), SeekError> {
+async fn seek_own(
+    parts: &Parts,
+    request: SeekRequest,
+    taken_back: Option<TakenBack>,
+) -> Result<(), SeekError> {
     let Seek { partition, offset } = request.seek;
     if offset < 0 {
         return Err(SeekError::Negative { partition, offset });
@@ -259,7 +276,7 @@ async fn seek_own(parts: &Parts, request: SeekRequest) -> Result<(), SeekError> 
     let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
 
     let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
-    match Recovery::new(parts, Arc::clone(&claim), reason).run().await {
+    match Recovery::new(parts, Arc::clone(&claim), reason).after(taken_back).run().await {
         Outcome::Done | Outcome::NotBlocking => {
             claim.start.sought_by_application();
             Ok(())

@@ -194,7 +194,8 @@ fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life)
         let (partition, acked) = (&claim.topic_partition, claim.positions.handled());
         // records that are deferred after a successful flush were kept open on purpose
         let acked = if claim.actor.is_unflushed() { acked } else { claim.positions.finished() };
-        if claim.gate.is_held() || claim.expects_acknowledgement() {
+        let is_held = claim.gate.is_held() && !claim.holds_only_committed_records();
+        if is_held || claim.expects_acknowledgement() {
             life.cut_off(format!("{partition}: the record at offset {acked} is still being handled"));
         }
         let committed = claim.commits.committed();
@@ -251,7 +252,7 @@ impl ConsumerHandle {
         let Some(deadline) = within else { return self.life.over().await };
         // the actor may be gone already, while a handler's thread is still waited for
         self.life.stopped.bring_forward(Instant::now() + deadline);
-        let over = timeout(deadline + DESCRIBE, self.life.over()).await;
+        let over = tasks::with_runtime(async { timeout(deadline + DESCRIBE, self.life.over()).await }).await;
         over.unwrap_or_else(|_| ShutdownOutcome {
             cut_off: vec!["the shutdown is still in progress".to_owned()],
             ..ShutdownOutcome::default()

@@ -7,6 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{ConsumerHandle, ShutdownOutcome};
 use crate::base::platform::Signals;
+use crate::base::tasks::with_runtime;
 
 /// Signals within this time count as one, because tools such as `timeout` signal both the process and its group.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
@@ -19,6 +20,9 @@ impl ConsumerHandle {
     /// `main`. From then on, these signals no longer kill the process. A second signal, at least 1 s after the first,
     /// limits the rest of the shutdown to 1 s and is reported in the outcome.
     ///
+    /// The result is `Ok` even if the group has fenced the member. Call [`into_result`](ShutdownOutcome::into_result), so that the
+    /// process then exits with an error, and its supervisor restarts it.
+    ///
     /// On Windows, the signals are Ctrl-C, Ctrl-Break, a closed console and a system shutdown, and they are handled only
     /// until this method returns. After the last two, Windows ends the process within about 5 s.
     ///
@@ -26,11 +30,8 @@ impl ConsumerHandle {
     /// # use kafka_troupe_actors::consumer_system::Builder;
     /// async fn run(builder: Builder) -> Result<(), Box<dyn std::error::Error>> {
     ///     let member = builder.spawn().await?;
-    ///     let outcome = member.run_until_terminated().await?;
-    ///     match outcome.is_complete() {
-    ///         true => Ok(()),
-    ///         false => Err(outcome.cut_off.join("; ").into()),
-    ///     }
+    ///     member.run_until_terminated().await?.into_result()?;
+    ///     Ok(())
     /// }
     /// ```
     ///
@@ -38,6 +39,10 @@ impl ConsumerHandle {
     /// Returns an error if the signal handlers cannot be installed. The member then keeps running. If a
     /// [spawned](super::Builder::spawn) member fails to join, the error wraps its [`StartError`](super::StartError).
     pub async fn run_until_terminated(&self) -> io::Result<ShutdownOutcome> {
+        with_runtime(self.shut_down_on_signal()).await
+    }
+
+    async fn shut_down_on_signal(&self) -> io::Result<ShutdownOutcome> {
         let mut signals = Signals::termination()?;
         let ended = async {
             match self.joined_eventually().await {

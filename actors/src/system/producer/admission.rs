@@ -9,6 +9,7 @@ use tokio::sync::Mutex;
 use tokio::task::coop::unconstrained;
 use tokio::time::timeout;
 
+use crate::base::tasks::with_runtime;
 use crate::services::writer::{Buffer, Delivery};
 
 pub(super) struct Admission {
@@ -39,12 +40,23 @@ impl Admission {
         record: &Outgoing<'_>,
         is_awaited: bool,
     ) -> Result<Delivery, OutputProblem> {
-        if self.waiters.load(SeqCst) == 0
-            && let Some(result) = self.buffer.try_enqueue(record, is_awaited)
-        {
-            return result;
+        match self.try_enqueue(record, is_awaited) {
+            Some(result) => result,
+            None => Box::pin(with_runtime(self.wait(record))).await,
         }
-        Box::pin(self.wait(record)).await
+    }
+
+    /// Returns `None` if the buffer is full, or if other records wait for room.
+    #[inline]
+    pub(super) fn try_enqueue(
+        &self,
+        record: &Outgoing<'_>,
+        is_awaited: bool,
+    ) -> Option<Result<Delivery, OutputProblem>> {
+        if self.waiters.load(SeqCst) > 0 {
+            return None;
+        }
+        self.buffer.try_enqueue(record, is_awaited)
     }
 
     async fn wait(&self, record: &Outgoing<'_>) -> Result<Delivery, OutputProblem> {

@@ -130,7 +130,10 @@ impl Producer {
         brokers: crate::clients::broker_connection::memory::MemoryBrokers,
     ) -> Result<Self, StartError> {
         let config = checked(config)?;
-        System::is_registered().then_some(()).ok_or(StartError::NoSystem)?;
+        if !System::is_registered() {
+            return Err(StartError::OutsideTestkit);
+        }
+
         let shared =
             prepare(&config, Transport::Memory { brokers, client: config.client().client_id.clone() })
                 .await?;
@@ -231,15 +234,35 @@ impl Producer {
         self.admit(&mut record, false).await
     }
 
+    /// Like [`enqueue`](Self::enqueue), but never waits, so that synchronous code can call it from any thread.
+    ///
+    /// # Errors
+    /// Fails with [`OutputProblem::BufferFull`] if `buffer.memory` is full now, or if other records wait for room. Otherwise
+    /// fails like `enqueue`. The record is then not stored.
+    #[inline]
+    pub fn try_enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
+        self.prepare_record(&mut record)?;
+
+        let is_full = || Err(OutputProblem::buffer_full(Duration::ZERO));
+        let admitted = self.running.admission.try_enqueue(&record, false).unwrap_or_else(is_full);
+        admitted.map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+
     #[inline]
     async fn admit(&self, record: &mut Outgoing<'_>, is_awaited: bool) -> Result<Delivery, OutputError> {
+        self.prepare_record(record)?;
+
+        let admitted = self.running.admission.enqueue(record, is_awaited).await;
+        admitted.map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+
+    /// Adds the trace headers, and checks the record.
+    #[inline]
+    fn prepare_record(&self, record: &mut Outgoing<'_>) -> Result<(), OutputError> {
         trace_context::add(record, std::iter::empty());
-        let Running { admission, config, .. } = &*self.running;
-        let refused = |problem| OutputError::new(record.topic(), problem);
-        record
-            .check(LARGEST_RECORD.min(config.client().output_record_max_bytes as usize))
-            .map_err(refused)?;
-        admission.enqueue(record, is_awaited).await.map_err(refused)
+
+        let max_bytes = LARGEST_RECORD.min(self.running.config.client().output_record_max_bytes as usize);
+        record.check(max_bytes).map_err(|problem| OutputError::new(record.topic(), problem))
     }
 
     /// Waits until every record that any clone has enqueued so far is stored or has failed.

@@ -213,7 +213,8 @@ impl<D: Decoder> Subscription<D> {
     /// actor. The handler may return any error type that `?` can box, such as `anyhow::Error` or your own.
     ///
     /// All streams share the one closure, so what it captures is shared state. Each stream calls it on its own thread,
-    /// and the future need not be `Send`. [`on_runtime`] moves the calls to the application's runtime.
+    /// and the future need not be `Send`. If it shares a connection pool with the rest of the application, give the member a
+    /// [`StreamRuntime`](crate::StreamRuntime).
     ///
     /// ```
     /// use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,25 +3,27 @@
 use std::future::poll_fn;
 use std::panic::resume_unwind;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
-use std::task::Poll;
+use std::sync::{Arc, Mutex, TryLockError};
+use std::task::{Context, Poll};
 
 use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument as _;
 
+use crate::actors::stream_queue::leave_to_driver;
 use crate::base::sync::lock;
 use crate::data::record::{HandlerError, HandlerResult};
 
 /// Makes a closure run on `runtime` instead of its stream's thread. Pass the result to
 /// [`handle_async`](crate::Subscription::handle_async) or any other method that takes an async closure.
 ///
-/// A task or connection that a handler creates belongs to the runtime on which the handler runs, and a stream's own
-/// runtime ends with the member. Use this function if the handler shares a connection pool with the application.
-/// For an `async move` closure that captures the pool, use [`on_runtime_cloned`].
+/// Use this function if the calls need that runtime, for example to spread over its threads or to use `block_in_place`. For
+/// an `async move` closure that captures a handle, use [`on_runtime_cloned`]. To share a connection pool with the application,
+/// a [`StreamRuntime`](crate::StreamRuntime) costs less, and also works for actors.
 ///
 /// Ordering, panics, spans and the failure policy work as on the stream's thread. A timeout or the stream's end drops
-/// the call before any other attempt begins. If `runtime` has shut down, calls fail with a
+/// the call before any other attempt at its record begins. If the call is blocking its thread then, its timeout takes effect
+/// when it yields, and the calls of other keys continue meanwhile. If `runtime` has shut down, calls fail with a
 /// [transient](HandlerError::transient) error, so no record is skipped or dead-lettered.
 ///
 /// ```
@@ -47,7 +49,7 @@ where
     async move |message| {
         let handler = Arc::clone(&handler);
         let call = async move { handler(message).await.map_err(Into::into) };
-        let outcome = (&mut Call::spawn(&runtime, Box::pin(call.in_current_span())).task).await;
+        let outcome = Call::spawn(&runtime, Box::pin(call.in_current_span())).await;
         // A runtime that shuts down also makes running calls fail or panic, by ending the tasks that they depend on.
         let is_shut_down = !matches!(outcome, Ok(Ok(()))) && runtime.spawn(async {}).await.is_err();
         match outcome {
@@ -87,12 +89,13 @@ where
 
 type CallFuture = Pin<Box<dyn Future<Output = HandlerResult> + Send>>;
 
-/// A call that runs as a task, and has ended when this is dropped. Aborting a task does not wait for it, so the future
-/// is shared with the task, which polls it under the lock.
+/// A call that runs as a task. Aborting a task does not wait for it, so the future is shared with the task, which polls it
+/// under the lock. The call has ended when this is dropped, unless a driver has taken over the wait.
 struct Call<'a> {
     runtime: &'a Handle,
     future: Arc<Mutex<Option<CallFuture>>>,
-    task: JoinHandle<HandlerResult>,
+    /// `None` only while this is being dropped.
+    task: Option<JoinHandle<HandlerResult>>,
 }
 
 impl<'a> Call<'a> {
@@ -102,15 +105,53 @@ impl<'a> Call<'a> {
         let task = runtime.spawn(poll_fn(move |task| {
             lock(&shared).as_mut().map_or(Poll::Pending, |it| it.as_mut().poll(task))
         }));
-        Self { runtime, future, task }
+        Self { runtime, future, task: Some(task) }
+    }
+
+    /// Drops the call's future, or returns `false` if another thread is polling it now.
+    fn try_drop_future(&self) -> bool {
+        let _entered = self.runtime.enter();
+        match self.future.try_lock() {
+            Ok(mut future) => *future = None,
+            Err(TryLockError::Poisoned(panicked)) => *panicked.into_inner() = None,
+            Err(TryLockError::WouldBlock) => return false,
+        }
+        true
+    }
+}
+
+impl Future for Call<'_> {
+    type Output = Result<HandlerResult, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(self.task.as_mut().expect("only dropping takes the task")).poll(task)
     }
 }
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
-        self.task.abort();
-        // The future's destructors may spawn tasks, as a pooled connection does to return to its pool.
-        let _entered = self.runtime.enter();
-        *lock(&self.future) = None;
+        let Some(task) = self.task.take() else { return };
+        task.abort();
+
+        if !self.try_drop_future() {
+            let runtime = self.runtime.clone();
+            let future = Arc::clone(&self.future);
+            let remainder = async move {
+                // the call has timed out, whatever its result is
+                let _ = task.await;
+                drop_call(&runtime, &future);
+            };
+
+            if !leave_to_driver(Box::pin(remainder)) {
+                drop_call(self.runtime, &self.future);
+            }
+        }
     }
+}
+
+/// Blocks until the future is not being polled, and drops it.
+fn drop_call(runtime: &Handle, future: &Mutex<Option<CallFuture>>) {
+    // The future's destructors may spawn tasks, as a pooled connection does to return to its pool.
+    let _entered = runtime.enter();
+    *lock(future) = None;
 }

@@ -90,8 +90,8 @@ pub struct HaltedPartition {
     /// The partition's number, from 0.
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// The reason: "paused" or "topic_paused" (by the application), "failed" (stopped by the failure policy) or
-    /// "unreadable" (refetched periodically).
+    /// The reason: "paused" or "topic_paused" (by the application), "failed" (stopped by the failure policy),
+    /// "unreadable" (refetched periodically) or "starting" (waits for the application's on_assigned).
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
     /// The offset that could not be handled or read; for a pause, the next offset to handle.

@@ -2,6 +2,7 @@
 //! gone, although its session would last much longer.
 
 mod page;
+mod pool;
 mod process;
 mod producer;
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use troupe_cluster::audit::Audit;
 use troupe_cluster::{Process, Signal, until};
@@ -41,6 +42,21 @@ impl Member {
     pub fn wait(&mut self) {
         let status = self.0.wait().unwrap();
         assert!(status.success(), "{status}: {}", self.last_line());
+    }
+
+    /// Like [`wait`](Self::wait), for a process that may run for longer than usual.
+    #[track_caller]
+    pub fn wait_within(&mut self, limit: Duration) {
+        let deadline = Instant::now() + limit;
+        while self.0.ended().unwrap().is_none() {
+            assert!(Instant::now() < deadline, "no exit within {limit:?}: {:?}", self.lines());
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        self.wait();
+    }
+
+    pub fn lines(&self) -> Vec<String> {
+        self.0.lines()
     }
 
     /// The next offset of each partition. Asserts that each earlier record was handled once.

@@ -47,7 +47,7 @@ pub(super) enum Outcome {
     Reset(NewPosition),
     /// A broker reported the position as out of range, but the leader's log contains it.
     InRange,
-    /// The reset waits until the factory of the partition's actor has answered.
+    /// The reset waits until `on_assigned` or the factory of the partition's actor has answered.
     Postponed,
     /// The partition needs a new position, which the policy `none` forbids.
     Forbidden(String),
@@ -144,7 +144,9 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, 
         let outcome = match unhandled(&partition) {
             _ if !partition.evidence.is_granted() => Err((Disposition::Retry, NOT_GRANTED.to_owned())),
             _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
-            _ if partition.awaits_start_offset() && partition.actor.postponed_reset().is_some() => {
+            _ if partition.awaits_start_offset()
+                && (time.is_none() || partition.actor.postponed_reset().is_some()) =>
+            {
                 Ok(Outcome::Postponed)
             }
             // validation waits only for chunks in transit, which still advance the position

@@ -137,12 +137,15 @@ pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) 
     }
     // A reset proves the membership itself, but first waits for the queued records, whose delivery needs the lease.
     let is_outdated = commits.incarnation.is_outdated();
-    let is_resetting = is_outdated || matches!(commits.unanswered(), Some(Unanswered::Reset { .. }));
+    // a reset that waits for the application proves nothing, and the application waits for the lease
+    let reset_waits = claim.is_starting() || claim.awaits_start_offset();
+    let is_resetting =
+        (is_outdated && !reset_waits) || matches!(commits.unanswered(), Some(Unanswered::Reset { .. }));
     match () {
         () if is_resetting && !claim.positions.has_unhandled() => None,
         // the recreated topic has no offset yet, and all clients read -1 as that
         () if is_outdated => Some(NO_OFFSET),
-        // the first offset waits for the factory of the partition's actor, which needs the lease
+        // the first offset waits for `on_assigned` or the factory of the partition's actor, which need the lease
         () if claim.awaits_start_offset() => Some(NO_OFFSET),
         () => Some(commits.raised_for_kafka(NO_OFFSET)).filter(|offset| *offset >= 0),
     }

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 use tracing::Span;
 
+use super::cancelling::cancel;
 use super::handler::{Callee, OwnCall};
 use crate::actors::stream_queue::telemetry::handler_span::note;
 use crate::data::record::HandlerResult;
@@ -108,8 +109,16 @@ impl Later {
                 }
                 // a call that keeps using up the task's budget would otherwise silence the timer
                 ready!(Pin::new(&mut tokio::task::unconstrained(timer.as_mut())).poll(task));
-                *later = Self::Future(Box::pin(pending()));
-                Poll::Ready(Err(TimedOut(*limit).into()))
+
+                let timed_out = TimedOut(*limit);
+                let remainders = cancel(std::mem::replace(later, Self::Future(Box::pin(pending()))));
+                *self = Self::Future(Box::pin(async move {
+                    for remainder in remainders {
+                        remainder.await;
+                    }
+                    Err(timed_out.into())
+                }));
+                self.poll(callee, task)
             }
             Self::Channel(result) => Pin::new(result).poll(task).map(|answer| {
                 answer.unwrap_or_else(|_| Err("the handler dropped its response without a result".into()))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::clock::Tick;
+use crate::base::tasks::with_runtime;
 use crate::data::lease::LeaseCheck;
 use crate::data::registry::{Gate, OwnedPartition, Round};
 
@@ -19,9 +20,9 @@ pub(crate) type Delay = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 #[cold]
 pub(crate) fn while_fenced(partition: &Arc<OwnedPartition>) -> Delay {
     let partition = Arc::clone(partition);
-    Box::pin(async move {
+    Box::pin(with_runtime(async move {
         let _ = tokio::time::timeout(FENCED_RETRY, partition.gate.lease_renewed()).await;
-    })
+    }))
 }
 
 /// Permission to deliver a partition's records, from the first successful [`open`](Self::open) until

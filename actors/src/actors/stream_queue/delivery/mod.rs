@@ -9,6 +9,7 @@
 //! | `gathering` | Gathered batches | `in_flight`, as copies |
 
 pub(super) mod answer;
+pub(super) mod cancelling;
 pub(super) mod commit_after;
 mod concurrent;
 pub(super) mod factory;

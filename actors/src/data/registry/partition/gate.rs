@@ -35,6 +35,9 @@ const DRAINING: u64 = 1 << 10;
 /// The bits from this one on count the round.
 const ONE_ROUND: u64 = 1 << 11;
 
+/// The halts that belong to a partition, whatever its position is.
+const PAUSES: [HaltReason; 3] = [HaltReason::Paused, HaltReason::TopicPaused, HaltReason::Starting];
+
 fn flags(reasons: &[HaltReason]) -> u64 {
     reasons.iter().fold(0, |flags, reason| flags | 1 << (2 + *reason as u64))
 }
@@ -75,7 +78,7 @@ impl DeliveryGate {
     pub(super) fn renewed(&self) -> Self {
         let mut halts = lock(&self.halts).clone();
         halts.remove(&HaltReason::Unreadable);
-        let kept = self.word() & flags(&[HaltReason::Paused, HaltReason::TopicPaused, HaltReason::Failed]);
+        let kept = self.word() & (flags(&PAUSES) | flags(&[HaltReason::Failed]));
         let word = if kept == 0 { 0 } else { kept | STALE };
         Self { word: word.into(), halts: halts.into(), ..Self::new(Arc::clone(&self.lease), self.membership) }
     }
@@ -350,7 +353,7 @@ impl DeliveryGate {
 
     /// Replaces this gate's pauses with those of `other`.
     pub(super) fn copy_pauses(&self, other: &Self) {
-        for reason in [HaltReason::Paused, HaltReason::TopicPaused] {
+        for reason in PAUSES {
             match other.halted_for(reason) {
                 Some(halt) => self.halt(reason, halt),
                 None => self.lift(&[reason]),

@@ -16,6 +16,8 @@ pub enum HaltReason {
     Failed,
     /// A record cannot be read.
     Unreadable,
+    /// The partition waits until the closure of `Builder::on_assigned` has succeeded.
+    Starting,
 }
 
 impl HaltReason {
@@ -26,6 +28,7 @@ impl HaltReason {
             Self::TopicPaused => "topic_paused",
             Self::Failed => "failed",
             Self::Unreadable => "unreadable",
+            Self::Starting => "starting",
         }
     }
 }

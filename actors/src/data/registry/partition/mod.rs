@@ -328,6 +328,11 @@ impl OwnedPartition {
         (end != NO_OFFSET && acked != NO_OFFSET).then(|| (end - acked).max(0))
     }
 
+    /// Whether the partition waits for the application's `on_assigned`.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.gate.is_halted_as(HaltReason::Starting)
+    }
+
     /// Why the partition is halted, and since when.
     pub fn halts(&self) -> Vec<(HaltReason, Halt)> {
         let mut halts = self.gate.halts(self.positions.delivered());
@@ -447,13 +452,45 @@ impl OwnedPartition {
 
     /// Waits up to `limit` for the handler, and then for its output. Returns whether the handler has finished.
     pub(crate) async fn wound_up(&self, limit: Duration) -> bool {
+        self.wind_up(limit, &|| self.expects_acknowledgement()).await
+    }
+
+    /// Like [`wound_up`](Self::wound_up), for a seek by the loop that pulls the partition. That loop acknowledges nothing
+    /// meanwhile, so only the tokens of records before `offset` are awaited.
+    pub(crate) async fn wound_up_before(&self, offset: i64, limit: Duration) -> bool {
+        self.wind_up(limit, &|| self.expects_token_before(offset)).await
+    }
+
+    async fn wind_up(&self, limit: Duration, expects_acknowledgement: &(dyn Fn() -> bool + Sync)) -> bool {
         let began = tokio::time::Instant::now();
-        let is_drained = self.gate.drained(limit).await;
-        while self.expects_acknowledgement() && self.gate.is_draining() && began.elapsed() < limit {
+        let is_drained = self.handed_back(limit).await;
+
+        while expects_acknowledgement() && self.gate.is_draining() && began.elapsed() < limit {
             tokio::time::sleep(ACKNOWLEDGEMENT_POLL).await;
         }
+
         self.output_flushed(limit.saturating_sub(began.elapsed())).await;
-        is_drained && !self.expects_acknowledgement()
+        is_drained && !expects_acknowledgement()
+    }
+
+    /// Waits up to `limit` until the application has no unfinished record of this closed claim. Returns whether it has none.
+    pub(crate) async fn handed_back(&self, limit: Duration) -> bool {
+        if self.credit.has_handler {
+            return self.gate.drained(limit).await;
+        }
+
+        let began = tokio::time::Instant::now();
+        loop {
+            // The wait comes first, so that a pull that has just passed the gate has acknowledged its previous record.
+            let left = limit.saturating_sub(began.elapsed());
+            if self.gate.drained(left.min(ACKNOWLEDGEMENT_POLL)).await || self.holds_only_committed_records()
+            {
+                return true;
+            }
+            if began.elapsed() >= limit {
+                return false;
+            }
+        }
     }
 
     /// The dead letter that the partition's commit waits for, with the offset of its record. A halted partition has none.

@@ -28,12 +28,11 @@ impl OwnedPartition {
         self.is_transactional() && offset < self.positions.progress(|it| it.replayed())
     }
 
-    /// Whether the factory of the partition's actor may still choose the claim's first position. Records before a
-    /// position that a reset had committed would count as a replay.
+    /// Whether `on_assigned` or the factory of the partition's actor may still choose the claim's first position. For an actor,
+    /// records before a position that a reset had committed would count as a replay.
     pub(crate) fn awaits_start_offset(&self) -> bool {
         let is_loading = self.credit.has_partition_actors && !self.actor.has_loaded();
-        is_loading
-            && self.is_transactional()
+        (self.is_starting() || (is_loading && self.is_transactional()))
             && self.positions.acked() == NO_OFFSET
             && self.commits.committed() == NO_OFFSET
             && self.commits.unanswered_reset(NO_OFFSET).is_none()

@@ -204,6 +204,9 @@ impl Goal {
             Some((HaltReason::Paused | HaltReason::TopicPaused, _)) => {
                 return Some(Wait::Other(format!("{partition} is paused")));
             }
+            Some((HaltReason::Starting, _)) => {
+                return Some(Wait::Other(format!("{partition} waits for on_assigned")));
+            }
             Some((_, Halt { offset, why, .. })) => {
                 return Some(Wait::Failed(CatchUpError::Stopped {
                     partition,

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::goal::Log;
 use super::{CatchUpError, Goal, POLL, Reminder, Scope, Wait, outcome};
 use crate::base::sync::lock;
+use crate::base::tasks::with_runtime;
 use crate::system::consumer_system::{ConsumerHandle, ShutdownOutcome};
 
 /// The interval between the commits of a member that has finished its share, and between its reads of the group.
@@ -58,7 +59,7 @@ impl ConsumerHandle {
                 tracing::warn!(%error, "a signal will end the job without a commit");
             }
         };
-        tokio::join!(job, signals).0
+        with_runtime(async { tokio::join!(job, signals).0 }).await
     }
 }
 

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ConsumerHandle;
 use super::added::ListAdded;
+use crate::base::tasks::with_runtime;
 pub(crate) use goal::{Goal, POLL, Wait};
 pub(crate) use listing::{ReadTopicSetting, Scope};
 
@@ -103,7 +104,7 @@ impl ConsumerHandle {
         let (mut goal, mut reminder) = (Goal::new(self, scope), Reminder::new());
         while let Some(wait) = outcome(&goal.check().await?)? {
             reminder.note(wait);
-            sleep(POLL).await;
+            with_runtime(async { sleep(POLL).await }).await;
         }
         Ok(())
     }

@@ -119,13 +119,15 @@ fn positions(claim: &OwnedPartition) -> Sample {
 }
 
 fn is_paused(claim: &OwnedPartition) -> bool {
-    claim.gate.is_halted_as(HaltReason::Paused) || claim.gate.is_halted_as(HaltReason::TopicPaused)
+    claim.gate.is_halted_as(HaltReason::Paused)
+        || claim.gate.is_halted_as(HaltReason::TopicPaused)
+        || claim.is_starting()
 }
 
 /// The failure that the claim reports now.
 fn failure(claim: &OwnedPartition) -> Option<String> {
-    let halt =
-        || claim.halts().into_iter().rfind(|(reason, _)| *reason >= HaltReason::Failed).map(|(_, it)| it.why);
+    let is_failure = |reason: &HaltReason| matches!(reason, HaltReason::Failed | HaltReason::Unreadable);
+    let halt = || claim.halts().into_iter().rfind(|(reason, _)| is_failure(reason)).map(|(_, halt)| halt.why);
     let output = || claim.positions.with(|it| it.report()).map(|(it, _)| it).filter(|it| it.attempts > 0);
     let retried = claim.retried().or_else(output).or_else(|| claim.problems.first_wait());
     retried.map(|it| it.why).or_else(halt).or_else(|| Some(claim.problems.fetch_failure()?.1))

@@ -42,7 +42,7 @@ pub(crate) struct Place {
     budget: RestartBudget,
 }
 
-/// The stream has a new claim.
+/// The stream has a new claim, or that claim no longer waits for `on_assigned`.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Claimed(pub(crate) TopicPartition);
@@ -76,7 +76,9 @@ impl StreamQueue {
         }
         self.places.remove(key);
         let is_own = |it: &Arc<OwnedPartition>| Arc::ptr_eq(&it.credit, &self.parts.credit);
-        if let Some(claim) = self.parts.registry.get(key).filter(|it| is_own(it) && !it.gate.is_closed()) {
+        let may_load =
+            |claim: &Arc<OwnedPartition>| is_own(claim) && !claim.gate.is_closed() && !claim.is_starting();
+        if let Some(claim) = self.parts.registry.get(key).filter(may_load) {
             let (budget, loading) = (RestartBudget::default(), Some(Wait::begin(&claim, &Address::of(ctx))));
             self.places.insert(
                 key.clone(),
@@ -166,6 +168,15 @@ impl Handler<Claimed> for StreamQueue {
 
     fn handle(&mut self, Claimed(partition): Claimed, ctx: &mut Self::Context) {
         self.place_actor(&partition, ctx);
+
+        // unlike `HaltsChanged`, this does not resume a stream that the failure policy has stopped
+        if let Some(claim) = self.parts.registry.get(&partition)
+            && Arc::ptr_eq(&claim.credit, &self.parts.credit)
+            && claim.gate.is_halted()
+            && claim.gate.may_open()
+        {
+            self.proceed(&claim, ctx);
+        }
     }
 }
 

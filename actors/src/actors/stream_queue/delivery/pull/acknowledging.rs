@@ -6,9 +6,11 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 
+use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::progress::Attempt;
 use tokio::time::Instant;
 
+use super::seeking::TakenBack;
 use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
 use crate::data::registry::{Credit, Habit, OwnedPartition, Puller};
@@ -47,11 +49,33 @@ impl AckToken {
     /// Acknowledges the token's record or batch, and no other. This has no effect once the partition has been released
     /// or repositioned.
     pub fn ack(self) {
-        if let Some(claim) = self.claim.upgrade()
-            && let Some(puller) = claim.credit.puller.get()
-        {
-            (puller.count)(claim.positions.progress(|it| it.close(self.offsets.clone(), self.attempt)));
+        if let Some(claim) = self.claim.upgrade() {
+            self.close_in(&claim);
         }
+    }
+
+    /// Acknowledges the token's record or batch, and all earlier records of its partition, like `store_offset_from_message`
+    /// of rdkafka. This has no effect if the token's own record is already acknowledged, or if its partition has been released
+    /// or repositioned.
+    ///
+    /// For example, records 5 to 9 are open. After this call for record 7, a commit stores offset 8, even if the tokens of
+    /// 5 and 6 still exist.
+    pub fn ack_with_earlier(self) {
+        let Some(claim) = self.claim.upgrade() else { return };
+
+        // after an offset reset, the lower offsets belong to other records
+        if self.close_in(&claim) > 0 {
+            claim.close_before(self.offsets.start);
+        }
+    }
+
+    /// Acknowledges the token's own records, and returns how many of them were open.
+    fn close_in(&self, claim: &OwnedPartition) -> usize {
+        let Some(puller) = claim.credit.puller.get() else { return 0 };
+
+        let closed = claim.positions.progress(|progress| progress.close(self.offsets.clone(), self.attempt));
+        (puller.count)(closed);
+        closed
     }
 }
 
@@ -95,12 +119,19 @@ pub(crate) struct OpenRecords {
     credit: Arc<Credit>,
     /// The claims that may have open records. The last one has the last record.
     claims: Vec<Weak<OwnedPartition>>,
+    /// The first offset of the last record or batch.
+    last_pulled: Option<Pulled>,
+}
+
+struct Pulled {
+    claim: Weak<OwnedPartition>,
+    offset: i64,
 }
 
 impl OpenRecords {
     pub(crate) fn new(credit: Arc<Credit>, puller: Puller) -> Self {
         credit.puller.get_or_init(|| puller);
-        Self { credit, claims: Vec::new() }
+        Self { credit, claims: Vec::new(), last_pulled: None }
     }
 
     fn puller(&self) -> &Puller {
@@ -144,6 +175,10 @@ impl OpenRecords {
             self.claims.retain(|it| is_other(it) && it.strong_count() > 0);
             self.claims.push(Arc::downgrade(claim));
         }
+
+        let mut offsets = offsets.into_iter().peekable();
+        self.last_pulled = offsets.peek().map(|&offset| Pulled { claim: Arc::downgrade(claim), offset });
+
         let mut state = self.puller().state();
         state.busy_since = Some(Instant::now());
         if self.credit.open_records() == 0 {
@@ -156,6 +191,18 @@ impl OpenRecords {
     pub(crate) fn ack(&mut self) {
         self.puller().shows(Habit::Acks);
         self.close_all();
+    }
+
+    /// Forgets the open records of a partition, so that no later `ack` covers them. Returns their claim, if it has any.
+    pub(super) fn take_back(&mut self, partition: &TopicPartition) -> Option<TakenBack> {
+        let mut claims = self.claims.iter().filter_map(Weak::upgrade);
+        let claim = claims.rfind(|claim| claim.topic_partition == *partition)?;
+
+        let is_other = |other: &Weak<OwnedPartition>| other.as_ptr() != Arc::as_ptr(&claim);
+        self.claims.retain(is_other);
+
+        let last_pulled = self.last_pulled.take_if(|pulled| !is_other(&pulled.claim));
+        Some(TakenBack { held_from: last_pulled.map_or(i64::MAX, |pulled| pulled.offset), claim })
     }
 
     fn close_all(&mut self) {

@@ -56,7 +56,7 @@ pub enum PullError {
 /// ```
 ///
 /// # Panics
-/// `next` panics if it has to wait inside an async runtime.
+/// `next` and the seeks panic if they have to wait inside an async runtime.
 pub struct BlockingStream {
     stream: KafkaStream,
     timeout: Option<Duration>,
@@ -79,17 +79,22 @@ impl BlockingStream {
         self.stream.ack();
     }
 
-    fn wait(&mut self) -> Option<Result<Record, PullError>> {
+    /// Blocks on a call of the async stream.
+    pub(super) fn block_on<T>(&mut self, call: impl AsyncFnOnce(&mut KafkaStream) -> T) -> T {
         let runtime = self.runtime.get_or_insert_with(|| {
             let runtime = Builder::new_current_thread().enable_time().build();
             runtime.expect("a runtime with only timers needs no OS resources")
         });
+        runtime.block_on(call(&mut self.stream))
+    }
+
+    fn wait(&mut self) -> Option<Result<Record, PullError>> {
         let Some(limit) = self.timeout else {
-            return runtime.block_on(self.stream.next()).map(|item| Ok(item?));
+            return self.block_on(async |stream| stream.next().await).map(|item| Ok(item?));
         };
         let patience =
             if std::mem::take(&mut self.stream.has_backlog) { limit.max(NEXT_TURN) } else { limit };
-        match runtime.block_on(async { timeout(patience, self.stream.next()).await }) {
+        match self.block_on(async |stream| timeout(patience, stream.next()).await) {
             Ok(item) => item.map(|item| Ok(item?)),
             Err(_) => Some(Err(PullError::TimedOut(limit))),
         }

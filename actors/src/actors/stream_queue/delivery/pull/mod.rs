@@ -3,6 +3,7 @@
 pub(crate) mod acknowledging;
 pub(crate) mod blocking;
 pub(crate) mod decoded;
+pub(crate) mod seeking;
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -25,10 +26,12 @@ use crate::actors::stream_queue::{
     ChunkFailed, FetchedChunk, NextChunk, OpenRecords, ReadOptions, StreamQueue, Tally,
 };
 use crate::base::mailbox::Reply;
-use crate::base::supervise::Slot;
+use crate::base::supervise::{Inbox, Slot};
+use crate::base::tasks::with_runtime;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
 use crate::data::record::{ConsumeError, Record};
+use seeking::StreamSeek;
 
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -43,7 +46,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// how to skip it. Other partitions continue, and the error repeats after each failed refetch, with a backoff that
 /// doubles from 1 s to 30 s.
 ///
-/// Use [`blocking`](Self::blocking) on threads without a runtime, and [`next_batch`](Self::next_batch) for throughput.
+/// To retry a record, [`seek`](Self::seek) to it. Use [`blocking`](Self::blocking) on threads without a runtime, and [`next_batch`](Self::next_batch) for throughput.
 ///
 /// # Cancel safety
 /// `next()` and `next_batch` are safe to use in `select!` or under a timeout. Dropping their future loses no record,
@@ -65,6 +68,8 @@ pub struct KafkaStream {
     pub(crate) timeout: Option<Duration>,
     /// The last turn ended with records left, so the next one needs no fetch.
     pub(crate) has_backlog: bool,
+    /// `None` without a member.
+    seeks: Option<Inbox<StreamSeek>>,
     ended: bool,
 }
 
@@ -86,6 +91,7 @@ impl KafkaStream {
             paused: None,
             timeout,
             has_backlog: false,
+            seeks: None,
             ended: false,
         }
     }
@@ -94,6 +100,10 @@ impl KafkaStream {
     #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn of(queue: Slot<StreamQueue>, options: ReadOptions) -> Self {
         Self::new(queue, options, Tally::default(), None)
+    }
+
+    pub(crate) fn seeking_through(self, member: Inbox<StreamSeek>) -> Self {
+        Self { seeks: Some(member), ..self }
     }
 
     /// Makes the stream's records wait for explicit acknowledgements, which `open` counts.
@@ -312,7 +322,7 @@ impl KafkaStream {
             match ready!(self.poll_chunk(task)) {
                 Ok(Some(chunk)) => self.reader = Some(ChunkReader::new(chunk, &self.options)),
                 Ok(None) => self.ended = true,
-                Err(_) => self.paused = Some(Box::pin(sleep(PAUSE))),
+                Err(_) => self.paused = Some(Box::pin(with_runtime(async { sleep(PAUSE).await }))),
             }
         }
     }

@@ -1,0 +1,71 @@
+//! A tokio runtime for handlers that belongs to the application, and so outlasts their member.
+
+use std::sync::{Arc, Mutex};
+use std::{fmt, io};
+
+use tokio::runtime::{Builder, Runtime};
+
+use crate::base::sync::lock;
+
+/// A tokio runtime that the application owns, for the sockets, timers and tasks that handlers create. Use it if handlers
+/// share a connection pool or an HTTP client with the rest of the application.
+///
+/// By default each stream has a runtime of its own, which ends with the member. A pooled connection that a handler has opened
+/// there then fails for its next user. With this runtime, the connection keeps working until the last clone and the last
+/// [`ConsumerHandle`](crate::ConsumerHandle) that uses it are dropped.
+///
+/// ```
+/// # use kafka_troupe_actors::{ConsumerSystem, StreamRuntime, Subscription};
+/// # async fn run(config: kafka_troupe_proto::config::ConsumerConfig) -> anyhow::Result<()> {
+/// let runtime = StreamRuntime::new(); // keep it in `main`, beside the pool
+///
+/// let orders = Subscription::topic("orders").handle_async(async |_| anyhow::Ok(()));
+/// let member = ConsumerSystem::builder(config).stream_runtime(&runtime).subscription(orders).spawn().await?;
+/// # Ok(()) }
+/// ```
+///
+/// Handlers still run on the threads of their streams. Actors, calls and the tasks of `actix::spawn` end with their member,
+/// and only the tasks of `tokio::spawn` continue. The runtime has worker threads of its own, one per core, so a handler that
+/// blocks its stream delays no other user of the pool. Any number of members can use it, at once or in turn.
+#[derive(Clone, Default)]
+pub struct StreamRuntime(Arc<Started>);
+
+/// Empty until the first handler needs the runtime.
+#[derive(Default)]
+struct Started(Mutex<Option<Arc<Runtime>>>);
+
+impl StreamRuntime {
+    /// Creates the runtime. Its threads start with the first member that has a handler.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Returns tokio's runtime, and starts it if necessary.
+    pub(super) fn started(&self) -> io::Result<Arc<Runtime>> {
+        let mut started = lock(&self.0.0);
+        if let Some(runtime) = &*started {
+            return Ok(Arc::clone(runtime));
+        }
+
+        let runtime = Builder::new_multi_thread().thread_name("troupe-runtime").enable_all().build()?;
+        Ok(Arc::clone(started.insert(Arc::new(runtime))))
+    }
+}
+
+impl Drop for Started {
+    fn drop(&mut self) {
+        // If a stream's thread is still busy, it has the last reference and ends the runtime later.
+        let runtime = lock(&self.0).take().and_then(Arc::into_inner);
+
+        // unlike a plain drop, this is allowed in async code
+        if let Some(runtime) = runtime {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl fmt::Debug for StreamRuntime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StreamRuntime").finish_non_exhaustive()
+    }
+}
