@@ -81,6 +81,10 @@ pub enum Feature {
     PolicyForRejectedOutput,
     /// The policy discards a rejected total. Otherwise the operator does.
     DiscardsRejectedTotals,
+    /// `on_assigned` and `on_revoked` take the place of the listener's actor.
+    Closures,
+    /// After a failed write, the pulling loop seeks back instead of keeping its records.
+    RetriesBySeeking,
 
     SlowStore,
     /// The store is down for a few seconds at a time.
@@ -119,6 +123,8 @@ const FEATURES: &[(Feature, u64)] = &[
     (Feature::RejectedTotals, 2),
     (Feature::PolicyForRejectedOutput, 2),
     (Feature::DiscardsRejectedTotals, 2),
+    (Feature::Closures, 2),
+    (Feature::RetriesBySeeking, 2),
     (Feature::SlowStore, 2),
     (Feature::ShortOutages, 3),
     (Feature::LongOutage, 3),
@@ -220,6 +226,8 @@ impl Plan {
             WindowTimer | TotalsOfLastRecord | RejectedTotals => recipe == Recipe::Windows,
             DeclaredTotals => self.has(TotalsOfLastRecord),
             PolicyForRejectedOutput | DiscardsRejectedTotals => self.has(RejectedTotals),
+            Closures => matches!(recipe, Recipe::SeekingListener | Recipe::Buffer),
+            RetriesBySeeking => self.has(PullsWithAcks),
             PanickingListener => recipe == Recipe::SeekingListener,
             FailuresAfterReceipts => recipe == Recipe::Windows || self.has(Checkpoints),
             Aborts => self.has(Transactions),
@@ -234,7 +242,8 @@ impl Plan {
         let listener_may_fail = self.has(Feature::LongOutage) || self.has(Feature::PanickingListener);
         let is_safe_by_default = match self.recipe {
             Recipe::OffsetWithResult | Recipe::Snapshots => false,
-            Recipe::SeekingListener => !listener_may_fail,
+            // a partition never starts without the offset from `on_assigned`
+            Recipe::SeekingListener => self.has(Feature::Closures) || !listener_may_fail,
             Recipe::UniqueKey | Recipe::Buffer | Recipe::Windows => true,
         };
 

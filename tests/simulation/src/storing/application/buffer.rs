@@ -46,6 +46,12 @@ impl Buffer {
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The closure of `on_revoked`.
+    pub async fn flush_before_release(&self) -> HandlerResult {
+        self.process.scene.count("calls of on_revoked");
+        self.flush().await
+    }
+
     /// Stores the buffered records, and commits all that are stored. Records stay in the buffer if the store fails.
     async fn flush(&self) -> HandlerResult {
         let mut stored_offsets = self.stored_offsets.lock().await;

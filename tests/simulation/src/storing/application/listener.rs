@@ -1,12 +1,15 @@
-//! A rebalance listener that starts each partition at the offset in the store.
+//! A rebalance listener, as an actor or a closure, that starts each partition at the offset in the store.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_actors::HandlerError;
 use kafka_troupe_actors::rebalance_listener::{
-    BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost,
+    AssignedPartitions, BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost,
 };
+use kafka_troupe_proto::TopicPartition;
 use tokio::time::{Instant, sleep};
 
 use super::process::Process;
@@ -33,15 +36,44 @@ impl Handler<BeforeStartingPartitions> for SeekingListener {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, starting: BeforeStartingPartitions, _: &mut Context<Self>) -> Self::Result {
-        let scene = &self.process.scene;
-        if scene.strikes(Feature::PanickingListener, 3) {
-            scene.count("panics of listeners");
-            scene.trace.log(format_args!("the listener of {} panics", self.process.name));
-            panic!("{INJECTED_PANIC}");
-        }
+        panic_sometimes(&self.process);
 
         Box::pin(seek_to_stored_offsets(Arc::clone(&self.process), starting))
     }
+}
+
+fn panic_sometimes(process: &Process) {
+    let scene = &process.scene;
+    if scene.strikes(Feature::PanickingListener, 3) {
+        scene.count("panics of listeners");
+        scene.trace.log(format_args!("the listener of {} panics", process.name));
+        panic!("{INJECTED_PANIC}");
+    }
+}
+
+/// The closure of `on_assigned`. It asks the store once, and leaves the retries to the member.
+pub async fn stored_offsets(
+    process: &Process,
+    assigned: AssignedPartitions,
+) -> Result<BTreeMap<TopicPartition, i64>, HandlerError> {
+    let scene = &process.scene;
+    if assigned.is_fenced() {
+        scene.violated(format!("on_assigned of {} runs without its partitions: {assigned:?}", process.name));
+    }
+    panic_sometimes(process);
+
+    let positions = process.transact(|tables| tables.positions.clone()).await;
+    let positions = positions.inspect_err(|_| scene.count("failures of on_assigned"))?;
+
+    let mut offsets = BTreeMap::new();
+    for partition in assigned.partitions.into_keys() {
+        let offset = positions.get(&partition).copied().unwrap_or(0);
+        offsets.insert(partition, offset);
+    }
+
+    scene.count("start offsets of on_assigned");
+    scene.trace.log(format_args!("on_assigned of {} returns {offsets:?}", process.name));
+    Ok(offsets)
 }
 
 /// Asks the store until it answers, however long the member is willing to wait.

@@ -22,7 +22,7 @@ use super::plan::{Feature, Group, Plan, Recipe};
 use super::scene::Scene;
 use crate::history::GROUP;
 use buffer::Buffer;
-use listener::SeekingListener;
+use listener::{SeekingListener, stored_offsets};
 pub use process::Process;
 pub use pulling::pull;
 
@@ -55,9 +55,23 @@ impl Application {
             Recipe::UniqueKey | Recipe::OffsetWithResult => {
                 builder.subscription(sink::subscribe(&process, orders))
             }
+            Recipe::SeekingListener if plan.has(Feature::Closures) => {
+                let listening = Arc::clone(&process);
+                let builder =
+                    builder.on_assigned(async move |assigned| stored_offsets(&listening, assigned).await);
+                builder.subscription(sink::subscribe(&process, orders))
+            }
             Recipe::SeekingListener => {
                 let listener = SeekingListener::new(&process).start();
                 builder.subscription(sink::subscribe(&process, orders)).rebalance_listener(listener)
+            }
+            Recipe::Buffer if plan.has(Feature::Closures) => {
+                let buffer = Buffer::new(&process);
+                // the actor only flushes by its timer
+                buffer.clone().start();
+                builder
+                    .subscription(buffer.subscribe(orders))
+                    .on_revoked(async move |_| buffer.flush_before_release().await)
             }
             Recipe::Buffer => {
                 let buffer = Buffer::new(&process);
