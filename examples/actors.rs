@@ -135,6 +135,6 @@ async fn main() -> anyhow::Result<()> {
 
     // Ctrl-C or SIGTERM stops both
     let server = actix::spawn(server.run());
-    member.run_until_terminated().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(server.await??)
 }

@@ -32,6 +32,6 @@ async fn main() -> anyhow::Result<()> {
     let gather = Gather::records(500).wait(Duration::from_millis(200));
     let orders = Subscription::topic("orders").handle_gathered_async(gather, store);
     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
-    member.run_until_terminated().await?; // stores the batch that is gathering, commits and leaves the group
+    member.run_until_terminated().await?.into_result()?; // stores the batch that is gathering, commits and leaves the group
     Ok(())
 }

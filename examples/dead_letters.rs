@@ -70,7 +70,7 @@ async fn main() -> anyhow::Result<()> {
         Subscription::topic("signups.dead").decoder(Protobuf::<DeadLetter>::new()).handle(|| Repairs);
     let letters = ConsumerSystem::builder(config("repairs")?).subscription(letters).start().await?;
 
-    sign_ups.run_until_terminated().await?;
-    letters.shutdown().await;
+    sign_ups.run_until_terminated().await?.into_result()?;
+    letters.shutdown().await.into_result()?;
     Ok(())
 }

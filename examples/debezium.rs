@@ -73,6 +73,12 @@ async fn main() -> anyhow::Result<()> {
             }
             anyhow::Ok(())
         });
-    ConsumerSystem::builder(config).subscription(changes).spawn().await?.run_until_terminated().await?;
+    ConsumerSystem::builder(config)
+        .subscription(changes)
+        .spawn()
+        .await?
+        .run_until_terminated()
+        .await?
+        .into_result()?;
     Ok(())
 }

@@ -38,7 +38,7 @@ async fn main() -> anyhow::Result<()> {
     if std::env::var("JOB").is_ok_and(|it| it == "1") {
         member.run_to_end().await?;
     } else {
-        member.run_until_terminated().await?;
+        member.run_until_terminated().await?.into_result()?;
     }
     Ok(())
 }

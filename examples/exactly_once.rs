@@ -124,6 +124,6 @@ async fn main() -> anyhow::Result<()> {
     let make = move || Balances { database: open(&path).expect("cannot reopen the database") };
     let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, make);
     let system = ConsumerSystem::builder(config).subscription(transfers).spawn().await?;
-    system.run_until_terminated().await?;
+    system.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -36,6 +36,12 @@ async fn main() -> anyhow::Result<()> {
             println!("finished {}-{}@{} on delivery {delivery}", job.topic(), job.partition(), job.offset());
             anyhow::Ok(())
         });
-    ConsumerSystem::builder(config).subscription(jobs).spawn().await?.run_until_terminated().await?;
+    ConsumerSystem::builder(config)
+        .subscription(jobs)
+        .spawn()
+        .await?
+        .run_until_terminated()
+        .await?
+        .into_result()?;
     Ok(())
 }

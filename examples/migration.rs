@@ -54,7 +54,7 @@ async fn main() -> anyhow::Result<()> {
         check(&members["a"], step).await?;
     }
     for member in members.into_values() {
-        member.shutdown().await;
+        member.shutdown().await.into_result()?;
     }
     println!("group {} handled {} records", group(), handled.load(Ordering::Relaxed));
     Ok(())

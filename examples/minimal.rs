@@ -36,6 +36,6 @@ async fn main() -> anyhow::Result<()> {
         .property("auto.offset.reset", "smallest")
         .build()?;
     let system = ConsumerSystem::builder(config).handle("orders", 2, || Printer).spawn().await?;
-    system.run_until_terminated().await?;
+    system.run_until_terminated().await?.into_result()?;
     Ok(())
 }

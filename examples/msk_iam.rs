@@ -58,6 +58,12 @@ async fn main() -> anyhow::Result<()> {
         println!("{}", record.text());
         anyhow::Ok(())
     });
-    ConsumerSystem::builder(config).subscription(orders).spawn().await?.run_until_terminated().await?;
+    ConsumerSystem::builder(config)
+        .subscription(orders)
+        .spawn()
+        .await?
+        .run_until_terminated()
+        .await?
+        .into_result()?;
     Ok(())
 }

@@ -24,6 +24,6 @@ async fn main() -> anyhow::Result<()> {
         output.emit(&order, invoice)?; // does not wait for the broker
         anyhow::Ok(())
     });
-    builder.subscription(orders).spawn().await?.run_until_terminated().await?;
+    builder.subscription(orders).spawn().await?.run_until_terminated().await?.into_result()?;
     Ok(())
 }

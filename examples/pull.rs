@@ -28,6 +28,6 @@ async fn main() -> anyhow::Result<()> {
         .try_fold(0, async |sum, number| Ok(sum + number))
         .await?;
     println!("the sum is {sum}");
-    system.shutdown().await;
+    system.shutdown().await.into_result()?;
     Ok(())
 }

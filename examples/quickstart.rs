@@ -17,6 +17,6 @@ async fn main() -> anyhow::Result<()> {
         anyhow::Ok(()) // on Err the record is retried, and its partition waits
     });
     let member = ConsumerSystem::builder(config).subscription(events).spawn().await?;
-    member.run_until_terminated().await?; // Ctrl-C or SIGTERM: commit and leave the group
+    member.run_until_terminated().await?.into_result()?; // Ctrl-C or SIGTERM: commit and leave the group
     Ok(())
 }

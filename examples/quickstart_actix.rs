@@ -30,6 +30,6 @@ async fn main() -> anyhow::Result<()> {
         .build()?;
     let orders = Subscription::topic("orders").streams(4).handle(|| Orders);
     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
-    member.run_until_terminated().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -25,6 +25,12 @@ async fn main() -> anyhow::Result<()> {
         println!("{}", record.text());
         anyhow::Ok(())
     });
-    ConsumerSystem::builder(config).subscription(events).spawn().await?.run_until_terminated().await?;
+    ConsumerSystem::builder(config)
+        .subscription(events)
+        .spawn()
+        .await?
+        .run_until_terminated()
+        .await?
+        .into_result()?;
     Ok(())
 }

@@ -66,6 +66,6 @@ async fn main() -> anyhow::Result<()> {
     let make = move || Payments { database: open(&path).expect("cannot reopen the database") };
     let payments = Subscription::topic("payments").streams(2).handle_batches(500, make);
     let system = ConsumerSystem::builder(config).subscription(payments).spawn().await?;
-    system.run_until_terminated().await?;
+    system.run_until_terminated().await?.into_result()?;
     Ok(())
 }

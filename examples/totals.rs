@@ -150,6 +150,6 @@ async fn main() -> anyhow::Result<()> {
         Router::new().route("/totals/{customer}", routing::get(total)).with_state((consumer.clone(), topic));
     println!("http://{}/totals/alice", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, app.merge(web::router("/troupe", &dashboard))).into_future());
-    consumer.run_until_terminated().await?;
+    consumer.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -56,6 +56,6 @@ async fn main() -> anyhow::Result<()> {
         .on_failure(FailurePolicy::default().undecodable(Then::Skip))
         .handle(Warmest::default);
     let system = ConsumerSystem::builder(config).subscription(readings).spawn().await?;
-    system.run_until_terminated().await?;
+    system.run_until_terminated().await?.into_result()?;
     Ok(())
 }

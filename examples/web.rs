@@ -63,6 +63,6 @@ async fn main() -> anyhow::Result<()> {
     println!("http://{}/troupe/", server.addrs()[0]);
     // the probes are served while the consumer joins its group; Ctrl-C or SIGTERM stops both
     let server = actix::spawn(server.run());
-    consumer.run_until_terminated().await?;
+    consumer.run_until_terminated().await?.into_result()?;
     Ok(server.await??)
 }

@@ -92,6 +92,6 @@ async fn main() -> anyhow::Result<()> {
     let clicks = Subscription::topic("clicks").handle_partitions(async move |claim| {
         anyhow::Ok(Window { claim, output: output.clone(), counts: BTreeMap::new(), last: None })
     });
-    builder.subscription(clicks).spawn().await?.run_until_terminated().await?;
+    builder.subscription(clicks).spawn().await?.run_until_terminated().await?.into_result()?;
     Ok(())
 }

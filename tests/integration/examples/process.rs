@@ -25,6 +25,11 @@ impl Example {
         Self(Process::with_lines(&mut command).expect("run `cargo test --workspace --no-run` first"))
     }
 
+    /// Starts an example that is a package of its own.
+    pub fn of(command: &mut Command) -> Self {
+        Self(Process::with_lines(command).unwrap())
+    }
+
     /// The lines printed so far.
     pub fn lines(&self) -> Vec<String> {
         self.0.lines()
@@ -50,12 +55,17 @@ impl Example {
 
     /// Sends SIGTERM once the example handles it, and returns the exit code.
     pub fn interrupt(&mut self) -> Option<i32> {
+        self.begin_shutdown();
+        self.0.wait().unwrap().code()
+    }
+
+    /// Sends SIGTERM once the example handles it.
+    pub fn begin_shutdown(&mut self) {
         self.0.until("a handler of SIGTERM", |it| {
             let caught = it.status_field("SigCgt").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
             caught.is_some_and(|mask| mask & 1 << (Signal::TERM.as_raw() - 1) != 0)
         });
         self.0.terminate().unwrap();
-        self.0.wait().unwrap().code()
     }
 
     /// Waits for a successful exit and returns the output.

@@ -2,6 +2,7 @@
 
 mod chart;
 mod configuration;
+mod database;
 mod links;
 mod ways;
 

@@ -1,0 +1,147 @@
+//! A broker and a database of their own, and the example's processes on them.
+
+use std::io::Write as _;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+use std::thread;
+
+use kafka_troupe::actors::admin::KafkaAdmin;
+use kafka_troupe::{ConsumerConfig, DeadLetter, Protobuf};
+use troupe_cluster::Postgres;
+
+use crate::examples::process::Example;
+use crate::examples::web::{get, response};
+use crate::support::*;
+
+/// Builds the example's package, and returns the folder of its programs.
+static PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/postgres"));
+    cargo.args(["build", "--quiet", "--locked", "--target-dir"]).arg(target);
+
+    assert!(cargo.status().unwrap().success());
+    target.join("debug")
+});
+
+pub struct Setting {
+    pub cluster: Cluster,
+    pub database: Postgres,
+}
+
+impl Setting {
+    /// Brokers coordinate the group if the version has no ZooKeeper.
+    pub fn start(version: KafkaVersion) -> Self {
+        LazyLock::force(&PROGRAMS);
+        let cluster = Cluster::builder().kafka(version).start().unwrap();
+        cluster.create_topic("invoices", 4, 1).unwrap();
+        cluster.create_topic("invoices.dead", 1, 1).unwrap();
+
+        let database = Postgres::start();
+        database.query(include_str!("../../../../examples/postgres/schema.sql")).unwrap();
+        Self { cluster, database }
+    }
+
+    pub fn run(&self, program: &str) -> Example {
+        let mut command = Command::new(PROGRAMS.join(program));
+        command.env("DATABASE", self.database.url()).env("LISTEN", "127.0.0.1:0");
+
+        if self.cluster.broker(0).version().is_kraft() {
+            command.env("BROKERS", self.cluster.bootstrap()).env("KAFKA_SESSION_TIMEOUT_MS", "10000");
+        } else {
+            command.env("ZOOKEEPER", self.cluster.zookeeper_connect()).env_remove("BROKERS");
+        }
+        Example::of(&mut command)
+    }
+
+    pub fn service(&self) -> Service {
+        let mut process = self.run("postgres-service");
+        let url = process.wait_for_line("its address", |line| line.starts_with("http://"));
+        Service { process, address: url.trim_start_matches("http://").to_owned() }
+    }
+
+    #[track_caller]
+    pub fn wait_for(&self, sql: &str, expected: &str) {
+        until_value(sql, || self.database.query(sql), |result| result.as_deref() == Ok(expected));
+    }
+
+    /// Waits until the table of offsets names this many processes, and each partition has advanced since then.
+    #[track_caller]
+    pub fn wait_for_owners(&self, count: usize) {
+        self.wait_for("select count(distinct owner), count(*) from kafka_offsets", &format!("{count}|4"));
+
+        let passed = "select string_agg(format('(part = %s and next_offset > %s)', part, next_offset), ' or ') from kafka_offsets";
+        let passed = self.database.query(passed).unwrap();
+        self.wait_for(&format!("select count(*) from kafka_offsets where {passed}"), "4");
+    }
+
+    /// Waits until a table has each amount below `count` exactly once, and no other.
+    #[track_caller]
+    pub fn wait_for_amounts(&self, table: &str, count: u64) {
+        let sql = format!("select count(*), count(distinct cents), min(cents), max(cents) from {table}");
+        self.wait_for(&sql, &format!("{count}|{count}|0|{}", count - 1));
+    }
+
+    /// Makes all other statements on a table wait, for as long as `work` runs.
+    pub fn with_lock<T>(&self, table: &str, work: impl FnOnce() -> T) -> T {
+        const HOLDER: &str = "from pg_stat_activity where wait_event = 'PgSleep'";
+        let database = &self.database;
+
+        thread::scope(|scope| {
+            scope.spawn(|| database.query(&format!("lock table {table}; select pg_sleep(120)")));
+            self.wait_for(&format!("select count(*) {HOLDER}"), "1");
+
+            let result = work();
+            database.query(&format!("select pg_terminate_backend(pid) {HOLDER}")).unwrap();
+            result
+        })
+    }
+
+    /// Waits until at least `count` statements wait for the lock of a table.
+    #[track_caller]
+    pub fn wait_for_blocked(&self, count: usize) {
+        self.wait_for(
+            &format!("select count(*) >= {count} from pg_stat_activity where wait_event = 'relation'"),
+            "t",
+        );
+    }
+
+    /// The values of the dead letters.
+    pub fn dead_letters(&self) -> BTreeSet<String> {
+        let config = ConsumerConfig::builder().bootstrap_servers(&self.cluster.bootstrap());
+        let admin = KafkaAdmin::from_config(config).wait().unwrap();
+        let mut reader = admin.read_topic("invoices.dead").wait().unwrap();
+
+        let records = std::iter::from_fn(|| reader.next().wait());
+        let letters =
+            records.map(|record| record.unwrap().decode_with(&Protobuf::<DeadLetter>::new()).unwrap());
+        letters
+            .map(|letter| String::from_utf8(letter.into_decoded().value.unwrap().to_vec()).unwrap())
+            .collect()
+    }
+}
+
+pub struct Service {
+    pub process: Example,
+    pub address: String,
+}
+
+impl Service {
+    pub fn is_ready(&self) -> bool {
+        get(&self.address, "/readyz").starts_with("HTTP/1.1 200 ")
+    }
+
+    /// Posts an invoice, and asserts that the service accepts it.
+    #[track_caller]
+    pub fn post(&self, customer: &str, cents: u64) {
+        let body = cents.to_string();
+        let headers =
+            format!("host: {}\r\nconnection: close\r\ncontent-length: {}", self.address, body.len());
+
+        let mut socket = TcpStream::connect(&self.address).unwrap();
+        write!(socket, "POST /invoices/{customer} HTTP/1.1\r\n{headers}\r\n\r\n{body}").unwrap();
+        assert_contains(&response(socket), &["HTTP/1.1 202 "]);
+    }
+}
