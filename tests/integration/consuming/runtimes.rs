@@ -6,8 +6,8 @@ use futures_executor::block_on;
 use futures_util::StreamExt as _;
 use kafka_troupe::actors::admin::{KafkaAdmin, NewTopic, ZooKeeperAdmin};
 use kafka_troupe::{
-    ConsumerConfig, ConsumerConfigBuilder, Health, Outgoing, Producer, StreamRuntime, Subscription, Table,
-    TopicPartition, Utf8, metrics,
+    ConsumerConfig, ConsumerConfigBuilder, Health, Outgoing, Producer, StartError, StreamRuntime,
+    Subscription, Table, TopicPartition, Utf8, metrics,
 };
 
 use crate::support::*;
@@ -56,10 +56,13 @@ fn closures_wait_for_their_database_and_choose_the_start_under_tokio() {
 fn a_member_and_its_stream_work_without_a_runtime() {
     let group = Group::shared(V4_1_1, "no-runtime-member", 1).on_brokers(&[KIP_848]).with_records(10);
     let topic = &*group.topic;
-    let builder = group.builder("m1", &["consumer.timeout.ms=60000"]);
+    let builder = || group.builder("m1", &["consumer.timeout.ms=60000"]).pull(topic, 1);
+
+    // only the start needs a runtime, whose end also ends the member
+    assert!(matches!(block_on(builder().spawn()), Err(StartError::NoSystem)));
+    let member = builder().spawn().wait().unwrap();
 
     block_on(async {
-        let member = builder.on_assigned(async |_| anyhow::Ok(())).pull(topic, 1).spawn().await.unwrap();
         member.joined().await.unwrap();
 
         let mut stream = member.streams(topic).remove(0);
@@ -91,12 +94,14 @@ fn the_admin_a_full_producer_and_a_table_work_without_a_runtime() {
     let group = Group::without_topic(Cluster::shared(V4_1_1), "no-runtime-clients");
     let topic = &*group.topic;
     let small_buffer = config(&group).property("buffer.memory", "1048576").build_producer().unwrap();
+    assert!(matches!(block_on(Producer::spawn(small_buffer.clone())), Err(StartError::NoSystem)));
+    let producer = Producer::spawn(small_buffer).wait().unwrap();
+    let table = Table::builder(config(&group).build().unwrap(), topic, (Utf8, Utf8));
 
     block_on(async {
         let admin = KafkaAdmin::from_config(config(&group)).await.unwrap();
         admin.create_topic(&NewTopic::new(topic)).await.unwrap();
 
-        let producer = Producer::spawn(small_buffer).await.unwrap();
         let value = "x".repeat(400_000);
         for _ in 0..20 {
             drop(producer.enqueue(Outgoing::to(topic).key("key").value(&*value)).await.unwrap());
@@ -105,8 +110,7 @@ fn the_admin_a_full_producer_and_a_table_work_without_a_runtime() {
         producer.send(Outgoing::to(topic).key("key").value("last")).await.unwrap();
         producer.close(LIMIT).await.unwrap();
 
-        let table =
-            Table::builder(config(&group).build().unwrap(), topic, (Utf8, Utf8)).spawn().await.unwrap();
+        let table = table.spawn().wait().unwrap();
         table.caught_up().await.unwrap();
         assert_eq!(table.get("key").unwrap().as_deref(), Some("last"));
         table.member().run_to_end().await.unwrap();

@@ -88,9 +88,10 @@ fn the_service_stays_exact_through_every_fault_and_fails_no_request(version: Kaf
     let crashed = Instant::now();
     setting.database.crash();
     suspended.process.kill();
-    let second = setting.service();
-    until("a cause in health", || get(&second.address, "/readyz").contains("on_assigned has failed"));
+    let mut second = setting.service();
+    second.process.wait_for_line("the cause", |line| line.contains("on_assigned has failed"));
     thread::sleep(OUTAGE.saturating_sub(crashed.elapsed()));
+    assert!(!second.is_ready());
     setting.database.restart();
     setting.wait_for_owners(2);
 

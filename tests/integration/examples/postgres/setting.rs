@@ -64,7 +64,8 @@ impl Setting {
 
     #[track_caller]
     pub fn wait_for(&self, sql: &str, expected: &str) {
-        until_value(sql, || self.database.query(sql), |result| result.as_deref() == Ok(expected));
+        let result = || self.database.query(sql).unwrap_or_else(|error| error);
+        until_value(sql, result, |result| result == expected);
     }
 
     /// Waits until the table of offsets names this many processes, and each partition has advanced since then.
