@@ -443,7 +443,23 @@ fn a_snapshot_never_passes_an_aborted_letter_behind_deferred_records() {
 /// The store is down for longer than the member waits, and `auto.offset.reset` is `latest`.
 #[test]
 fn a_late_listener_costs_no_record() {
-    check_stores(&[847, 9527], &["late listeners", "seeks of listeners"]);
+    check_stores(&[847, 89], &["late listeners", "seeks of listeners"]);
+}
+
+/// The store is down for longer than a session, and `auto.offset.reset` is `latest`.
+#[test]
+fn an_outage_during_on_assigned_costs_no_record() {
+    check_stores(&[9527], &["failures of on_assigned", "start offsets of on_assigned"]);
+}
+
+#[test]
+fn a_buffer_that_on_revoked_flushes_loses_no_record() {
+    check_stores(&[5, 23], &["calls of on_revoked", "failed flushes"]);
+}
+
+#[test]
+fn a_loop_that_retries_by_seeking_loses_no_record() {
+    check_stores(&[34, 166, 329], &["seeks of streams"]);
 }
 
 #[test]

@@ -186,3 +186,25 @@ fn a_unique_key_stores_each_record_once_through_an_outage_hung_calls_and_kill_9(
     second.terminate();
     successor.terminate();
 }
+
+#[test]
+#[ignore = "long run"]
+fn the_pages_advice_for_a_replay_and_for_a_recreated_topic_works() {
+    let setting = Setting::start(V4_1_1);
+    let service = setting.service();
+    service.post("alice", 0);
+    setting.wait_for_amounts("invoices", 1);
+    service.process.terminate();
+
+    setting.database.query("delete from invoices; update kafka_offsets set next_offset = 0").unwrap();
+    let service = setting.service();
+    setting.wait_for_amounts("invoices", 1);
+    service.process.terminate();
+
+    Client::new(setting.cluster.bootstrap()).delete_topic("invoices").unwrap();
+    setting.cluster.create_topic("invoices", 4, 1).unwrap();
+    setting.database.query("delete from kafka_offsets").unwrap();
+    let service = setting.service();
+    service.post("alice", 1);
+    setting.wait_for_amounts("invoices", 2);
+}
