@@ -140,6 +140,7 @@ fn without_a_start_offset_no_record_that_arrives_during_the_wait_is_skipped() {
 
         sleep(secs(20)).await;
         produce(cluster, &["during the wait"]);
+        assert_eq!(database.rows.settled().await, [0; 0]);
         database.is_down.store(false, SeqCst);
 
         assert_eq!(database.rows.settled().await, [5]);

@@ -204,7 +204,7 @@ fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
     assert_eq!(unmet_pairs(&met), []);
 }
 
-/// If a change of timing loses a pair, `cargo sim --from 120000050000` prints the choices of further seeds.
+/// If a change of timing loses a pair, `cargo sim --from 120000100000` prints the choices of further seeds.
 #[test]
 fn fixed_combinations_pass_and_meet_every_supported_pair() {
     assert_all_pairs_meet([
@@ -215,7 +215,8 @@ fn fixed_combinations_pass_and_meet_every_supported_pair() {
         20752, 30049, 30212, 30278, 30470, 30691, 30782, 30843, 31429, 31599, 31686, 32137, 32295, 32859,
         40044, 40134, 40270, 40330, 40389, 41009, 42007, 42101, 42299, 42434, 42607, 42718, 42988, 43002,
         44150, 47991, 50035, 50069, 50122, 50200, 50201, 50236, 50256, 50300, 50312, 50505, 50677, 52584,
-        52947, 54817, 58542, 58574, 61667, 63804, 64471, 70148, 81888, 83996,
+        52947, 54817, 58542, 58574, 61667, 63804, 64471, 70148, 81888, 83996, 100003, 100017, 100110, 100127,
+        100146, 100151, 100541, 101095, 101507, 101603,
     ]);
 }
 
@@ -235,6 +236,11 @@ fn an_application_replaces_its_ended_actors_and_loses_no_record() {
         assert!(report.wrong.is_none(), "{report}");
         assert!(report.trace.iter().any(|line| line.contains(&replaced)), "seed {seed} replaces no actor");
     }
+}
+
+#[test]
+fn a_call_that_times_out_after_closing_a_window_repeats_its_records_and_loses_none() {
+    check(COMBINATION_SEEDS + 101052);
 }
 
 /// The call whose output is rejected also closes a window, so health advises to discard the output instead of a skip.
@@ -510,7 +516,7 @@ fn many_more_seeds_pass() {
 #[test]
 #[ignore = "long run"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + 50_000;
+    let first = troupe_audit::seed(1_000) + 100_000;
     // these choices are too rare to meet every other one otherwise
     let with = |choice| {
         (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)

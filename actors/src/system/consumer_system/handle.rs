@@ -265,7 +265,7 @@ impl ConsumerHandle {
     /// With automatic commits the new position is committed at once, otherwise by your next commit. The committed
     /// offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
     ///
-    /// While the partition waits for the rebalance listener, the seek returns at once and sets where it starts, like
+    /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts, like
     /// [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek).
     ///
     /// # Errors

@@ -45,6 +45,8 @@ pub struct Application {
 pub struct Attempt {
     app: Arc<Application>,
     pub number: u64,
+    /// If such a call fails or times out, it ends its actor, and the window's records are delivered again.
+    pub closes_window: bool,
     began: Instant,
     records: Vec<Record>,
 }
@@ -54,7 +56,13 @@ impl Attempt {
         let mut journal = app.scene.journal();
         journal.attempts += 1;
         app.scene.trace.log(format_args!("attempt {} with {records:?}", journal.attempts));
-        Self { app: Arc::clone(app), number: journal.attempts, began: Instant::now(), records }
+        Self {
+            app: Arc::clone(app),
+            number: journal.attempts,
+            closes_window: false,
+            began: Instant::now(),
+            records,
+        }
     }
 
     /// Emits the result of each record, or only those that the topic rejects.
@@ -145,6 +153,10 @@ impl Drop for Attempt {
             let mut journal = self.app.scene.journal();
             journal.failed_attempts.insert(self.number);
             journal.failed.extend(self.records.iter().map(Id::of));
+
+            if self.closes_window {
+                journal.excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
+            }
         }
     }
 }
@@ -207,7 +219,38 @@ impl Application {
         })
     }
 
-    pub fn subscribe(self: Arc<Self>, builder: Builder) -> Builder {
+    /// Waits as for a database, which is sometimes slow.
+    async fn query(&self) {
+        let scene = &self.scene;
+        let longest = if scene.is_troubled() && scene.chance.once_in(4) { 900 } else { 5 };
+
+        sleep(scene.chance.millis(1, longest)).await;
+        self.alive().await;
+    }
+
+    fn add_closures(self: &Arc<Self>, builder: Builder) -> Builder {
+        let [assigning, revoking] = [Arc::clone(self), Arc::clone(self)];
+
+        let builder = builder.on_assigned(async move |assigned| {
+            assigning.query().await;
+            if assigning.scene.is_troubled() && assigning.scene.chance.once_in(3) {
+                return Err("an outage");
+            }
+
+            let committed = assigned.partitions.into_iter();
+            Ok(Vec::from_iter(committed.filter_map(|(partition, offset)| Some((partition, offset?)))))
+        });
+        builder.on_revoked(async move |_| {
+            revoking.alive().await;
+            HandlerResult::Ok(())
+        })
+    }
+
+    pub fn subscribe(self: Arc<Self>, mut builder: Builder) -> Builder {
+        if self.scene.has(RebalanceClosures) {
+            builder = self.add_closures(builder);
+        }
+
         let member = builder.pending_handle();
         if !self.scene.has(CoPartitioned) {
             return builder.subscription(self.consume(Subscription::topic(INPUT), member));

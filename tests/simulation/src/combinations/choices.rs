@@ -71,6 +71,8 @@ pub enum Choice {
     PullsWithAcks,
     /// The policy treats a timeout as a transient error.
     TransientTimeouts,
+    /// `on_assigned` is slow and fails, and then chooses the committed offsets.
+    RebalanceClosures,
 
     SlowCalls,
     HungCalls,
@@ -132,7 +134,8 @@ const OF_READERS: &[Choice] = &[NoGroup, Job, Lookups];
 /// Features that are drawn after those of readers, likewise.
 const OF_SUBSCRIPTIONS: &[Choice] = &[KeepRetrying, Replies, CoPartitioned];
 /// Choices that come from a hash of the seed and their name. Add new ones here.
-const BY_NAME: &[Choice] = &[WaitsForLetters, PassesLetters, PullsWithAcks, TransientTimeouts];
+const BY_NAME: &[Choice] =
+    &[WaitsForLetters, PassesLetters, PullsWithAcks, TransientTimeouts, RebalanceClosures];
 
 impl Choice {
     /// The choice without which this one cannot be made.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::Choice::*;
 use super::application::{Application, Worker};
 use super::journal::Excuse;
-use super::{ALL_CHOICES, INPUT, Scene};
+use super::{CHOICES_BY_NAME, INPUT, Scene};
 use crate::chance::chooses;
 
 /// How records reach the application's actor.
@@ -46,7 +46,7 @@ impl Handler<Stop> for Worker {
 impl Existing {
     /// Whether the seed's application starts its own actor, in place of those that Troupe would create.
     pub fn chosen_in(scene: &Scene) -> Option<Self> {
-        let is_chosen = |name| scene.seed >= ALL_CHOICES && chooses(scene.seed, name, 2);
+        let is_chosen = |name| scene.seed >= CHOICES_BY_NAME && chooses(scene.seed, name, 2);
 
         if scene.has(StreamActor) && is_chosen("AttachedActor") {
             Some(Self::Attached)

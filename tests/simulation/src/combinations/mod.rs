@@ -51,7 +51,9 @@ const CHOICES_OF_READERS: u64 = COMBINATION_SEEDS + 30_000;
 /// Earlier seeds lack the choices of subscriptions.
 const CHOICES_OF_SUBSCRIPTIONS: u64 = COMBINATION_SEEDS + 40_000;
 /// Earlier seeds lack the choices that are drawn by name.
-const ALL_CHOICES: u64 = COMBINATION_SEEDS + 50_000;
+const CHOICES_BY_NAME: u64 = COMBINATION_SEEDS + 50_000;
+/// Earlier seeds lack the rebalance closures, which change the timing of a whole run.
+const ALL_CHOICES: u64 = COMBINATION_SEEDS + 100_000;
 
 const INPUT: &str = "orders";
 const PARTNER: &str = "payments";
@@ -125,8 +127,11 @@ fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
     if seed >= CHOICES_OF_SUBSCRIPTIONS {
         choices::add_subscriptions(&mut chosen, &Chance::new(seed, 6));
     }
-    if seed >= ALL_CHOICES {
+    if seed >= CHOICES_BY_NAME {
         choices::add_by_name(&mut chosen, seed);
+    }
+    if seed < ALL_CHOICES {
+        chosen.remove(&RebalanceClosures);
     }
     chosen
 }

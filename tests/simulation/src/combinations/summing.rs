@@ -127,8 +127,10 @@ impl Handler<Record> for Summing {
         if record.offset() < self.next {
             self.app.scene.violated(format!("early record: an actor at {} got {record:?}", self.next));
         }
-        let attempt = Attempt::begin(&self.app, vec![record.clone()]);
+        let mut attempt = Attempt::begin(&self.app, vec![record.clone()]);
         let closing = (self.window.len() >= self.length).then(|| Rc::clone(&self.closing));
+        attempt.closes_window = closing.is_some();
+
         let closed = if closing.is_some() { self.close(attempt.number) } else { Ok(()) };
         let emitted = closed.and_then(|()| attempt.emit(self.summarizes));
         let call = async move {
@@ -136,10 +138,6 @@ impl Handler<Record> for Summing {
             attempt.work(true).await.map(|()| attempt)
         };
         Box::pin(call.into_actor(self).map(move |attempt, this, ctx| {
-            if attempt.is_err() && closing.is_some() {
-                // a call that fails after it has closed a window ends its actor
-                this.app.scene.journal().excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
-            }
             attempt?.succeed();
             if this.app.scene.is_stalled_by(Stall::StoppingActors) {
                 ctx.run_later(Duration::from_millis(200), |_, ctx| ctx.stop());
