@@ -123,7 +123,6 @@ pub enum OutputProblem {
     },
 }
 
-#[doc(hidden)]
 fn no_room(waited: Duration) -> String {
     if waited.is_zero() {
         return "the buffer has no room now".to_owned();
@@ -131,6 +130,7 @@ fn no_room(waited: Duration) -> String {
     format!("the buffer has had no room for {waited:?} (max.block.ms)")
 }
 
+#[doc(hidden)]
 impl OutputProblem {
     /// The problem of a broker's error code that does not concern a record.
     pub fn refused(broker: &str, error: ErrorCode) -> Self {

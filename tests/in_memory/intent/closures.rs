@@ -277,6 +277,64 @@ fn a_lost_partition_is_assigned_again_only_after_on_lost_has_ended() {
 }
 
 #[test]
+fn no_panic_of_the_members_actors_starts_a_partition_that_waits() {
+    for child in ["rebalance-coordinator", "offset-committer", "broker-fetchers", "stream-queue/orders-0"] {
+        in_each_group(async |cluster| {
+            produce_batch(cluster, &["x"; 10]);
+            let database = Database::with_offset(7);
+            database.is_down.store(true, SeqCst);
+            let member = database.start(database.builder(cluster, "a", &[])).await;
+            database.attempts.reaches(3).await;
+
+            crash(&member, child);
+            assert_eq!(database.rows.settled().await, [0; 0], "{child}");
+
+            database.is_down.store(false, SeqCst);
+            assert_eq!(database.rows.settled().await, [7, 8, 9], "{child}");
+            assert_eq!(database.calls.all(), ["assigned orders-0"], "{child}");
+        });
+    }
+}
+
+#[test]
+fn a_seek_during_the_wait_applies_unless_the_closure_has_an_offset() {
+    for (stored, first) in [(Some(7), 7), (None, 5)] {
+        in_each_group(async |cluster| {
+            produce_batch(cluster, &["x"; 10]);
+            let database = stored.map(Database::with_offset).unwrap_or_default();
+            database.is_down.store(true, SeqCst);
+            let member = database.start(database.builder(cluster, "a", &[LARGEST])).await;
+            database.attempts.reaches(1).await;
+
+            member.seek("orders", 0, 5).await.unwrap();
+            assert_eq!(database.rows.settled().await, [0; 0]);
+
+            database.is_down.store(false, SeqCst);
+            assert_eq!(database.rows.settled().await, Vec::from_iter(first..10));
+        });
+    }
+}
+
+#[test]
+fn the_offset_of_a_topic_that_is_recreated_during_the_wait_skips_no_new_record() {
+    in_each_group(async |cluster| {
+        produce_batch(cluster, &["old"; 10]);
+        let database = Database::with_offset(7);
+        database.is_down.store(true, SeqCst);
+        database.start(database.builder(cluster, "a", &[("metadata.max.age.ms", "1000")])).await;
+        database.attempts.reaches(3).await;
+
+        cluster.delete_topic("orders");
+        cluster.create_topic("orders", 1);
+        produce_batch(cluster, &["new"; 10]);
+        sleep(secs(10)).await;
+        database.is_down.store(false, SeqCst);
+
+        assert_eq!(database.rows.settled().await, Vec::from_iter(0..10));
+    });
+}
+
+#[test]
 fn the_final_commit_follows_only_an_on_revoked_that_succeeds() {
     for ending in ["success", "error", "panic", "hang"] {
         in_each_group(async |cluster| {

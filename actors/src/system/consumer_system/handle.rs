@@ -266,7 +266,8 @@ impl ConsumerHandle {
     /// offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
     ///
     /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts, like
-    /// [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek).
+    /// [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek). A partition that
+    /// waits for [`on_assigned`](super::Builder::on_assigned) keeps waiting, and the closure's start offset takes precedence.
     ///
     /// # Errors
     /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position could not
