@@ -15,8 +15,7 @@ use crate::support::*;
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn config(group: &Group) -> ConsumerConfigBuilder {
-    let config =
-        ConsumerConfig::builder().bootstrap_servers(&group.cluster.bootstrap()).group_id(&group.name);
+    let config = ConsumerConfig::builder().bootstrap_servers(group.cluster.bootstrap()).group_id(&group.name);
     config.property("auto.offset.reset", "earliest")
 }
 

@@ -111,7 +111,7 @@ impl Setting {
 
     /// The values of the dead letters.
     pub fn dead_letters(&self) -> BTreeSet<String> {
-        let config = ConsumerConfig::builder().bootstrap_servers(&self.cluster.bootstrap());
+        let config = ConsumerConfig::builder().bootstrap_servers(self.cluster.bootstrap());
         let admin = KafkaAdmin::from_config(config).wait().unwrap();
         let mut reader = admin.read_topic("invoices.dead").wait().unwrap();
 
