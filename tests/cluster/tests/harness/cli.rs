@@ -119,7 +119,14 @@ fn the_ports_of_the_readme_are_used_only_while_they_are_free() -> Result {
         assert_eq!(first.printed[key] == address, was_free, "{:?}", first.printed);
         assert_ne!(second.printed[key], address);
     }
-    first.succeed(&["topic", "events", "--partitions", "1"])?;
-    second.succeed(&["topic", "events", "--partitions", "1"])?;
+
+    for mut up in [first, second] {
+        up.succeed(&["topic", "events", "--partitions", "1"])?;
+
+        // servers that were still dying would hold the ports for the next run of this test
+        up.succeed(&["down"])?;
+        assert!(up.process.wait()?.success());
+        up.assert_nothing_left();
+    }
     Ok(())
 }
