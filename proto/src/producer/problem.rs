@@ -95,7 +95,9 @@ pub enum OutputProblem {
     #[error("the producer is closed")]
     Closed,
     /// The producer's buffer had no room for the record in time.
-    #[error("{}; check the producer's health, or raise buffer.memory", no_room(*waited))]
+    #[error(
+        "the buffer has had no room for {waited:?} (max.block.ms); check the producer's health, or raise buffer.memory"
+    )]
     #[non_exhaustive]
     BufferFull {
         /// How long the record has waited.
@@ -121,13 +123,6 @@ pub enum OutputProblem {
         /// The value of `transaction.timeout.ms`.
         timeout: Duration,
     },
-}
-
-fn no_room(waited: Duration) -> String {
-    if waited.is_zero() {
-        return "the buffer has no room now".to_owned();
-    }
-    format!("the buffer has had no room for {waited:?} (max.block.ms)")
 }
 
 #[doc(hidden)]
