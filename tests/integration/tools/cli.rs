@@ -65,7 +65,7 @@ fn invalid_arguments_exit_with_2_and_are_explained_on_stderr() {
         ("groups delete --bootstrap-server 127.0.0.1:1 --topic t", &["--group", "--zookeeper"]),
         ("groups list --zookeeper zk:no-port", &["no-port"]),
         ("groups list --zookeeper z1:2181/kafka,z2:2181", &["write z1:2181,z2:2181/kafka"]),
-        ("groups list --bootstrap-server broker-without-port", &["broker-without-port"]),
+        ("groups list --bootstrap-server localhost,9092", &["9092", "has no port"]),
         ("groups list --zookeeper zk --command-config /no/such/file", &["/no/such/file"]),
         ("config check /no/such/file", &["/no/such/file"]),
     ] {
