@@ -2,8 +2,9 @@
 //!
 //! - *Mailbox*: requests `GetStatus`, [`Group`], [`Commit`], [`Seek`], `Skip`, [`Pause`], [`Resume`], [`PauseTopic`],
 //!   [`ResumeTopic`], [`Shutdown`], `Act`, `Inspect`, `WatchJoin`, `ListAdded`, `ListLogs`, `ReadTopicSetting`,
-//!   `GetOutput`, `LogEnd`, `FindTarget`; events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`, `Rewind`, `LateSeek`, `StreamSeek`, `Added` (a second member, for
-//!   subscriptions added at runtime).
+//!   `GetOutput`, `LogEnd`, `OffsetAt`, `FindTarget`; events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`,
+//!   `Rewind`, `LateSeek` (also the result of `on_assigned`), `StreamSeek`, `Added` (a second member, for subscriptions added
+//!   at runtime).
 //! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added members, stuck handlers
 //!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing or separated topics
 //!   (`named_topics.rs`), operators' actions (`actions.rs`), the lag refreshes in progress (`lag.rs`), and a guard
