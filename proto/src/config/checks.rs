@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{ConfigError, ConsumerConfig, Coordination, GroupIds, OffsetReset, TopicPartitioners, explained};
+use crate::producer::BATCH_BYTES;
 use crate::producer::{TOPIC_NAME_RULE, is_topic_name};
 use crate::secrets::unless_secret;
 
@@ -94,6 +95,17 @@ pub(super) fn at_least<const MIN: u32>(value: &u32) -> Check {
         value if value > i32::MAX as u32 => Err(format!("{value} is more than {}", i32::MAX)),
         _ => Ok(()),
     }
+}
+
+pub(super) fn optional_count(value: &Option<u32>) -> Check {
+    value.as_ref().map_or(Ok(()), at_least::<1>)
+}
+
+pub(super) fn batch_bytes(value: &u32) -> Check {
+    if *value as usize > BATCH_BYTES {
+        return Err(format!("{value} is more than {BATCH_BYTES}"));
+    }
+    at_least::<1>(value)
 }
 
 /// A time from `MIN` milliseconds to the largest Java int.

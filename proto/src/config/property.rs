@@ -159,6 +159,12 @@ impl PropertyValue for u32 {
     }
 }
 
+impl PropertyValue for Option<u32> {
+    fn parse(text: &str) -> Result<Self, String> {
+        u32::parse(text).map(Some)
+    }
+}
+
 impl PropertyValue for i32 {
     fn parse(text: &str) -> Result<Self, String> {
         int(text)

@@ -184,6 +184,10 @@ declare! {
             "troupe.pull.max.open.records", "count", default "10000", check checks::at_least::<1>;
             "How many open records a pulled stream may have before the next pull waits. Keep it at or above the number that your loop collects."
         }
+        share_max_records: Option<u32>, set by u32 {
+            "troupe.share.max.records", "count", default "twice the calls that run at once, and at least 8" => None, check checks::optional_count;
+            "The most records that a subscription of a share group holds, other than failing ones. The default spreads slow jobs over the members. Quick handlers need thousands for their highest rate; from 2,000 per fetch, the brokers add the rest of a batch."
+        }
         exactly_once: bool {
             "troupe.exactly.once", "true or false", default "false";
             "Commits output, dead letters, retries and the offsets of their inputs in Kafka transactions. These replace the automatic commits, whatever `auto.commit.enable` says."
@@ -306,6 +310,10 @@ declare! {
         output_max_bytes: u32 {
             "troupe.output.max.bytes", "bytes", default "33554432", check checks::at_least::<1>;
             "The bytes that a stream or a `Producer` may have waiting to be stored. A partition stops delivering while its own output exceeds what is left of this."
+        }
+        output_batch_max_bytes: u32 {
+            "troupe.output.batch.max.bytes", "bytes", default "524288", check checks::batch_bytes;
+            "The size of one produced batch before compression, at most the default. A larger record gets a batch of its own. Set 4096 for a topic that a share group reads, because each fetch there transfers whole batches."
         }
         output_record_max_bytes: u32 {
             "troupe.output.record.max.bytes", "bytes", default "1048576", check checks::at_least::<1>;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::outgoing::Target;
-use super::{Ticket, letter_fields};
+use super::{Interest, Ticket, letter_fields};
 use crate::kafka::compression::{Compression, compress};
 use crate::kafka::produce::{WITH_ZSTD, magic_of};
 use crate::kafka::records::{BatchHeader, Header, NewRecord, Sequence, TRANSACTIONAL, legacy_set};
@@ -87,6 +87,10 @@ pub struct Batch {
     items: Vec<Item>,
     /// The records in the format of magic 2.
     payload: Vec<u8>,
+    /// The bytes of `payload` whose records are no longer in `items`. Such a batch must be encoded again before it is sent.
+    removed_bytes: usize,
+    /// No record has an earlier ticket.
+    earliest: Ticket,
     /// The first and the highest timestamp.
     timestamps: (i64, i64),
     /// No record may be added.
@@ -108,10 +112,24 @@ impl RecordSet {
 }
 
 impl Batch {
+    /// A batch that `first` will begin, in the given memory.
+    fn empty(first: Queued<'_>, items: Vec<Item>, payload: Vec<u8>) -> Self {
+        Self {
+            is_squeezed: false,
+            items,
+            payload,
+            removed_bytes: 0,
+            earliest: first.ticket,
+            timestamps: (first.timestamp, first.timestamp),
+            is_closed: false,
+        }
+    }
+
     #[inline(always)]
     fn push(&mut self, Queued { ticket, target, timestamp, body, .. }: Queued<'_>) {
         let time = timestamp - self.timestamps.0;
         self.timestamps.1 = self.timestamps.1.max(timestamp);
+        self.earliest = self.earliest.min(ticket);
         let (offset, out) = (self.items.len() as i64, &mut self.payload);
         varint::push(out, (1 + varint::length(time) + varint::length(offset) + body.len()) as i64);
         out.push(0);
@@ -120,6 +138,36 @@ impl Batch {
         let start = out.len() as u32;
         out.extend_from_slice(body);
         self.items.push(Item { ticket, target, timestamp, body: start..out.len() as u32 });
+    }
+
+    /// Removes the records that nobody waits for. The others are copied only once half of the memory is unused.
+    fn retain(&mut self, interest: Interest<'_>) {
+        if self.earliest >= interest.bound {
+            return;
+        }
+
+        self.items.retain(|item| {
+            let is_kept = interest.includes(item.ticket);
+            if !is_kept {
+                self.removed_bytes += item.body.len();
+            }
+            is_kept
+        });
+
+        if self.removed_bytes > self.payload.len() / 2 {
+            self.encode_again();
+        }
+    }
+
+    /// Gives the remaining records consecutive offsets, and frees the memory of the removed ones.
+    fn encode_again(&mut self) {
+        let Some(first) = self.records().next() else { return };
+
+        let mut whole =
+            Self::empty(first, Vec::with_capacity(self.items.len()), Vec::with_capacity(self.bytes()));
+        self.records().for_each(|record| whole.push(record));
+
+        *self = Self { is_squeezed: self.is_squeezed, is_closed: self.is_closed, ..whole };
     }
 
     pub(super) fn closed(self) -> Self {
@@ -137,7 +185,7 @@ impl Batch {
             return Some(Self { is_squeezed: true, ..self.clone() });
         }
         let record = self.records().next().filter(|_| self.is_letter())?;
-        let mut smaller = Self { items: Vec::new(), payload: Vec::new(), ..*self };
+        let mut smaller = Self { items: Vec::new(), payload: Vec::new(), removed_bytes: 0, ..*self };
         smaller.push(Queued { body: &record.abridged()?, ..record });
         Some(smaller)
     }
@@ -159,9 +207,15 @@ impl Batch {
         self.items.iter().map(|it| it.ticket)
     }
 
+    /// Those of the [`tickets`](Self::tickets) that precede `bound`. A batch without any is not read.
+    pub fn tickets_before(&self, bound: Ticket) -> impl Iterator<Item = Ticket> {
+        let items = if self.earliest < bound { &self.items[..] } else { &[] };
+        items.iter().map(|item| item.ticket).filter(move |ticket| *ticket < bound)
+    }
+
     /// The size of the records before compression.
     pub fn bytes(&self) -> usize {
-        self.payload.len()
+        self.payload.len() - self.removed_bytes
     }
 
     /// Whether a record would lose headers in a format before magic 2.
@@ -220,7 +274,7 @@ impl Batches {
     pub(super) fn push(&mut self, record: Queued<'_>, limit: usize) {
         let fits = |it: &Batch| it.bytes() + FRAMING + record.body.len() <= limit;
         if !self.queue.back().is_some_and(|it| fits(it) && !it.is_closed) {
-            self.begin(record.timestamp, FRAMING + record.body.len(), limit);
+            self.begin(record, limit);
         }
         if let Some(last) = self.queue.back_mut() {
             last.push(record);
@@ -230,6 +284,10 @@ impl Batches {
     /// Takes the first batch for sending.
     pub(super) fn pop(&mut self) -> Option<Batch> {
         let mut batch = self.queue.pop_front()?;
+        if batch.removed_bytes > 0 {
+            batch.encode_again();
+        }
+
         self.last_bytes = batch.bytes();
         batch.payload.shrink_to(2 * batch.payload.len());
         batch.items.shrink_to(2 * batch.items.len());
@@ -238,7 +296,8 @@ impl Batches {
 
     /// A batch is expected to resemble its predecessor, because growing it would copy its records again.
     #[inline(never)]
-    fn begin(&mut self, time: i64, size: usize, limit: usize) {
+    fn begin(&mut self, first: Queued<'_>, limit: usize) {
+        let size = FRAMING + first.body.len();
         let bytes = (2 * self.queue.back().map_or(self.last_bytes, Batch::bytes)).min(limit).max(size);
         let (mut items, mut payload) = match self.spare.take().filter(|it| it.payload.capacity() >= bytes) {
             Some(spare) => (spare.items, spare.payload),
@@ -246,13 +305,7 @@ impl Batches {
         };
         items.clear();
         payload.clear();
-        self.queue.push_back(Batch {
-            is_squeezed: false,
-            items,
-            payload,
-            timestamps: (time, time),
-            is_closed: false,
-        });
+        self.queue.push_back(Batch::empty(first, items, payload));
     }
 
     /// Removes the records, and passes each to `put` with the emptied queue.
@@ -263,13 +316,10 @@ impl Batches {
     }
 
     /// Keeps only the records that their senders still wait for.
-    pub(super) fn retain(&mut self, is_waiting: &dyn Fn(Ticket) -> bool, limit: usize) {
-        if self.queue.iter().flat_map(Batch::tickets).any(|it| !is_waiting(it)) {
-            self.rebuild(|kept, record| {
-                if is_waiting(record.ticket) {
-                    kept.push(record, limit);
-                }
-            });
-        }
+    pub(super) fn retain(&mut self, interest: Interest<'_>) {
+        self.queue.retain_mut(|batch| {
+            batch.retain(interest);
+            !batch.items.is_empty()
+        });
     }
 }

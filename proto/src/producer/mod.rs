@@ -44,8 +44,8 @@ use crate::{Compression, Partitioner, TopicPartition};
 pub const LARGEST_RECORD: usize = 1 << 30;
 /// The most unanswered requests per broker, and unconfirmed batches per partition.
 const IN_FLIGHT: usize = 5;
-/// The size of a full batch before compression: half of what brokers and consumers accept by default.
-const BATCH_BYTES: usize = 512 << 10;
+/// The default and largest size of a batch before compression: half of what brokers and consumers accept by default.
+pub const BATCH_BYTES: usize = 512 << 10;
 /// A request takes no further batch at this size.
 const REQUEST_BYTES: usize = 4 << 20;
 const LONGEST_BACKOFF_MS: u64 = 2_000;
@@ -58,6 +58,20 @@ pub struct Ticket {
     pub sender: u64,
     /// Counts the sender's records.
     pub number: u64,
+}
+
+/// Decides which records their senders still wait for.
+#[derive(Clone, Copy)]
+struct Interest<'a> {
+    /// All records from this ticket on are awaited, so a batch without an earlier one need not be read.
+    bound: Ticket,
+    is_waiting: &'a dyn Fn(Ticket) -> bool,
+}
+
+impl Interest<'_> {
+    fn includes(&self, ticket: Ticket) -> bool {
+        ticket >= self.bound || (self.is_waiting)(ticket)
+    }
 }
 
 /// A batch of a Produce request.
@@ -133,6 +147,8 @@ struct Shared {
     now: u64,
     partitioner: Partitioner,
     codec: Compression,
+    /// The size of a full batch.
+    batch_bytes: usize,
     /// No broker has refused an epoch that the producer has chosen itself.
     raises_epochs: bool,
     first_backoff_ms: u64,
@@ -209,6 +225,7 @@ impl Producer {
             now: 0,
             partitioner,
             codec,
+            batch_bytes: BATCH_BYTES,
             raises_epochs: true,
             first_backoff_ms,
             identity,
@@ -216,6 +233,12 @@ impl Producer {
             transaction: None,
         };
         Self { shared, topics: BTreeMap::new(), requests: BTreeMap::new(), turns: 0 }
+    }
+
+    /// Limits a batch to `bytes` before compression, unless it has only one record.
+    pub fn with_batch_bytes(mut self, bytes: usize) -> Self {
+        self.shared.batch_bytes = bytes.min(BATCH_BYTES);
+        self
     }
 
     /// Advances the clock. Call this before the inputs of each event.
@@ -256,7 +279,16 @@ impl Producer {
 
     /// Drops the records that their senders no longer wait for. Records that a broker may have received can still be stored.
     pub fn retain(&mut self, is_waiting: impl Fn(Ticket) -> bool) {
-        self.topics.values_mut().for_each(|topic| topic.retain(&is_waiting, &mut self.shared));
+        self.retain_before(Ticket { sender: u64::MAX, number: u64::MAX }, is_waiting);
+    }
+
+    /// Like [`retain`](Self::retain), but keeps all records from `bound` on, and reads only the batches with an earlier one.
+    pub fn retain_before(&mut self, bound: Ticket, is_waiting: impl Fn(Ticket) -> bool) {
+        let interest = Interest { bound, is_waiting: &is_waiting };
+
+        for topic in self.topics.values_mut() {
+            topic.retain(interest, &mut self.shared);
+        }
     }
 
     pub fn looked_up(&mut self, topic: &str, leaders: Leaders) {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::batch::{Batch, Batches, Queued};
-use super::{BATCH_BYTES, Backoff, Effect, IN_FLIGHT, Outcome, OutputProblem, Sending, Shared, Ticket};
+use super::{Backoff, Effect, IN_FLIGHT, Interest, Outcome, OutputProblem, Sending, Shared, Ticket};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::records::Sequence;
 use crate::{Compression, TopicPartition};
@@ -76,7 +76,7 @@ enum State {
 }
 
 impl Partition {
-    pub(super) fn new(key: TopicPartition) -> Self {
+    pub(super) fn new(key: TopicPartition, batch_bytes: usize) -> Self {
         Self {
             key,
             leader: None,
@@ -88,7 +88,7 @@ impl Partition {
             next: None,
             known_until: 0,
             restart: None,
-            batch_bytes: BATCH_BYTES,
+            batch_bytes,
             is_legacy: false,
             has_sequences: false,
             compressing: Compressing::Accepted,
@@ -355,7 +355,8 @@ impl Partition {
     }
 
     /// Drops the records that nobody waits for, except where that could duplicate another record.
-    pub(super) fn retain(&mut self, is_waiting: &dyn Fn(Ticket) -> bool, shared: &mut Shared) {
+    pub(super) fn retain(&mut self, interest: Interest<'_>, shared: &mut Shared) {
+        let is_waiting = |ticket| interest.includes(ticket);
         let has = |sent: &Sent, waiting| sent.batch.tickets().any(|it| is_waiting(it) == waiting);
         let may_change = |sent: &Sent| !sent.is_in_doubt || !has(sent, true);
         if self.awaited().is_none()
@@ -368,13 +369,8 @@ impl Partition {
         {
             self.drop_rejected(ticket);
         }
-        // the rejected record keeps its own batch
-        for parked in self.parked.values_mut() {
-            let rejected = parked.queue.pop_front();
-            parked.retain(is_waiting, self.batch_bytes);
-            rejected.into_iter().for_each(|it| parked.queue.push_front(it));
-        }
-        self.unsent.retain(is_waiting, self.batch_bytes);
+        self.parked.values_mut().for_each(|parked| parked.retain(interest));
+        self.unsent.retain(interest);
         if !self.has_work() {
             self.backoff = Backoff::default();
         }

@@ -162,3 +162,41 @@ fn five_batches_overlap_once_the_leader_knows_the_producer_and_a_new_epoch_follo
     world.assert_stored_once_in_order(1);
     assert_eq!(Sequence { base: i32::MAX - 1, ..Sequence::NONE }.after(3).base, 1);
 }
+
+/// A producer that has queued 10,000 records of 100 bytes for a topic with one partition.
+fn with_backlog(batch_bytes: usize) -> Producer {
+    let mut record = Vec::new();
+    Outgoing::to("t").value(&[0; 100][..]).encode(&mut record);
+
+    let mut producer =
+        Producer::new(Partitioner::Murmur2, Compression::None, 100).with_batch_bytes(batch_bytes);
+    producer.push(&mut Ticket { sender: 0, number: 0 }, &record.repeat(10_000), 0);
+    producer.looked_up("t", Ok(vec![Ok(0)]));
+    producer
+}
+
+#[test]
+fn no_batch_exceeds_its_limit_unless_it_has_one_record() {
+    assert!(with_backlog(4_096).batches().all(|batch| batch.bytes() <= 4_096));
+    assert_eq!(with_backlog(4_096).batches().next().unwrap().tickets().len(), 37);
+    assert_eq!(with_backlog(1).batches().count(), 10_000);
+}
+
+#[test]
+fn giving_up_the_first_records_reads_and_moves_no_others() {
+    let mut producer = with_backlog(BATCH_BYTES);
+    let addresses = |producer: &Producer| {
+        let last_bodies = producer.batches().filter_map(|batch| batch.records().last());
+        Vec::from_iter(last_bodies.map(|record| record.body.as_ptr()))
+    };
+    let before = addresses(&producer);
+
+    let asked = std::cell::Cell::new(0);
+    producer.retain_before(Ticket { sender: 0, number: 10 }, |_| {
+        asked.set(asked.get() + 1);
+        false
+    });
+
+    assert_eq!((asked.get(), addresses(&producer)), (10, before));
+    assert!(producer.batches().flat_map(Batch::tickets).map(|ticket| ticket.number).eq(10..10_000));
+}

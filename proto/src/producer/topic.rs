@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::batch::{Batch, Batches, Queued};
 use super::outgoing::Target;
 use super::partition::Partition;
-use super::{BATCH_BYTES, Backoff, Effect, Leaders, OutputProblem, Shared, Ticket};
+use super::{BATCH_BYTES, Backoff, Effect, Interest, Leaders, OutputProblem, Shared, Ticket};
 use crate::{Partitioner, TopicPartition};
 
 /// The age at which the metadata of a topic in use is refreshed.
@@ -138,7 +138,7 @@ impl Topic {
         }
         let added = (self.partitions.len()..leaders.len())
             .map(|it| TopicPartition::new(Arc::clone(&self.name), it as i32));
-        self.partitions.extend(added.map(Partition::new));
+        self.partitions.extend(added.map(|key| Partition::new(key, shared.batch_bytes)));
         self.partitions
             .iter_mut()
             .zip(leaders)
@@ -150,19 +150,20 @@ impl Topic {
     }
 
     pub(super) fn drop_rejected(&mut self, ticket: Ticket) -> bool {
-        let is_unrouted = self.unrouted.queue.iter().flat_map(Batch::tickets).any(|other| other == ticket);
-        if !is_unrouted {
+        let bound = Ticket { number: ticket.number + 1, ..ticket };
+        let has_ticket = |batch: &Batch| batch.tickets_before(bound).any(|other| other == ticket);
+        if !self.unrouted.queue.iter().any(has_ticket) {
             return self.partitions.iter_mut().any(|partition| partition.drop_rejected(ticket));
         }
 
-        self.unrouted.retain(&|other| other != ticket, BATCH_BYTES);
+        self.unrouted.retain(Interest { bound, is_waiting: &|other| other != ticket });
         self.backoff = Backoff::default();
         true
     }
 
-    pub(super) fn retain(&mut self, is_waiting: &dyn Fn(Ticket) -> bool, shared: &mut Shared) {
-        self.partitions.iter_mut().for_each(|it| it.retain(is_waiting, shared));
-        self.unrouted.retain(is_waiting, BATCH_BYTES);
+    pub(super) fn retain(&mut self, interest: Interest<'_>, shared: &mut Shared) {
+        self.partitions.iter_mut().for_each(|partition| partition.retain(interest, shared));
+        self.unrouted.retain(interest);
         if self.unrouted.queue.is_empty() {
             self.backoff = Backoff::default();
         }

@@ -113,3 +113,43 @@ fn a_new_clone_closes_with_earlier_failures_and_those_that_nobody_polls() {
         assert_eq!(clone.close(secs(1)).await.unwrap_err().not_stored, 2);
     });
 }
+
+#[test]
+fn close_returns_once_each_failure_whose_delivery_is_held_unread() {
+    run(async |cluster| {
+        let producer = cluster.producer().await;
+        let mut deliveries = Vec::new();
+        for topic in ["missing", "orders", "missing", "missing", "missing"] {
+            deliveries.push(producer.enqueue(Outgoing::to(topic).value("a")).await.unwrap());
+        }
+        producer.flush().await.unwrap();
+
+        // one failure is seen in its delivery, and one in a flush
+        deliveries.pop().unwrap().await.unwrap_err();
+        drop(deliveries.pop());
+        assert_eq!(producer.flush().await.unwrap_err().not_stored, 1);
+
+        let undelivered = producer.close(secs(1)).await.unwrap_err();
+        assert_eq!((undelivered.not_stored, undelivered.in_doubt), (2, 0));
+        assert_mentions(&undelivered.last_error, &["missing"]);
+
+        deliveries.pop().unwrap().await.unwrap_err();
+        drop(deliveries);
+        producer.close(secs(1)).await.unwrap();
+    });
+}
+
+#[test]
+fn a_failure_whose_delivery_outlives_the_producer_unread_is_logged() {
+    run(async |cluster| {
+        let (log, _guard) = Log::begin();
+        let producer = cluster.producer().await;
+        let held = producer.enqueue(Outgoing::to("missing")).await.unwrap();
+        producer.flush().await.unwrap();
+
+        drop(producer);
+        sleep(secs(60)).await;
+        drop(held);
+        assert_mentions(&log.warnings().concat(), &["not delivered", "missing"]);
+    });
+}

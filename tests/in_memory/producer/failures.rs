@@ -133,3 +133,28 @@ fn one_broker_that_seems_old_does_not_end_idempotence_for_the_others() {
         },
     );
 }
+
+#[test]
+fn the_rest_of_a_batch_is_stored_whole_after_its_first_records_have_expired() {
+    run(async |cluster| {
+        let producer = producer(cluster, &[SHORT_TIMEOUT]).await;
+        producer.send(order("before")).await.unwrap();
+        cluster.brokers().set_leader(&orders(0), None);
+
+        let mut deliveries = Vec::new();
+        for number in 0..60 {
+            deliveries.push(enqueue(&producer, &number.to_string()).await);
+            sleep(millis(100)).await;
+        }
+        cluster.brokers().elect();
+
+        let results = futures_util::future::join_all(deliveries).await;
+        let expired = results.iter().take_while(|result| result.is_err()).count();
+        assert!((10..40).contains(&expired), "{expired}");
+
+        let offsets =
+            Vec::from_iter(results[expired..].iter().map(|result| result.as_ref().unwrap().offset.unwrap()));
+        assert_eq!(offsets, Vec::from_iter(1..=60 - expired as i64));
+        assert_eq!(stored(cluster)[1..], Vec::from_iter((expired..60).map(|number| number.to_string())));
+    });
+}

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use kafka_troupe_proto::OutputProblem;
 
@@ -65,6 +66,8 @@ pub(crate) struct Failed {
     /// What has ended the retries, unless the problem allows none.
     limit: Option<&'static str>,
     may_be_stored: bool,
+    /// One of the records was logged after the end of its producer.
+    is_logged_late: AtomicBool,
 }
 
 impl Failed {
@@ -79,7 +82,26 @@ impl Failed {
             OutputProblem::NoAnswer { why } if !may_be_stored => OutputProblem::Unreached { why },
             problem => problem,
         };
-        Self { topic: Arc::clone(topic), problem, limit, may_be_stored }
+        Self {
+            topic: Arc::clone(topic),
+            problem,
+            limit,
+            may_be_stored,
+            is_logged_late: AtomicBool::new(false),
+        }
+    }
+
+    /// Logs that this many records have failed, for which nobody waits.
+    pub(super) fn log(self: &Arc<Self>, records: u64) {
+        let (not_stored, in_doubt) = if self.may_be_stored { (0, records) } else { (records, 0) };
+        tracing::error!(not_stored, in_doubt, error = %self.error(), "{records} records were not delivered");
+    }
+
+    /// Logs the failure once, when a `Delivery` that has outlived its producer is dropped unread.
+    pub(super) fn log_late(self: &Arc<Self>) {
+        if !self.is_logged_late.swap(true, Relaxed) {
+            tracing::error!(error = %self.error(), "records were not delivered");
+        }
     }
 
     #[cold]
@@ -109,8 +131,17 @@ pub struct Undelivered {
 impl Undelivered {
     pub(super) fn add(&mut self, failed: &Arc<Failed>, records: u64) {
         if records > 0 {
-            *if failed.may_be_stored { &mut self.in_doubt } else { &mut self.not_stored } += records;
+            self.count(failed, records);
             self.last_error = failed.error().to_string();
+        }
+    }
+
+    /// Like [`add`](Self::add), without the text of the error.
+    pub(super) fn count(&mut self, failed: &Failed, records: u64) {
+        if failed.may_be_stored {
+            self.in_doubt += records;
+        } else {
+            self.not_stored += records;
         }
     }
 

@@ -104,7 +104,8 @@ impl WriterSetup {
     /// A writer without a source.
     pub(crate) fn new(slot: Slot<Writer>, client: ClusterClient, settings: Settings) -> Self {
         let backoff_ms = settings.backoff.as_millis().clamp(1, u32::MAX.into()) as u64;
-        let producer = Producer::new(settings.partitioner, settings.codec, backoff_ms);
+        let producer = Producer::new(settings.partitioner, settings.codec, backoff_ms)
+            .with_batch_bytes(settings.batch_bytes);
         let ledger = Arc::new(Ledger::new(producer, Arc::clone(&client.cluster)).into());
         Self { slot, client, ledger, sources: Vec::new(), buffer: None, transactional_id: None }
     }

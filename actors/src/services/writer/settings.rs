@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::compression::compress;
+use kafka_troupe_proto::producer::BATCH_BYTES;
 use kafka_troupe_proto::{Compression, CompressionError, Partitioner};
 
 #[derive(Clone, Copy)]
@@ -11,11 +12,12 @@ pub(crate) struct Settings {
     pub(crate) partitioner: Partitioner,
     pub(crate) codec: Compression,
     pub(crate) backoff: Duration,
+    pub(crate) batch_bytes: usize,
 }
 
 impl Settings {
     pub(crate) fn new(codec: Compression, backoff: Duration) -> Self {
-        Self { partitioner: Partitioner::default(), codec, backoff }
+        Self { partitioner: Partitioner::default(), codec, backoff, batch_bytes: BATCH_BYTES }
     }
 
     /// Validates the properties that a configuration may also hold for another producer.
@@ -24,6 +26,7 @@ impl Settings {
             codec: codec(config)?,
             partitioner: partitioner(config)?,
             backoff: config.refresh_leader_backoff,
+            batch_bytes: config.output_batch_max_bytes as usize,
         })
     }
 
@@ -33,6 +36,7 @@ impl Settings {
             partitioner: partitioner(config).unwrap_or_default(),
             codec: codec(config).unwrap_or(Compression::None),
             backoff: config.refresh_leader_backoff,
+            batch_bytes: config.output_batch_max_bytes as usize,
         }
     }
 }

@@ -65,8 +65,10 @@ struct Running {
     admission: Admission,
     config: ProducerConfig,
     supervisor: Addr<Supervisor>,
-    /// The failures that any clone has returned.
+    /// The failures that a flush of any clone has returned.
     reported: Mutex<Undelivered>,
+    /// All failures up to the end of the last close, if there was one.
+    closed_with: Mutex<Option<Undelivered>>,
     /// `None` if the actors run on the caller's thread.
     exit: Option<Arc<Exit>>,
 }
@@ -155,6 +157,7 @@ impl Producer {
                 config,
                 supervisor,
                 reported: Mutex::default(),
+                closed_with: Mutex::default(),
                 exit,
             }),
             reported: Mutex::default(),
@@ -287,15 +290,19 @@ impl Producer {
     /// The producer closes even if the future is dropped after its first poll.
     ///
     /// # Errors
-    /// Counts the records that fail meanwhile, and earlier failures that neither a [`Delivery`] nor a flush has returned.
+    /// Counts the records that fail meanwhile, and earlier failures that no [`Delivery`], flush or close has returned. That
+    /// includes a failure whose `Delivery` the program still holds, and has not awaited.
     pub async fn close(&self, within: Duration) -> Result<(), Undelivered> {
-        let Running { shared, reported, .. } = &*self.running;
-        let (returned, failed) = (lock(reported).clone(), shared.buffer.failures());
-        let earlier = shared.buffer.unobserved().since(&returned);
+        let Running { shared, reported, closed_with, .. } = &*self.running;
+        let earlier_close = lock(closed_with).clone();
+        let seen = earlier_close.unwrap_or_else(|| shared.buffer.observed_failures().and(&lock(reported)));
+
         self.running.close(within);
         shared.ended().await;
-        *lock(reported) = shared.buffer.unobserved();
-        shared.buffer.failures().since(&failed).and(&earlier).into_result()
+
+        let failures = shared.buffer.failures();
+        *lock(closed_with) = Some(failures.clone());
+        failures.since(&seen).into_result()
     }
 
     /// Returns the producer's state and counters.

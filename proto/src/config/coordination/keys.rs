@@ -78,7 +78,10 @@ pub const CLIENT_WITHOUT_GROUP: &str = "troupe";
 /// The keys of the Java consumer and librdkafka that Kafka coordination ignores, grouped by the reason.
 const IGNORED: &[(&str, &str)] = &[
     ("key.deserializer value.deserializer", "set a decoder on the subscription"),
-    ("max.poll.records consume.callback.max.messages", "set the batch size on the handler"),
+    (
+        "max.poll.records consume.callback.max.messages",
+        "set the batch size on the handler, or in a share group troupe.share.max.records",
+    ),
     (
         "interceptor.classes plugin.library.paths",
         "no interceptor runs, so handlers get the records as they are stored; decrypt or filter them in a decoder",
@@ -98,7 +101,7 @@ const IGNORED: &[(&str, &str)] = &[
     ),
     (
         "share.acknowledgement.mode share.acquire.mode",
-        "with troupe.coordination=share, a handler's result acknowledges its record, and its pace sizes the fetches",
+        "with troupe.coordination=share, a handler's result acknowledges its record, and troupe.share.max.records limits the fetches",
     ),
     ("group.protocol.type", "troupe.coordination selects the kind of group"),
     (

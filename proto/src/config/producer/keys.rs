@@ -22,6 +22,7 @@ const COMMON: &[&str] = &[
     "partitioner",
     LINGER,
     BUFFER,
+    "troupe.output.batch.max.bytes",
     RECORD_SIZE,
 ];
 
@@ -108,7 +109,7 @@ pub const ANSWERS: &[Answer] = &[
     warn(
         "batch.size batch.num.messages queue.buffering.backpressure.threshold",
         "",
-        "batches grow with the load; to gather records for longer, raise linger.ms",
+        "batches grow with the load, up to troupe.output.batch.max.bytes; to gather records for longer, raise linger.ms",
     ),
     warn(
         "queue.buffering.max.messages buffer.memory.allocation.strategy message.copy.max.bytes",
@@ -181,6 +182,10 @@ const FOR_OUTPUT: &[(&str, &str)] = &[
     (
         "partitioner.class partitioner.ignore.keys",
         "a member's output and ask_key hash each key as the property partitioner says, so keys may move",
+    ),
+    (
+        "batch.size batch.num.messages",
+        "a member's batches grow with the load, up to troupe.output.batch.max.bytes",
     ),
     ("acks request.required.acks", "a member's output always waits for all in-sync replicas"),
     (

@@ -147,6 +147,7 @@ impl ConsumerConfigBuilder {
             partitioner: self.partitioner,
             output_linger: self.output_linger,
             output_max_bytes: self.output_max_bytes,
+            output_batch_max_bytes: self.output_batch_max_bytes,
             output_record_max_bytes: self.output_record_max_bytes,
             security: if needs_zookeeper { self.security } else { self.security.without_zookeeper() },
             providers: self.providers,

@@ -67,3 +67,20 @@ fn assert_stored_as_confirmed(cluster: &Cluster, deliveries: Vec<Delivery>) {
         assert!(latest.insert(partition, number) < Some(number), "record {number} is out of order");
     }
 }
+
+#[test]
+fn close_returns_the_rejections_whose_deliveries_are_held() {
+    let (cluster, topic) = (Cluster::shared(V4_1_1), "held-deliveries");
+    cluster.create_topic_with(topic, 1, 1, &[("max.message.bytes", "1000")]).unwrap();
+    let producer =
+        Producer::start(ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap())).wait().unwrap();
+
+    let size_of = |number: usize| if number % 5 == 2 { 2_000 } else { 10 };
+    let enqueue =
+        |number| producer.enqueue(Outgoing::to(topic).value("x".repeat(size_of(number)))).wait().unwrap();
+    let _held = Vec::from_iter((0..10).map(enqueue));
+
+    producer.flush().wait().unwrap();
+    assert_eq!(producer.close(Duration::from_secs(10)).wait().unwrap_err().not_stored, 2);
+    assert_eq!(cluster.log_end_offsets(topic).unwrap(), [8]);
+}

@@ -25,11 +25,13 @@ const SUBJECTS: &[(&str, &str)] = &[
     (
         "Handlers and shutdown",
         "troupe.drain.timeout.ms troupe.shutdown.timeout.ms troupe.handler.stuck.ms troupe.actions.dead.letter.topic \
-         troupe.dead.letters.wait enable.auto.offset.store troupe.pull.max.open.records consumer.timeout.ms",
+         troupe.dead.letters.wait enable.auto.offset.store troupe.pull.max.open.records consumer.timeout.ms \
+         troupe.share.max.records",
     ),
     (
         "Output",
-        "compression.type partitioner troupe.output.linger.ms troupe.output.max.bytes troupe.output.record.max.bytes",
+        "compression.type partitioner troupe.output.linger.ms troupe.output.max.bytes troupe.output.batch.max.bytes \
+         troupe.output.record.max.bytes",
     ),
     (
         "Transactions",

@@ -51,7 +51,8 @@ impl Page {
 /// A future that resolves when an enqueued record is stored by all in-sync replicas, or has failed for good.
 ///
 /// Dropping it does not cancel the record. A failure is then logged, and returned by
-/// [`Producer::flush`](crate::Producer::flush) and [`Producer::close`](crate::Producer::close).
+/// [`Producer::flush`](crate::Producer::flush). [`Producer::close`](crate::Producer::close) also returns the failure of a
+/// delivery that is still held, and has not been awaited.
 pub struct Delivery {
     page: Arc<Page>,
     pub(super) number: u64,
@@ -89,7 +90,7 @@ impl Future for Delivery {
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
         let result = match &mut lock(&self.page.outcomes)[self.index()] {
             Outcome::Stored(written) => Poll::Ready(Ok(*written)),
-            Outcome::Failed(failed) => Poll::Ready(Err(failed.error())),
+            Outcome::Failed(failed) => Poll::Ready(Err(Arc::clone(failed))),
             Outcome::Awaited(waker) => {
                 waker.clone_from(task.waker());
                 return Poll::Pending;
@@ -99,6 +100,14 @@ impl Future for Delivery {
                 Poll::Pending
             }
         };
+
+        if let Poll::Ready(Err(failed)) = &result
+            && !self.has_ended
+            && let Some(buffer) = self.page.buffer.upgrade()
+        {
+            buffer.observed(failed);
+        }
+
         self.has_ended = result.is_ready();
         if self.has_ended {
             self.page.relay.pass_on();
@@ -107,7 +116,7 @@ impl Future for Delivery {
         {
             buffer.awaited(self.number);
         }
-        result
+        result.map_err(|failed| failed.error())
     }
 }
 
@@ -121,10 +130,11 @@ impl Drop for Delivery {
             return self.page.buffer.upgrade().into_iter().for_each(|buffer| buffer.cancel(self.number));
         }
         let outcome = std::mem::replace(&mut lock(&self.page.outcomes)[self.index()], Outcome::Unobserved);
-        if let Outcome::Failed(failed) = outcome
-            && let Some(buffer) = self.page.buffer.upgrade()
-        {
-            buffer.overlooked(&failed);
+        let Outcome::Failed(failed) = outcome else { return };
+
+        match self.page.buffer.upgrade() {
+            Some(buffer) => buffer.overlooked(&failed),
+            None => failed.log_late(),
         }
     }
 }

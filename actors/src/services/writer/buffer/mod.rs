@@ -28,7 +28,7 @@ use super::{Announced, Failed, Ledger, Source, Undelivered, Writer};
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 
-/// The sender of a buffer's tickets. A writer has one buffer.
+/// The sender of a buffer's tickets. A writer has one buffer, and all its other tickets sort after the buffer's.
 const SENDER: u64 = 0;
 /// The size at which a block is handed over instead of grown, and the capacity of a new one.
 const BLOCK: (usize, usize) = (56 << 10, 64 << 10);
@@ -81,9 +81,13 @@ struct State {
     has_orphans: bool,
     /// The producer may still hold a batch with records that have failed or were cancelled.
     has_stragglers: bool,
+    /// No record from this number on has failed or was cancelled.
+    given_up_end: u64,
     /// The topics whose last attempt has failed.
     troubles: OrderedMap<Arc<str>, Trouble>,
     failed: Undelivered,
+    /// The failed records whose [`Delivery`] has returned the error. `last_error` is not kept.
+    observed: Undelivered,
     unobserved: Undelivered,
 }
 
@@ -197,7 +201,13 @@ impl Buffer {
         let mut state = lock(&self.state);
         let _settled = state.unsettled.settle([(number, Outcome::Unobserved)].into_iter());
         state.has_orphans = true;
+        state.given_up_end = state.given_up_end.max(number + 1);
         self.hurry(state);
+    }
+
+    /// Notes a failure that its [`Delivery`] has returned.
+    fn observed(&self, failed: &Failed) {
+        lock(&self.state).observed.count(failed, 1);
     }
 
     /// Reports a failure whose [`Delivery`] was dropped afterwards.
@@ -268,6 +278,11 @@ impl Buffer {
         lock(&self.state).unobserved.clone()
     }
 
+    /// The failed records whose [`Delivery`] has returned the error.
+    pub(crate) fn observed_failures(&self) -> Undelivered {
+        lock(&self.state).observed.clone()
+    }
+
     pub(crate) fn trouble(&self, topic: &str) -> Option<Trouble> {
         lock(&self.state).troubles.get(topic).cloned()
     }
@@ -292,9 +307,11 @@ impl Buffer {
 /// How records fail.
 impl Buffer {
     fn expire(&self, ledger: &mut Ledger, end: u64, why: &'static str) {
+        let first_open = lock(&self.state).unsettled.first();
         let expired = ledger.producer.by_topic().map(|(topic, batches)| {
-            (Arc::clone(topic), numbers(batches.flat_map(Batch::tickets)).filter(|it| *it < end).collect())
+            (Arc::clone(topic), numbers_before(batches, end).filter(|number| *number >= first_open).collect())
         });
+
         for (topic, numbers) in expired.collect::<Vec<_>>() {
             let silence =
                 || OutputProblem::NoAnswer { why: "the brokers have not responded in time".to_owned() };
@@ -312,70 +329,93 @@ impl Buffer {
         problem: &OutputProblem,
         limit: Option<&'static str>,
     ) {
-        let mut guard = lock(&self.state);
-        let (state, mut wakers) = (&mut *guard, Vec::new());
-        failed.retain(|it| state.unsettled.is_open(*it));
-        if failed.is_empty() {
-            return;
-        }
-        state.withdraw(ledger, &mut failed);
+        let first_open = {
+            let state = lock(&self.state);
+            failed.retain(|number| state.unsettled.is_open(*number));
+            state.unsettled.first()
+        };
+        failed.shared_sort();
+        let Some(&last) = failed.last() else { return };
+
+        // callers need the state's lock to enqueue, so it is not held while batches are read
+        let stragglers = withdraw(ledger, &failed, first_open);
+
+        let mut state = lock(&self.state);
+        state.given_up_end = state.given_up_end.max(last + 1);
+        state.has_stragglers |= !stragglers.is_empty();
+        stragglers.into_iter().for_each(|number| state.unsettled.set_in_doubt(number));
+
         let (in_doubt, not_stored): (Vec<_>, Vec<_>) =
-            failed.iter().partition(|it| state.unsettled.is_in_doubt(**it));
+            failed.iter().partition(|number| state.unsettled.is_in_doubt(**number));
+        let mut wakers = Vec::new();
+        let mut unobserved = Vec::new();
         for (numbers, may_be_stored) in [(not_stored, false), (in_doubt, true)] {
             let failed = Arc::new(Failed::new(topic, problem, limit, may_be_stored));
-            let settled = state
-                .unsettled
-                .settle(numbers.into_iter().map(|it| (it, Outcome::Failed(Arc::clone(&failed)))));
+            let outcomes = numbers.into_iter().map(|number| (number, Outcome::Failed(Arc::clone(&failed))));
+            let settled = state.unsettled.settle(outcomes);
+
             state.failed.add(&failed, settled.records);
             state.unobserved.add(&failed, settled.unobserved);
-            if settled.unobserved > 0 {
-                let records = settled.unobserved;
-                let (not_stored, in_doubt) = if may_be_stored { (0, records) } else { (records, 0) };
-                tracing::error!(not_stored, in_doubt, error = %failed.error(), "{records} records were not delivered");
-            }
             wakers.extend(settled.wakers);
+            if settled.unobserved > 0 {
+                unobserved.push((failed, settled.unobserved));
+            }
         }
         if !problem.is_of_record() {
             state.note(topic, problem).has_lost_records = true;
         }
-        self.publish(guard, wakers);
+        state.expected_callers += wakers.len();
+        drop(state);
+
+        for (failed, records) in unobserved {
+            failed.log(records);
+        }
+        self.wake(wakers);
     }
 
     fn publish(&self, mut state: MutexGuard<'_, State>, wakers: Vec<Waker>) {
         state.expected_callers += wakers.len();
         drop(state);
+        self.wake(wakers);
+    }
+
+    fn wake(&self, wakers: Vec<Waker>) {
         self.relay.add(wakers);
         self.changed.notify_waiters();
     }
 
+    /// Takes the records out of the producer that have failed or were cancelled, as far as no broker may have them.
     fn drop_orphans(&self, ledger: &mut Ledger) {
         let mut state = lock(&self.state);
-        let is_waiting = |it: Ticket| it.sender != SENDER || state.unsettled.is_open(it.number);
-        ledger.producer.retain(is_waiting);
-        state.has_stragglers = !ledger.producer.batches().flat_map(Batch::tickets).all(is_waiting);
+        let first_open = state.unsettled.first();
+        let end = state.given_up_end;
+        let is_open = |number: u64| number >= first_open && state.unsettled.is_open(number);
+
+        ledger.producer.retain_before(ticket(end), |ticket| is_open(ticket.number));
+        let has_stragglers = !numbers_before(ledger.producer.batches(), end).all(is_open);
+        state.has_stragglers = has_stragglers;
     }
 }
 
-impl State {
-    /// Takes these open records out of the producer, or notes that they are in doubt.
-    fn withdraw(&mut self, ledger: &mut Ledger, failed: &mut [u64]) {
-        if let [number] = *failed
-            && ledger.producer.drop_rejected(Ticket { sender: SENDER, number })
-        {
-            return;
-        }
-        failed.shared_sort();
-        let is_failed = |number: &u64| failed.binary_search(number).is_ok();
-        ledger.producer.retain(|it| {
-            it.sender != SENDER || (!is_failed(&it.number) && self.unsettled.is_open(it.number))
-        });
-        // a batch that a broker may have received cannot change, and may still be stored
-        for number in numbers(ledger.producer.batches().flat_map(Batch::tickets)).filter(is_failed) {
-            self.unsettled.set_in_doubt(number);
-            self.has_stragglers = true;
-        }
+/// Takes the `failed` records, in ascending order, out of the producer. Returns those that stay, because a batch that a
+/// broker may have received cannot change, and may still be stored.
+fn withdraw(ledger: &mut Ledger, failed: &[u64], first_open: u64) -> Vec<u64> {
+    if let [number] = *failed
+        && ledger.producer.drop_rejected(ticket(number))
+    {
+        return Vec::new();
     }
 
+    let end = failed.last().map_or(0, |last| last + 1);
+    let is_failed = |number: &u64| *number >= first_open && failed.binary_search(number).is_ok();
+
+    ledger
+        .producer
+        .retain_before(ticket(end), |ticket| ticket.number >= first_open && !is_failed(&ticket.number));
+    numbers_before(ledger.producer.batches(), end).filter(is_failed).collect()
+}
+
+impl State {
     /// Notes that a caller awaits the record with this number. Returns whether that ends the linger.
     fn count_caller(&mut self, number: u64) -> bool {
         let is_gathered = number >= self.gathered.first;
@@ -399,6 +439,15 @@ fn numbers(tickets: impl Iterator<Item = Ticket>) -> impl Iterator<Item = u64> {
     tickets.filter(|it| it.sender == SENDER).map(|it| it.number)
 }
 
+/// The buffer's records in these batches whose numbers are below `end`.
+fn numbers_before<'a>(batches: impl Iterator<Item = &'a Batch>, end: u64) -> impl Iterator<Item = u64> {
+    numbers(batches.flat_map(move |batch| batch.tickets_before(ticket(end))))
+}
+
+fn ticket(number: u64) -> Ticket {
+    Ticket { sender: SENDER, number }
+}
+
 impl Source for Buffer {
     fn collect(&self, ledger: &mut Ledger) -> Option<Duration> {
         let (mut state, timeout) = (lock(&self.state), self.limits.delivery_timeout);
@@ -413,7 +462,7 @@ impl Source for Buffer {
         drop(state);
         // before the push, so that the backoff of orphans delays no new record, and after it for cancelled new ones
         has_orphans.then(|| self.drop_orphans(ledger));
-        ledger.push(Ticket { sender: SENDER, number: first }, &blocks);
+        ledger.push(ticket(first), &blocks);
         has_orphans.then(|| self.drop_orphans(ledger));
         if !self.is_settled(expired) {
             self.expire(ledger, expired, self.limits.expiry);
