@@ -29,7 +29,7 @@ pub struct SharePartitionStatus {
     pub is_assigned: bool,
     /// The records whose locks the member holds now.
     pub locked: u64,
-    /// The records that the whole group has yet to finish, read every 10 s; `None` while the brokers do not report it.
+    /// The records that the whole group has yet to finish, read every 10 s; `None` while it is unknown.
     pub lag: Option<u64>,
     /// The records that the member has acquired.
     pub acquired: u64,

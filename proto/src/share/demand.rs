@@ -3,6 +3,12 @@
 //! A record that waits in one member is kept from all others, and a partition has only 2,000 locks by default. A
 //! subscription therefore holds as many records as its handlers have places, or as they have finished within the last
 //! *horizon* if that is more. At an even pace, each record is then finished within one horizon.
+//!
+//! The pace says nothing about the next records, so there is also a *limit*. For example, a member that has just finished
+//! 1,000 instant jobs would otherwise take all of the next 45, although each of those lasts a second.
+//!
+//! A *probe* is a fetch of one record while no other fetch is in flight. A broker gets probes for as long as one of its
+//! partitions may have a record that is near its delivery limit, so that the member never gets two of those at once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,6 +18,10 @@ const HORIZON: (Duration, Duration) = (Duration::from_millis(200), Duration::fro
 const MILLISECOND: Duration = Duration::from_millis(1);
 /// How long a silent broker keeps its portion from the others, beyond the wait that its request allows.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a probe waits for a record. Only those that are already available matter.
+const PROBE_WAIT: Duration = Duration::from_millis(20);
+/// The default limit of a subscription with few places.
+const LEAST_DEFAULT_LIMIT: usize = 8;
 
 /// What one fetch may ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +35,7 @@ pub struct Portion {
 #[derive(Debug, Default)]
 pub struct Demand {
     places: usize,
+    limit: usize,
     max_wait: Duration,
     brokers: usize,
     /// The records that were finished within the horizon, by time, and their sum.
@@ -34,12 +45,17 @@ pub struct Demand {
     /// The records of each fetch in flight, and until when they count.
     reserved: BTreeMap<i32, (usize, Duration)>,
     waiting: VecDeque<i32>,
+    /// The brokers that need probes, and until when the others wait for each.
+    probing: BTreeMap<i32, Duration>,
 }
 
 impl Demand {
-    /// The demand of handlers that have `places` records at once.
-    pub fn new(places: usize, max_wait: Duration) -> Self {
-        Self { places, max_wait, brokers: 1, ..Self::default() }
+    /// The demand of handlers that have `places` records at once. `limit` is `troupe.share.max.records`.
+    pub fn new(places: usize, limit: Option<u32>, max_wait: Duration) -> Self {
+        let default_limit = places.saturating_mul(2).max(LEAST_DEFAULT_LIMIT);
+        let limit = limit.map_or(default_limit, |limit| limit as usize);
+
+        Self { places: places.min(limit), limit, max_wait, brokers: 1, ..Self::default() }
     }
 
     /// Sets the number of brokers that lead assigned partitions.
@@ -65,6 +81,11 @@ impl Demand {
         self.finished.1 / self.horizon().as_millis() as usize
     }
 
+    /// Whether the handlers are so quick that they would get far more records without the limit.
+    pub fn is_limited(&self) -> bool {
+        self.finished.1 / 8 >= self.limit
+    }
+
     fn horizon(&self) -> Duration {
         HORIZON.1.min(HORIZON.0 + self.round_trip * 4)
     }
@@ -77,10 +98,40 @@ impl Demand {
         }
         let reserved = self.reserved.values().filter(|(_, until)| now < *until);
         let taken = held + reserved.map(|(records, _)| records).sum::<usize>();
-        let target = self.places.max(self.finished.1);
+        let target = self.finished.1.clamp(self.places, self.limit);
         let (free, most) = (target.saturating_sub(taken), (target / self.brokers).max(1));
         (free > 0 && (taken < self.places || free >= most / 4))
             .then(|| (free.min(most), free.saturating_sub(most)))
+    }
+
+    /// Says whether the next fetch from `broker` must be a probe. A `true` expires unless it is repeated.
+    pub fn set_probing(&mut self, broker: i32, needs_probe: bool, now: Duration) {
+        if needs_probe {
+            self.probing.insert(broker, now + PATIENCE);
+        } else {
+            self.probing.remove(&broker);
+        }
+    }
+
+    pub fn needs_probe(&self, broker: i32) -> bool {
+        self.probing.contains_key(&broker)
+    }
+
+    pub fn is_probe_in_flight(&self) -> bool {
+        self.probing.keys().any(|broker| self.reserved.contains_key(broker))
+    }
+
+    /// The queued broker that is next. Probes go before other fetches, one at a time.
+    fn first_in_line(&mut self, now: Duration) -> Option<i32> {
+        self.probing.retain(|_, until| now < *until);
+        if self.probing.is_empty() {
+            return self.waiting.front().copied();
+        }
+
+        if self.reserved.values().any(|(_, until)| now < *until) {
+            return None;
+        }
+        self.waiting.iter().copied().find(|broker| self.probing.contains_key(broker))
     }
 
     /// Returns the portion of `broker`, or queues it. `held` counts the records that the handlers have yet to finish.
@@ -88,8 +139,17 @@ impl Demand {
         if !self.waiting.contains(&broker) {
             self.waiting.push_back(broker);
         }
-        let (records, left) = self.room(held, now).filter(|_| self.waiting[0] == broker)?;
-        self.waiting.pop_front();
+        let (records, left) = self.room(held, now)?;
+        if self.first_in_line(now) != Some(broker) {
+            return None;
+        }
+        self.waiting.retain(|other| *other != broker);
+
+        if self.probing.contains_key(&broker) {
+            self.reserved.insert(broker, (1, now + PROBE_WAIT + PATIENCE));
+            return Some(Portion { records: 1, wait: PROBE_WAIT });
+        }
+
         // a broker without records must soon pass its turn to one that has kept the handlers busy
         let keeps_others_waiting = left == 0 && self.reserved.len() + 1 < self.brokers;
         let short = (now.saturating_sub(self.last_finished) / 4).min(self.max_wait / self.brokers as u32);
@@ -106,7 +166,8 @@ impl Demand {
 
     /// The queued broker that would get a portion now.
     pub fn next(&mut self, held: usize, now: Duration) -> Option<i32> {
-        self.room(held, now).and(self.waiting.front().copied())
+        self.room(held, now)?;
+        self.first_in_line(now)
     }
 
     /// Whether a fetch may still bring records.
@@ -129,7 +190,7 @@ mod tests {
 
     #[test]
     fn only_quick_handlers_get_records_in_advance() {
-        let mut demand = Demand::new(4, ms(100));
+        let mut demand = Demand::new(4, Some(1_000), ms(100));
         for (finished, at, expected) in [(0, 0, 4), (4, 60_000, 4), (50, 60_100, 54), (0, 61_000, 4)] {
             demand.count_finished(finished, ms(at));
             assert_eq!(ask(&mut demand, 1, 0, at), Some(expected), "at {at}");
@@ -139,8 +200,32 @@ mod tests {
     }
 
     #[test]
+    fn no_pace_exceeds_the_limit() {
+        for (places, limit, expected) in [(1, None, 8), (32, None, 64), (32, Some(5), 5), (1, Some(500), 500)]
+        {
+            let mut demand = Demand::new(places, limit, ms(100));
+            demand.count_finished(1_000, ms(0));
+            assert_eq!(ask(&mut demand, 1, 0, 0), Some(expected), "{places} places, {limit:?}");
+        }
+    }
+
+    #[test]
+    fn a_probe_goes_first_and_alone_but_a_silent_broker_loses_that_right() {
+        let mut demand = Demand::new(8, None, ms(100));
+        demand.set_brokers(2);
+        assert_eq!(ask(&mut demand, 1, 0, 0), Some(4));
+
+        demand.set_probing(2, true, ms(0));
+        assert_eq!(ask(&mut demand, 2, 0, 0), None);
+
+        demand.withdraw(1);
+        assert_eq!([1, 2, 1].map(|broker| ask(&mut demand, broker, 0, 10)), [None, Some(1), None]);
+        assert_eq!(ask(&mut demand, 1, 0, 1_100), Some(4));
+    }
+
+    #[test]
     fn brokers_take_turns_with_one_place_and_a_silent_one_loses_its_turn() {
-        let mut demand = Demand::new(1, ms(90));
+        let mut demand = Demand::new(1, None, ms(90));
         demand.set_brokers(3);
         assert_eq!(demand.reserve(1, 0, ms(5_000)), Some(Portion { records: 1, wait: ms(30) }));
         assert_eq!([2, 3].map(|broker| ask(&mut demand, broker, 0, 5_000)), [None, None]);

@@ -8,9 +8,31 @@ const ISOLATION: &str = "share.isolation.level";
 const RENEWAL: &str = "share.renew.acknowledge.enable";
 const LETTERS: &str = "errors.deadletterqueue.topic.name";
 const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
+const DELIVERIES: &str = "share.delivery.count.limit";
+const LOCKS: &str = "share.partition.max.record.locks";
+const BROKER_DELIVERIES: &str = "group.share.delivery.count.limit";
+const BROKER_LOCKS: &str = "group.share.partition.max.record.locks";
+/// The settings of a broker that apply to a group without its own. Kafka 4.2 has the limits only there.
+pub const BROKER_KEYS: [&str; 2] = [BROKER_DELIVERIES, BROKER_LOCKS];
 /// The brokers' default of `group.share.delivery.count.limit`.
 const USUAL_LIMIT: u16 = 5;
+/// The brokers' default of `group.share.partition.max.record.locks`.
+const USUAL_LOCKS: u64 = 2_000;
+/// The brokers' bound on a group's own limit of locks, and its default.
+const MOST_LOCKS: &str = "group.share.max.partition.max.record.locks";
+const USUAL_MOST_LOCKS: u64 = 4_000;
 const UNREADABLE: &str = "the settings of the share group cannot be read; grant DescribeConfigs on the group to this client's principal";
+
+/// How near a delivery is to the limit at which the broker gives up its record. With the default limit of five, these are
+/// the deliveries 1 and 2, the delivery 3, and the deliveries 4 and 5.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Risk {
+    Low,
+    /// A record may be crashing the members, so the next records are fetched one at a time.
+    Raised,
+    /// The record is also handled alone, so that it is not blamed for the crash that another causes.
+    High,
+}
 
 /// What DescribeConfigs reports of a group. The default stands for a group whose settings cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +42,9 @@ pub struct GroupSettings {
     forbids_renewal: bool,
     copies_records: bool,
     pub delivery_limit: Option<u16>,
+    lock_limit: Option<u64>,
+    /// The group has its own limits, which Kafka 4.2 does not allow.
+    has_own_limits: bool,
     pub dead_letter_topic: Option<String>,
 }
 
@@ -32,13 +57,79 @@ impl From<&DescribeConfigsResponse> for GroupSettings {
             isolation: value(ISOLATION),
             forbids_renewal: is(RENEWAL, "false"),
             copies_records: is(COPIES, "true"),
-            delivery_limit: value("share.delivery.count.limit").and_then(|it| it.parse().ok()),
+            delivery_limit: value(DELIVERIES).and_then(|it| it.parse().ok()),
+            lock_limit: value(LOCKS).and_then(|limit| limit.parse().ok()),
+            has_own_limits: response
+                .results
+                .iter()
+                .flat_map(|result| &result.configs)
+                .any(|(key, _)| &**key == LOCKS),
             dead_letter_topic: value(LETTERS),
         }
     }
 }
 
 impl GroupSettings {
+    /// Whether a limit must be read from a broker's settings, the [`BROKER_KEYS`]. Those say nothing about a group whose
+    /// own settings are unreadable.
+    pub fn lacks_limits(&self) -> bool {
+        self.start.is_some() && (self.delivery_limit.is_none() || self.lock_limit.is_none())
+    }
+
+    /// Takes the limits that the group lacks from a broker's settings.
+    pub fn complete(&mut self, broker: &DescribeConfigsResponse) {
+        self.delivery_limit = self.delivery_limit.or_else(|| broker.value(BROKER_DELIVERIES)?.parse().ok());
+        self.lock_limit = self.lock_limit.or_else(|| broker.value(BROKER_LOCKS)?.parse().ok());
+    }
+
+    /// The most offsets of a partition between its first unfinished record and its last delivered one.
+    pub fn lock_limit(&self) -> u64 {
+        self.lock_limit.unwrap_or(USUAL_LOCKS)
+    }
+
+    /// Whether the group is known to read a new partition from its first record.
+    pub fn starts_at_beginning(&self) -> bool {
+        self.start() == Some(OffsetReset::Smallest)
+    }
+
+    /// Whether the brokers may hide aborted records from the group.
+    pub fn may_read_committed(&self) -> bool {
+        self.isolation.as_ref().is_none_or(|level| level.eq_ignore_ascii_case("read_committed"))
+    }
+
+    /// The likely cause of a partition's [standstill](super::Standstill) under `read_committed`, with the remedy.
+    pub fn explain_standstill(&self, config: &ConsumerConfig, lag: u64) -> String {
+        let locks = self.lock_limit();
+        let raised =
+            if locks < USUAL_MOST_LOCKS { USUAL_MOST_LOCKS.min(2 * locks) } else { locks.saturating_mul(2) };
+        let remedy = match self.has_own_limits {
+            true => format!("run {}", command(config, &format!("{LOCKS}={raised}"))),
+            false => format!("set {BROKER_LOCKS}={raised} on the brokers, and restart them"),
+        };
+
+        let preparation = match raised > USUAL_MOST_LOCKS {
+            true => format!("restart the brokers with {MOST_LOCKS}={raised} or more, and then "),
+            false => String::new(),
+        };
+
+        format!(
+            "its lag is {lag}. The likely cause is an aborted transaction, whose records fill the partition's {locks} \
+             locks; otherwise a transaction is open, or another member holds the first record. To pass an aborted \
+             transaction of fewer than {raised} records, {preparation}{remedy}"
+        )
+    }
+
+    pub fn risk(&self, delivery: u16) -> Risk {
+        match self.delivery_limit.unwrap_or(USUAL_LIMIT).saturating_sub(delivery) {
+            0 => Risk::High,
+            _ if delivery == 1 => Risk::Low,
+            // any restart of a member causes second deliveries
+            1 if delivery > 2 => Risk::High,
+            1 | 2 => Risk::Raised,
+            _ => Risk::Low,
+        }
+    }
+
     /// Whether the broker may give up a record unless this delivery succeeds.
     pub fn is_last(&self, delivery: u16) -> bool {
         delivery >= self.delivery_limit.unwrap_or(USUAL_LIMIT)
@@ -89,12 +180,24 @@ impl GroupSettings {
 
     /// The ways in which these settings let the brokers drop records, each with its remedy.
     pub fn warnings(&self, config: &ConsumerConfig) -> Vec<String> {
+        let deliveries = match self.delivery_limit {
+            Some(limit) => format!("{limit} deliveries"),
+            None => format!("an unknown number of deliveries ({USUAL_LIMIT} by default)"),
+        };
         if self.start.is_none() {
             return vec![format!(
-                "the brokers may skip existing records and drop others after {USUAL_LIMIT} deliveries, because {UNREADABLE}"
+                "the brokers may skip existing records and drop others after {deliveries}, because {UNREADABLE}"
             )];
         }
+
         let mut warnings = Vec::new();
+        if self.delivery_limit.is_none() {
+            warnings.push(format!(
+                "the brokers' {BROKER_DELIVERIES} is unknown, so the member assumes {USUAL_LIMIT}, and can neither \
+                 announce nor protect an earlier last delivery; grant DescribeConfigs on the cluster to this client's \
+                 principal"
+            ));
+        }
         if self.start() == Some(OffsetReset::Largest) && config.expectations().0.is_none() {
             warnings.push(format!(
                 "the share group skips the records that a partition has before the group first fetches it, also in a new \
@@ -104,10 +207,9 @@ impl GroupSettings {
         }
         match &self.dead_letter_topic {
             None => warnings.push(format!(
-                "the brokers drop a record after {} deliveries, and each crash or lost connection uses up one; to keep such \
+                "the brokers drop a record after {deliveries}, and each crash or lost connection uses up one; to keep such \
                  records on Kafka 4.4 or later, create the topic dlq.share with errors.deadletterqueue.group.enable=true, \
                  and run {}",
-                self.delivery_limit.unwrap_or(USUAL_LIMIT),
                 command(config, &format!("{LETTERS}=dlq.share,{COPIES}=true"))
             )),
             Some(topic) if !self.copies_records => warnings.push(format!(
@@ -176,6 +278,25 @@ mod tests {
                 .unwrap()
                 .contains("cannot be checked")
         );
+    }
+
+    #[test]
+    fn a_limit_that_nobody_reports_is_called_unknown() {
+        let warnings = group("earliest").warnings(&config("")).join("\n");
+
+        assert!(warnings.contains("grant DescribeConfigs on the cluster"), "{warnings}");
+        assert!(warnings.contains("after an unknown number of deliveries"), "{warnings}");
+    }
+
+    #[test]
+    fn the_risk_rises_towards_the_limit_but_never_in_a_first_delivery() {
+        use Risk::*;
+
+        for expected in [&[Low, High][..], &[Low, Raised, High], &[Low, Low, Raised, High, High]] {
+            let limit = expected.len() as u16;
+            let settings = GroupSettings { delivery_limit: Some(limit), ..GroupSettings::default() };
+            assert_eq!(Vec::from_iter((1..=limit).map(|delivery| settings.risk(delivery))), expected);
+        }
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct Throttle {
     /// The limit in bytes per second, and when it was set.
     limit: Option<(f64, Duration)>,
     next_fetch: Duration,
+    /// When the recovery was last postponed.
+    postponed_at: Option<Duration>,
 }
 
 impl Throttle {
@@ -46,6 +48,18 @@ impl Throttle {
             pause = WINDOW + Duration::from_secs(1);
         }
         self.next_fetch = now + pause.min(WINDOW * 2);
+    }
+
+    /// Keeps the limit from rising while fetches bring records near their delivery limit, which could not afford to meet
+    /// the quota again. Call this after each such fetch.
+    pub fn postpone_recovery(&mut self, now: Duration) {
+        let previous = self.postponed_at.replace(now).filter(|at| now < *at + WINDOW * 3);
+
+        if let Some((_, since)) = &mut self.limit
+            && let Some(previous) = previous
+        {
+            *since += now.saturating_sub(previous.max(*since));
+        }
     }
 
     fn rate(&self, now: Duration) -> Option<f64> {

@@ -26,7 +26,7 @@ fn an_outage_of_a_database_uses_up_no_delivery() {
         let handle = start(cluster, &[], window(4).on_failure(to_dead(1)).handle(script.factory())).await;
         sleep(secs(200)).await;
         assert_mentions(&faults(&handle).await, &["still retrying offset 0", "for the whole group"]);
-        assert_eq!(locked(cluster), 4);
+        assert!((4..8).contains(&locked(cluster)), "each failing record leaves its place to another");
         script.set("a", Action::Succeed);
         assert_eq!((settled(cluster).await, letters(cluster)), (vec![(Accepted, 1); 50], vec![]));
         recovers(&handle).await;
@@ -173,7 +173,11 @@ fn a_quota_is_reported_and_drops_no_record() {
         cluster.brokers().set_share_fetch_quota(Some(20_000));
         cluster.brokers().set_group_config("g", &[("share.delivery.count.limit", "2")]);
         start(cluster, &[], window(1_000).handle(Script::default().factory())).await;
-        assert!(settled(cluster).await.iter().all(|(state, _)| *state == Accepted), "{:?}", records(cluster));
+
+        // the withheld records return as last deliveries, so each needs a fetch that transfers its whole batch
+        sleep(secs(600)).await;
+        let accepted = || records(cluster).iter().filter(|(state, _)| *state == Accepted).count();
+        assert_eq!((settled(cluster).await.len(), accepted()), (600, 600));
         assert_mentions(&warnings(&log), &["a quota has throttled", "consumer_byte_rate"]);
     });
 }
@@ -194,10 +198,16 @@ fn renewals_that_take_a_third_of_a_lock_leave_room_for_acknowledgements() {
 #[test]
 fn a_record_that_the_response_cuts_off_is_released_and_delivered_again() {
     run(async |cluster| {
-        produce(cluster, &["whole", "cut off"]);
-        once(cluster, ApiKey::ShareFetch, Fate::TruncateBatches);
-        let (script, began) = (Script::default(), Instant::now());
+        let script = Script::default();
         start(cluster, &[], window(2).handle(script.factory())).await;
+        sleep(secs(10)).await;
+
+        // the fetch that is waiting keeps its fate, so the records are appended during the next
+        once(cluster, ApiKey::ShareFetch, Fate::TruncateBatches);
+        requests(cluster, ApiKey::ShareFetch).next().await;
+        produce(cluster, &["whole", "cut off"]);
+
+        let began = Instant::now();
         assert_eq!(settled(cluster).await, [(Accepted, 1), (Accepted, 2)]);
         assert_eq!(script.done.all(), ["whole", "cut off"]);
         assert!(began.elapsed() < secs(30), "the lock has expired");

@@ -1,6 +1,8 @@
 //! Members of share groups. Unless a test says otherwise, locks last 30 s, and a record has five deliveries.
 
+mod crashes;
 mod failures;
+mod gaps;
 mod handlers;
 mod locks;
 mod pace;
@@ -57,6 +59,23 @@ async fn recovers(handle: &ConsumerHandle) {
 
 fn window(size: usize) -> Subscription {
     topic().in_flight(InFlight::window(size))
+}
+
+/// Starts three members with one place each, for which the job `slow` takes a second.
+async fn three_workers(cluster: &TestCluster) -> [Script; 3] {
+    let scripts = [(); 3].map(|()| Script::on("slow", Action::Sleep(secs(1))));
+
+    for (number, script) in scripts.iter().enumerate() {
+        let member =
+            builder(cluster, &format!("m{number}"), &[]).subscription(topic().handle(script.factory()));
+        member.start().await.unwrap();
+    }
+    sleep(secs(11)).await;
+    scripts
+}
+
+fn slow_jobs_of(scripts: &[Script; 3]) -> [usize; 3] {
+    scripts.each_ref().map(|script| script.done.all().iter().filter(|job| *job == "slow").count())
 }
 
 fn to_dead(times: u32) -> FailurePolicy {

@@ -2,6 +2,8 @@
 
 use super::*;
 
+const MANY_RECORDS: Property = ("troupe.share.max.records", "100000");
+
 fn taking(time: Duration) -> Script {
     Script::always(Action::Sleep(time))
 }
@@ -43,6 +45,40 @@ fn eight_members_divide_one_partition_evenly_and_stay_busy() {
 }
 
 #[test]
+fn slow_jobs_spread_over_the_members_after_a_burst_of_instant_ones() {
+    run(async |cluster| {
+        let scripts = three_workers(cluster).await;
+
+        let began = Instant::now();
+        produce_batch(cluster, &["instant"; 1_000]);
+        produce_batch(cluster, &["slow"; 45]);
+
+        assert_eq!(settled(cluster).await, vec![(Accepted, 1); 1_045]);
+        assert!(began.elapsed() < secs(17), "{:?} after {:?}", slow_jobs_of(&scripts), began.elapsed());
+    });
+}
+
+#[test]
+fn the_property_that_the_warning_and_the_log_name_limits_what_a_member_takes() {
+    for (limit, expected) in [(None, 7..=8), (Some("2"), 2..=2), (Some("100"), 75..=100)] {
+        run(async |cluster| {
+            let (log, _guard) = Log::begin();
+            produce_batch(cluster, &["instant"; 500]);
+            produce_batch(cluster, &["held"; 200]);
+
+            let property =
+                limit.map_or(("max.poll.records", "100"), |limit| ("troupe.share.max.records", limit));
+            start(cluster, &[property], window(4).handle(Script::on("held", Action::Block).factory())).await;
+            sleep(secs(10)).await;
+            assert!(expected.contains(&locked(cluster)), "{limit:?}: {}", locked(cluster));
+
+            let advice = log.lines().filter(|line| line.contains("troupe.share.max.records")).count();
+            assert_eq!(advice, if limit.is_none() { 2 } else { 0 });
+        });
+    }
+}
+
+#[test]
 fn a_busy_subscription_does_not_slow_down_another() {
     run(async |cluster| {
         produce_batch(cluster, &["a"; 10]);
@@ -61,7 +97,7 @@ fn a_pause_and_a_shutdown_finish_all_acquired_records() {
         run(async |cluster| {
             produce_batch(cluster, &["a"; 1_000]);
             let script = taking(millis(20));
-            let handle = start(cluster, &[], window(4).handle(script.factory())).await;
+            let handle = start(cluster, &[MANY_RECORDS], window(4).handle(script.factory())).await;
             script.done.reaches(100).await;
             assert!(locked(cluster) > 8, "{how}");
             match how {
@@ -100,7 +136,7 @@ fn the_records_of_a_quick_handler_stay_intact_while_responses_reuse_their_memory
             (record.offset() % 5_000 == 0).then(|| sink.push(record));
             Ok(())
         });
-        start(cluster, &[], topic().handle(keep_some)).await;
+        start(cluster, &[MANY_RECORDS], topic().handle(keep_some)).await;
         assert_eq!(settled(cluster).await, vec![(Accepted, 1); 12_000]);
         assert_eq!(Vec::from_iter(kept.all().iter().map(Record::text)), ["0", "5000", "10000"]);
     });

@@ -321,7 +321,7 @@ fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
 
 #[test]
 fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
-    let counts = sum([4, 11, 19, 21, 28].map(|seed| check(SHARE_SEEDS + seed)));
+    let counts = sum([5, 19, 24, 28].map(|seed| check(SHARE_SEEDS + seed)));
     let events = [
         "calm runs",
         "troubled runs",
@@ -347,6 +347,12 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
         "slow writes",
         "write outages",
         "backlogs",
+        "uneven jobs",
+        "compacted batches",
+        "large aborts",
+        "raised limits of locks",
+        "crashes by a job",
+        "dropped fatal jobs",
         "pauses",
         "shutdowns",
         "evictions",

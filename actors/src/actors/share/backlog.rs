@@ -3,6 +3,8 @@
 //! A partition is *held back* while it is stopped, or has as many records in [trouble](Trouble) as the handlers have places.
 //! It is then neither fetched nor delivered, and its records leave their room to the other partitions. A pause only ends the
 //! fetches, because a record that stays locked would block its partition for the whole group.
+//!
+//! Records near their delivery limit wait apart from the others, in the [`Isolation`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -12,13 +14,13 @@ use std::time::Duration;
 
 use actix::Message;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::kafka::records::RawRecord;
 use kafka_troupe_proto::kafka::share_fetch::Ack;
-use kafka_troupe_proto::share::{Demand, Portion};
+use kafka_troupe_proto::share::{Demand, Portion, Risk};
 use tokio::sync::Notify;
 
-use super::{Stop, Trouble, now};
+use super::isolation::Isolation;
+use super::{MemberParts, ProbeRight, Stop, Trouble, now};
 use crate::actors::stream_queue::Marks;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Outlet;
@@ -27,6 +29,9 @@ use crate::base::sync::lock;
 use crate::data::record::locked::{Lock, Locked};
 use crate::data::record::{Record, SharedBatch};
 use crate::data::registry::{Halt, HaltReason, TopicRegistry};
+
+/// How long the other subscriptions wait for the response to a probe.
+const PROBE_TIME: Duration = Duration::from_secs(1);
 
 /// The handlers have room for the records of a fetcher that has asked in vain.
 #[derive(Message)]
@@ -110,7 +115,9 @@ struct State {
     partitions: BTreeMap<TopicPartition, Partition>,
     runs: VecDeque<Run>,
     retries: VecDeque<Job>,
-    /// The records in `runs` and `retries`.
+    isolation: Isolation,
+    probe_right: ProbeRight,
+    /// The records in `runs`, `retries` and `isolation`.
     queued: usize,
     /// Counts an equal part of the queued records as waiting for each stream's handler.
     waiting: Vec<Stay>,
@@ -133,6 +140,8 @@ struct Partition {
     unfinished: usize,
     troubles: BTreeMap<u64, Trouble>,
     is_held_back: bool,
+    /// A probe has shown that the partition's next record is far from its delivery limit.
+    is_probed: bool,
     pause: Option<Halt>,
     /// The end of the last unreadable batch that an operator has given up.
     skipped_batch: Option<i64>,
@@ -151,11 +160,34 @@ impl State {
     /// The records that count against the demand.
     fn held(&self) -> usize {
         let queued = self.runs.iter().filter(|run| self.delivers(&run.lock.partition));
-        if queued.map(|run| run.batch.batch.payload.len()).sum::<usize>() >= self.max_queued_bytes {
+        let queued_bytes: usize = queued.map(|run| run.batch.batch.payload.len()).sum();
+        if queued_bytes >= self.max_queued_bytes || self.is_isolating() {
             return usize::MAX / 2;
         }
         let moving = self.partitions.values().filter(|it| !it.is_held_back);
         moving.map(|it| it.unfinished.saturating_sub(it.troubles.len())).sum()
+    }
+
+    /// Whether a record is handled alone, or waits for that.
+    fn is_isolating(&self) -> bool {
+        self.isolation.has_turn() || self.isolation.next(|key| self.delivers(key)).is_some()
+    }
+
+    /// Lets other subscriptions probe, unless this one still needs the right. Their fetchers ask again at their next tick.
+    fn release_probe_right(&self) {
+        if !self.is_isolating() && !self.demand.is_probe_in_flight() {
+            self.probe_right.release();
+        }
+    }
+
+    /// Whether the streams have no record other than failing ones, and no fetch can bring any.
+    fn is_quiet(&self) -> bool {
+        let unfinished: usize = self.partitions.values().map(|partition| partition.unfinished).sum();
+        let troubles = self.partitions.values().flat_map(|partition| partition.troubles.values());
+        let failing = troubles.filter(|trouble| !trouble.is_unreadable()).count();
+        let queued: usize = self.runs.iter().map(|run| run.records.len()).sum();
+
+        unfinished <= failing + queued + self.isolation.waiting_records() && !self.demand.is_fetching()
     }
 
     /// Applies a change of a partition's troubles.
@@ -185,11 +217,28 @@ impl State {
         if self.unstored_bytes >= self.max_unstored_bytes {
             return None;
         }
+        if self.is_draining {
+            // a record that has not begun when the shutdown ends loses a delivery too
+            if let Some(run) = self.isolation.take_at_once() {
+                return Some(Work::New(run));
+            }
+        } else if self.isolation.has_turn() {
+            let has_turn = |job: &Job| self.isolation.is_turn_of(&job.locked().lock, &job.offsets());
+            let place = self.retries.iter().position(has_turn)?;
+            return self.retries.remove(place).map(Work::Again);
+        }
+
         if let Some(job) = self.retries.pop_front() {
             return Some(Work::Again(job));
         }
+        if let Some(place) = self.isolation.next(|key| self.delivers(key)) {
+            let is_alone = self.is_quiet();
+            return self.isolation.begin(place, is_alone, now()).map(Work::New);
+        }
 
         let at = self.runs.iter().position(|run| self.delivers(&run.lock.partition))?;
+        self.isolation.others_began();
+
         let most = free.max(self.demand.pace() / self.streams);
         let run = &mut self.runs[at];
         if run.records.len() <= most {
@@ -204,7 +253,14 @@ impl State {
         std::mem::take(&mut self.idle).into_values().for_each(Waker::wake);
     }
 
-    fn wake_fetcher(&mut self) {
+    /// Wakes the fetcher that may fetch now, and the drivers if an isolated record waits for its turn.
+    fn wake_next(&mut self) {
+        self.release_probe_right();
+
+        if self.isolation.waiting_records() > 0 && !self.isolation.has_turn() {
+            self.wake_drivers();
+        }
+
         let next = self.demand.next(self.held(), now()).and_then(|broker| self.fetchers.get(&broker));
         next.inspect(|fetcher| fetcher.do_send(RoomFreed));
     }
@@ -219,14 +275,14 @@ impl State {
 }
 
 impl Backlog {
-    pub(super) fn new(
-        config: &ConsumerConfig,
-        registry: Arc<TopicRegistry>,
-        handlers: &[ActorMeter],
-        window: usize,
-    ) -> Self {
+    pub(super) fn new(parts: &MemberParts, handlers: &[ActorMeter], window: usize) -> Self {
         /// Renewals queue behind a fetch.
         const LONGEST_WAIT: Duration = Duration::from_millis(500);
+        /// How long an isolated record waits for other calls, if `troupe.handler.stuck.ms` is 0.
+        const DEFAULT_PATIENCE: Duration = Duration::from_secs(30);
+
+        let config = &parts.config;
+        let patience = if config.handler_stuck.is_zero() { DEFAULT_PATIENCE } else { config.handler_stuck };
         let streams = handlers.len();
         let places = streams.saturating_mul(window).min(i32::MAX as usize);
         let state = State {
@@ -234,11 +290,13 @@ impl Backlog {
             places,
             max_queued_bytes: streams.saturating_mul(config.queued_max_bytes as usize),
             max_unstored_bytes: streams.saturating_mul(config.output_max_bytes as usize),
-            demand: Demand::new(places, config.fetch_wait_max.min(LONGEST_WAIT)),
+            demand: Demand::new(places, config.share_max_records, config.fetch_wait_max.min(LONGEST_WAIT)),
+            isolation: Isolation::new(patience),
+            probe_right: parts.probe_right.clone(),
             waiting: handlers.iter().map(|handler| handler.enqueue(0)).collect(),
             ..State::default()
         };
-        Self { state: Mutex::new(state), registry, changed: Notify::new() }
+        Self { state: Mutex::new(state), registry: Arc::clone(&parts.registry), changed: Notify::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -260,29 +318,95 @@ impl Backlog {
         !is_paused && !state.is_draining && state.drivers > 0 && state.delivers(key)
     }
 
+    /// Whether the partition's next record may be near its delivery limit, so that it must be fetched alone.
+    pub(super) fn needs_probe(&self, key: &TopicPartition) -> bool {
+        !self.state().partitions.get(key).is_some_and(|partition| partition.is_probed)
+    }
+
+    /// See [`Demand::set_probing`].
+    pub(super) fn set_probing(&self, broker: i32, needs_probe: bool) {
+        self.state().demand.set_probing(broker, needs_probe, now());
+    }
+
+    /// Notes that these partitions have no record near its delivery limit.
+    pub(super) fn probed<'a>(&self, keys: impl IntoIterator<Item = &'a TopicPartition>) {
+        let mut state = self.state();
+
+        for key in keys {
+            state.partition(key).is_probed = true;
+        }
+    }
+
+    /// Whether the handlers are so quick that `troupe.share.max.records` may slow them down.
+    pub(super) fn is_limited(&self) -> bool {
+        self.state().demand.is_limited()
+    }
+
     /// Reserves room for a fetch, until [`withdraw`](Self::withdraw). Otherwise the fetcher gets [`RoomFreed`] later.
     pub(super) fn reserve(&self, broker: i32) -> Option<Portion> {
         let mut state = Some(self.state()).filter(|it| !it.is_draining)?;
         let held = state.held();
-        state.demand.reserve(broker, held, now()).inspect(|_| state.wake_fetcher())
+        let now = now();
+
+        let needs_right = state.demand.needs_probe(broker) && !state.is_isolating();
+        if needs_right && !state.probe_right.take(now, PROBE_TIME) {
+            return None;
+        }
+
+        let portion = state.demand.reserve(broker, held, now);
+        match portion {
+            Some(_) => state.wake_next(),
+            None => state.release_probe_right(),
+        }
+        portion
     }
 
     pub(super) fn withdraw(&self, broker: i32) {
         let mut state = self.state();
         state.demand.withdraw(broker);
-        state.wake_fetcher();
+        state.wake_next();
     }
 
     pub(super) fn add(&self, runs: Vec<Run>, round_trip: Duration) {
         let mut state = self.state();
         state.demand.note_round_trip(round_trip);
-        if !runs.is_empty() {
-            runs.iter().for_each(|run| state.partition(&run.lock.partition).unfinished += run.records.len());
-            let queued = state.queued + runs.iter().map(|run| run.records.len()).sum::<usize>();
-            state.set_queued(queued);
-            state.runs.extend(runs);
-            state.wake_drivers();
+        if runs.is_empty() {
+            return;
         }
+
+        // a member that has crashed held records of any partition
+        if runs.iter().any(|run| run.lock.risk > Risk::Low) {
+            state.partitions.values_mut().for_each(|partition| partition.is_probed = false);
+        }
+
+        let mut queued = state.queued;
+        for run in runs {
+            queued += run.records.len();
+            state.partition(&run.lock.partition).unfinished += run.records.len();
+
+            if run.lock.is_isolated() {
+                // if another subscription has the right, it is too late to keep their records apart
+                state.probe_right.take(now(), state.isolation.patience());
+                state.isolation.add(run);
+            } else {
+                state.runs.push_back(run);
+            }
+        }
+        state.set_queued(queued);
+        state.wake_drivers();
+    }
+
+    /// Notes that the broker has confirmed the results of isolated records.
+    pub(super) fn confirmed(&self, lock: &Arc<Lock>, offsets: &Range<i64>) {
+        let mut state = self.state();
+        state.isolation.confirmed(lock, offsets);
+        state.wake_drivers();
+        state.wake_next();
+    }
+
+    /// Lets an isolated record begin that has waited long enough for a hung call.
+    pub(super) fn review_isolation(&self) {
+        self.state().wake_next();
     }
 
     /// Stops the partition of unreadable records. Returns `false` if an operator has already given up their batch.
@@ -332,6 +456,11 @@ impl Backlog {
         state.set_queued(queued);
 
         match work {
+            Work::New(run) if run.lock.is_isolated() => {
+                let offset = run.records[0].offset;
+                state.isolation.end_turn_of(&run.lock, &(offset..offset + 1));
+                state.isolation.add(run);
+            }
             Work::New(run) => state.runs.push_front(run),
             Work::Again(job) => state.retries.push_back(job),
         }
@@ -347,9 +476,13 @@ impl Backlog {
                 state.demand.count_finished(records, now);
                 state.counted = (state.counted.0 + records as u64, state.counted.1 + bytes);
             }
+            if lock.is_isolated() {
+                state.isolation.finished(&lock, &offsets);
+                state.wake_drivers();
+            }
             lock.finish(offsets, ack);
         }
-        state.wake_fetcher();
+        state.wake_next();
     }
 
     /// Finishes one record, and ends its trouble.
@@ -366,6 +499,10 @@ impl Backlog {
     /// Adds or updates the trouble of a record, unless an operator has given the record up.
     pub(super) fn report(&self, job: &mut Job, trouble: Trouble) {
         let (mut state, key) = (self.state(), trouble.lock.partition.clone());
+        if !trouble.has_retry_limit && state.isolation.end_turn_of(&trouble.lock, &trouble.offsets) {
+            state.review(&key);
+        }
+
         let Some(ticket) = job.ticket() else {
             job.history.get_or_insert_default().ticket = Some(state.add_trouble(trouble));
             return;

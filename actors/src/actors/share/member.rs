@@ -14,8 +14,8 @@ use kafka_troupe_proto::share::GroupSettings;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use super::ShareFetcher;
 use super::backlog::Backlog;
+use super::{ProbeRight, ShareFetcher};
 use crate::actors::group_session::new_member_id;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::failure_log::FailureLog;
@@ -54,6 +54,7 @@ pub(crate) struct MemberParts {
     pub(crate) name: String,
     /// The meter of the session, which starts the fetchers.
     pub(crate) session_meter: ActorMeter,
+    pub(crate) probe_right: ProbeRight,
 }
 
 /// One subscription, as a member of its share group.
@@ -87,6 +88,8 @@ pub(crate) struct Standing {
     pub(crate) lock_duration: Option<Duration>,
     pub(crate) partitions: BTreeMap<TopicPartition, SharePartitionStatus>,
     pub(crate) fetchers: BTreeMap<i32, Fetcher>,
+    /// The log has named `troupe.share.max.records`.
+    pub(super) has_suggested_limit: bool,
     /// What fails now, since when, and why.
     failing: BTreeMap<Subject, (Instant, String)>,
 }
@@ -117,6 +120,8 @@ pub(super) enum Subject {
     Fetch(i32, TopicPartition),
     #[error("broker {0} does not store acknowledgements")]
     Acknowledgements(i32),
+    #[error("{0} has lag, but delivers nothing")]
+    Progress(TopicPartition),
 }
 
 impl Subject {
@@ -125,7 +130,7 @@ impl Subject {
             Self::Connection(id) | Self::Broker(id) | Self::Fetch(id, _) | Self::Acknowledgements(id) => {
                 Some(*id)
             }
-            Self::Membership | Self::Settings | Self::Assignment | Self::Leaders => None,
+            Self::Membership | Self::Settings | Self::Assignment | Self::Leaders | Self::Progress(_) => None,
         }
     }
 }
@@ -135,7 +140,7 @@ impl Member {
     pub(crate) fn new(parts: MemberParts, handlers: &[ActorMeter], window: usize) -> Arc<Self> {
         Arc::new(Self {
             id: new_member_id().into(),
-            backlog: Backlog::new(&parts.config, Arc::clone(&parts.registry), handlers, window),
+            backlog: Backlog::new(&parts, handlers, window),
             parts,
             window,
             joined: watch::Sender::new(None),

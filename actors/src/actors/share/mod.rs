@@ -14,13 +14,16 @@
 
 mod backlog;
 mod fetcher;
+mod isolation;
 mod member;
+mod probe_right;
 mod session;
 mod stream;
 mod trouble;
 
 pub(crate) use fetcher::{Close, ShareFetcher};
 pub(crate) use member::{Member, MemberParts, Phase, Refused};
+pub(crate) use probe_right::ProbeRight;
 pub(crate) use session::{Describe, Leave, ShareSession};
 pub(crate) use stream::{Launch, ShareStream, Stream};
 pub(crate) use trouble::{Stop, Trouble};

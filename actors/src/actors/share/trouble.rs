@@ -38,12 +38,23 @@ pub(crate) struct Trouble {
     pub(crate) attempts: u32,
     pub(crate) since: (Instant, SystemTime),
     pub(crate) stop: Option<Stop>,
+    /// The failure policy limits the record's further attempts.
+    pub(super) has_retry_limit: bool,
 }
 
 impl Trouble {
     pub(super) fn new(lock: &Arc<Lock>, offsets: Range<i64>, why: String) -> Self {
         let since = (Instant::now(), clock::now());
-        Self { lock: Arc::clone(lock), offsets, record: None, why, attempts: 0, since, stop: None }
+        Self {
+            lock: Arc::clone(lock),
+            offsets,
+            record: None,
+            why,
+            attempts: 0,
+            since,
+            stop: None,
+            has_retry_limit: false,
+        }
     }
 
     /// The offset after the record, or after its unreadable batch.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::records::{RawRecord, RecordBatch};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
-use kafka_troupe_proto::share::LockId;
+use kafka_troupe_proto::share::{LockId, Risk};
 
 use super::{ReadFrom, Record, SharedBatch};
 use crate::base::clock;
@@ -32,6 +32,7 @@ pub(crate) struct Lock {
     pub(crate) delivery: u16,
     /// The broker may give up the records after this delivery.
     pub(crate) is_last: bool,
+    pub(crate) risk: Risk,
     /// The deadline on the lease's clock, or 0 once the lock has ended.
     pub(crate) until: AtomicU64,
     pub(crate) fetcher: Inbox<Finished>,
@@ -47,6 +48,11 @@ impl Lock {
 
     pub(crate) fn is_open(&self) -> bool {
         self.is_open_at(clock::lease_nanos())
+    }
+
+    /// Whether each record is handled while the subscription handles no other.
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.risk == Risk::High
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -1,11 +1,6 @@
 //! The members and the progress of share groups.
 
-#[cfg(feature = "share")]
-use std::collections::BTreeMap;
-
 use kafka_troupe_proto::TopicPartition;
-#[cfg(feature = "share")]
-use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, ShareProgress,
 };
@@ -37,14 +32,5 @@ impl KafkaAdmin {
             Ok(answer.partitions)
         };
         self.retry_for_group(format!("offsets of share group {group:?}"), group, described).await
-    }
-
-    /// Reads a share group's lag. Partitions whose lag is unknown are omitted.
-    #[cfg(feature = "share")]
-    pub(crate) async fn share_lags(&self, group: &str) -> Result<BTreeMap<TopicPartition, u64>, AdminError> {
-        let partitions = self.share_progress(group).await?.into_iter();
-        Ok(partitions
-            .filter_map(|(key, progress)| Some((key, progress.ok()?.lag?.unsigned_abs())))
-            .collect_tree())
     }
 }

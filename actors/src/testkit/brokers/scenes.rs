@@ -22,6 +22,18 @@ impl MemoryBrokers {
         self.shared().changed.notify_waiters();
     }
 
+    /// Appends a batch of `length` offsets, in which the cleaner has left only the records at the places `kept`.
+    pub fn append_compacted(&self, partition: &TopicPartition, length: i64, kept: &[i64], value: &str) {
+        let mut batch = RecordBatchWriter::new(0);
+        for place in kept {
+            batch.push_at(*place, &NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() });
+        }
+        let batch = batch.end_at(length).finish().expect("a test's records fit a batch");
+
+        self.with(partition, |stored| stored.log.append_entry(&batch, stored.epoch));
+        self.shared().changed.notify_waiters();
+    }
+
     /// Commits or aborts the transaction of [`append_in_transaction`](Self::append_in_transaction).
     pub fn append_marker(&self, partition: &TopicPartition, commits: bool) {
         self.with(partition, |it| it.log.append_marker(OUTSIDER, 0, commits, it.epoch));

@@ -103,6 +103,9 @@ fn config(job: &Job) -> Result<ConsumerConfig> {
     if job.mode == "letters" {
         config = config.property("troupe.dead.letters.wait", "false");
     }
+    if job.mode == "share" && !matches!(job.task, Task::Jobs) {
+        config = config.property("troupe.share.max.records", "100000");
+    }
     config = match job.mode.as_str() {
         "classic" => config.property("group.protocol", "classic"),
         "kip848" => config.property("group.protocol", "consumer"),

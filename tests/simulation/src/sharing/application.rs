@@ -1,8 +1,8 @@
 //! One process of the application: its subscriptions, and calls that are slow, hang, fail and panic.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Feature::*;
 use super::journal::Call;
-use super::{DEAD_LETTERS, GROUP, INPUTS, OUTPUT, Scene};
+use super::{DEAD_LETTERS, FATAL_JOB, GROUP, INPUTS, INSTANT_JOB, OUTPUT, SLOW_JOB, Scene};
 use crate::worker::INJECTED_PANIC;
 
 /// `troupe.drain.timeout.ms`.
@@ -36,6 +36,7 @@ struct Application {
     scene: Arc<Scene>,
     name: String,
     output: kafka_troupe_actors::Output,
+    handle: OnceLock<ConsumerHandle>,
     is_killed: AtomicBool,
 }
 
@@ -54,6 +55,7 @@ impl Member {
             scene: Arc::clone(scene),
             name,
             output: builder.output(),
+            handle: OnceLock::new(),
             is_killed: false.into(),
         });
         let each = if scene.uses(SeveralSubscriptions, "several subscriptions") { 1 } else { INPUTS.len() };
@@ -62,6 +64,7 @@ impl Member {
                 builder.subscription(Arc::clone(&app).consume(Subscription::topics(topics.iter().copied())));
         }
         let handle = builder.spawn().await.map_err(|error| format!("{} did not start: {error}", app.name))?;
+        app.handle.get_or_init(|| handle.clone());
         Ok(Self { app, handle })
     }
 
@@ -69,15 +72,34 @@ impl Member {
         &self.app.name
     }
 
+    pub fn is_killed(&self) -> bool {
+        self.app.is_killed.load(SeqCst)
+    }
+
     pub async fn kill(self) {
         self.app.is_killed.store(true, SeqCst);
-        // the member may end before it responds
-        let _ = self.handle.address().send(Vanish).await;
-        self.app.scene.brokers.vanish(self.name());
+        self.app.vanish().await;
     }
 }
 
 impl Application {
+    async fn vanish(&self) {
+        let handle = self.handle.get().expect("a member joins only after its start has returned");
+        // the member may end before it responds
+        let _ = handle.address().send(Vanish).await;
+        self.scene.brokers.vanish(&self.name);
+    }
+
+    /// Ends the process from within a call.
+    fn crash(self: &Arc<Self>) {
+        self.is_killed.store(true, SeqCst);
+        self.scene.journal().count("crashes by a job");
+        self.scene.may_end_locks(Some(&self.name), Duration::ZERO, "is ended by a job");
+
+        let app = Arc::clone(self);
+        actix::spawn(async move { app.vanish().await });
+    }
+
     fn consume(self: Arc<Self>, mut topics: Subscription) -> Subscribed {
         let scene = Arc::clone(&self.scene);
         if scene.has(Skips) || scene.has(DeadLetters) {
@@ -93,12 +115,18 @@ impl Application {
                 Duration::from_secs(2)
             });
         }
+
+        let mut places = 1;
         if scene.uses(Windows, "windows") {
-            topics = topics.in_flight(InFlight::window(scene.chance.draw(|rng| rng.usize(2..=8))));
+            places = scene.chance.draw(|rng| rng.usize(2..=8));
+            topics = topics.in_flight(InFlight::window(places));
         }
         if scene.uses(SeveralStreams, "several streams") {
+            places *= 2;
             topics = topics.streams(2);
         }
+        scene.journal().note_places(places);
+
         if scene.uses(Closures, "closures") {
             return topics.handle_async(async move |record| Arc::clone(&self).call(record).await);
         }
@@ -133,15 +161,25 @@ impl Application {
         if scene.uses(Output, "outputs") {
             self.output.emit(&record, Outgoing::to(OUTPUT).value(number.to_string()))?;
         }
-        self.work(offset).await?;
+        self.work(offset, &record.text()).await?;
         scene.trace.log(format_args!("call {number} has succeeded"));
         scene.journal().calls.entry(number).and_modify(|it| it.succeeded = Some(Instant::now()));
         Ok(())
     }
 
-    async fn work(&self, offset: i64) -> HandlerResult {
+    async fn work(self: &Arc<Self>, offset: i64, job: &str) -> HandlerResult {
         let scene = &self.scene;
-        if scene.strikes(HungCalls, "hung calls", 100) {
+        if job == INSTANT_JOB {
+            return Ok(());
+        }
+
+        if job == FATAL_JOB {
+            sleep(scene.chance.millis(0, 800)).await;
+            self.alive().await;
+            self.crash();
+        } else if job == SLOW_JOB {
+            sleep(Duration::from_secs(1)).await;
+        } else if scene.strikes(HungCalls, "hung calls", 100) {
             pending::<()>().await;
         } else if scene.strikes(LongJobs, "jobs longer than a lock", 100) {
             sleep(scene.plan.lock * scene.chance.draw(|rng| rng.u32(11..=30)) / 10).await;

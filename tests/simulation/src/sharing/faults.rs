@@ -26,7 +26,7 @@ pub struct Faults {
 
 impl Scene {
     /// Notes a fault that may end each lock of one process, or of all, once.
-    fn may_end_locks(&self, process: Option<&str>, lasts: Duration, what: &str) {
+    pub(super) fn may_end_locks(&self, process: Option<&str>, lasts: Duration, what: &str) {
         self.trace.log(format_args!("{}: {what}", process.unwrap_or("the cluster")));
         let (process, from) = (process.map(str::to_owned), Instant::now());
         self.journal().faults.push(LockFault { process, from, until: from + lasts });
@@ -60,17 +60,32 @@ impl Faults {
     }
 
     pub async fn inject(&mut self) -> Result<(), String> {
+        self.restart_crashed().await?;
         self.disturb_brokers();
         self.disturb_member().await
     }
 
-    /// Waits until every fault is over, and returns the running members.
-    pub async fn end(self) -> Result<Vec<Member>, String> {
-        timeout(RECOVERY_TIMEOUT, join_all(self.tasks))
+    /// Replaces the members whose process a job has ended.
+    pub async fn restart_crashed(&mut self) -> Result<(), String> {
+        for member in &mut self.members {
+            if member.is_killed() {
+                *member = Member::start(&self.scene).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until every injected fault is over.
+    pub async fn end(&mut self) -> Result<(), String> {
+        timeout(RECOVERY_TIMEOUT, join_all(self.tasks.drain(..)))
             .await
             .map_err(|_| "a shutdown or a resume never ended")?;
         self.scene.trace.log(format_args!("the faults have ended"));
-        Ok(self.members)
+        Ok(())
+    }
+
+    pub fn members(&self) -> &[Member] {
+        &self.members
     }
 
     fn after(&mut self, delay: Duration, action: impl AsyncFnOnce(&Scene) + 'static) {
@@ -128,7 +143,9 @@ impl Faults {
             scene.may_end_locks(Some(name), Duration::ZERO, "loses its connections");
             scene.brokers.vanish(name);
         } else if scene.strikes(Crashes, "panics of actors", 15) {
-            let status = member.handle.status().await.map_err(|_| format!("{name} has ended"))?;
+            let Ok(status) = member.handle.status().await else {
+                return if member.is_killed() { Ok(()) } else { Err(format!("{name} has ended")) };
+            };
             let children =
                 status.actors.iter().map(|it| it.name.to_string()).filter(|it| it != "consumer-system");
             let child = scene.chance.one_of(&Vec::from_iter(children)).ok_or("the status lists no actors")?;

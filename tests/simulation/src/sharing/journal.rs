@@ -1,6 +1,6 @@
 //! What happened in a run, and the checks of each record's fate.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use kafka_troupe_actors::testkit::{LockEnd, ShareLock, ShareRecord, ShareState, 
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 
-use super::{DEAD_LETTERS, Feature, GROUP, OUTPUT, Scene, TROUBLED};
+use super::{DEAD_LETTERS, FATAL_JOB, Feature, GROUP, OUTPUT, SLOW_JOB, Scene, TROUBLED};
 use crate::history::Counts;
 
 /// A fetch that is waiting when its member fails can acquire records for this long.
@@ -23,6 +23,8 @@ pub struct Journal {
     /// By the call's number, which is also the value of its output.
     pub(super) calls: BTreeMap<u64, Call>,
     pub(super) faults: Vec<LockFault>,
+    /// The most calls that any subscription runs at once.
+    most_places: usize,
     /// When the batch that begins at an offset was stored.
     writes: BTreeMap<Id, Instant>,
 }
@@ -57,6 +59,10 @@ impl Journal {
         let count = self.counts.entry(event).or_default();
         *count += 1;
         *count
+    }
+
+    pub(super) fn note_places(&mut self, places: usize) {
+        self.most_places = self.most_places.max(places);
     }
 
     /// When a topic first stored a record with each key.
@@ -97,7 +103,8 @@ struct Evidence<'a> {
 
 impl Evidence<'_> {
     /// The final state is the one that the handlers have earned, and was not reported early.
-    fn check_state(&self, is_job: bool) -> Result<&'static str, &'static str> {
+    fn check_state(&self, job: Option<&str>) -> Result<&'static str, &'static str> {
+        let is_job = job.is_some();
         let settled = self.record.locks.last().map(|it| it.until);
         let is_in_time = |at: Option<Instant>| at.is_some() && at <= settled;
         let is_done = |(call, output): &(&Call, _)| {
@@ -113,6 +120,8 @@ impl Evidence<'_> {
             ShareState::Accepted => Err("a record was accepted before its result or its letter was stored"),
             ShareState::Rejected if has_failed && self.scene.has(Feature::Skips) => Ok("skipped"),
             ShareState::Rejected => Err("a record was rejected that no policy has skipped"),
+            ShareState::Dropped if job == Some(FATAL_JOB) => Ok("dropped fatal jobs"),
+            ShareState::Dropped if self.scene.plan.protects_good_jobs() => Err("a good job was dropped"),
             // `check_locks` finds a fault for each of its deliveries
             ShareState::Dropped => Ok("dropped"),
             _ => Err("a record was never handled"),
@@ -130,6 +139,17 @@ impl Evidence<'_> {
             }
         }
         Ok(())
+    }
+
+    fn waits(&self) -> impl Iterator<Item = Wait> {
+        self.record.locks.iter().map(|lock| {
+            let begun = self.calls.iter().map(|(call, _)| call.began).filter(|began| *began >= lock.from);
+            Wait {
+                member: Arc::clone(&lock.member),
+                from: lock.from,
+                until: begun.fold(lock.until, Instant::min),
+            }
+        })
     }
 
     /// Each call belongs to a delivery, and each delivery has at most one success.
@@ -160,6 +180,28 @@ impl Evidence<'_> {
     }
 }
 
+/// The time for which a member has held a slow job without beginning it.
+struct Wait {
+    member: Arc<str>,
+    from: Instant,
+    until: Instant,
+}
+
+/// No member keeps more slow jobs of a partition waiting than the default of `troupe.share.max.records` allows.
+fn check_hoarding(waits: &[Wait], places: usize) -> Result<(), String> {
+    let limit = (2 * places).max(8);
+
+    for wait in waits {
+        let is_beside =
+            |other: &&Wait| other.member == wait.member && (other.from..other.until).contains(&wait.from);
+        let waiting = waits.iter().filter(is_beside).count();
+        if waiting > limit {
+            return Err(format!("{} has kept {waiting} slow jobs waiting", wait.member));
+        }
+    }
+    Ok(())
+}
+
 /// Checks every offset of the inputs, and counts their fates.
 pub fn check(scene: &Scene) -> Result<(), String> {
     let mut journal = scene.journal();
@@ -175,7 +217,9 @@ pub fn check(scene: &Scene) -> Result<(), String> {
         vec![if scene.plan.is_calm() && journal.faults.is_empty() { "calm runs" } else { "troubled runs" }];
     for partition in scene.partitions() {
         let jobs = scene.brokers.records(&partition).expect("the inputs are valid");
-        let jobs = BTreeSet::from_iter(jobs.iter().map(|it| it.offset));
+        let jobs = BTreeMap::from_iter(jobs.iter().map(|job| (job.offset, job.text())));
+        let mut waits = Vec::new();
+
         for record in &scene.brokers.share_records(GROUP, &partition) {
             let id = (partition.clone(), record.offset);
             let evidence = Evidence {
@@ -185,7 +229,12 @@ pub fn check(scene: &Scene) -> Result<(), String> {
                 letter: letters.get(&id).copied(),
             };
             let explain = |wrong| format!("{wrong}: {partition}{}", describe(scene, record));
-            events.push(evidence.check_state(jobs.contains(&record.offset)).map_err(explain)?);
+            let job = jobs.get(&record.offset).map(String::as_str);
+            if job == Some(SLOW_JOB) {
+                waits.extend(evidence.waits());
+            }
+
+            events.push(evidence.check_state(job).map_err(explain)?);
             evidence.check_locks(&journal.faults).map_err(explain)?;
             evidence.check_calls().map_err(explain)?;
             events.extend((record.locks.len() > 1).then_some("redelivered"));
@@ -196,6 +245,11 @@ pub fn check(scene: &Scene) -> Result<(), String> {
                     .filter(|it| it.until - it.from > scene.plan.lock)
                     .map(|_| "renewed locks"),
             );
+        }
+
+        // a fetch that was meant to cross a gap can get released records instead
+        if !scene.has(Feature::Compaction) {
+            check_hoarding(&waits, journal.most_places).map_err(|wrong| format!("{wrong} in {partition}"))?;
         }
     }
     events.into_iter().for_each(|event| _ = journal.count(event));

@@ -33,6 +33,10 @@ const BROKERS: i32 = 2;
 const INPUTS: [&str; 2] = ["jobs", "mails"];
 const OUTPUT: &str = "results";
 const DEAD_LETTERS: &str = "dead";
+/// The value of a job that ends its process.
+const FATAL_JOB: &str = "fatal";
+const INSTANT_JOB: &str = "instant";
+const SLOW_JOB: &str = "slow";
 /// How long records arrive and faults are injected.
 const TROUBLED: Duration = Duration::from_secs(40);
 /// The time allowed after that. It covers a hung call's timeout, and the time for which health remembers a fault.
@@ -51,7 +55,7 @@ pub struct Scene {
 impl Scene {
     pub fn new(seed: u64, trace: Trace) -> Arc<Self> {
         let (chance, brokers) = (Chance::new(seed, 0), MemoryBrokers::new(BROKERS));
-        let plan = Plan::draw(&chance);
+        let plan = Plan::draw(&chance, &Chance::new(seed, 2));
         trace.log(format_args!("{plan:?}"));
         (0..BROKERS).for_each(|broker| brokers.set_generation(broker, Generation::Kafka4));
         INPUTS.iter().for_each(|topic| brokers.create_topic(topic, plan.partitions));
@@ -109,35 +113,79 @@ impl Scene {
         if self.strikes(Feature::Markers, "transactions", 3) {
             (0..count).for_each(|_| self.brokers.append_in_transaction(&partition, &NewRecord::default()));
             self.brokers.append_marker(&partition, self.chance.once_in(2));
+        } else if self.strikes(Feature::Compaction, "compacted batches", 6) {
+            let length = self.chance.draw(|rng| rng.i64(2..300));
+            let kept = self.chance.draw(|rng| rng.i64(0..length));
+            self.brokers.append_compacted(&partition, length, &[kept], "job");
+        } else if self.strikes(Feature::LargeAborts, "large aborts", 40) {
+            (0..130).for_each(|_| self.brokers.append_in_transaction(&partition, &NewRecord::default()));
+            self.brokers.append_marker(&partition, false);
         } else {
             self.brokers.append(&partition, &vec!["job"; count]);
         }
     }
 
-    /// Injects faults, waits until the group has recovered, and checks what became of each record.
-    pub async fn run(self: &Arc<Self>) -> Result<(), String> {
-        journal::observe_writes(self);
+    /// Appends the jobs that exist before the first member starts.
+    fn produce_backlogs(&self) {
         if self.uses(Feature::Backlog, "backlogs") {
             let partition = self.any_partition();
             (0..5).for_each(|_| _ = self.brokers.append(&partition, &["job"; 60]));
         }
+
+        if self.uses(Feature::UnevenJobs, "uneven jobs") {
+            let partition = self.any_partition();
+            self.brokers.append(&partition, &[INSTANT_JOB; 200]);
+            self.brokers.append(&partition, &[SLOW_JOB; 40]);
+        }
+
+        if self.has(Feature::CrashLoop) {
+            for partition in self.partitions() {
+                self.brokers.append(&partition, &[SLOW_JOB; 2]);
+            }
+            self.brokers.append(&self.any_partition(), &[FATAL_JOB, SLOW_JOB, SLOW_JOB]);
+        }
+    }
+
+    /// Raises the limit of locks, as a fault advises for a partition that an aborted transaction has blocked.
+    fn follow_advice(&self, health: &Health) {
+        let Health::Failing { why } = health else { return };
+        let Some((_, advice)) = why.iter().find_map(|fault| fault.split_once("--add-config ")) else {
+            return;
+        };
+
+        let setting = advice.split(';').next().and_then(|setting| setting.split_once('='));
+        self.journal().count("raised limits of locks");
+        self.brokers.set_group_config(GROUP, setting.as_slice());
+    }
+
+    /// Injects faults, waits until the group has recovered, and checks what became of each record.
+    pub async fn run(self: &Arc<Self>) -> Result<(), String> {
+        journal::observe_writes(self);
+        self.produce_backlogs();
+
         let mut faults = Faults::new(self).await?;
         while Instant::now() < self.calm_at {
             sleep(self.chance.millis(20, 1_000)).await;
             self.produce();
             faults.inject().await?;
         }
-        let members = faults.end().await?;
+        faults.end().await?;
         // every partition must still flow
         self.partitions().iter().for_each(|partition| _ = self.brokers.append(partition, &["job"]));
         let began = Instant::now();
-        while let Err(pending) = self.check_recovery(&members).await {
+        while let Err(pending) = self.check_recovery(faults.members()).await {
             if began.elapsed() >= RECOVERY_TIMEOUT {
                 return Err(format!("no recovery: {pending}"));
             }
             sleep(Duration::from_secs(1)).await;
+
+            faults.restart_crashed().await?;
+            for member in faults.members() {
+                self.follow_advice(&member.handle.health().await);
+            }
         }
-        join_all(members.iter().map(|it| it.handle.shutdown())).await;
+
+        join_all(faults.members().iter().map(|it| it.handle.shutdown())).await;
         if let Some(member) = self.brokers.group(GROUP).members.first() {
             return Err(format!("{} is still in the group after its shutdown", member.process));
         }

@@ -28,6 +28,13 @@ pub enum Feature {
     WriteOutages,
     Backlog,
     Markers,
+    /// A burst of instant jobs, and then many slow ones.
+    UnevenJobs,
+    Compaction,
+    /// Aborted transactions that can fill a partition's locks.
+    LargeAborts,
+    /// One job ends each process that handles it.
+    CrashLoop,
     Pauses,
     Shutdowns,
     CoordinatorFaults,
@@ -77,7 +84,13 @@ impl Plan {
         !LOCK_ENDING.iter().any(|it| self.features.contains(it))
     }
 
-    pub fn draw(chance: &Chance) -> Self {
+    /// Whether the manual promises that a job which ends its process takes no other with it.
+    pub fn protects_good_jobs(&self) -> bool {
+        self.is_calm() && !self.features.contains(&Shutdowns) && self.delivery_limit > 2
+    }
+
+    /// `loads` draws the kinds of load, so that adding one changes no seed's other choices.
+    pub fn draw(chance: &Chance, loads: &Chance) -> Self {
         let mut features = BTreeSet::from_iter(HARMLESS.into_iter().filter(|_| chance.once_in(2)));
         features.extend(chance.one_of(&[Closures, Actors, Replies]));
         features.extend(chance.one_of(&[Some(Skips), Some(DeadLetters), None]).flatten());
@@ -88,6 +101,10 @@ impl Plan {
         if !chance.once_in(3) {
             features.extend(LOCK_ENDING.into_iter().filter(|_| chance.once_in(3)));
         }
+        features.extend(
+            [UnevenJobs, Compaction, LargeAborts, CrashLoop].into_iter().filter(|_| loads.once_in(3)),
+        );
+
         chance.draw(|rng| Self {
             features,
             members: rng.usize(1..=3),

@@ -10,11 +10,11 @@ use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::records::{DecodeOptions, RecordsError};
 use kafka_troupe_proto::kafka::share_fetch::{Ack, SharePartition};
-use kafka_troupe_proto::share::{Change, LockId, Locks, Loss};
+use kafka_troupe_proto::share::{Acquisition, Change, Gaps, LockId, Locks, Loss};
 
 use super::unpack::{Absence, unpack};
 use crate::actors::share::backlog::Run;
-use crate::actors::share::{Member, Stop, Trouble};
+use crate::actors::share::{Member, Stop, Trouble, now};
 use crate::actors::stream_queue::{Advice, PARTITION_STOPPED};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
@@ -25,6 +25,7 @@ use crate::data::record::{ConsumeError, ReadOptions, why_unreadable};
 /// The locks of one fetcher. Dropping them closes their gates.
 pub(super) struct Holdings {
     pub(super) machine: Locks,
+    pub(super) gaps: Gaps,
     gates: BTreeMap<LockId, Arc<Lock>>,
     member: Arc<Member>,
     inbox: Inbox<Finished>,
@@ -47,8 +48,15 @@ fn listed(all: &[Range<i64>]) -> String {
 impl Holdings {
     pub(super) fn new(member: Arc<Member>, inbox: Inbox<Finished>) -> Self {
         let read = ReadOptions::from(&*member.parts.config);
-        let (machine, gates) = Default::default();
-        Self { machine, gates, member, inbox, options: read.decode, decompressor: read.decompressor() }
+        Self {
+            machine: Locks::default(),
+            gaps: Gaps::default(),
+            gates: BTreeMap::new(),
+            member,
+            inbox,
+            options: read.decode,
+            decompressor: read.decompressor(),
+        }
     }
 
     /// Runs a step of the machine, and applies its changes.
@@ -74,7 +82,11 @@ impl Holdings {
         result
     }
 
-    fn settled(&self, lock: &Lock, offsets: Range<i64>, ack: Ack) {
+    fn settled(&self, lock: &Arc<Lock>, offsets: Range<i64>, ack: Ack) {
+        if lock.is_isolated() {
+            self.member.backlog.confirmed(lock, &offsets);
+        }
+
         let (partition, records) = (&lock.partition, count(&offsets));
         self.member.count(partition, |it| {
             it.locked = it.locked.saturating_sub(records);
@@ -120,18 +132,36 @@ impl Holdings {
     ) -> Vec<Run> {
         response.acquired.retain(|(offsets, _)| !offsets.is_empty());
         response.acquired.shared_sort_by_key(|(offsets, _)| offsets.start);
+        let Some(((first, _), (last, _))) = response.acquired.first().zip(response.acquired.last()) else {
+            return Vec::new();
+        };
+        let span = first.start..last.end;
+
+        let settings = self.member.standing().settings.clone();
         let mut acquired = Vec::new();
         for (offsets, delivery) in response.acquired {
             let (id, until) =
                 self.step(|locks, changes| locks.acquired(response.id, offsets.clone(), changes));
             let delivery = delivery.max(1).unsigned_abs();
-            let is_last = self.member.standing().settings.is_last(delivery);
-            let (until, fetcher) = (clock::nanos(until).into(), Arc::clone(&self.inbox));
-            let lock = Arc::new(Lock { id, partition: partition.clone(), delivery, is_last, until, fetcher });
+            let lock = Arc::new(Lock {
+                id,
+                partition: partition.clone(),
+                delivery,
+                is_last: settings.is_last(delivery),
+                risk: settings.risk(delivery),
+                until: clock::nanos(until).into(),
+                fetcher: Arc::clone(&self.inbox),
+            });
             self.gates.insert(id, Arc::clone(&lock));
             acquired.push((offsets, lock));
         }
         let unpacked = unpack(&response.records, acquired, memory, self.options, &mut self.decompressor);
+
+        // a batch begins with its first offset
+        let begins_batch = response.records.starts_with(&span.start.to_be_bytes());
+        let acquisition = Acquisition { offsets: span, begins_batch, next_record: unpacked.next_record };
+        self.gaps.note(response.id, &acquisition, now());
+
         for run in &unpacked.runs {
             let first = run.records[0].offset;
             self.count_acquired(&run.lock, first..first + run.records.len() as i64);

@@ -10,6 +10,7 @@
 //! * A fetch adds each partition that it names to the session, so it carries acknowledgements only for wanted partitions.
 //! * A broker begins a fetch at the partition whose place is the epoch modulo their number. If the step between two fetches
 //!   shared a factor with that number, a backlog could starve some partitions, so a further request then adds an epoch.
+//! * A fetch has one limit for all its partitions, so a probe or the crossing of a gap names only its own ([`Plan`]).
 //! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled or replaced,
 //!   and logs in again in place.
 
@@ -27,7 +28,7 @@ use kafka_troupe_proto::kafka::share_fetch::{
     ShareSession,
 };
 use kafka_troupe_proto::schemas::status::v1::Broker;
-use kafka_troupe_proto::share::{Portion, Throttle};
+use kafka_troupe_proto::share::{Crossing, Portion, Risk, Throttle};
 use kafka_troupe_proto::{ErrorCode, TopicPartition};
 use tokio::sync::oneshot;
 
@@ -48,6 +49,8 @@ use holdings::Holdings;
 const TICK: Duration = Duration::from_millis(100);
 /// How long acknowledgements wait for others or for a fetch. Each request costs the broker a replicated write.
 const LINGER: Duration = Duration::from_millis(20);
+/// How long a fetch that crosses a gap may wait for its partition.
+const CROSSING_WAIT: Duration = Duration::from_millis(5);
 /// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and the broker need
 /// not track each offset.
 const MANY: usize = 2_000;
@@ -75,14 +78,28 @@ struct Link {
     connection: BrokerConnection,
     buffer: BytesMut,
     session: ShareSession,
-    /// The epoch of the last fetch.
+    /// The epoch of the last fetch, other than one that has crossed a gap.
     fetch_epoch: i32,
     /// The partitions of the session.
     partitions: BTreeMap<PartitionId, TopicPartition>,
 }
 
+/// What the next fetch is for, and the partitions that it names.
+struct Plan {
+    purpose: Purpose,
+    partitions: BTreeSet<PartitionId>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Usual,
+    /// Takes a single record from partitions whose next one may be near its delivery limit.
+    Probe,
+    Crossing(Crossing),
+}
+
 enum Request {
-    Fetch(ShareFetchRequest),
+    Fetch(ShareFetchRequest, Purpose),
     Acknowledge(ShareAcknowledgeRequest),
     Renew(ShareAcknowledgeRequest),
 }
@@ -155,15 +172,16 @@ impl ShareFetcher {
             self.link = Some(link);
             return;
         };
-        if !matches!(request, Request::Fetch(_)) {
+        if !matches!(request, Request::Fetch(..)) {
             self.member.backlog.withdraw(self.id);
         }
         self.is_busy = true;
-        let hold_ms = if let Request::Fetch(fetch) = &request { fetch.max_wait_ms.unsigned_abs() } else { 0 };
+        let hold_ms =
+            if let Request::Fetch(fetch, _) = &request { fetch.max_wait_ms.unsigned_abs() } else { 0 };
         let exchange = async move {
             let _request = ActorMeter::current().begin_long_poll(Duration::from_millis(hold_ms.into()));
             let response = match &request {
-                Request::Fetch(it) => link.connection.share_fetch(it, &mut link.buffer).await,
+                Request::Fetch(it, _) => link.connection.share_fetch(it, &mut link.buffer).await,
                 Request::Acknowledge(it) | Request::Renew(it) => {
                     link.connection.call(it).await.map(|it| it.0)
                 }
@@ -231,15 +249,20 @@ impl ShareFetcher {
         // the wait for a muted connection would count against the new locks
         let is_throttled = now < self.throttle.next_fetch() || !link.connection.deaf_for().is_zero();
         let wanted = if is_throttled { BTreeSet::new() } else { self.wanted(now) };
-        let has_strays = self.locks.machine.has_acknowledgements(now, |it| !wanted.contains(it));
-        let is_unfair =
-            (2..=step.min(wanted.len())).any(|it| step.is_multiple_of(it) && wanted.len().is_multiple_of(it));
-        if wanted.is_empty() {
+        let plan = self.plan(wanted, now);
+        self.member.backlog.set_probing(self.id, plan.purpose == Purpose::Probe);
+
+        let count = plan.partitions.len();
+        let has_strays = self.locks.machine.has_acknowledgements(now, |id| !plan.partitions.contains(id));
+        let is_unfair = plan.purpose == Purpose::Usual
+            && (2..=step.min(count))
+                .any(|factor| step.is_multiple_of(factor) && count.is_multiple_of(factor));
+        if plan.partitions.is_empty() {
             self.member.backlog.withdraw(self.id);
         } else if is_unfair {
             return Some(Request::Acknowledge(request(self.locks.machine.acknowledge(now, |_| true))));
         } else if !has_strays && let Some(portion) = self.member.backlog.reserve(self.id) {
-            return Some(Request::Fetch(self.fetch(link, &wanted, portion, now)));
+            return Some(Request::Fetch(self.fetch(link, &plan, portion, now), plan.purpose));
         }
         self.locks.machine.has_acknowledgements(now, |_| true).then_some(())?;
         let due = *self.finished_at.get_or_insert(now) + LINGER;
@@ -257,21 +280,42 @@ impl ShareFetcher {
         assigned.filter(|(_, key)| self.member.backlog.wants(key)).map(|(id, _)| *id).collect()
     }
 
-    fn fetch(
-        &mut self,
-        link: &mut Link,
-        wanted: &BTreeSet<PartitionId>,
-        portion: Portion,
-        now: Duration,
-    ) -> ShareFetchRequest {
+    fn plan(&self, wanted: BTreeSet<PartitionId>, now: Duration) -> Plan {
+        let needs_probe = |id: &&PartitionId| self.member.backlog.needs_probe(&self.assigned.partitions[*id]);
+        let unprobed: BTreeSet<_> = wanted.iter().filter(needs_probe).copied().collect();
+        if !unprobed.is_empty() {
+            return Plan { purpose: Purpose::Probe, partitions: unprobed };
+        }
+
+        match self.locks.gaps.next(&wanted, now) {
+            Some(crossing) => {
+                Plan { purpose: Purpose::Crossing(crossing), partitions: [crossing.partition].into() }
+            }
+            None => Plan { purpose: Purpose::Usual, partitions: wanted },
+        }
+    }
+
+    fn fetch(&mut self, link: &mut Link, plan: &Plan, portion: Portion, now: Duration) -> ShareFetchRequest {
+        let wanted = &plan.partitions;
+        let crossing = if let Purpose::Crossing(crossing) = plan.purpose { Some(crossing) } else { None };
+        let offsets = portion.records.saturating_add(crossing.map_or(0, |crossing| crossing.offsets));
+        self.locks.gaps.fetching(crossing);
+
         // Acknowledgements queue behind the fetch, which may itself be waiting for them at the partition's limit of locks.
         let short = (now.saturating_sub(self.acquired_at) / 2).max(LINGER / 2);
         let wait = if self.locks.machine.has_unfinished() { portion.wait.min(short) } else { portion.wait };
+        // after a wait, other members may have crossed the gap
+        let wait = if crossing.is_some() { wait.min(CROSSING_WAIT) } else { wait };
+
         let mut partitions = self.locks.machine.acknowledge(now, |it| wanted.contains(it));
         wanted.iter().for_each(|id| _ = partitions.entry(*id).or_default());
         let forgotten = link.partitions.keys().filter(|id| !wanted.contains(id)).copied().collect();
         link.partitions = wanted.iter().map(|id| (*id, self.assigned.partitions[id].clone())).collect();
-        (self.finished_at, link.fetch_epoch) = (None, link.session.epoch);
+        self.finished_at = None;
+        if crossing.is_none() {
+            link.fetch_epoch = link.session.epoch;
+        }
+
         let config = &self.member.parts.config;
         // a broker reads the header of each batch within this size, however few records it then locks
         let useful =
@@ -282,7 +326,7 @@ impl ShareFetcher {
             max_wait_ms: wait.as_millis() as i32,
             min_bytes: config.fetch_min_bytes as i32,
             max_bytes: max_bytes.min(self.throttle.max_bytes(now)) as i32,
-            max_records: portion.records.try_into().unwrap_or(i32::MAX),
+            max_records: offsets.try_into().unwrap_or(i32::MAX),
             is_exact: portion.records < MANY,
             partitions,
             forgotten,
@@ -320,13 +364,51 @@ impl ShareFetcher {
         if self.failures.remove(&None).is_some() {
             self.member.note(Subject::Broker(self.id), None);
         }
-        if let Request::Fetch(fetch) = request {
+        if let Request::Fetch(fetch, purpose) = request {
             if !duration.is_zero() {
                 self.member.standing().lock_duration = Some(duration);
+            }
+            if *purpose == Purpose::Probe {
+                self.probed(&link, &response);
             }
             self.fetched(&link, fetch, response, now.saturating_sub(sent));
         }
         self.link = Some(link);
+    }
+
+    /// Notes the partitions that need no further probe: the one that has delivered a record of low risk, or all that have
+    /// nothing to deliver.
+    fn probed(&self, link: &Link, response: &ShareResponse) {
+        let delivered = response.partitions.iter().find_map(|partition| {
+            let (_, delivery) = partition.acquired.first()?;
+            Some((partition.id, delivery.unsigned_abs()))
+        });
+
+        if let Some((id, delivery)) = delivered {
+            let risk = self.member.standing().settings.risk(delivery);
+            self.member.backlog.probed(link.partitions.get(&id).filter(|_| risk == Risk::Low));
+        } else if response.throttle_ms == 0 {
+            let has_failed =
+                |id| response.partitions.iter().any(|found| found.id == id && found.fetched.is_err());
+            let empty = link.partitions.iter().filter(|(id, _)| !has_failed(**id));
+            self.member.backlog.probed(empty.map(|(_, key)| key));
+        }
+    }
+
+    /// Tells the application once that it can ask for a higher rate.
+    fn suggest_higher_limit(&self) {
+        let config = &self.member.parts.config;
+        if config.share_max_records.is_some() || !self.member.backlog.is_limited() {
+            return;
+        }
+
+        if !std::mem::replace(&mut self.member.standing().has_suggested_limit, true) {
+            tracing::info!(
+                group = config.group_id,
+                "the handlers are quick, but the member takes few records at a time, so that slow jobs spread over the \
+                 group; if all jobs are quick, set troupe.share.max.records=100000 for a higher rate"
+            );
+        }
     }
 
     fn fetched(&mut self, link: &Link, request: &ShareFetchRequest, response: ShareResponse, took: Duration) {
@@ -362,7 +444,11 @@ impl ShareFetcher {
                 self.member.note(Subject::Fetch(self.id, key.clone()), None);
             }
         }
+        if runs.iter().any(|run| run.lock.risk > Risk::Low) {
+            self.throttle.postpone_recovery(now);
+        }
         if !runs.is_empty() {
+            self.suggest_higher_limit();
             (self.acquired_at, self.gathers_until) =
                 (now, now + if request.is_exact { LINGER / 10 } else { LINGER });
         }
@@ -378,6 +464,7 @@ impl ShareFetcher {
 
     fn disconnected(&mut self, why: String) {
         self.locks.step(|locks, changes| locks.end(&why, changes));
+        self.member.backlog.set_probing(self.id, false);
         self.member.backlog.withdraw(self.id);
         self.member.note(Subject::Acknowledgements(self.id), None);
         self.connection_failed(Subject::Broker(self.id), why);

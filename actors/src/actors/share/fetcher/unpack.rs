@@ -30,6 +30,8 @@ pub(super) enum Absence {
 pub(super) struct Unpacked {
     pub(super) runs: Vec<Run>,
     pub(super) absent: Vec<(Arc<Lock>, Range<i64>, Absence)>,
+    /// The first offset after the acquired ones that has a record, or else the end of their last batch.
+    pub(super) next_record: i64,
     /// The offsets that are not accounted for yet, the last first.
     open: Vec<(Range<i64>, Arc<Lock>)>,
     memory: Memory,
@@ -83,6 +85,7 @@ impl Unpacked {
 
     fn read_batch(&mut self, batch: &RecordBatch) -> Result<(), RecordsError> {
         let mut cursor = batch.records();
+        self.next_record = batch.next_offset;
         while let Some((open, _)) = self.open.last() {
             let raw = match cursor.next_usual() {
                 Some(raw) => raw,
@@ -98,6 +101,9 @@ impl Unpacked {
             {
                 self.end_run(batch);
                 self.pass(raw.offset, &Absence::Gap);
+                if self.open.is_empty() {
+                    self.next_record = raw.offset;
+                }
             }
             if let Some((open, _)) = self.open.last_mut().filter(|(open, _)| open.start == raw.offset) {
                 open.start += 1;
@@ -136,7 +142,7 @@ impl Unpacked {
 #[cfg(test)]
 mod tests {
     use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
-    use kafka_troupe_proto::share::Locks;
+    use kafka_troupe_proto::share::{Locks, Risk};
     use kafka_troupe_proto::{TopicId, TopicPartition};
 
     use super::*;
@@ -154,6 +160,7 @@ mod tests {
             partition: TopicPartition::new("t", 0),
             delivery: 1,
             is_last: false,
+            risk: Risk::Low,
             until: 1.into(),
             fetcher: Arc::new(drop),
         });

@@ -3,7 +3,7 @@
 use kafka_troupe_proto::kafka::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use kafka_troupe_proto::kafka::share_fetch::ShareFetchRequest;
-use kafka_troupe_proto::share::GroupSettings;
+use kafka_troupe_proto::share::{BROKER_KEYS, GroupSettings};
 use kafka_troupe_proto::{Disposition, ErrorCode};
 
 use super::Failure;
@@ -64,12 +64,30 @@ pub(super) async fn before_joining(member: &Member) -> Result<(), Failure> {
 }
 
 async fn replication(member: &Member, brokers: &[BrokerAddress]) -> Option<usize> {
-    let broker = brokers.first()?;
-    let (name, keys) = (broker.id.to_string().into(), Some(vec![REPLICATION.into()]));
-    let response =
-        describe(member, vec![broker.clone()], &DescribeConfigsRequest { resource_type: BROKER, name, keys })
-            .await;
+    let response = describe_broker(member, brokers, &[REPLICATION]).await;
     response.ok()?.value(REPLICATION)?.parse().ok()
+}
+
+/// Reads settings of any of these brokers. A broker describes only itself.
+async fn describe_broker(
+    member: &Member,
+    brokers: &[BrokerAddress],
+    keys: &[&str],
+) -> Result<DescribeConfigsResponse, Failure> {
+    let mut result = Err(Failure::Passing("the metadata lists no broker".to_owned()));
+
+    for broker in brokers {
+        let request = DescribeConfigsRequest {
+            resource_type: BROKER,
+            name: broker.id.to_string().into(),
+            keys: Some(keys.iter().map(|key| (*key).into()).collect()),
+        };
+        result = describe(member, vec![broker.clone()], &request).await;
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
 }
 
 /// Reads the group's settings, and warns of new ways to lose records. Returns how the settings contradict the member's.
@@ -84,7 +102,14 @@ pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Fai
             result.error
         )));
     }
-    let settings = GroupSettings::from(&response);
+
+    let mut settings = GroupSettings::from(&response);
+    if settings.lacks_limits() {
+        let metadata = client.metadata(Some(&member.parts.topics)).await;
+        let metadata = metadata.map_err(|unanswered| Failure::Passing(unanswered.into()))?;
+        settings.complete(&describe_broker(member, &BrokerAddress::listed(&metadata), &BROKER_KEYS).await?);
+    }
+
     let has_changed = std::mem::replace(&mut member.standing().settings, settings.clone()) != settings;
     let conflict = settings.conflict(config);
     if conflict.is_none() && (has_changed || member.joined.borrow().is_none()) {

@@ -4,12 +4,13 @@
 //! - *State*: none of its own. The [`Member`] has the epoch, the assignment and the fetchers.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic, which ends no lock. Starts and restarts the fetchers
 //!   (`placement.rs`).
-//! - *Talks to*: the group coordinator (heartbeats and lag), any broker (leaders, and the settings in `checks.rs`), and the
+//! - *Talks to*: the group coordinator (heartbeats, and the lag in `lag.rs`), any broker (leaders, and the settings in `checks.rs`), and the
 //!   fetchers.
 //!
 //! Membership fences nothing, so a member that cannot reach its coordinator keeps reading its last assignment.
 
 mod checks;
+mod lag;
 mod placement;
 
 use std::sync::Arc;
@@ -29,7 +30,6 @@ use crate::base::mailbox::metered;
 use crate::base::retry::backoff;
 use crate::base::supervise::ExitGuard;
 use crate::clients::brokers::{Acl, Connection};
-use crate::services::admin::KafkaAdmin;
 
 /// The first pause after a failure, and while the member waits for its first partitions.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -227,12 +227,13 @@ fn refused(member: &Member, refusal: Refusal) -> Failure {
 
 /// Keeps the lag and the group's settings current.
 async fn refresh(member: &Member) {
-    let (admin, config) = (KafkaAdmin::with(member.parts.client.routine()), &member.parts.config);
+    let mut lag = lag::LagWatch::new(member);
     sleep(REFRESH / 10).await;
+
     loop {
-        let lags = timeout(REFRESH, Box::pin(admin.share_lags(&config.group_id))).await;
-        let lags = lags.ok().and_then(Result::ok).unwrap_or_default();
-        member.standing().partitions.iter_mut().for_each(|(key, it)| it.lag = lags.get(key).copied());
+        lag.update(member).await;
+        member.backlog.review_isolation();
+
         // the heartbeats report brokers that do not respond
         if let Ok(conflict) = checks::read_settings(member).await {
             member.note(Subject::Settings, conflict);

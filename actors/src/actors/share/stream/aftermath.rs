@@ -84,13 +84,17 @@ impl Aftermath {
         history.failures = history.failures.saturating_add(1);
         let (decision, is_stopped) =
             history.marks.decide(handling, (&key, self.job.record.offset()), history.failures, error);
+        let has_retry_limit = history.marks.limits_retries(handling, history.failures);
         handling.meter.failed(Cause::of(error), matches!(decision, Decision::RetryAfter(_)));
         let step = match decision {
             Decision::RetryAfter(delay) if is_stopped => self.stop(Stop::Reported, delay),
             Decision::RetryAfter(delay) => {
                 let message = "the record could not be handled; retrying";
                 log_failure!(handling.log, warn, message, &self.why, failure = %self.failure(), ?delay);
-                self.report(self.why.clone(), self.attempts(), None);
+                self.report_trouble(Trouble {
+                    has_retry_limit,
+                    ..self.trouble(self.why.clone(), self.attempts())
+                });
                 Step::Wait(delay)
             }
             Decision::Skip => self.give_up(None),
@@ -163,10 +167,17 @@ impl Aftermath {
     }
 
     fn report(&mut self, why: String, attempts: u32, stop: Option<Stop>) {
-        let trouble = Trouble::new(&self.job.locked().lock, self.job.offsets(), why);
-        let trouble = Trouble { record: Some(self.job.record.clone()), attempts, stop, ..trouble };
-        self.stop = stop;
+        self.report_trouble(Trouble { stop, ..self.trouble(why, attempts) });
+    }
+
+    fn report_trouble(&mut self, trouble: Trouble) {
+        self.stop = trouble.stop;
         self.stream.member.backlog.report(&mut self.job, trouble);
+    }
+
+    fn trouble(&self, why: String, attempts: u32) -> Trouble {
+        let trouble = Trouble::new(&self.job.locked().lock, self.job.offsets(), why);
+        Trouble { record: Some(self.job.record.clone()), attempts, ..trouble }
     }
 
     /// Whether the record is left to its next delivery, or an operator has given it up.

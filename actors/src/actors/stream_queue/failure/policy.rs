@@ -271,6 +271,16 @@ impl Marks {
             },
         }
     }
+
+    /// Whether the policy would give up on the record in the end, if each attempt failed like the last of its `attempts`.
+    #[cfg(feature = "share")]
+    pub(crate) fn limits_retries(&self, handling: &Handling, attempts: u32) -> bool {
+        let is_transient =
+            matches!(self.last, Some(MarkedAttempt::Transient(attempt)) if attempt == attempts);
+        let retries_forever = matches!(handling.on_failure.decide(u32::MAX, false), Decision::RetryAfter(_));
+
+        !is_transient && !retries_forever
+    }
 }
 
 fn is_system_stopped() -> bool {

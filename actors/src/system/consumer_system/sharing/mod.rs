@@ -19,7 +19,7 @@ use super::first_join::JoinError;
 use super::life::Life;
 use super::{ConsumerSystem, Parts, Subscribed};
 use crate::actors::share::{
-    Close, Leave, Member, MemberParts, Phase, Refused, ShareSession, ShareStream, Stream,
+    Close, Leave, Member, MemberParts, Phase, ProbeRight, Refused, ShareSession, ShareStream, Stream,
 };
 use crate::actors::stream_queue::{Handling, Mode};
 use crate::base::mailbox::Address;
@@ -42,7 +42,7 @@ pub(crate) struct Share {
 
 impl Share {
     /// Returns `None` for a subscription that [`check`] refuses.
-    fn new(parts: &Parts, subscribed: &Subscribed) -> Option<Self> {
+    fn new(parts: &Parts, subscribed: &Subscribed, probe_right: ProbeRight) -> Option<Self> {
         let (handling, launch) = (subscribed.handler.as_ref()?.handling(), subscribed.share.as_ref()?);
         let (name, group) = (subscribed.topics.name()?, parts.config.group_id.as_str());
         let window = if let Mode::Concurrent(limit) = handling.mode { limit.most() } else { 1 };
@@ -54,6 +54,7 @@ impl Share {
             fetching: parts.fetching.clone(),
             name: name.to_owned(),
             session_meter: parts.meter.child(&session_name(name)),
+            probe_right,
         };
         let streams = (0..subscribed.streams).filter_map(|index| parts.streams.get(Some(name), index));
         let handlers = Vec::from_iter(streams.map(|stream| stream.credit.handler_meter.clone()));
@@ -141,8 +142,11 @@ impl Parts {
     /// Adds the subscriptions' shared state, if the member belongs to a share group.
     pub(super) fn with_sharing(mut self, all: &[Subscribed]) -> Self {
         if self.config.coordination == Coordination::Share {
-            self.sharing =
-                Some(Arc::new(Sharing(all.iter().filter_map(|it| Share::new(&self, it)).collect())));
+            let probe_right = ProbeRight::default();
+            let share = |(number, subscribed)| Share::new(&self, subscribed, probe_right.of(number));
+            let shares = all.iter().enumerate().filter_map(share).collect();
+
+            self.sharing = Some(Arc::new(Sharing(shares)));
         }
         self
     }

@@ -64,7 +64,7 @@ impl MemoryBrokers {
     /// Returns a share group's start offset and lag in a partition, or `None` until the group's first fetch.
     #[doc(hidden)]
     pub fn share_progress(&self, group: &str, partition: &TopicPartition) -> Option<(i64, i64)> {
-        self.state().share_progress(group, partition)
+        self.state().share_partition(group, partition).map(|(shared, end)| shared.progress(end))
     }
 
     /// Sets whether the cluster is set up for share groups.
@@ -113,8 +113,10 @@ impl State {
         self.shares.partitions = partitions;
     }
 
+    /// The start offset and the lag that the coordinator reports.
     pub(super) fn share_progress(&mut self, group: &str, partition: &TopicPartition) -> Option<(i64, i64)> {
-        self.share_partition(group, partition).map(|(it, end)| it.progress(end))
+        let (shared, end) = self.share_partition(group, partition)?;
+        shared.is_stored().then(|| shared.progress(end))
     }
 
     /// A group's current state in a partition, and the end of the log.

@@ -33,8 +33,12 @@ pub(super) struct SharePartition {
     first: i64,
     /// Every offset that a fetch has reached. Settled ones stay, for tests to inspect.
     records: Vec<ShareRecord>,
-    /// The first offset that is not settled.
+    /// The first offset that was not settled when the state was last stored.
     start: i64,
+    /// The aborted records that were passed since the state was last stored. They still count as lag.
+    unstored_gaps: i64,
+    /// The state was stored at least once. Until then, the coordinator reports neither a start offset nor a lag.
+    is_stored: bool,
     /// The offsets that each fetch has added. The broker redelivers by these spans.
     spans: VecDeque<Range<i64>>,
     /// The broker that has loaded the state.
@@ -49,6 +53,8 @@ impl SharePartition {
             first,
             records: Vec::new(),
             start: first,
+            unstored_gaps: 0,
+            is_stored: false,
             spans: VecDeque::new(),
             leader: None,
             letters: Vec::new(),
@@ -79,7 +85,11 @@ impl SharePartition {
     /// The start offset and the lag.
     pub(super) fn progress(&self, log_end: i64) -> (i64, i64) {
         let settled = self.in_flight().iter().filter(|it| it.state.is_settled()).count();
-        (self.start, (log_end - self.start - settled as i64).max(0))
+        (self.start, (log_end - self.start - settled as i64 + self.unstored_gaps).max(0))
+    }
+
+    pub(super) fn is_stored(&self) -> bool {
+        self.is_stored
     }
 
     pub(super) fn take_letters(&mut self) -> Vec<ShareRecord> {
@@ -101,10 +111,14 @@ impl SharePartition {
         end: LockEnd,
         settings: &Settings,
     ) {
-        for offset in self.locked(which) {
-            self.release(offset, end, settings);
+        let locked = self.locked(which);
+        for offset in &locked {
+            self.release(*offset, end, settings);
         }
-        self.advance();
+
+        if !locked.is_empty() {
+            self.advance();
+        }
     }
 
     /// Applies all acknowledgements or none, except that the renewals before a failure stay. Offsets before the start
@@ -146,13 +160,18 @@ impl SharePartition {
         if let Some(error) = write_error.filter(|_| !changes.is_empty()) {
             return Err(error);
         }
+
+        // renewals are not stored
+        let is_stored = !changes.is_empty();
         for (offset, state) in changes {
             match state {
                 ShareState::Available => self.release(offset, LockEnd::Released, settings),
                 state => self.unlock(offset, state, LockEnd::Acknowledged),
             }
         }
-        self.advance();
+        if is_stored {
+            self.advance();
+        }
         Ok(())
     }
 
@@ -181,6 +200,10 @@ impl SharePartition {
     pub(super) fn skip_deleted(&mut self, log: &Log) {
         let next = self.next();
         let present = log.batches_from(next).next().map_or(log.start(), |(offsets, _)| offsets.start);
+        if present <= next {
+            return;
+        }
+
         self.extend(present);
         for offset in self.available(next..present) {
             self.at(offset).state = ShareState::Gap;
@@ -195,6 +218,7 @@ impl SharePartition {
             let record = self.at(offset);
             if settings.is_read_committed && log.is_aborted(offset) {
                 record.state = ShareState::Gap;
+                self.unstored_gaps += 1;
                 continue;
             }
             record.acquire(demand.lock.clone());
@@ -203,7 +227,7 @@ impl SharePartition {
                 _ => ranges.push((offset..offset + 1, record.delivery_count)),
             }
         }
-        self.advance();
+
         let (Some((first, _)), Some((last, _))) = (ranges.first(), ranges.last()) else {
             return Acquired::default();
         };
@@ -275,7 +299,12 @@ impl SharePartition {
         }
     }
 
+    /// Moves the start offset, as a broker does whenever it stores the partition's state. It stores nothing when it passes
+    /// aborted records, so those keep counting toward the limit of locks until the next acknowledgement.
     fn advance(&mut self) {
+        self.unstored_gaps = 0;
+        self.is_stored = true;
+
         self.start += self.in_flight().iter().take_while(|it| it.state.is_settled()).count() as i64;
         self.spans.drain(..self.spans.partition_point(|it| it.end <= self.start));
     }
