@@ -135,9 +135,9 @@ pub use kafka_troupe_actors::admin;
 pub use kafka_troupe_actors::avro;
 pub use kafka_troupe_actors::consumer_system::{
     ActorMetrics, ActorPanic, Ask, AskError, Builder, CatchUpError, Commit, DiscardError, Group,
-    GroupMembership, HandlerStatus, Offsets, Pause, PauseError, PauseTopic, PendingHandle, RebalanceEvents,
-    ReplaceError, Resume, ResumeTopic, Seek, SeekError, SharePartitionStatus, ShareStatus, Shutdown,
-    ShutdownError, SkipError, Status, Subscribed, TableStatus,
+    GroupMembership, HandlerStatus, Job, Offsets, Pause, PauseError, PauseTopic, PendingHandle,
+    RebalanceEvents, ReplaceError, Resume, ResumeTopic, Seek, SeekError, SharePartitionStatus, ShareStatus,
+    Shutdown, ShutdownError, SkipError, Status, Subscribed, TableStatus,
 };
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};

@@ -83,6 +83,7 @@ mod calls {
             member.caught_up();
             member.partition_caught_up("orders", 0);
             member.run_to_end();
+            member.job().run();
             member.run_until_terminated();
             member.shutdown();
             member.shutdown_within(secs(1));

@@ -65,6 +65,21 @@ fn an_operator_can_dead_letter_a_record_whose_retry_an_old_broker_cannot_store()
 }
 
 #[test]
+fn an_oversized_message_ends_a_job() {
+    on_0_8_2(async |cluster| {
+        produce(cluster, &["first", &"x".repeat(5_000)]);
+        let member = start(cluster, &SMALL_FETCHES, topic().handle(Script::default().factory())).await;
+
+        let error = member.job().within(secs(120)).run().await.unwrap_err();
+        assert_mentions(
+            &error.to_string(),
+            &["orders-0 cannot be finished", "exceeds fetch.message.max.bytes"],
+        );
+        assert_eq!(committed(cluster, 0), Some(1));
+    });
+}
+
+#[test]
 fn an_oversized_message_can_be_skipped_as_its_fault_advises() {
     // with `is_behind`, an earlier record is still being handled at the skip
     for (is_behind, by_operator) in [(false, false), (false, true), (true, false)] {

@@ -7,6 +7,7 @@ mod connections;
 mod corruption;
 mod formats;
 mod generations;
+mod jobs;
 mod outages;
 mod oversize;
 mod producing;

@@ -90,6 +90,7 @@ impl FetcherManager {
         let backoff = if topics.iter().all(needs_repair) { REPAIR_BACKOFF } else { Duration::ZERO };
         let retry_at = self.retry_at().max(Instant::now() + backoff);
         let found = self.placements.leaders_found(topics, leader_of, Instant::now(), retry_at);
+        self.placements.mark_leaderless_lasting(|topic| topics.contains(topic) && needs_repair(topic));
         self.place(found, ctx);
     }
 
@@ -229,6 +230,12 @@ impl FetcherManager {
             _ => retry_at,
         };
         let given_back = self.placements.failed(at, partition, disposition, why, retry_at);
+        // the only other failure with a longer backoff is a message that is too large
+        let needs_operator = disposition == Disposition::Fatal || retry_at > self.retry_at();
+        if needs_operator && !matches!(given_back, Reported::Stale) {
+            partition.problems.mark_fetch_failure_lasting();
+        }
+
         let key = &partition.topic_partition;
         let (&(Place::Fetching { broker } | Place::Resolving { broker }), Reported::New) = (at, given_back)
         else {

@@ -216,8 +216,14 @@ impl OffsetCommitter {
     pub(crate) fn with(parts: CommitterSetup) -> Self {
         let has_zookeeper = parts.member.as_ref().is_none_or(|member| member.bridge);
         let totals = &parts.inherited.totals;
-        let zookeeper = has_zookeeper
-            .then(|| ZookeeperStore::new(parts.paths.clone(), parts.session.clone(), Arc::clone(totals)));
+        let zookeeper = has_zookeeper.then(|| {
+            ZookeeperStore::new(
+                parts.paths.clone(),
+                parts.session.clone(),
+                Arc::clone(totals),
+                Arc::clone(&parts.inherited.cluster),
+            )
+        });
         let dual = parts.kafka.as_ref().is_some_and(|settings| settings.dual);
         let open = |settings| OffsetsChannel::new(settings, &parts.inherited.cluster, parts.member.clone());
         let (channel, task) = parts.kafka.clone().map(open).unzip();

@@ -13,6 +13,7 @@ use super::totals::Totals;
 use super::{CommitError, CommitReset, Stored, TopicNodes};
 use crate::actors::zk_session::{CreatePersistent, ReadData, ReadStat, SetData, ZkSession};
 use crate::base::supervise::Slot;
+use crate::clients::brokers::{Cluster, OffsetAccess};
 use crate::clients::zookeeper::{ZkError, port::Stat};
 use crate::data::lease::SessionEpoch;
 use crate::data::registry::{NO_OFFSET, NO_VERSION, OwnedPartition, Position, Unanswered};
@@ -25,6 +26,7 @@ pub(super) struct ZookeeperStore {
     paths: GroupPaths,
     session: Slot<ZkSession>,
     totals: Arc<Totals>,
+    cluster: Arc<Cluster>,
 }
 
 impl Sink for ZookeeperStore {
@@ -65,8 +67,13 @@ impl Sink for ZookeeperStore {
 }
 
 impl ZookeeperStore {
-    pub(super) fn new(paths: GroupPaths, session: Slot<ZkSession>, totals: Arc<Totals>) -> Self {
-        Self { paths, session, totals }
+    pub(super) fn new(
+        paths: GroupPaths,
+        session: Slot<ZkSession>,
+        totals: Arc<Totals>,
+        cluster: Arc<Cluster>,
+    ) -> Self {
+        Self { paths, session, totals, cluster }
     }
 
     /// Reads the offset and its node's version. A failed read or an invalid value is an error, never "no offset".
@@ -113,11 +120,21 @@ impl ZookeeperStore {
         }
     }
 
+    /// Notes whether an ACL has denied the latest access to a partition's offset.
+    fn note_denial(&self, partition: &TopicPartition, access: OffsetAccess, error: Option<&ZkError>) {
+        let denial = error.filter(|error| matches!(error, ZkError::NoAuth(_))).map(ToString::to_string);
+        self.cluster.offset_refusals.note(partition, access, denial.as_deref());
+    }
+
     /// The position, and the transaction that stored it.
     async fn read_node(&self, partition: &TopicPartition) -> Result<(Position, Option<i64>), CommitError> {
         let path = self.paths.offset(partition);
         let failed = |why: String| CommitError::Store { partition: partition.clone(), why };
-        match self.data(path.clone()).await {
+
+        let read = self.data(path.clone()).await;
+        self.note_denial(partition, OffsetAccess::ReadFromZookeeper, read.as_ref().err());
+
+        match read {
             Ok((data, stat)) => {
                 let offset = offset::parse_offset(&path, &data).map_err(|error| failed(error.to_string()))?;
                 Ok((
@@ -153,7 +170,11 @@ impl ZookeeperStore {
             if let Purpose::Reset { instead_of } = purpose {
                 partition.commits.set_unanswered(topic, Some(Unanswered::Reset { instead_of, made: value }));
             }
-            match self.put(partition.epoch, path.clone(), value, version).await {
+
+            let written = self.put(partition.epoch, path.clone(), value, version).await;
+            self.note_denial(tp, OffsetAccess::CommitToZookeeper, written.as_ref().err());
+
+            match written {
                 Ok(version) => {
                     partition.commits.set_in_zookeeper(value, version);
                     return Ok(value);

@@ -42,6 +42,7 @@ pub struct Cluster {
     causes: Mutex<OrderedMap<String, Instant>>,
     /// The log has named what the brokers' metadata lacks.
     pub(super) has_logged_lack: AtomicBool,
+    pub(crate) offset_refusals: super::OffsetRefusals,
 }
 
 /// When a leader lookup ended, and its result.

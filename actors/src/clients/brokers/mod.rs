@@ -21,6 +21,7 @@ mod leaders;
 pub(crate) mod log_ends;
 mod lookups;
 mod pool;
+mod refusals;
 mod security_check;
 mod seed_finder;
 #[cfg(test)]
@@ -42,6 +43,7 @@ pub(crate) use leaders::{Leaders, Led};
 pub(crate) use log_ends::{LeaderConnection, Listed};
 pub(crate) use lookups::metadata_request;
 pub(crate) use pool::Connection;
+pub(crate) use refusals::{OffsetAccess, OffsetRefusals};
 pub(crate) use security_check::check_security;
 pub(crate) use seed_finder::SeedFinder;
 

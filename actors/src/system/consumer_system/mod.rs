@@ -88,7 +88,7 @@ pub use crate::data::share_status::{SharePartitionStatus, ShareStatus};
 pub use crate::system::subscription::Subscribed;
 pub use asking::{Ask, AskError};
 pub use builder::{Builder, StartError};
-pub use catching_up::CatchUpError;
+pub use catching_up::{CatchUpError, Job};
 pub use discarding::DiscardError;
 pub use group::Group;
 pub use handle::{ConsumerHandle, PendingHandle};

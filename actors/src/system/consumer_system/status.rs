@@ -80,7 +80,7 @@ pub struct TableStatus {
     pub topic: String,
     /// The number of keys that lookups see.
     pub keys: usize,
-    /// The bytes that count towards the table's limit. During a load, they are those of the new map.
+    /// The bytes of the live keys, which count towards the table's limit. During a load, they are those of the new map.
     pub bytes: usize,
     /// The table's limit of bytes.
     pub max_bytes: usize,

@@ -189,6 +189,15 @@ impl Placements {
         found
     }
 
+    /// Notes that the partitions of the topics that `is_refused` get no leader until an operator intervenes.
+    pub(super) fn mark_leaderless_lasting(&self, is_refused: impl Fn(&Arc<str>) -> bool) {
+        for (key, placed) in self.0.iter() {
+            if matches!(placed.place, Place::Leaderless { .. }) && is_refused(&key.topic) {
+                placed.assigned.partition.problems.mark_fetch_failure_lasting();
+            }
+        }
+    }
+
     /// Places the due partitions that have not failed and whose leader is known from an earlier lookup.
     pub(super) fn leaders_known(
         &mut self,
@@ -257,6 +266,7 @@ impl Placements {
         }
         placed.wait(now, why.to_owned());
         (placed.place, placed.needs_repair) = (Place::Failed, true);
+        partition.problems.mark_fetch_failure_lasting();
         true
     }
 

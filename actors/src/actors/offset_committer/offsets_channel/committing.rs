@@ -17,6 +17,7 @@ use super::task::{MIN_CONNECT_TIMEOUT, Task, identity_changed, no_answer_in};
 use crate::actors::group_session::CommitAnswered;
 use crate::actors::offset_committer::member::Role;
 use crate::base::sync::lock;
+use crate::clients::brokers::OffsetAccess;
 use crate::data::lease::BootInstant;
 
 impl Task {
@@ -55,7 +56,7 @@ impl Task {
             lost = answered.as_ref().err().cloned();
             let is_silent = is_sent && answered.is_err();
             let retries = self.retries(self.flush_until());
-            let mut outcome = self.outcome(answered, "commit to");
+            let mut outcome = self.outcome(answered, OffsetAccess::CommitToKafka);
             let mut outcome = |job: &CommitJob| match (outcome(&job.partition), &job.detail.transaction) {
                 (Err(Failure { why, retry }), Some(transaction))
                     if is_silent || (is_sent && retry == Retry::Later) =>

@@ -115,7 +115,7 @@ impl GroupCoordinator {
     fn not_found(&self, errors: Unanswered) -> Failure {
         let Some((address, error)) = errors.refusal() else { return Failure::later(errors.into()) };
         let why = Acl::Describe.explain(error, &self.group);
-        let retry = if error.disposition() == Disposition::Fatal { Retry::Never } else { Retry::Later };
+        let retry = if error.disposition() == Disposition::Fatal { Retry::Refused } else { Retry::Later };
         Failure { why: format!("coordinator lookup at broker {address} failed: {why}"), retry }
     }
 

@@ -176,6 +176,8 @@ pub(super) struct Failure {
 pub(super) enum Retry {
     /// The error is not retriable.
     Never,
+    /// Like `Never`, and later jobs will fail too until an operator acts.
+    Refused,
     /// Retry after the backoff, up to the retry limit.
     Later,
     /// The broker closed a working connection, as it does with idle ones. This attempt is not counted, or it could use
@@ -297,7 +299,7 @@ impl<D, T> Queue<D, T> {
         for mut job in jobs {
             match outcome(&job) {
                 Ok(answer) => job.answer(Ok(answer)),
-                Err(Failure { why, retry: Retry::Never }) => job.fail(why),
+                Err(Failure { why, retry: Retry::Never | Retry::Refused }) => job.fail(why),
                 Err(Failure { retry: Retry::AtOnce, .. }) => {
                     job.due = now;
                     self.0.push(job);

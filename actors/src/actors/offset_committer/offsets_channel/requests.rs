@@ -89,8 +89,8 @@ impl<T> Outcomes<T> {
     fn retry(&self, error: ErrorCode) -> Retry {
         let is_evicted = matches!(error, ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch);
         match (error.disposition(), self.on_rebalance) {
-            (Disposition::Fatal, _) => Retry::Never,
             _ if error.ends_transaction() => Retry::Never,
+            (Disposition::Fatal, _) | (Disposition::Rebalance, Retry::Never) => Retry::Refused,
             _ if error == ErrorCode::UnstableOffsetCommit => Retry::Unstable,
             (Disposition::Rebalance, Retry::Rebalanced(_)) if is_evicted => Retry::Never,
             (Disposition::Rebalance, retry) => retry,

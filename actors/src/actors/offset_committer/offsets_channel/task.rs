@@ -19,7 +19,7 @@ use super::group_coordinator::GroupCoordinator;
 use super::jobs::{Commit, Failure, Queue, Retry, RetryPolicy};
 use super::{Accepted, ChannelSettings, Command, OffsetsChannel, requests};
 use crate::actors::offset_committer::GroupMember;
-use crate::clients::brokers::{BrokerAddress, Cluster};
+use crate::clients::brokers::{BrokerAddress, Cluster, OffsetAccess};
 use crate::data::membership::Identity;
 
 /// The minimum time to connect, even past a drain deadline.
@@ -33,6 +33,7 @@ type Identities = Option<watch::Receiver<Option<Identity>>>;
 
 pub(super) struct Task {
     inbox: UnboundedReceiver<Command>,
+    cluster: Arc<Cluster>,
     brokers: watch::Receiver<Vec<BrokerAddress>>,
     pub(super) settings: ChannelSettings,
     pub(super) member: Option<GroupMember>,
@@ -58,6 +59,7 @@ impl Task {
     ) -> Self {
         Self {
             inbox,
+            cluster: Arc::clone(cluster),
             brokers: cluster.watch(),
             coordinator: GroupCoordinator::new(&settings, cluster, Arc::clone(&handle.coordinator)),
             accepted: Arc::clone(&handle.accepted),
@@ -157,7 +159,7 @@ impl Task {
             let is_member = self.member.as_ref().is_some_and(|member| !member.bridge);
             self.keeps_offsets.store(is_member && version >= KEEPS_OFFSETS, Relaxed);
         }
-        let mut outcome = self.outcome(answered.map(requests::fetched), "read from");
+        let mut outcome = self.outcome(answered.map(requests::fetched), OffsetAccess::ReadFromKafka);
         self.reads.settle(due, self.retries(None), |job| outcome(&job.partition));
     }
 
@@ -209,8 +211,9 @@ impl Task {
     pub(super) fn outcome<T>(
         &mut self,
         answered: Result<requests::Outcomes<T>, Failure>,
-        what: &'static str,
+        access: OffsetAccess,
     ) -> impl FnMut(&TopicPartition) -> Result<T, Failure> + use<T> {
+        let what = if access == OffsetAccess::ReadFromKafka { "read from" } else { "commit to" };
         let place = format!("{what} Kafka, group {}, {}", self.settings.group, self.coordinator.release());
         if answered.as_ref().is_ok_and(requests::Outcomes::coordinator_is_lost) {
             self.coordinator.leave(Retry::Later);
@@ -220,12 +223,18 @@ impl Task {
             self.coordinator.back_off();
         }
         let (mut answered, group) = (answered, Arc::clone(&self.settings.group));
+        let cluster = Arc::clone(&self.cluster);
+
         move |partition| {
             let outcome = match &mut answered {
                 Ok(outcomes) => outcomes.take(&group, partition),
                 Err(failure) => Err(failure.clone()),
             };
-            outcome.map_err(|failure| failure.at(&place))
+            let outcome = outcome.map_err(|failure| failure.at(&place));
+
+            let refusal = outcome.as_ref().err().filter(|failure| failure.retry == Retry::Refused);
+            cluster.offset_refusals.note(partition, access, refusal.map(|failure| failure.why.as_str()));
+            outcome
         }
     }
 

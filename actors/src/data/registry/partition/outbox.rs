@@ -539,6 +539,12 @@ impl Outbox {
             && self.discarded_total().is_none()
     }
 
+    /// The report on output that cannot be stored until an operator intervenes, also after it has aborted a transaction.
+    pub(crate) fn lasting_report(&self) -> Option<Retried> {
+        let failure = self.failure.as_deref().or_else(|| Some(&self.suspect.as_ref()?.failure))?;
+        (failure.problem.is_lasting() && !failure.is_given_up).then(|| failure.shown())
+    }
+
     /// Whether the first unstored record is itself the reason why it is not stored, and cannot be discarded alone.
     pub(crate) fn is_input_rejected(&self) -> bool {
         let is_its_own = |failure: &Failure| {

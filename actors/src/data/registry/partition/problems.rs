@@ -18,6 +18,8 @@ pub(crate) struct Problems {
     has_fetch_failure: AtomicBool,
     /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for long.
     fetch_failure: Mutex<Option<(SystemTime, String)>>,
+    /// The last failure of a fetch persists until an operator intervenes.
+    is_fetch_failure_lasting: AtomicBool,
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
     skip_counted_to: Mutex<Option<i64>>,
     retries: Mutex<BTreeMap<i64, Retried>>,
@@ -137,6 +139,18 @@ impl Problems {
         let since = failure.as_ref().map_or_else(clock::now, |(since, _)| *since);
         *failure = Some((since, why.to_owned()));
         self.has_fetch_failure.store(true, Relaxed);
+        self.is_fetch_failure_lasting.store(false, Relaxed);
+    }
+
+    /// Notes that the failure which was just set persists until an operator intervenes.
+    pub(crate) fn mark_fetch_failure_lasting(&self) {
+        self.is_fetch_failure_lasting.store(true, Relaxed);
+    }
+
+    /// Why fetches fail, if that persists until an operator intervenes.
+    pub(crate) fn lasting_fetch_failure(&self) -> Option<String> {
+        let (_, why) = self.fetch_failure()?;
+        self.is_fetch_failure_lasting.load(Relaxed).then_some(why)
     }
 
     /// Records that a fetch succeeded, or that none is needed because the stream is full.

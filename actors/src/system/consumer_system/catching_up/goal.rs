@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::CatchUpError;
 use super::listing::{ListLogs, Listing, Scope};
+use super::obstacles::Obstacle;
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 use crate::system::consumer_system::ConsumerHandle;
 
@@ -34,6 +35,7 @@ pub(crate) struct Goal {
     listing: Result<Listing, String>,
     listing_due: Instant,
     missing_since: Option<Instant>,
+    allows_missing_topics: bool,
 }
 
 /// A log whose leader has responded to the last listing.
@@ -47,6 +49,14 @@ pub(crate) struct Log {
     pub(super) needed: i64,
     /// The member's claim, if it has one.
     pub(crate) claim: Option<Arc<OwnedPartition>>,
+}
+
+impl Log {
+    /// Whether the member has finished records before the goal that it has not committed.
+    pub(super) fn is_uncommitted(&self) -> bool {
+        let Some(claim) = &self.claim else { return false };
+        claim.commits.committed() < claim.positions.finished().min(self.goal)
+    }
 }
 
 /// What keeps a member from having caught up. Earlier variants explain more.
@@ -106,15 +116,31 @@ impl Goal {
             listing: Ok(Listing::default()),
             listing_due: began,
             missing_since: None,
+            allows_missing_topics: member.config.allow_missing_topics,
         }
+    }
+
+    /// Makes a missing topic count, whatever `troupe.allow.missing.topics` says.
+    pub(crate) fn require_topics(&mut self) {
+        self.allows_missing_topics = false;
+    }
+
+    /// Whether a topic is missing, and `troupe.allow.missing.topics` excuses that.
+    pub(crate) fn tolerates_missing_topic(&self) -> bool {
+        self.allows_missing_topics && self.missing_since.is_some()
     }
 
     /// Lists the logs if that is due, and returns what the member's own partitions wait for. Fails if the member has ended.
     pub(crate) async fn check(&mut self) -> Result<Vec<Wait>, CatchUpError> {
+        self.list_if_due().await?;
+        Ok(self.waits())
+    }
+
+    pub(crate) async fn list_if_due(&mut self) -> Result<(), CatchUpError> {
         if Instant::now() >= self.listing_due {
             self.list().await?;
         }
-        Ok(self.waits())
+        Ok(())
     }
 
     pub(super) async fn list(&mut self) -> Result<(), CatchUpError> {
@@ -164,7 +190,7 @@ impl Goal {
         })
     }
 
-    pub(super) fn waits(&self) -> Vec<Wait> {
+    pub(crate) fn waits(&self) -> Vec<Wait> {
         let (assigned, missing) = match &self.listing {
             Ok(Listing { assigned: Some(assigned), missing, .. }) => (assigned, missing),
             Ok(_) => return vec![Wait::Other("a rebalance is in progress".to_owned())],
@@ -175,20 +201,54 @@ impl Goal {
         {
             return vec![Wait::Failed(CatchUpError::NotOwned(key.clone()))];
         }
-        let missing = missing.clone().map(CatchUpError::Missing).map(|error| {
-            // a topic may have been created just now, or be about to be recreated
-            match self.missing_since.is_some_and(|since| since.elapsed() >= GRACE) {
-                true => Wait::Failed(error),
-                false => Wait::Other(error.to_string()),
+        let missing =
+            missing.clone().filter(|_| !self.allows_missing_topics).map(CatchUpError::Missing).map(|error| {
+                // a topic may have been created just now, or be about to be recreated
+                match self.missing_since.is_some_and(|since| since.elapsed() >= GRACE) {
+                    true => Wait::Failed(error),
+                    false => Wait::Other(error.to_string()),
+                }
+            });
+        let own = self.logs().filter_map(|(key, log)| self.wait_in(key, log, assigned.contains(key)));
+        own.chain(missing).collect()
+    }
+
+    /// Returns why each of the member's partitions with work left needs an operator, or `None` if any other has work left
+    /// too. A partition that is stopped is in neither case.
+    pub(super) fn obstacles(&self) -> Option<Vec<Obstacle>> {
+        let listing = self.listing.as_ref().ok()?;
+        let mut obstacles = Vec::new();
+
+        for (key, log) in self.logs() {
+            let is_uncommitted = log.as_ref().is_ok_and(Log::is_uncommitted);
+            let offset_refusal = listing.offset_refusals.get(key);
+            // a rebalance does not end while an offset cannot be read
+            let is_assigned =
+                listing.assigned.as_ref().map_or(offset_refusal.is_some(), |all| all.contains(key));
+
+            let wait = self.wait_in(key, log, is_assigned);
+            if matches!(wait, Some(Wait::Failed(_))) || (wait.is_none() && !is_uncommitted) {
+                continue;
             }
-        });
-        let own = self.logs().filter_map(|(key, log)| match log {
+
+            let claim = self.member.registry.get(key);
+            match Obstacle::find(key, claim.as_deref(), offset_refusal) {
+                Some(obstacle) => obstacles.push(obstacle),
+                // the shutdown commits it
+                None if wait.is_none() => {}
+                None => return None,
+            }
+        }
+        Some(obstacles)
+    }
+
+    fn wait_in(&self, key: &TopicPartition, log: Result<Log, &String>, is_assigned: bool) -> Option<Wait> {
+        match log {
             Ok(Log { claim: Some(claim), needed, .. }) => self.wait_of(&claim, needed),
-            _ if !assigned.contains(key) => None,
+            _ if !is_assigned => None,
             Ok(_) => Some(Wait::Other(format!("{key} has not started"))),
             Err(why) => Some(Wait::Other(format!("the end of {key} is unknown: {why}"))),
-        });
-        own.chain(missing).collect()
+        }
     }
 
     fn wait_of(&self, claim: &OwnedPartition, goal: i64) -> Option<Wait> {

@@ -39,6 +39,8 @@ pub(super) struct Listing {
     pub(super) tails: OrderedMap<TopicPartition, Range<i64>>,
     /// A topic or a partition that the application has named, and that does not exist.
     pub(super) missing: Option<String>,
+    /// Why the offsets of partitions cannot be read or committed until an operator acts.
+    pub(super) offset_refusals: OrderedMap<TopicPartition, String>,
     /// The member's partitions; `None` during a rebalance.
     pub(super) assigned: Option<BTreeSet<TopicPartition>>,
     /// Whether the member has retry topics after those of the scope.
@@ -58,7 +60,8 @@ impl Handler<ListLogs> for ConsumerSystem {
 async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Listing, String> {
     let Share { mut topics, partitions } =
         share(parts).await.ok_or("the member has not read its topics yet")?;
-    let mut listing = Listing { assigned: partitions, ..Listing::default() };
+    let offset_refusals = parts.brokers.offset_refusals.by_partition();
+    let mut listing = Listing { assigned: partitions, offset_refusals, ..Listing::default() };
     match scope {
         Scope::Stage(stage) => {
             listing.has_later_stage = topics.iter().any(|topic| stage_of(parts, topic) > *stage);
@@ -115,7 +118,6 @@ fn missing(parts: &Parts, topic: &str, count: i32) -> Option<String> {
     // a filter may match a topic that an ACL hides
     let is_named = parts.streams.named().any(|(name, _)| *name == *topic);
     match parts.selection.partitions.get(topic).and_then(BTreeSet::last) {
-        _ if parts.config.allow_missing_topics => None,
         _ if count == 0 => is_named.then(|| format!("topic {topic}")),
         last => last.filter(|last| **last >= count).map(|last| format!("partition {last} of {topic}")),
     }

@@ -5,10 +5,12 @@
 //! | `listing` | asks the leaders for the ends of the logs |
 //! | `goal` | compares the member's positions with those ends |
 //! | `job` | also waits for commits, retries and other members, and then ends the member |
+//! | `obstacles` | finds the faults that end a job |
 
 mod goal;
 mod job;
 mod listing;
+mod obstacles;
 
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use super::ConsumerHandle;
 use super::added::ListAdded;
 use crate::base::tasks::with_runtime;
 pub(crate) use goal::{Goal, POLL, Wait};
+pub use job::Job;
 pub(crate) use listing::{ReadTopicSetting, Scope};
 
 /// The interval between the log lines of a long wait.
@@ -57,7 +60,8 @@ pub enum CatchUpError {
     NotCommitted(String),
     /// A job cannot run, because the application commits its offsets itself. The member keeps running.
     #[error(
-        "run_to_end needs automatic commits; set auto.commit.enable=true, or call caught_up, commit and shutdown"
+        "run_to_end needs automatic commits; set auto.commit.enable=true, or run member.job().commit_with(..), which \
+         calls your own commit"
     )]
     ManualCommits,
     /// The member belongs to a share group, and has no position that could reach the end of a log.
@@ -65,6 +69,18 @@ pub enum CatchUpError {
         "a member of a share group has no position to catch up with; watch the lag in Status::share instead"
     )]
     ShareGroup,
+    /// A job cannot finish a partition until an operator acts, for example by creating a topic or granting an ACL.
+    #[error("{partition} cannot be finished: {why}")]
+    #[non_exhaustive]
+    Blocked {
+        /// The first blocked partition.
+        partition: TopicPartition,
+        /// The cause, with its remedy.
+        why: String,
+    },
+    /// A job has not finished [within](Job::within) its time. The text says what it was waiting for.
+    #[error("the job has reached its deadline: {0}")]
+    Deadline(String),
 }
 
 impl ConsumerHandle {
@@ -73,7 +89,8 @@ impl ConsumerHandle {
     /// handled.
     ///
     /// The wait outlasts the first join, rebalances, pauses and outages, so wrap it in a timeout if you need a limit. With
-    /// `read_committed` it also outlasts the transactions that are open now. Other members' partitions do not count.
+    /// `read_committed` it also outlasts the transactions that are open now. Other members' partitions do not count, and after a
+    /// crash those include the partitions of the dead process. To finish a topic, use [`job`](Self::job) instead.
     ///
     /// # Errors
     /// [`CatchUpError::Stopped`] or [`CatchUpError::Missing`], once all other partitions have caught up;

@@ -1,5 +1,8 @@
 //! Members that catch up, and jobs that then end.
 
+mod crashes;
+mod obstacles;
+
 use kafka_troupe::{CatchUpError, Flush, Outgoing, ShutdownOutcome};
 
 use crate::broker_groups::{Protocol, each_protocol, settled};
@@ -21,6 +24,16 @@ async fn run_job(member: &ConsumerHandle) -> Result<ShutdownOutcome, CatchUpErro
     let member = member.clone();
     let job = tokio::spawn(async move { member.run_to_end().await });
     timeout(secs(600), job).await.expect("the job has not ended").unwrap()
+}
+
+/// The manual's job for manual commits.
+fn committing(member: &ConsumerHandle) -> kafka_troupe::Job {
+    let committer = member.clone();
+
+    member.job().within(secs(600)).commit_with(move || {
+        let committer = committer.clone();
+        async move { committer.commit().await?.all().map(drop) }
+    })
 }
 
 /// Gives `orders` two partitions with this many records each, and an empty one.
@@ -197,13 +210,10 @@ fn with_manual_commits_the_advice_of_the_refusal_works() {
     in_each_group(async |cluster| {
         produce(cluster, &["a", "b"]);
         let member = start(cluster, &[NO_AUTO_COMMIT], topic().handle(recording().1)).await;
-        assert_mentions(
-            &run_job(&member).await.unwrap_err().to_string(),
-            &["call caught_up, commit and shutdown"],
-        );
-        member.caught_up().await.unwrap();
-        member.commit().await.unwrap().all().unwrap();
-        assert_eq!(shut_down(cluster, &member).await, Some(2));
+        assert_mentions(&run_job(&member).await.unwrap_err().to_string(), &["member.job().commit_with"]);
+
+        committing(&member).run().await.unwrap();
+        assert_eq!((committed(cluster, 0), member.health().await), (Some(2), Health::Ended));
     });
 }
 

@@ -1,0 +1,85 @@
+//! The faults that a job does not wait out, because they last until an operator acts.
+//!
+//! A service keeps retrying them, and its health calls the operator. Nobody watches the health of a job, so it must end.
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::GRACE;
+use tokio::time::Instant;
+
+use super::CatchUpError;
+use crate::data::registry::{ListenerAnswer, OwnedPartition};
+
+/// Why a partition cannot be finished.
+pub(super) struct Obstacle {
+    place: Place,
+    why: String,
+}
+
+/// Where a partition stands. A failure policy that gives up one rejected record after another keeps changing this.
+#[derive(Clone, PartialEq, Eq)]
+struct Place {
+    partition: TopicPartition,
+    /// The record whose output is refused.
+    input: Option<i64>,
+    committed: Option<i64>,
+}
+
+impl Obstacle {
+    /// `offset_refusal` says why the partition's offset cannot be read or committed.
+    pub(super) fn find(
+        partition: &TopicPartition,
+        claim: Option<&OwnedPartition>,
+        offset_refusal: Option<&String>,
+    ) -> Option<Self> {
+        let output = claim.and_then(|claim| claim.positions.with(|outbox| outbox.lasting_report()));
+        let place = Place {
+            partition: partition.clone(),
+            input: output.as_ref().map(|report| report.offset),
+            committed: claim.map(|claim| claim.commits.committed()),
+        };
+
+        let of_output = output.map(|report| format!("at offset {}, {}", report.offset, report.why));
+        let why = of_output.or_else(|| offset_refusal.cloned()).or_else(|| why_unfetched(claim?))?;
+        Some(Self { place, why })
+    }
+}
+
+fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
+    if let Some(why) = claim.problems.lasting_fetch_failure() {
+        return Some(why);
+    }
+
+    // a listener that is only late may still choose the start
+    let is_listener_dead = claim.start.answer() == ListenerAnswer::Failed;
+    if is_listener_dead && claim.problems.fetch_failure().is_some() {
+        return claim.start.why_reset_waits(claim.positions.fetched());
+    }
+    None
+}
+
+/// Gives obstacles the same time to pass as health does, for example for a topic that is just being created.
+#[derive(Default)]
+pub(super) struct Patience {
+    places: Vec<Place>,
+    since: Option<Instant>,
+}
+
+impl Patience {
+    /// Fails once the same `obstacles` have been all that is left for [`GRACE`]. `None` means that other work is left.
+    pub(super) fn check(&mut self, obstacles: Option<Vec<Obstacle>>) -> Result<(), CatchUpError> {
+        let obstacles = obstacles.unwrap_or_default();
+        let places = Vec::from_iter(obstacles.iter().map(|obstacle| obstacle.place.clone()));
+        if places != self.places {
+            self.places = places;
+            self.since = Some(Instant::now());
+        }
+
+        let is_overdue = self.since.is_some_and(|since| since.elapsed() >= GRACE);
+        match obstacles.into_iter().next() {
+            Some(Obstacle { place, why }) if is_overdue => {
+                Err(CatchUpError::Blocked { partition: place.partition, why })
+            }
+            _ => Ok(()),
+        }
+    }
+}
