@@ -88,24 +88,83 @@ fn a_decoder_that_panics_once_loses_nothing() {
 }
 
 #[test]
-fn a_missing_topic_is_an_error_unless_it_is_allowed() {
+fn a_table_whose_topic_is_deleted_is_blocked_even_if_missing_topics_are_allowed() {
+    for allows_missing in ["false", "true"] {
+        with_topic(async |cluster| {
+            write(cluster, "a=1");
+            let configured = cluster.clone().property("troupe.allow.missing.topics", allows_missing);
+            let table = table(&configured).start().await.unwrap();
+
+            cluster.create_topic("other", 1);
+            cluster.delete_topic("orders");
+            for _ in 0..600 {
+                sleep(millis(100)).await;
+                assert!(!matches!(table.get("a"), Ok(None)), "the table denies its key");
+            }
+            assert_eq!(table.get("a").unwrap_err().problem(), TableProblem::Blocked);
+            assert_mentions(&faults(table.member()).await, &["topic orders does not exist"]);
+
+            cluster.create_topic("orders", 1);
+            write(cluster, "b=2");
+            until("the table answers", || table.get("b").is_ok()).await;
+            assert_eq!(rows(&table), "b=2");
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_has_never_existed_is_an_error_unless_it_is_allowed() {
     with_topic(async |cluster| {
-        write(cluster, "a=1");
-        let strict = table(cluster).start().await.unwrap();
-        let lenient =
-            table(&cluster.clone().property("troupe.allow.missing.topics", "true")).start().await.unwrap();
+        let (log, _guard) = Log::begin();
         cluster.create_topic("other", 1);
         cluster.delete_topic("orders");
-        assert_mentions(
-            &table(cluster).start().await.unwrap_err().to_string(),
-            &["topic orders does not exist"],
-        );
+
+        let allowing = cluster.clone().property("troupe.allow.missing.topics", "true");
+        for strict in [table(cluster), table(&allowing).require_topic()] {
+            assert_mentions(&strict.start().await.unwrap_err().to_string(), &["topic orders does not exist"]);
+        }
+
+        let lenient = table(&allowing).start().await.unwrap();
         sleep(secs(60)).await;
-        assert_eq!((strict.get("a").unwrap_err().problem(), &*rows(&lenient)), (TableProblem::Blocked, ""));
+        assert_eq!((lenient.get("a").unwrap(), lenient.member().health().await), (None, Health::Healthy));
+        assert_eq!(
+            log.warnings().iter().filter(|line| line.contains("TableBuilder::require_topic")).count(),
+            1
+        );
+
         cluster.create_topic("orders", 1);
         write(cluster, "b=2");
-        until("the table answers", || strict.get("b").is_ok()).await;
-        assert_eq!([rows(&strict), current(&lenient).await], ["b=2"; 2]);
+        assert_eq!(current(&lenient).await, "b=2");
+    });
+}
+
+#[test]
+fn a_table_that_fits_while_it_runs_loads_again_and_no_deleted_key_returns() {
+    with_topic(async |cluster| {
+        cluster.create_topic("orders", 2);
+        let running = table(cluster).max_bytes(2_000).start().await.unwrap();
+
+        // a load of the second partition alone has all 300 values
+        for key in 0..300 {
+            write_at(cluster, 1, 2 * key, &format!("{key}=gone"));
+            write_at(cluster, 0, 2 * key + 1, &key.to_string());
+            if key % 10 == 0 {
+                sleep(secs(4)).await;
+            }
+        }
+        write(cluster, "a=1 b=2");
+        assert_eq!(current(&running).await, "a=1 b=2");
+
+        for late in 0..2 {
+            cluster.fail_fetches("orders", late, ErrorCode::NotLeaderOrFollower, 5);
+            let restarted = table(cluster).max_bytes(2_000).start().await.unwrap();
+            assert_eq!((&*rows(&restarted), restarted.status().bytes), ("a=1 b=2", running.status().bytes));
+        }
+
+        let error = table(cluster).max_bytes(2_000).max_load_bytes(5_000).start().await.unwrap_err();
+        assert_eq!(error.problem(), TableProblem::Full);
+        assert_mentions(&error.to_string(), &["5000 bytes", "TableBuilder::max_load_bytes"]);
+        table(cluster).max_bytes(2_000).max_load_bytes(50_000).start().await.unwrap();
     });
 }
 

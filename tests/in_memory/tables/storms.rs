@@ -1,4 +1,5 @@
-//! Seeded sequences of writes and faults, after any of which a table that has caught up must equal its topic.
+//! Seeded sequences of writes and faults, after any of which a table that has caught up must equal its topic, and
+//! so must one that starts anew with the same settings.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,27 @@ const CHILDREN: [&str; 5] = [
     "fetcher-manager",
     "topic-metadata",
     "stream-queue/orders-0",
+];
+
+/// Room for the 13 keys that can be live at once, and for none of the short-lived ones.
+const MAX_BYTES: usize = 1_100;
+
+/// Properties of a group's member, which a table inherits with its configuration.
+const INHERITED: [&[Property]; 14] = [
+    &[("troupe.allow.missing.topics", "true")],
+    &[("auto.offset.reset", "none")],
+    &[("troupe.new.partitions.reset", "largest")],
+    &[("troupe.queued.max.bytes", "1048576")],
+    &[("enable.auto.commit", "false")],
+    &[("enable.auto.offset.store", "false")],
+    &[("troupe.exactly.once", "true")],
+    &[("group.instance.id", "static"), ("group.protocol", "consumer")],
+    &[("consumer.timeout.ms", "1")],
+    &[("fetch.min.bytes", "1000000"), ("fetch.wait.max.ms", "20000")],
+    &[("fetch.message.max.bytes", "1000"), ("queued.max.message.chunks", "1")],
+    &[("metadata.max.age.ms", "30000")],
+    &[("num.consumer.fetchers", "3")],
+    &[("troupe.handler.stuck.ms", "0")],
 ];
 
 struct Storm<'a> {
@@ -41,6 +63,18 @@ impl Storm<'_> {
             self.cluster.brokers().append_marker(&partition, self.rng.bool());
         } else {
             self.cluster.brokers().append_record(&partition, &record);
+        }
+    }
+
+    /// Writes keys and deletes each at once, which a running table never holds together.
+    fn churn(&mut self) {
+        for _ in 0..20 {
+            self.clock += 2;
+            let partition = self.rng.i32(0..self.partitions);
+            let key = format!("brief{}", self.clock);
+
+            write_at(self.cluster, partition, self.clock - 1, &format!("{key}=1"));
+            write_at(self.cluster, partition, self.clock, &key);
         }
     }
 
@@ -105,6 +139,7 @@ impl Storm<'_> {
                 ErrorCode::NotLeaderOrFollower,
                 3,
             ),
+            8 => self.churn(),
             _ => {}
         }
     }
@@ -117,7 +152,15 @@ fn storm(seed: u64) {
         cluster.brokers().set_pace(Arc::new(move || millis(network.lock().unwrap().u64(..20))));
         let mut storm = Storm { cluster, rng: fastrand::Rng::with_seed(seed), partitions: 0, clock: 0 };
         storm.grow();
-        let table = table(cluster).start().await.unwrap();
+
+        // these have a generator of their own, so that a seed keeps its faults when the list grows
+        let mut choices = fastrand::Rng::with_seed(!seed);
+        let inherited = INHERITED.into_iter().filter(|_| choices.u8(..3) == 0).collect::<Vec<_>>().concat();
+        let configured =
+            inherited.iter().fold(cluster.clone(), |cluster, (key, value)| cluster.property(key, value));
+        let start = async || timeout(PATIENCE * 2, table(&configured).max_bytes(MAX_BYTES).start()).await;
+
+        let table = start().await.unwrap().unwrap();
         for _ in 0..6 {
             for _ in 0..storm.rng.u8(1..5) {
                 let longest = storm.rng.choice([50, 500, 3_000]).unwrap();
@@ -129,8 +172,14 @@ fn storm(seed: u64) {
             let (expected, status) = (storm.expected(), table.status());
             assert!(
                 matches!(&outcome, Ok(Ok(rows)) if *rows == expected),
-                "{}\nseed {seed}: {outcome:?} is not {expected:?}; {status:?}",
+                "{}\nseed {seed}: {outcome:?} is not {expected:?}; {status:?}; {inherited:?}",
                 Vec::from_iter(log.lines()).join("\n")
+            );
+
+            let anew = start().await.map(|started| started.map(|table| rows(&table)));
+            assert!(
+                matches!(&anew, Ok(Ok(rows)) if *rows == expected),
+                "seed {seed}: a new table has {anew:?}, and not {expected:?}; {inherited:?}"
             );
         }
     });

@@ -135,3 +135,47 @@ fn a_key_does_not_survive_a_tombstone_that_the_cleaner_removes_unread() {
     table.member().resume_topic(topic).wait().unwrap();
     assert_eq!((&*current(&table), table.status().loads), ("kept=2", 2));
 }
+
+#[test]
+fn a_table_loads_although_its_deleted_keys_exceed_its_limit() {
+    let (cluster, topic) = (Cluster::shared(V4_1_1), "short-lived-keys");
+    cluster.create_topic(topic, 2, 1).unwrap();
+
+    let producer = Producer::start(config(cluster)).wait().unwrap();
+    let fill = async {
+        for key in 0..12_000 {
+            for value in [Some(&b"brief"[..]), None] {
+                drop(
+                    producer
+                        .enqueue(Outgoing::to(topic).key(format!("{key:040}")).value(value))
+                        .await
+                        .unwrap(),
+                );
+            }
+        }
+        producer.close(Duration::from_secs(60)).await.unwrap();
+    };
+    fill.wait();
+    write(cluster, topic, 0, "a=1 b=2");
+
+    let table = Table::builder(config(cluster).build().unwrap(), topic, (Utf8, Utf8)).max_bytes(1_000_000);
+    assert_eq!(current(&table.start().wait().unwrap()), "a=1 b=2");
+}
+
+#[test]
+#[ignore = "long run"]
+fn a_table_that_may_lack_its_topic_is_blocked_once_that_is_deleted() {
+    let (cluster, topic) = (Cluster::shared(V4_4_0), "deleted-table");
+    cluster.create_topic(topic, 1, 1).unwrap();
+    write(cluster, topic, 0, "a=1");
+
+    let lenient = config(cluster).property("troupe.allow.missing.topics", "true").build().unwrap();
+    let table = Table::follow(lenient, topic, (Utf8, Utf8)).wait().unwrap();
+    cluster.delete_topic(topic).unwrap();
+
+    until("the table is blocked", || {
+        let answer = table.get("a");
+        assert!(!matches!(answer, Ok(None)), "the table denies its key");
+        answer.is_err_and(|error| error.problem() == kafka_troupe::TableProblem::Blocked)
+    });
+}

@@ -54,6 +54,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
             settings: Settings {
                 topic: topic.into(),
                 max_bytes: DEFAULT_MAX_BYTES,
+                max_load_bytes: None,
                 max_staleness: None,
                 delete_retention: None,
             },
@@ -64,12 +65,30 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         }
     }
 
-    /// Limits the table's size (default 256 MiB). A key counts with its record's key and value bytes, plus its entry in the
-    /// map. At the limit the table stops, and lookups fail with [`TableProblem::Full`].
+    /// Limits the size of the table's live keys (default 256 MiB). A key counts with its record's key and value bytes, plus
+    /// its entry in the map. A table that has caught up and exceeds the limit stops, and lookups fail with
+    /// [`TableProblem::Full`]. While it catches up, [`max_load_bytes`](Self::max_load_bytes) applies instead.
     ///
     /// The count omits the map's spare capacity and what decoding adds, and a table that loads again has two maps.
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_bytes = bytes;
+        self
+    }
+
+    /// Limits the table's size while it loads or catches up. It then also holds keys whose tombstones it has yet to read, and
+    /// remembers each deleted key, so that an older value in another partition cannot bring that key back. At the limit the
+    /// table stops, and lookups fail with [`TableProblem::Full`].
+    ///
+    /// The default is twice [`max_bytes`](Self::max_bytes), and at least 64 MiB more. The limit is never below `max_bytes`.
+    pub fn max_load_bytes(mut self, bytes: usize) -> Self {
+        self.settings.max_load_bytes = Some(bytes);
+        self
+    }
+
+    /// Treats a topic that has never existed as an error, even if the configuration has `troupe.allow.missing.topics=true`.
+    /// Otherwise that property makes such a table empty, so that a mistyped name answers every lookup with `None`.
+    pub fn require_topic(mut self) -> Self {
+        self.config.allow_missing_topics = false;
         self
     }
 

@@ -16,7 +16,8 @@ pub enum TableProblem {
     /// The table cannot follow its topic at present: a record is undecodable or unreadable, the topic is missing, or
     /// loads outlast the topic's tombstones.
     Blocked,
-    /// The table has exceeded [`max_bytes`](super::TableBuilder::max_bytes), and has stopped for good.
+    /// The table has exceeded [`max_bytes`](super::TableBuilder::max_bytes) or
+    /// [`max_load_bytes`](super::TableBuilder::max_load_bytes), and has stopped for good.
     Full,
     /// The table could not start, or was shut down.
     Ended,

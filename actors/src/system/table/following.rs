@@ -51,7 +51,15 @@ impl<K: Eq + Hash + 'static, V: 'static> Actor for Follower<K, V> {
             let member = shared.member.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
             if let Some(member) = member {
                 // the only error is the end of the member
-                let _ = Rounds { shared, member, retention: Retention::default(), slow_loads: 0 }.run().await;
+                let _ = Rounds {
+                    shared,
+                    member,
+                    retention: Retention::default(),
+                    slow_loads: 0,
+                    has_warned_of_topic: false,
+                }
+                .run()
+                .await;
             }
         }));
     }
@@ -71,6 +79,7 @@ struct Rounds<K, V> {
     retention: Retention,
     /// How many loads in a row have outlasted the topic's tombstones.
     slow_loads: u32,
+    has_warned_of_topic: bool,
 }
 
 /// How the map relates to the member's claims.
@@ -100,7 +109,10 @@ impl<K: Eq + Hash + 'static, V: 'static> Rounds<K, V> {
         let (mut goal, mut reminder) = (Goal::new(&self.member, Scope::Stage(0)), Reminder::new());
         let mut has_read_retention = false;
         loop {
-            let waits = goal.check().await?;
+            goal.list_if_due().await?;
+            self.judge_missing_topic(&mut goal);
+
+            let waits = goal.waits();
             match (self.review(&goal, number), Wait::chief(&waits)) {
                 (Review::Void, _) => return Ok(()),
                 (Review::Unsettled(rewinds), wait) => {
@@ -126,6 +138,24 @@ impl<K: Eq + Hash + 'static, V: 'static> Rounds<K, V> {
                 }
             }
             sleep(POLL).await;
+        }
+    }
+
+    /// Applies `troupe.allow.missing.topics` only to a topic that has never existed. An empty map for a deleted topic
+    /// would deny keys that the application has just read.
+    fn judge_missing_topic(&mut self, goal: &mut Goal) {
+        let mut load = lock(&self.shared.load);
+        load.has_seen_topic |= goal.logs().next().is_some();
+        if load.has_seen_topic {
+            goal.require_topics();
+        }
+
+        if goal.tolerates_missing_topic() && !std::mem::replace(&mut self.has_warned_of_topic, true) {
+            tracing::warn!(
+                topic = %self.shared.settings.topic,
+                "the table's topic does not exist, or an ACL hides it, and troupe.allow.missing.topics=true makes every \
+                 lookup find nothing; check the name, or call TableBuilder::require_topic to make lookups fail instead"
+            );
         }
     }
 

@@ -52,7 +52,17 @@ pub(super) struct Load<K, V> {
     number: u64,
     is_served: bool,
     is_full: bool,
+    /// The record since which the rows have exceeded `max_bytes`.
+    exceeded_at: Option<Place>,
     has_warned_of_keys: bool,
+    /// The topic has existed at some time since the table's start.
+    pub(super) has_seen_topic: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Place {
+    partition: i32,
+    offset: i64,
 }
 
 impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
@@ -65,7 +75,9 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
             number: 0,
             is_served: false,
             is_full: false,
+            exceeded_at: None,
             has_warned_of_keys: false,
+            has_seen_topic: false,
         }
     }
 
@@ -92,12 +104,15 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
             tracing::warn!(topic = %self.settings.topic, why, "the table loads its topic again, and answers from its old map meanwhile");
         }
         self.rows = Rows::new();
+        self.exceeded_at = None;
         self.coverage.restart();
         self.number += 1;
     }
 
     /// Takes note of a partition's pass. Returns whether it is a new one.
     pub(super) fn observe(&mut self, partition: i32, pass: Pass) -> bool {
+        self.has_seen_topic = true;
+
         if self.coverage.is_broken_by(partition, pass) {
             self.restart(&format!("the position of partition {partition} was set to {}", pass.from));
         }
@@ -109,6 +124,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
         let (partition, pass) = (batch.partition(), claim.pass());
         self.observe(partition, pass);
         let Some(cursor) = self.coverage.cursor(partition, pass) else { return Ok(()) };
+        let load_limit = self.settings.load_limit();
+
         for record in batch {
             let record = record?;
             let offset = record.offset();
@@ -125,21 +142,37 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
                     tracing::warn!(topic = %self.settings.topic, partition, offset, "the table ignores records without a key");
                 }
             }
-            if self.rows.bytes() > self.settings.max_bytes {
-                self.overflow(partition, offset);
+
+            // a later tombstone can still make the rows fit
+            if self.rows.bytes() <= self.settings.max_bytes {
+                self.exceeded_at = None;
+            } else if self.exceeded_at.is_none() {
+                self.exceeded_at = Some(Place { partition, offset });
+            }
+
+            if self.rows.bytes_with_tombstones() > load_limit {
+                let setting = match self.exceeded_at {
+                    Some(_) => {
+                        "max_bytes, or TableBuilder::max_load_bytes if most of these keys are deleted later"
+                    }
+                    None => "max_load_bytes, which also counts deleted keys",
+                };
+                self.overflow(load_limit, Place { partition, offset }, setting);
                 break;
             }
         }
         Ok(())
     }
 
-    /// Stops the table for good, and frees its memory.
-    fn overflow(&mut self, partition: i32, offset: i64) {
-        let (limit, keys, bytes) = (self.settings.max_bytes, self.rows.map().len(), self.bytes());
+    /// Stops the table for good, and frees its memory. `setting` names what to raise.
+    fn overflow(&mut self, limit: usize, Place { partition, offset }: Place, setting: &str) {
+        let keys = self.rows.map().len();
+        let bytes = self.bytes();
         let why = format!(
             "the limit of {limit} bytes is exceeded with {keys} keys, at offset {offset} of partition {partition}; raise \
-             TableBuilder::max_bytes, and start the table again"
+             TableBuilder::{setting}, and start the table again"
         );
+
         let error = self.settings.error(TableProblem::Full, why);
         tracing::error!(%error, "the table has stopped");
         self.served
@@ -147,8 +180,12 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
         (self.rows, self.is_full) = (Rows::new(), true);
     }
 
-    /// Serves the map, which has every record that existed `at` that time.
+    /// Serves the map, which has every record that existed `at` that time, unless its rows exceed `max_bytes`.
     pub(super) fn publish(&mut self, at: BootInstant) {
+        if let Some(place) = self.exceeded_at {
+            return self.overflow(self.settings.max_bytes, place, "max_bytes");
+        }
+
         self.rows.caught_up();
         self.coverage.caught_up(at);
         let is_new = !std::mem::replace(&mut self.is_served, true);

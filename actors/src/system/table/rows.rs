@@ -39,12 +39,14 @@ pub(super) struct Rows<K, V> {
     tombstones: HashMap<K, (Source, u64)>,
     /// How often all partitions have caught up.
     rounds: u64,
+    /// The size of the rows in the map.
     bytes: usize,
+    tombstone_bytes: usize,
 }
 
 impl<K: Eq + Hash, V> Rows<K, V> {
     pub(super) fn new() -> Self {
-        Self { map: Arc::default(), tombstones: HashMap::new(), rounds: 0, bytes: 0 }
+        Self { map: Arc::default(), tombstones: HashMap::new(), rounds: 0, bytes: 0, tombstone_bytes: 0 }
     }
 
     pub(super) fn map(&self) -> &Arc<Map<K, V>> {
@@ -53,6 +55,11 @@ impl<K: Eq + Hash, V> Rows<K, V> {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The size of the rows, and of the deleted keys that are still remembered.
+    pub(super) fn bytes_with_tombstones(&self) -> usize {
+        self.bytes + self.tombstone_bytes
     }
 
     fn cost(source: Source) -> usize {
@@ -68,7 +75,7 @@ impl<K: Eq + Hash, V> Rows<K, V> {
                 return;
             }
             self.tombstones.remove(&key);
-            self.bytes -= Self::cost(deleted);
+            self.tombstone_bytes -= Self::cost(deleted);
         }
         let entry = self.map.entry(key);
         if let Entry::Occupied(old) = &entry {
@@ -77,19 +84,24 @@ impl<K: Eq + Hash, V> Rows<K, V> {
             }
             self.bytes -= Self::cost(old.get().source);
         }
-        self.bytes += Self::cost(source);
+
         let deleted = match (entry, value) {
-            (entry, Some(value)) => return drop(entry.insert(Row { value, source })),
+            (entry, Some(value)) => {
+                self.bytes += Self::cost(source);
+                entry.insert(Row { value, source });
+                return;
+            }
             (Entry::Occupied(old), None) => old.remove_entry().0,
             (Entry::Vacant(absent), None) => absent.into_key(),
         };
+        self.tombstone_bytes += Self::cost(source);
         self.tombstones.insert(deleted, (source, self.rounds));
     }
 
     /// Notes that all partitions have caught up, and forgets the tombstones that were read before that wait began.
     pub(super) fn caught_up(&mut self) {
         let expired = self.tombstones.extract_if(|_, (_, round)| *round < self.rounds);
-        self.bytes -= expired.map(|(_, (source, _))| Self::cost(source)).sum::<usize>();
+        self.tombstone_bytes -= expired.map(|(_, (source, _))| Self::cost(source)).sum::<usize>();
         self.tombstones.shrink_to_fit();
         self.rounds += 1;
     }

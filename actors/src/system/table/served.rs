@@ -11,16 +11,25 @@ use crate::system::consumer_system::{Status, TableStatus};
 
 /// The staleness up to which a table is merely between two checks.
 const USUAL_STALENESS: Duration = Duration::from_secs(5);
+/// What a load may use by default beyond `max_bytes`, however small that is.
+const LEAST_LOAD_RESERVE: usize = 64 << 20;
 
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) topic: Arc<str>,
     pub(super) max_bytes: usize,
+    pub(super) max_load_bytes: Option<usize>,
     pub(super) max_staleness: Option<Duration>,
     pub(super) delete_retention: Option<Duration>,
 }
 
 impl Settings {
+    /// The most bytes of rows and tombstones that a map may have before it has caught up.
+    pub(super) fn load_limit(&self) -> usize {
+        let default = self.max_bytes.saturating_add(self.max_bytes.max(LEAST_LOAD_RESERVE));
+        self.max_load_bytes.unwrap_or(default).max(self.max_bytes)
+    }
+
     pub(super) fn error(&self, problem: TableProblem, why: impl std::fmt::Display) -> TableError {
         TableError::new(problem, &self.topic, why)
     }
