@@ -16,7 +16,7 @@ mod offsets_dump;
 mod offsets_file;
 mod offsets_get;
 mod partition_reader;
-mod produce;
+pub mod produce;
 mod read_only;
 mod reset;
 pub mod support;

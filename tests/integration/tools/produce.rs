@@ -155,3 +155,40 @@ fn the_brokers_can_come_from_zookeeper() {
 
     assert_eq!(consume(cluster, topic), ["a", "b"]);
 }
+
+#[test]
+fn a_pasted_line_that_the_terminal_cuts_is_refused_and_the_advice_works() {
+    let cluster = on_3_9_1();
+    topic(cluster, "pasted", 1, 0);
+    let line = format!("produce --bootstrap-server {} --topic pasted", cluster.bootstrap());
+    let (longest, cut) = ("a".repeat(4_094), "b".repeat(4_939));
+
+    let terminal = nix::pty::openpty(None, None).unwrap();
+    let running = Troupe::spawn(troupe_command(&words(&line)).stdin(terminal.slave));
+    let mut keyboard = std::fs::File::from(terminal.master);
+    let mut echo = keyboard.try_clone().unwrap();
+    std::thread::spawn(move || std::io::copy(&mut echo, &mut std::io::sink()));
+
+    keyboard.write_all(format!("{longest}\n{cut}\n\x04").as_bytes()).unwrap();
+    running.end().assert(2, "line 2: ").assert(2, "add `< FILE`").assert(2, "records stored: 1;");
+
+    let file = write_file(cluster, "pasted", &cut);
+    Troupe::shell(cluster, &format!("exec \"$TROUPE\" {line} < {file}")).end().assert(0, "records stored: 1");
+    assert_eq!(consume(cluster, "pasted"), [longest, cut]);
+}
+
+#[test]
+fn russian_lines_in_utf_16_are_refused_and_the_advice_works() {
+    let cluster = on_3_9_1();
+    topic(cluster, "russian", 1, 0);
+    let input = Vec::from_iter("\u{feff}Привет\r\nПока\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+
+    let refused = produce(cluster, "russian", &input);
+    refused.assert(2, "UTF-16").assert(2, "records stored: 0;");
+
+    std::fs::write(cluster.folder().join("russian"), input).unwrap();
+    let line = format!("produce --bootstrap-server {} --topic russian", cluster.bootstrap());
+    let converted = format!("{} < russian | exec \"$TROUPE\" {line}", refused.advice()[0]);
+    Troupe::shell(cluster, &converted).end().assert(0, "records stored: 2");
+    assert_eq!(consume(cluster, "russian"), ["Привет", "Пока"]);
+}

@@ -8,7 +8,7 @@ use kafka_troupe::proto::letters::StoredLetter;
 use kafka_troupe::{LetterFormat, Record};
 use serde_json::{Value, json};
 
-use super::{belongs_to, letter_in, partitions, place};
+use super::{belongs_to, letter_in, of_brokers, partitions, place};
 use crate::exit::{Outcome, outcome};
 use crate::output::shown::shown;
 use crate::output::{Output, or_dash};
@@ -89,7 +89,11 @@ impl<'a> Entry<'a> {
     }
 
     fn format(&self) -> Option<&'static str> {
-        self.stored.map(|it| if it.format == LetterFormat::Spring { "spring" } else { "envelope" })
+        self.stored.map(|stored| match stored.format {
+            _ if of_brokers::is_letter(self.record) => "broker",
+            LetterFormat::Spring => "spring",
+            _ => "envelope",
+        })
     }
 
     fn text(&self) -> String {

@@ -4,6 +4,7 @@ mod checkpoint;
 mod checkpoints;
 mod list;
 mod mix;
+mod of_brokers;
 mod placement;
 mod plan;
 mod redrive;
@@ -21,7 +22,8 @@ use crate::output::Output;
 pub enum Command {
     /// Print the letters of a dead-letter topic
     ///
-    /// Reads Troupe's envelopes and Spring Kafka's headers, up to the current end of the topic.
+    /// Reads Troupe's envelopes, Spring Kafka's headers, and the letters that brokers write for a share group, up to the
+    /// current end of the topic.
     List(list::Args),
     /// Write a group's letters to a topic that the group consumes
     ///
@@ -48,6 +50,9 @@ async fn partitions(admin: &KafkaAdmin, role: &str, topic: &str) -> Result<Vec<T
 }
 
 fn letter_in(record: &Record) -> Option<StoredLetter> {
+    if of_brokers::is_letter(record) {
+        return of_brokers::read(record);
+    }
     letters::read(record.key(), record.value(), record.timestamp(), record.headers())
 }
 

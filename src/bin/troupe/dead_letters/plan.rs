@@ -10,8 +10,9 @@ use serde::Serialize;
 use super::mix::Mix;
 use super::placement::Placement;
 use super::redrive::Args;
-use super::{letter_in, partitions, place};
+use super::{belongs_to, letter_in, of_brokers, partitions, place};
 use crate::exit::Failure;
+use crate::output::shown::shown;
 use crate::output::{Column, Row, joined, or_dash};
 
 /// Records that are treated alike. Those that are not letters have no source.
@@ -20,6 +21,9 @@ struct Route {
     group: Option<String>,
     source: Option<String>,
     to: Option<String>,
+    /// The letters are a broker's, and have no copy of their records.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lacks_record: bool,
 }
 
 #[derive(Serialize)]
@@ -36,6 +40,7 @@ impl Row for PlanRow {
         ("RECORDS", |it| it.records.to_string()),
         ("ACTION", |it| match &it.route {
             Route { to: Some(to), .. } => format!("write to {to}"),
+            Route { lacks_record: true, .. } => "leave: the brokers kept no copy".to_owned(),
             Route { source: Some(_), .. } => "leave: another group".to_owned(),
             _ => "leave: not a dead letter".to_owned(),
         }),
@@ -52,6 +57,10 @@ pub struct Plan {
     mix: Mix,
     /// Where the first record that is not a letter is.
     stray: Option<String>,
+    /// Where the first record is of which the brokers have kept no copy.
+    uncopied: Option<String>,
+    /// A letter that is to be written is a broker's.
+    has_broker_letters: bool,
 }
 
 impl Plan {
@@ -68,7 +77,15 @@ impl Plan {
         }
         let mut route = Route::default();
         if let Some(stored) = stored {
-            let (to, letter) = (args.target(record, &stored)?.map(str::to_owned), stored.letter);
+            let to = args.target(record, &stored)?.map(str::to_owned);
+            let lacks_record = of_brokers::lacks_record(record) && belongs_to(&stored, &args.group);
+            let letter = stored.letter;
+
+            self.has_broker_letters |= to.is_some() && of_brokers::is_letter(record);
+            if lacks_record && self.uncopied.is_none() {
+                self.uncopied =
+                    Some(format!("{}-{} offset {}", letter.topic, letter.partition, letter.offset));
+            }
             if to.as_ref() == Some(&letter.topic) {
                 let size = self.sizes.get(&letter.topic).copied().unwrap_or(0);
                 let placement = Placement::new(size, args.partitioner);
@@ -78,6 +95,7 @@ impl Plan {
                 group: Some(letter.group).filter(|it| !it.is_empty()),
                 source: Some(letter.topic),
                 to,
+                lacks_record,
             };
         } else {
             self.stray.get_or_insert_with(|| place(record));
@@ -122,6 +140,18 @@ impl Plan {
     pub async fn check_routes(&self, admin: &KafkaAdmin, args: &Args) -> Result<(), Failure> {
         if let Some(first) = &self.stray {
             say!("warning: records that are not dead letters are left out; the first is {first}");
+        }
+        if let Some(first) = &self.uncopied {
+            say!(
+                "warning: letters without a copy of their record are left out; the first is about {}, which `troupe \
+                 consume` can print. For later letters, set errors.deadletterqueue.copy.record.enable=true on the group",
+                shown(first)
+            );
+        }
+        if self.has_broker_letters {
+            say!(
+                "warning: the brokers keep no headers in their letters, so those records return without headers"
+            );
         }
         self.mix.check(args)?;
         for to in BTreeSet::from_iter(self.counts.keys().filter_map(|it| it.to.as_ref())) {

@@ -11,7 +11,7 @@ use kafka_troupe::{Partitioner, Record};
 
 use super::checkpoints::Checkpoints;
 use super::plan::Plan;
-use super::{belongs_to, letter_in, partition_of, partitions, place, placement};
+use super::{belongs_to, letter_in, of_brokers, partition_of, partitions, place, placement};
 use crate::exit::{Failure, Outcome, finish, outcome};
 use crate::output::{Output, diagnostics};
 use crate::reading::{Purpose, Reading};
@@ -55,7 +55,7 @@ pub struct Args {
 }
 
 impl Args {
-    /// Where a letter goes, or `None` if it belongs to another group.
+    /// Where a letter goes, or `None` if it belongs to another group or has no record.
     pub fn target<'a>(
         &'a self,
         record: &Record,
@@ -63,7 +63,7 @@ impl Args {
     ) -> Result<Option<&'a str>, Failure> {
         let source = self.to_source.then_some(stored.letter.topic.as_str());
         match self.to.as_deref().or(source).or(stored.retry_topic.as_deref()) {
-            _ if !belongs_to(stored, &self.group) => Ok(None),
+            _ if !belongs_to(stored, &self.group) || of_brokers::lacks_record(record) => Ok(None),
             Some(to) if to != self.topic => Ok(Some(to)),
             Some(to) => {
                 Err(Failure::usage(format!("{to} is the dead-letter topic itself: use another --to")))

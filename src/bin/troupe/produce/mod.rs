@@ -6,8 +6,9 @@ mod format;
 mod lines;
 mod sending;
 mod tally;
+mod terminal;
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Read};
 
 use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::{ConsumerConfig, Producer};
@@ -15,6 +16,7 @@ use kafka_troupe::{ConsumerConfig, Producer};
 pub use args::Args;
 use lines::Lines;
 use sending::End;
+use terminal::Terminal;
 
 use crate::exit::{Failure, Outcome, finish, outcome};
 use crate::output::{Output, print_json};
@@ -31,7 +33,8 @@ pub async fn run(args: Args, output: Output) -> Outcome {
     if is_typed {
         say!("type one record per line, and end with Ctrl-D");
     }
-    let lines = Lines::of(io::stdin(), format.line_separator.clone(), longest_line);
+    let input: Box<dyn Read + Send> = if is_typed { Box::new(Terminal) } else { Box::new(io::stdin()) };
+    let lines = Lines::of(input, format.line_separator.clone(), longest_line);
     let (end, mut tally) = sending::send(&producer, &args, &format, lines, signals).await;
 
     let next = tally.lines_sent + 1;
