@@ -22,6 +22,8 @@ pub enum KafkaVersion {
     V3_9_1,
     /// 4.1.1 for Scala 2.13, in KRaft mode.
     V4_1_1,
+    /// 4.2.0 for Scala 2.13: the first whose share groups can renew locks.
+    V4_2_0,
     /// 4.4.0 for Scala 2.13, in KRaft mode.
     V4_4_0,
 }
@@ -63,6 +65,7 @@ impl KafkaVersion {
         Self::V2_8_2,
         Self::V3_9_1,
         Self::V4_1_1,
+        Self::V4_2_0,
         Self::V4_4_0,
     ];
 
@@ -82,6 +85,7 @@ impl KafkaVersion {
             Self::V2_8_2 => ("2.8.2", "2.8", "2.13", &["org.slf4j:slf4j-log4j12:1.7.30"]),
             Self::V3_9_1 => ("3.9.1", "3.9", "2.13", &[RELOAD4J, "org.apache.kafka:kafka-tools:3.9.1"]),
             Self::V4_1_1 => ("4.1.1", "4.1", "2.13", &[RELOAD4J, "org.apache.kafka:kafka-tools:4.1.1"]),
+            Self::V4_2_0 => ("4.2.0", "4.2", "2.13", &[RELOAD4J, "org.apache.kafka:kafka-tools:4.2.0"]),
             Self::V4_4_0 => ("4.4.0", "4.4", "2.13", &[RELOAD4J, "org.apache.kafka:kafka-tools:4.4.0"]),
         };
         Release { name, protocol, scala, extras }

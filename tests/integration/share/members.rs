@@ -9,14 +9,14 @@ use troupe_cluster::secure::{Listener, PASSWORD, Resource, SecureCluster, login}
 use super::{cluster, run_script};
 use crate::support::*;
 
-const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
+pub const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
 const LOCK: Duration = Duration::from_secs(5);
 const SHORT_LOCKS: (&str, &str) = ("share.record.lock.duration.ms", "5000");
 
 /// The offset and the delivery count of each call.
-type Calls = Arc<Mutex<Vec<(i64, u16)>>>;
+pub type Calls = Arc<Mutex<Vec<(i64, u16)>>>;
 
-fn start(
+pub fn start(
     cluster: &Cluster,
     group: &str,
     properties: &str,
@@ -28,7 +28,7 @@ fn start(
 }
 
 /// A handler that takes `time` for each record, and blocks its thread if the record says so.
-fn working(topic: &str, time: Duration, calls: &Calls) -> Subscribed {
+pub fn working(topic: &str, time: Duration, calls: &Calls) -> Subscribed {
     let calls = Arc::clone(calls);
     Subscription::topic(topic).handle_async(async move |job| {
         calls.lock().unwrap().push((job.offset(), job.delivery_count().unwrap()));
@@ -41,16 +41,16 @@ fn working(topic: &str, time: Duration, calls: &Calls) -> Subscribed {
     })
 }
 
-fn idle(topic: &str) -> Subscribed {
+pub fn idle(topic: &str) -> Subscribed {
     working(topic, Duration::ZERO, &Calls::default())
 }
 
-fn figures(member: &ConsumerHandle) -> SharePartitionStatus {
+pub fn figures(member: &ConsumerHandle) -> SharePartitionStatus {
     member.status().wait().unwrap().share.unwrap().partitions.into_values().next().unwrap_or_default()
 }
 
 /// Creates a topic with one partition, and configures the group of the same name.
-fn prepare(cluster: &Cluster, name: &str, settings: &[(&str, &str)], jobs: &[&str]) {
+pub fn prepare(cluster: &Cluster, name: &str, settings: &[(&str, &str)], jobs: &[&str]) {
     cluster.create_topic(name, 1, 1).unwrap();
     cluster.set_group_config(name, settings).unwrap();
     cluster.produce(name, jobs.iter().map(|it| ProduceRecord::value(*it))).unwrap();

@@ -2,6 +2,7 @@
 
 mod conformance;
 mod members;
+mod queues;
 mod stage;
 
 use crate::support::*;

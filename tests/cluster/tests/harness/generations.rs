@@ -87,5 +87,6 @@ each_release! {
     #[ignore = "long run"] kafka_2_8_2: V2_8_2,
     #[ignore = "long run"] kafka_3_9_1: V3_9_1,
     #[ignore = "long run"] kafka_4_1_1: V4_1_1,
+    #[ignore = "long run"] kafka_4_2_0: V4_2_0,
     #[ignore = "long run"] kafka_4_4_0: V4_4_0,
 }
