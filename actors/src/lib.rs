@@ -67,7 +67,7 @@ pub use system::table::{Table, TableBuilder, TableError, TableProblem};
 pub use topic_metadata::KnownTopic;
 
 #[doc(hidden)]
-pub use base::platform::Signals;
+pub use base::platform::{Signals, terminal};
 
 // Internal modules that were released.
 #[cfg_attr(not(semver_checks), doc(hidden))]

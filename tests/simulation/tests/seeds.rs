@@ -321,7 +321,7 @@ fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
 
 #[test]
 fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
-    let counts = sum([5, 19, 24, 28].map(|seed| check(SHARE_SEEDS + seed)));
+    let counts = sum([5, 6, 19, 24, 28, 70].map(|seed| check(SHARE_SEEDS + seed)));
     let events = [
         "calm runs",
         "troubled runs",

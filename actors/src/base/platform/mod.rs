@@ -1,4 +1,4 @@
-//! Everything that differs between operating systems: clocks, signals, and the names of the host and of threads.
+//! Everything that differs between operating systems: clocks, signals, the terminal, and the names of the host and of threads.
 //!
 //! Each system has one file with the same functions. A port must find a monotonic clock that also advances while the
 //! machine sleeps. With any other clock, a member would wake with a live lease beside the partition's new owner.
@@ -17,6 +17,7 @@ compile_error!(
     "Troupe supports Linux, macOS and Windows. Its lease needs a monotonic clock that advances while the machine \
      sleeps, and `base/platform` has none for this system."
 );
+pub mod terminal;
 #[cfg(unix)]
 mod unix;
 

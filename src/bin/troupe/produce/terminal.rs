@@ -2,6 +2,8 @@
 
 use std::io::{self, Read};
 
+use kafka_troupe::actors::terminal::{discard_input, edits_lines};
+
 /// The bytes of one line that Linux keeps. Other systems refuse further keys instead of dropping them.
 const LONGEST_LINE: usize = 4_095;
 
@@ -16,33 +18,10 @@ impl Read for Terminal {
             return Ok(length);
         }
 
+        // the shell would run the rest of a paste as commands
         discard_input();
         Err(io::Error::other(format!(
             "the terminal cuts a line at {LONGEST_LINE} bytes; put the input in a file, and add `< FILE` to the command"
         )))
     }
 }
-
-#[cfg(unix)]
-fn edits_lines() -> bool {
-    use rustix::termios::{LocalModes, tcgetattr};
-
-    tcgetattr(io::stdin()).map_or(true, |settings| settings.local_modes.contains(LocalModes::ICANON))
-}
-
-/// Drops the rest of a paste, which the shell would otherwise run as commands.
-#[cfg(unix)]
-fn discard_input() {
-    use rustix::termios::{QueueSelector, tcflush};
-
-    // the input is refused either way
-    let _ = tcflush(io::stdin(), QueueSelector::IFlush);
-}
-
-#[cfg(not(unix))]
-fn edits_lines() -> bool {
-    false
-}
-
-#[cfg(not(unix))]
-fn discard_input() {}
