@@ -50,16 +50,11 @@ impl<K: Eq + Hash + 'static, V: 'static> Actor for Follower<K, V> {
         ctx.spawn(fut::wrap_future(async move {
             let member = shared.member.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
             if let Some(member) = member {
+                let retention = Retention::default();
+                let rounds = Rounds { shared, member, retention, slow_loads: 0, has_warned_of_topic: false };
+
                 // the only error is the end of the member
-                let _ = Rounds {
-                    shared,
-                    member,
-                    retention: Retention::default(),
-                    slow_loads: 0,
-                    has_warned_of_topic: false,
-                }
-                .run()
-                .await;
+                let _ = rounds.run().await;
             }
         }));
     }

@@ -1,16 +1,18 @@
 //! # ShareFetcher: the share session of one subscription with one broker
 //!
 //! - *Mailbox*: requests [`Assign`], [`Close`]; events [`Finished`], [`RoomFreed`].
-//! - *State*: the connection with its session, the assigned partitions, and the locks (`holdings.rs`).
+//! - *State*: the connection with its session, the assigned partitions, and the locks and known gaps (`holdings.rs`).
 //! - *Supervision*: the `ShareSession` starts another after a panic. The locks end with the connection.
-//! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch.
+//! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch. It also tells the backlog what
+//!   its probes have found, and which results the broker has confirmed.
 //!
 //! # Rules
 //! * One request is in flight. A renewal goes first, and acknowledgements go with a fetch if one is due.
 //! * A fetch adds each partition that it names to the session, so it carries acknowledgements only for wanted partitions.
 //! * A broker begins a fetch at the partition whose place is the epoch modulo their number. If the step between two fetches
 //!   shared a factor with that number, a backlog could starve some partitions, so a further request then adds an epoch.
-//! * A fetch has one limit for all its partitions, so a probe or the crossing of a gap names only its own ([`Plan`]).
+//! * A *probe* fetches one record from partitions whose next one may be near its delivery limit. A *crossing* also asks for
+//!   offsets that compaction has emptied. One limit covers all partitions of a fetch, so each names only its own ([`Plan`]).
 //! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled or replaced,
 //!   and logs in again in place.
 

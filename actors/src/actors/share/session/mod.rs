@@ -1,11 +1,12 @@
 //! # ShareSession: keeps one subscription in its share group
 //!
 //! - *Mailbox*: requests [`Describe`], [`Leave`].
-//! - *State*: none of its own. The [`Member`] has the epoch, the assignment and the fetchers.
+//! - *State*: the earlier observations of the lag (`lag.rs`), which begin anew after a restart. The [`Member`] has the epoch,
+//!   the assignment and the fetchers.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic, which ends no lock. Starts and restarts the fetchers
 //!   (`placement.rs`).
-//! - *Talks to*: the group coordinator (heartbeats, and the lag in `lag.rs`), any broker (leaders, and the settings in `checks.rs`), and the
-//!   fetchers.
+//! - *Talks to*: the group coordinator (heartbeats and lag), any broker (leaders, and the settings in `checks.rs`), the leaders
+//!   (log ends, while no lag is reported), the fetchers, and the backlog, whose wait for a hung call it ends.
 //!
 //! Membership fences nothing, so a member that cannot reach its coordinator keeps reading its last assignment.
 
