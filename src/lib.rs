@@ -162,7 +162,7 @@ pub use kafka_troupe_proto::config::{
     OAuthConfig, OAuthToken, OffsetReset, ProducerConfig, SaslConfig, Secret, SecurityConfig, Store,
     TlsConfig, TlsVersion, TokenEndpoint, TopicPartitioners, ZooKeeperSasl, ZooKeeperSecurity,
 };
-pub use kafka_troupe_proto::health::Health;
+pub use kafka_troupe_proto::health::{Fault, FaultKind, Health};
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 pub use kafka_troupe_proto::schemas::group::v1::GroupView;
 pub use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;

@@ -133,7 +133,7 @@ fn the_rebalance_coordinator_asks_for_the_kind_of_group_only_to_choose_its_back_
 fn only_a_recovery_a_committed_seek_and_a_start_offset_replace_a_claim() {
     let renewals = |path: &str| code(&Path::new("src").join(path)).matches("registry.renew(").count();
 
-    assert_eq!(renewals("system/consumer_system/recovery"), 1);
+    assert_eq!(renewals("system/consumer_system/recovery/mod"), 1);
     assert_eq!(renewals("actors/offset_committer/seeking"), 1);
     assert_eq!(renewals("actors/stream_queue/delivery/partition_actors"), 1);
     assert_eq!(renewals(""), 3);

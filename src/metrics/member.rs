@@ -10,7 +10,7 @@ use crate::proto::schemas::status::v1::{
     ActorStatus, Broker, Commits, DeadLetters, HealthState, OwnedPartition, RebalanceListener, Rebalances,
     Session, SessionState, Stream, TopicMetadata,
 };
-use crate::{GroupMembership, OutputStatus, Status, StatusSnapshot, TableStatus};
+use crate::{FaultKind, GroupMembership, OutputStatus, Status, StatusSnapshot, TableStatus};
 
 const HEALTH: [HealthState; 4] =
     [HealthState::Healthy, HealthState::Rebalancing, HealthState::Suspended, HealthState::Failing];
@@ -67,6 +67,11 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
     details.rebalance_events.iter().for_each(|events| actors::emit_events(events, to));
     if let Some(lost) = details.lost_zookeeper_sessions {
         to.counter("troupe_zookeeper_lost_sessions_total", &[], lost);
+    }
+    // like the states of health, every kind has a series before it first occurs
+    for kind in FaultKind::ALL {
+        let faults = details.faults.iter().filter(|fault| fault.kind == *kind);
+        to.gauge("troupe_faults", &[("kind", kind.as_str())], faults.count() as f64);
     }
     for topic in &details.missing_topics {
         to.gauge("troupe_topic_missing", &[("topic", topic)], 1.0);

@@ -75,6 +75,7 @@ fn a_dropped_token_is_reported_and_a_token_from_before_a_skip_acknowledges_nothi
         let stale = next_token(&mut stream).await;
         sleep(secs(31)).await;
         assert_mentions(&format!("{:?}", member.health().await), &["offset 0", "token"]);
+        assert_kinds(&member, &[FaultKind::Unacknowledged]).await;
         member.skip("orders", 0, 0).await.unwrap();
         let current = next_token(&mut stream).await;
         stale.ack();

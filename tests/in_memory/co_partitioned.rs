@@ -84,6 +84,7 @@ fn a_peer_that_reads_only_one_topic_is_reported_until_it_reads_both() {
         let member = joining(cluster, "a").await;
         let (peer, _stream) = pull_from(builder(cluster, "b", &[(STRATEGY, "range")]), "orders").await;
         assert_mentions(&health(&member).await, &["reads payments-", "but not orders-", "subscribe to all"]);
+        assert_kinds(&member, &[FaultKind::SeparatedTopics]).await;
         peer.shutdown().await;
         reading(cluster, "b", &[(STRATEGY, "range")]).start().await.unwrap();
         assert_eq!(health(&member).await, "Healthy");

@@ -136,6 +136,7 @@ fn only_the_listed_partitions_are_read_and_a_missing_one_is_reported() {
             &["partition 2 of orders does not exist"],
         );
         assert_mentions(&faults(&member).await, &["orders-2 does not exist", "add the partition"]);
+        assert_kinds(&member, &[FaultKind::Assignment]).await;
         cluster.create_topic("orders", 4);
         (0..4).for_each(|partition| produce_to(cluster, partition, &[&partition.to_string()]));
         assert_eq!(caught_up(&member, &seen).await, ["1", "2"]);

@@ -53,6 +53,7 @@ fn a_lost_broker_fails_health_after_the_grace_period_until_it_returns() {
         sleep(health::GRACE - secs(1)).await;
         assert_eq!(handle.health().await, Health::Healthy, "it may be a leader's election");
         let why = fails(&handle).await;
+        assert_kinds(&handle, &[FaultKind::FetchFailed]).await;
         assert!(why.contains("orders-0"), "{why}");
         assert!(stopped.elapsed() < health::GRACE + secs(5), "{:?}", stopped.elapsed());
         let since = handle.metrics().await.unwrap().partitions[0].unfetched_since_ms;
@@ -145,6 +146,7 @@ fn a_problem_of_an_added_member_is_reported_with_its_name() {
         becomes(&handle, &Health::Healthy).await;
         cluster.produce("payments", "one");
         let why = fails(&handle).await;
+        assert_kinds(&handle, &[FaultKind::RecordFailed]).await;
         assert!(why.starts_with("g_a.1: payments-0 "), "{why}");
         added.shutdown().await;
         becomes(&handle, &Health::Healthy).await;
@@ -159,6 +161,7 @@ fn a_late_listener_fails_health_until_it_replies() {
         let (handle, _stream, mut starts) = listener::listening(builder, |_| {}).await;
         let call = starts().await;
         let why = fails(&handle).await;
+        assert_kinds(&handle, &[FaultKind::Listener]).await;
         assert!(why.contains("Listener") && why.contains("orders-0") && why.contains("3000 ms"), "{why}");
         drop(call);
         becomes(&handle, &Health::Healthy).await;
@@ -177,6 +180,7 @@ fn an_actor_that_is_being_restarted_is_named() {
             becomes(&handle, &Health::Healthy).await;
             crash(&handle, child);
             let why = fails(&handle).await;
+            assert_kinds(&handle, &[FaultKind::UnresponsiveActor]).await;
             assert!(why.contains(child), "{why}");
             becomes(&handle, &Health::Healthy).await;
             handle.shutdown().await;

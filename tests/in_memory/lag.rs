@@ -101,6 +101,7 @@ fn a_partition_whose_fetch_hangs_is_reported_as_stalled_until_records_arrive() {
         sleep(UNTIL_REPORTED).await;
         let Health::Failing { why } = handle.health().await else { panic!("the stall is not reported") };
         assert!(why[0].starts_with("orders-0") && why[0].contains("no fetch completes"), "{why:?}");
+        assert_kinds(&handle, &[FaultKind::FetchStalled]).await;
         ignore(cluster, |_| false);
         assert_eq!(next(&mut stream).await, "waiting");
         assert_eq!(handle.health().await, Health::Healthy);

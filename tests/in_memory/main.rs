@@ -12,6 +12,7 @@ mod commits;
 mod connections;
 mod deadlines;
 mod failure_policies;
+mod faults;
 mod fetching;
 mod groupless;
 mod handler_metrics;

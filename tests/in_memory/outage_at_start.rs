@@ -34,6 +34,13 @@ fn a_spawned_member_waits_for_the_brokers_unless_its_join_is_awaited() {
                 let awaited = member("awaited").pull("orders", 1).spawn().await.unwrap();
                 let error = timeout(PATIENCE, awaited.joined()).await.unwrap().unwrap_err();
                 assert_mentions(&error.to_string(), &["bootstrap.servers"]);
+
+                let has_group = property != ("troupe.coordination", "none");
+                let beginning =
+                    if has_group { "could not join the group: " } else { "could not start the member: " };
+                assert!(error.to_string().starts_with(beginning), "{error}");
+                assert!(matches!(error, kafka_troupe::StartError::Group(_)), "{error:?}");
+
                 assert_outlasts(cluster, member("a"), || cluster.start_broker(0)).await;
             },
         );

@@ -156,6 +156,7 @@ fn an_actor_that_keeps_losing_its_deferred_records_is_reported() {
         });
         sleep(secs(110)).await;
         assert_mentions(&keeps_failing(&member).await[0], &["orders-0", "its actor has restarted"]);
+        assert_kinds(&member, &[FaultKind::NoProgress]).await;
         store.set("ask", Action::Succeed);
         recovers(&member).await;
     });

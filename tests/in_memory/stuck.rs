@@ -48,6 +48,7 @@ fn a_handler_stays_stuck_after_a_seek_or_the_loss_of_its_partition() {
             }
             let why = format!("{:?}", handle.health().await);
             assert!(why.contains("the handler of orders-0 is stuck"), "{why}");
+            assert_kinds(&handle, &[FaultKind::HandlerStuck]).await;
             assert!(seen.unread().is_empty(), "it has one record");
             script.set("0", Action::Succeed);
             script.unblock();
@@ -103,6 +104,7 @@ fn a_record_retried_for_long_fails_health_until_it_succeeds() {
             assert_eq!(handle.health().await, Health::Healthy, "it may pass by itself");
             sleep(secs(20)).await;
             let Health::Failing { why } = handle.health().await else { panic!("not reported") };
+            assert_kinds(&handle, &[FaultKind::RecordRetried]).await;
             assert!(why.len() == 1 && why[0].contains("orders-0") && why[0].contains("offset 0"), "{why:?}");
             script.set("bad", Action::Succeed);
             sleep(secs(12)).await;

@@ -1,14 +1,20 @@
-//! Derives a member's [`Health`] from its [`StatusSnapshot`].
+//! A member's [`Health`], and the [`Fault`]s that make it fail.
 //!
 //! The operations guide (`docs/operations.md`, also the module `kafka_troupe::observing`) lists the states, the faults
 //! that make a member fail, and their effect on liveness and readiness probes.
 
+mod fault;
+mod kind;
+#[doc(hidden)]
+pub mod snapshot;
+
+use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::schemas::status::v1::{
-    Commits, HaltedPartition, HandlerEnding, HealthState, HealthStatus, OwnedPartition, RetriedRecord,
-    Session, SessionState, StatusSnapshot, StuckHandler, UnwrittenLetter,
-};
+use crate::schemas::status::v1::{HealthState, HealthStatus, Session, SessionState, StatusSnapshot};
+pub use fault::Fault;
+use fault::Section;
+pub use kind::FaultKind;
 
 /// How long a normally transient problem, such as a leader election, may last before the member counts as failing.
 pub const GRACE: Duration = Duration::from_secs(15);
@@ -24,18 +30,6 @@ const GROUP_SESSION: &str = "group-session";
 /// Followed by the topic of a subscription.
 const SHARE_SESSION: &str = "share-session/";
 const METADATA: &str = "topic-metadata";
-
-/// Actors without which a member can do nothing.
-const NEEDED: [&str; 8] = [
-    ZK_SESSION,
-    GROUP_SESSION,
-    METADATA,
-    "rebalance-coordinator",
-    "fetcher-manager",
-    "offset-committer",
-    "writer",
-    "dead-letter-writer",
-];
 
 /// The health of a member, for probes and alerts.
 ///
@@ -85,17 +79,27 @@ impl Health {
     }
 
     /// Derives the health from a snapshot: the worst state of the member and its [added](StatusSnapshot::added)
-    /// members.
+    /// members. If you have the whole `Status`, use `Status::health`.
     pub fn of(snapshot: &StatusSnapshot) -> Self {
+        Self::of_faults(snapshot, &snapshot::faults_in)
+    }
+
+    /// Like [`of`](Self::of), with the faults that `faults_of` returns for the member and for each added one.
+    #[doc(hidden)]
+    pub fn of_faults(snapshot: &StatusSnapshot, faults_of: &dyn Fn(&StatusSnapshot) -> Vec<Fault>) -> Self {
         if is_leaving(snapshot) {
             return Self::Leaving;
         }
-        let mut why = faults(snapshot);
+
+        let mut why = sentences(&faults_of(snapshot));
+
         // an added member can leave while the others keep running
         let added = || snapshot.added.iter().filter(|added| !is_leaving(added));
         for added in added() {
-            why.extend(faults(added).into_iter().map(|why| format!("{}: {why}", added.consumer_id)));
+            let of_added = sentences(&faults_of(added)).into_iter();
+            why.extend(of_added.map(|why| format!("{}: {why}", added.consumer_id)));
         }
+
         let mut members = std::iter::once(snapshot).chain(added());
         if !why.is_empty() {
             Self::Failing { why }
@@ -160,6 +164,20 @@ impl StatusSnapshot {
     }
 }
 
+/// One sentence for each fault that makes the member fail. Those of the whole member share the first, as they share the
+/// snapshot's field `failing`.
+fn sentences(faults: &[Fault]) -> Vec<String> {
+    let failing = faults.iter().filter(|fault| fault.is_failing());
+    let (of_member, others): (Vec<_>, Vec<_>) = failing.partition(|fault| fault.section == Section::Member);
+
+    let mut sentences = Vec::new();
+    if !of_member.is_empty() {
+        sentences.push(Vec::from_iter(of_member.iter().map(ToString::to_string)).join("; "));
+    }
+    sentences.extend(others.iter().map(ToString::to_string));
+    sentences
+}
+
 fn is_leaving(member: &StatusSnapshot) -> bool {
     member.phase == "leaving"
 }
@@ -173,36 +191,24 @@ fn is_suspended(member: &StatusSnapshot) -> bool {
         || (member.has_group() && !member.session.as_ref().is_some_and(is_well))
 }
 
-/// The faults of one member, in the order of the table in the operations guide.
-fn faults(member: &StatusSnapshot) -> Vec<String> {
-    let mut why = Vec::new();
-    why.extend(Some(&member.failing).filter(|failing| !failing.is_empty()).cloned());
-    why.extend(member.partitions.iter().filter_map(|partition| unfetched(partition, member.taken_ms)));
-    why.extend(member.halted.iter().filter_map(halted));
-    why.extend(ending_handlers(member));
-    why.extend(member.stuck.iter().map(|it| stuck(it, member.taken_ms)));
-    why.extend(member.retried.iter().filter(|it| it.is_stuck).map(|it| retried(it, member.taken_ms)));
-    let letters = member.dead_letters.iter().flat_map(|letters| &letters.unwritten);
-    why.extend(letters.filter_map(|letter| unwritten(letter, member.taken_ms)));
-    why.extend(member.commits.iter().flat_map(|commits| uncommitted(commits, member.taken_ms)));
-    why.extend(unanswered_listener(member));
-    why.extend(stale_metadata(member));
-    why.extend(silent_actors(member));
-    why
-}
+/// Escapes the characters that change the direction of text. An error may quote a record, in which U+202E would print the
+/// advice that follows it backwards.
+#[doc(hidden)]
+pub fn without_direction_controls(text: &str) -> Cow<'_, str> {
+    let is_control = |character| matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !text.contains(is_control) {
+        return Cow::Borrowed(text);
+    }
 
-/// The seconds elapsed since `since_ms`, if they have reached [`GRACE`].
-fn overdue(since_ms: i64, now_ms: i64) -> Option<i64> {
-    let lasted = now_ms.saturating_sub(since_ms);
-    (since_ms > 0 && u128::try_from(lasted).is_ok_and(|ms| ms >= GRACE.as_millis())).then_some(lasted / 1000)
-}
-
-fn unfetched(partition: &OwnedPartition, now_ms: i64) -> Option<String> {
-    let OwnedPartition { topic, partition: number, unfetched, unfetched_since_ms, fetched, .. } = partition;
-    // halted partitions are not fetched
-    let is_asked_for = partition.halted.is_empty() && !unfetched.is_empty();
-    let lasted = overdue(*unfetched_since_ms, now_ms).filter(|_| is_asked_for)?;
-    Some(format!("{topic}-{number} has not been fetched from offset {fetched} for {lasted} s: {unfetched}"))
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_control(character) {
+            escaped.extend(character.escape_unicode());
+        } else {
+            escaped.push(character);
+        }
+    }
+    Cow::Owned(escaped)
 }
 
 /// A number of attempts in words: "once", or "2 times".
@@ -229,100 +235,6 @@ pub fn discard_advice(topic: &str, partition: i32, offset: i64) -> String {
         "no single record is at fault; to give up this total, use Discard output in the dashboard, or call \
          discard_output({topic:?}, {partition}, {offset})"
     )
-}
-
-fn halted(halted: &HaltedPartition) -> Option<String> {
-    let HaltedPartition { topic, partition, offset, why, attempts, .. } = halted;
-    match (&*halted.reason, attempts) {
-        // the message already contains the offset and where to seek
-        ("unreadable", _) => Some(why.clone()),
-        ("failed", _) if why.starts_with(ACTOR_ENDED) => {
-            Some(format!("{topic}-{partition} is stopped at offset {offset}: {why}"))
-        }
-        ("failed", 0) => Some(format!(
-            "{topic}-{partition} is stopped at offset {offset}: {why}; to continue, resume the partition"
-        )),
-        ("failed", _) => Some(format!(
-            "{topic}-{partition} is stopped at offset {offset}, which failed {}: {why}; {}",
-            times(*attempts),
-            skip_advice(topic, *partition, *offset)
-        )),
-        _ => None,
-    }
-}
-
-fn ending_handlers(member: &StatusSnapshot) -> impl Iterator<Item = String> {
-    member.streams.iter().filter_map(|stream| {
-        let HandlerEnding { since_ms, times: failures, why } = stream.handler_ending.as_ref()?;
-        let lasted = overdue(*since_ms, member.taken_ms)?;
-        let name = &stream.name;
-        Some(format!(
-            "the handler of stream {name} has failed to start {} in {lasted} s: {why}",
-            times(*failures)
-        ))
-    })
-}
-
-fn stuck(stuck: &StuckHandler, now_ms: i64) -> String {
-    let StuckHandler { topic, partition, offset, since_ms, thread, .. } = stuck;
-    let lasted = now_ms.saturating_sub(*since_ms) / 1000;
-    format!(
-        "the handler of {topic}-{partition} is stuck: {thread} has been handling offset {offset} for {lasted} s"
-    )
-}
-
-fn retried(retried: &RetriedRecord, now_ms: i64) -> String {
-    let RetriedRecord { topic, partition, offset, attempts, since_ms, why, .. } = retried;
-    let lasted = now_ms.saturating_sub(*since_ms) / 1000;
-    if *attempts == 0 {
-        return format!("{topic}-{partition} has waited at offset {offset} for {lasted} s: {why}");
-    }
-    format!(
-        "{topic}-{partition} is still retrying offset {offset}, which failed {} in {lasted} s: {why}",
-        times(*attempts)
-    )
-}
-
-fn unwritten(letter: &UnwrittenLetter, now_ms: i64) -> Option<String> {
-    let UnwrittenLetter { topic, partition, offset, dead_letter_topic, since_ms, why, lasting } = letter;
-    if !lasting {
-        overdue(*since_ms, now_ms)?;
-    }
-    let (lasted, why) =
-        (now_ms.saturating_sub(*since_ms) / 1000, if why.is_empty() { "no response yet" } else { why });
-    Some(format!(
-        "{topic}-{partition} is blocked at offset {offset}: its dead letter could not be written to {dead_letter_topic} for {lasted} s: {why}"
-    ))
-}
-
-fn uncommitted(commits: &Commits, now_ms: i64) -> impl Iterator<Item = String> {
-    commits.failing.iter().filter(|it| it.attempts > 1).filter_map(move |it| {
-        let lasted = overdue(it.since_ms, now_ms)?;
-        let (topic, partition, attempts) = (&it.topic, it.partition, it.attempts);
-        Some(format!(
-            "{topic}-{partition} could not be committed for {lasted} s ({attempts} attempts): {}",
-            it.why
-        ))
-    })
-}
-
-fn unanswered_listener(member: &StatusSnapshot) -> Option<String> {
-    let listener = member.listener.as_ref().filter(|listener| !listener.failing.is_empty())?;
-    Some(format!("rebalance listener {}: {}", listener.name, listener.failing))
-}
-
-fn stale_metadata(member: &StatusSnapshot) -> Option<String> {
-    let topics = member.topic_metadata.as_ref().filter(|topics| !topics.last_error.is_empty())?;
-    let is_old = topics.age_ms.is_none_or(|age| u128::from(age) >= GRACE.as_millis());
-    is_old.then(|| format!("no broker in bootstrap.servers returns topic metadata: {}", topics.last_error))
-}
-
-fn silent_actors(member: &StatusSnapshot) -> impl Iterator<Item = String> {
-    let is_silent = |name: &str| NEEDED.contains(&name) || name.starts_with(SHARE_SESSION);
-    let silent =
-        member.actors.iter().filter(move |actor| is_silent(&actor.name) && actor.answered_in_ms.is_none());
-    silent
-        .map(|actor| format!("actor {} is not responding (restarted {})", actor.name, times(actor.restarts)))
 }
 
 #[cfg(test)]

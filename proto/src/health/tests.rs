@@ -1,3 +1,4 @@
+use super::snapshot::NEEDED;
 use super::*;
 use crate::schemas::status::v1::*;
 

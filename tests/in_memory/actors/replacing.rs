@@ -63,6 +63,7 @@ fn all_streams_continue_with_the_new_actor_at_their_first_unhandled_record() {
                 sleep(outage).await;
                 if outage > secs(20) {
                     assert_mentions(&faults(&member).await, &["replace_actor or replace_recipient"]);
+                    assert_kinds(&member, &[FaultKind::ActorEnded]).await;
                 }
 
                 actor = script.clone().start();

@@ -141,6 +141,7 @@ fn an_outage_holds_back_only_the_partition_that_needs_a_schema() {
         produce_orders(cluster, 1, &[(1, 11), (1, 12)]);
         assert_eq!(seen.settled().await, [11, 12]);
         let Health::Failing { why } = member.health().await else { panic!("the member is not failing") };
+        assert_kinds(member, &[FaultKind::DecoderWaiting]).await;
         assert_mentions(
             &why[0],
             &["orders-0 has waited at offset 2 for 7", "schema id 2 from memory://registry: HTTP 401"],

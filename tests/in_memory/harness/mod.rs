@@ -18,9 +18,9 @@ pub use kafka_troupe::proto::kafka::frame::ApiKey;
 use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
 pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until};
 pub use kafka_troupe::{
-    Attach, Builder, CommitError, ConsumerHandle, FailurePolicy, HandlerError, HandlerResult, Health,
-    InFlight, KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then, TopicFilter,
-    TopicPartition,
+    Attach, Builder, CommitError, ConsumerHandle, FailurePolicy, FaultKind, HandlerError, HandlerResult,
+    Health, InFlight, KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then,
+    TopicFilter, TopicPartition,
 };
 pub use tokio::time::{Instant, sleep, timeout};
 
@@ -199,6 +199,19 @@ pub async fn take(stream: &mut KafkaStream, count: usize) -> Vec<String> {
 
 pub async fn status(handle: &ConsumerHandle) -> StatusSnapshot {
     handle.metrics().await.unwrap()
+}
+
+/// Asserts that the member and its added ones fail with exactly these kinds of fault, and that the snapshot alone gives the same
+/// sentences.
+pub async fn assert_kinds(handle: &ConsumerHandle, kinds: &[FaultKind]) {
+    let status = handle.status().await.unwrap();
+    let faults = Vec::from_iter(status.members().into_iter().flat_map(|member| &member.faults));
+
+    let mut found = Vec::from_iter(faults.iter().map(|fault| fault.kind));
+    found.dedup();
+    assert_eq!(found, kinds, "{faults:#?}");
+
+    assert_eq!(status.health(), Health::of(&status.snapshot));
 }
 
 pub async fn actor(handle: &ConsumerHandle, name: &str) -> ActorStatus {

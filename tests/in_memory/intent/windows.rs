@@ -221,6 +221,7 @@ fn a_rejected_total_costs_no_input_and_is_stored_when_its_topic_accepts_it() {
             sleep(secs(30)).await;
             assert_eq!((letters(cluster), committed(cluster, 0)), (vec![], Some(0)), "{recipe:?}");
             let reasons = fault_with(&member, "a total of its records").await;
+            assert_eq!(member.status().await.unwrap().faults[0].kind, FaultKind::TotalRejected);
             assert_mentions(&reasons, &[OUT, "max.message.bytes"]);
             assert!(!reasons.contains("skip("), "{reasons}");
 

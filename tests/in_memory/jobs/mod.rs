@@ -133,6 +133,7 @@ fn a_job_waits_for_an_open_transaction_and_names_it() {
         let producer = async {
             sleep(secs(30)).await;
             assert_mentions(&faults(&member).await, &["orders-0 has an open transaction at offset 1"]);
+            assert_kinds(&member, &[FaultKind::OpenTransaction]).await;
             cluster.brokers().append_marker(&orders(0), false);
         };
         tokio::join!(run_job(&member), producer).0.unwrap();

@@ -91,6 +91,7 @@ fn an_oversized_message_can_be_skipped_as_its_fault_advises() {
 
             let why = status(&member).await.partitions.remove(0).unfetched;
             assert_mentions(&why, &["exceeds fetch.message.max.bytes", "call skip(\"orders\", 0, 1)"]);
+            assert_kinds(&member, &[FaultKind::BatchTooLarge]).await;
             if by_operator {
                 member.act(orders(0), Operation::Skip(1, 2)).await.unwrap();
             } else {

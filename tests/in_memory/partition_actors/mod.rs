@@ -125,6 +125,7 @@ fn an_actor_that_fails_to_flush_is_reported_and_gets_its_records_again() {
             sleep(secs(20)).await;
             assert_eq!(committed(cluster, 0), Some(0));
             assert_mentions(&format!("{:?}", member.health().await), &["orders-0", "the flush failed", why]);
+            assert_kinds(&member, &[FaultKind::PartitionActorFailed]).await;
             store.set("flush", Action::Succeed);
             group(cluster).until_committed("orders").await;
             assert_eq!((store.saved(0), member.health().await), (Some((5, 5)), Health::Healthy));

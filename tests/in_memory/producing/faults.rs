@@ -65,6 +65,7 @@ fn a_silent_broker_slows_only_the_partitions_that_write_to_it() {
                 sleep(secs(10)).await;
                 // the dashboard recognises this beginning of the reason
                 assert_mentions(&problems(&handle).await, &["orders-1", " s: its output is not stored"]);
+                assert_kinds(&handle, &[FaultKind::OutputUnstored]).await;
                 cluster.brokers().set_script(|_| Fate::Respond);
                 group(cluster).until_committed("orders").await;
                 assert_eq!((output(cluster).len(), handle.health().await), (200, Health::Healthy));

@@ -351,6 +351,7 @@ fn a_rejected_record_stops_only_its_partition_and_a_large_letter_is_compressed()
             (Some(3), Some(60), 62)
         );
         assert_mentions(&problems(&handle).await, &["orders-0", "offset 3", "max.message.bytes"]);
+        assert_kinds(&handle, &[FaultKind::OutputRejected]).await;
         assert_eq!((transactions(&handle).await.aborted, cluster.records("dead").len()), (5, 1));
         let (metrics, commits) =
             (kafka_troupe::metrics::scrape([&handle]).await, transactions(&handle).await.committed);

@@ -15,6 +15,7 @@ fn a_stopped_record_keeps_its_lock_until_an_operator_follows_the_advice() {
             let subscribed = topic().on_failure(retry(1)).handle(script.factory());
             let handle = start(cluster, &[("troupe.actions.dead.letter.topic", DEAD)], subscribed).await;
             assert_mentions(&faults(&handle).await, &["stopped at offset 0", "skip(\"orders\", 0, 0)"]);
+            assert_kinds(&handle, &[FaultKind::RecordFailed]).await;
             produce_to(cluster, 1, &["other"]);
             sleep(secs(70)).await;
             assert_eq!(script.seen.all(), ["bad", "bad", "other"]);
@@ -85,6 +86,7 @@ fn a_hung_call_blocks_the_partition_for_the_group_until_it_is_skipped() {
         (0..25).for_each(|_| produce_batch(cluster, &["a"; 100]));
         let handle = start(cluster, &[], window(8).handle(script.factory())).await;
         assert_mentions(&faults(&handle).await, &["is stuck", "offset 0"]);
+        assert_kinds(&handle, &[FaultKind::HandlerStuck]).await;
         assert_mentions(&warnings(&log), &["for the whole group; set a timeout"]);
         assert!((1_999..2_500).contains(&script.done.count()));
         handle.skip("orders", 0, 0).await.unwrap();

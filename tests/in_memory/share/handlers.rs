@@ -80,6 +80,7 @@ fn a_decoder_can_wait_for_longer_than_a_lock_and_an_undecodable_record_is_reject
         let subscription = topic().decoder(decoder).on_failure(retry(3).undecodable(Then::Skip));
         let handle = start(cluster, &[], subscription.handle_async(async |_| anyhow::Ok(()))).await;
         assert_mentions(&faults(&handle).await, &["has waited at offset 0", "no schema"]);
+        assert_kinds(&handle, &[FaultKind::DecoderWaiting]).await;
         assert_eq!(settled(cluster).await, [(Accepted, 1), (Rejected, 1), (Accepted, 1)]);
         assert_eq!(skipped(&handle).await, (1, 1, 1));
     });
@@ -108,6 +109,7 @@ fn a_handler_that_cannot_start_takes_no_record() {
         produce(cluster, &["a"]);
         let handle = start(cluster, &[], topic().handle(|| -> Script { panic!("no database") })).await;
         assert_mentions(&faults(&handle).await, &["has failed to start", "no database"]);
+        assert_kinds(&handle, &[FaultKind::HandlerNotStarted]).await;
         assert_eq!(figures(&handle).await.acquired, 0);
     });
 }
@@ -123,6 +125,7 @@ fn added_partitions_and_a_recreated_topic_are_read() {
         assert_eq!(seen.next().await, "added");
         cluster.delete_topic("orders");
         assert_mentions(&faults(&handle).await, &["a subscribed topic does not exist"]);
+        assert_kinds(&handle, &[FaultKind::MissingTopic]).await;
         cluster.create_topic("orders", 1);
         produce(cluster, &["new"]);
         assert_eq!(seen.next().await, "new");

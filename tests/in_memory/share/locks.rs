@@ -26,6 +26,7 @@ fn an_outage_of_a_database_uses_up_no_delivery() {
         let handle = start(cluster, &[], window(4).on_failure(to_dead(1)).handle(script.factory())).await;
         sleep(secs(200)).await;
         assert_mentions(&faults(&handle).await, &["still retrying offset 0", "for the whole group"]);
+        assert_kinds(&handle, &[FaultKind::RecordRetried]).await;
         assert!((4..8).contains(&locked(cluster)), "each failing record leaves its place to another");
         script.set("a", Action::Succeed);
         assert_eq!((settled(cluster).await, letters(cluster)), (vec![(Accepted, 1); 50], vec![]));
@@ -41,6 +42,7 @@ fn finished_records_keep_their_locks_while_the_broker_cannot_store_acknowledgeme
         let handle = start(cluster, &[], topic().handle(Script::default().factory())).await;
         sleep(secs(100)).await;
         assert_mentions(&faults(&handle).await, &["does not store acknowledgements"]);
+        assert_kinds(&handle, &[FaultKind::CommitFailed]).await;
         cluster.brokers().fail_share_writes(None);
         assert_eq!(settled(cluster).await, vec![(Accepted, 1); 2]);
         recovers(&handle).await;

@@ -30,6 +30,8 @@ fn the_lock_outlasts_any_outage_of_the_output_or_the_letters() {
                 let (handle, _, seen) = copying(cluster, to_dead(0)).await;
                 sleep(secs(150)).await;
                 assert_mentions(&faults(&handle).await, &["has waited at offset", topic]);
+                let kind = if topic == DEAD { FaultKind::LetterUnstored } else { FaultKind::OutputUnstored };
+                assert_kinds(&handle, &[kind]).await;
                 assert!(
                     records(cluster).iter().all(|it| it.0 != Accepted) && locked(cluster) < 4,
                     "{topic}, {error}"
@@ -68,6 +70,7 @@ fn rejected_output_follows_the_policy() {
             let (handle, ..) = copying(cluster, retry(0).rejected_output(then.clone())).await;
             if then == Then::StopPartition {
                 assert_mentions(&faults(&handle).await, &["max.message.bytes", "skip(\"orders\", 0, 0)"]);
+                assert_kinds(&handle, &[FaultKind::OutputRejected]).await;
                 handle.skip("orders", 0, 0).await.unwrap();
             }
             assert_eq!(settled(cluster).await, [(state.clone(), 1), (Accepted, 1)], "{then:?}");

@@ -44,6 +44,7 @@ fn lookups_fail_while_the_table_is_staler_than_its_limit() {
         sleep(secs(6)).await;
         assert_eq!(table.get("a").unwrap_err().problem(), TableProblem::Stale);
         assert_mentions(&faults(table.member()).await, &["max_staleness of 5s"]);
+        assert_kinds(table.member(), &[FaultKind::TableUnavailable]).await;
         write(cluster, "a=1");
         cluster.start_broker(0);
         assert_eq!(current(&table).await, "a=1");

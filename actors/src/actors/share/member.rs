@@ -7,7 +7,7 @@ use std::time::Duration;
 use actix::ArbiterHandle;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::health::{Fault, FaultKind, GRACE};
 use kafka_troupe_proto::kafka::share_fetch::PartitionId;
 use kafka_troupe_proto::schemas::status::v1::Broker;
 use kafka_troupe_proto::share::GroupSettings;
@@ -125,6 +125,16 @@ pub(super) enum Subject {
 }
 
 impl Subject {
+    fn fault_kind(&self) -> FaultKind {
+        match self {
+            Self::Membership | Self::Settings => FaultKind::Membership,
+            Self::Assignment => FaultKind::Assignment,
+            Self::Leaders | Self::Connection(_) | Self::Broker(_) | Self::Fetch(..) => FaultKind::FetchFailed,
+            Self::Acknowledgements(_) => FaultKind::CommitFailed,
+            Self::Progress(_) => FaultKind::FetchStalled,
+        }
+    }
+
     pub(super) fn broker(&self) -> Option<i32> {
         match self {
             Self::Connection(id) | Self::Broker(id) | Self::Fetch(id, _) | Self::Acknowledgements(id) => {
@@ -205,10 +215,20 @@ impl Member {
 
 impl Standing {
     /// The problems that have lasted for too long.
-    pub(crate) fn faults(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn faults(&self, taken_ms: i64) -> impl Iterator<Item = Fault> {
         let overdue = self.failing.iter().filter(|(_, (since, _))| since.elapsed() >= GRACE);
-        overdue
-            .map(|(subject, (since, why))| format!("for {} s, {subject}: {why}", since.elapsed().as_secs()))
+
+        overdue.map(move |(subject, (since, why))| {
+            let lasted = since.elapsed();
+            let sentence = format!("for {} s, {subject}: {why}", lasted.as_secs());
+            let since_ms = taken_ms - lasted.as_millis() as i64;
+
+            let mut fault = Fault::of_member(subject.fault_kind(), sentence).lasting(since_ms, taken_ms);
+            if let Subject::Fetch(_, partition) | Subject::Progress(partition) = subject {
+                fault.partition = Some(partition.clone());
+            }
+            fault
+        })
     }
 
     /// Whether the member has no partitions yet, although its topics may have some.

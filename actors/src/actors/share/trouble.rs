@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use crate::base::clock;
 use crate::data::record::Record;
 use crate::data::record::locked::Lock;
+use kafka_troupe_proto::health::FaultKind;
 
 /// What a record stops until an operator acts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,16 @@ pub(crate) enum Stop {
     },
 }
 
+impl Stop {
+    pub(crate) fn fault_kind(self) -> FaultKind {
+        match self {
+            Self::Reported | Self::Partition | Self::Subscription => FaultKind::RecordFailed,
+            Self::ActorEnded => FaultKind::ActorEnded,
+            Self::Unreadable { .. } => FaultKind::UnreadableBatch,
+        }
+    }
+}
+
 /// A record that has failed, waits or hangs, or the acquired part of an unreadable batch.
 #[derive(Clone)]
 pub(crate) struct Trouble {
@@ -33,6 +44,8 @@ pub(crate) struct Trouble {
     pub(crate) offsets: Range<i64>,
     /// `None` if the record is unreadable, or its call blocks the thread.
     pub(crate) record: Option<Record>,
+    /// What the record waits for, unless it has a `stop`.
+    pub(crate) kind: FaultKind,
     pub(crate) why: String,
     /// 0 while the record waits for its decoder, its output or its letter.
     pub(crate) attempts: u32,
@@ -49,6 +62,7 @@ impl Trouble {
             lock: Arc::clone(lock),
             offsets,
             record: None,
+            kind: FaultKind::RecordRetried,
             why,
             attempts: 0,
             since,

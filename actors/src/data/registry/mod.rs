@@ -31,12 +31,12 @@ pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::Allowances;
 pub(crate) use partition::{
     ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, ListenerAnswer,
-    ListenerStart, NO_RESPONSE, Outbox, Pass, Rejection, Unanswered,
+    ListenerStart, Outbox, Pass, Rejection, Retried, Unanswered,
 };
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };
-use partition::{Named, Retried, SkippedByReset};
+use partition::{Named, SkippedByReset};
 pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
 pub(crate) use puller::{Habit, Puller};

@@ -9,8 +9,8 @@ use kafka_troupe_proto::group::bridge;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use kafka_troupe_proto::zk::registration::Subscription;
 
-use super::co_partitioned::CoPartitioned;
 use super::recovery::{Reason, Recovery};
+use super::start::co_partitioned::CoPartitioned;
 use super::{ConsumerSystem, Parts, Shutdown};
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
 use crate::actors::coordinator::{ActorRestarted, CoordinatorParts, RebalanceCoordinator};

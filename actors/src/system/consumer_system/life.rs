@@ -12,8 +12,8 @@ use actix::{Addr, ArbiterHandle, System};
 use kafka_troupe_proto::TopicPartition;
 use tokio::sync::watch;
 
-use super::application::Application;
-use super::first_join::JoinError;
+use super::start::application::Application;
+use super::start::first_join::JoinError;
 use super::status::Addition;
 use super::{ConsumerSystem, Shutdown};
 use crate::actors::stream_queue::{Stop, Streams};
@@ -64,7 +64,7 @@ impl ShutdownOutcome {
 }
 
 /// The state that outlives the member's actors: its threads, shutdown deadlines and outcome.
-pub(super) struct Life {
+pub(crate) struct Life {
     state: Mutex<State>,
     over: watch::Sender<Option<ShutdownOutcome>>,
     /// The result of the first join; `None` while it lasts, and if a shutdown interrupted it.

@@ -5,19 +5,24 @@
 //!   `GetOutput`, `LogEnd`, `OffsetAt`, `FindTarget`; events `ChildExited`, `TargetReplaced`, `CommitDue`, `MemberRefused`,
 //!   `Rewind`, `LateSeek` (also the result of `on_assigned`), `StreamSeek`, `Added` (a second member, for subscriptions added
 //!   at runtime).
-//! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added members, stuck handlers
-//!   (`stuck.rs`), stalled fetches (`stalls.rs`), partitions without progress (`settling`), missing or separated topics
-//!   (`named_topics.rs`), operators' actions (`actions.rs`), the lag refreshes in progress (`lag.rs`), and a guard
-//!   that stops the threads when this actor is dropped (`life.rs`).
+//! - *State*: the children's shared parts (`Parts`), a meter and a restart budget per child, the added members, the `Monitor`,
+//!   operators' running actions, and a guard that stops the threads when this actor is dropped (`life.rs`).
 //! - *Supervision*: restarts any child that panics. The `ZkSession` takes over the live client, the rebalance
 //!   coordinator adopts its session's owner nodes, the committer reads positions from the registry, the fetcher manager
 //!   receives all partitions again, and a stream resumes at the acknowledged position. The writer resends its batches. The
 //!   group reader starts from scratch. So does the `GroupSession`, which loses all partitions.
 //! - *Talks to*: its children, the added members, and brokers (end offsets of partitions that are not being fetched
-//!   or that must catch up, and the metadata and settings of retry and dead-letter topics). It also applies the failure policy to rejected output
-//!   (`rejections.rs`), and reads a record again for that or for an operator's preview or dead letter. It warns of the
-//!   rate of skipped and dead-lettered records (`given_up.rs`). Whenever it replaces a claim, it does so in `recovery.rs`.
-//!   It tells the streams when the application has given them a new actor (`replacing.rs`).
+//!   or that must catch up, the metadata and settings of retry and dead-letter topics, and a record that is read again for
+//!   rejected output, an operator's preview or a dead letter).
+//!
+//! | Folder | Job |
+//! |---|---|
+//! | `start` | Builds the member, and waits for its first join. |
+//! | `control` | Serves the application and operators: commits, pauses, seeks, skips, new actors and the shutdown. |
+//! | `recovery` | Replaces a claim, which each seek, skip, rejected output, abort and restart of a stream needs. |
+//! | `monitor` | Finds stuck handlers, stalled fetches, partitions without progress and missing topics. |
+//! | `status` | Collects the figures and the typed faults, from which health and the snapshot's reports are derived. |
+//! | `catching_up` | Waits for the end of the logs, for jobs and tables. |
 //!
 //! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit partitions.
 //!
@@ -26,48 +31,16 @@
 //! the member can still leave its group after the application's runtime ends. Each handler has its own arbiter, so a
 //! blocking handler delays no other stream. These arbiters stop last; if one stops early, the member leaves its group.
 
-#[doc(hidden)]
-pub mod actions;
-mod added;
-mod application;
-mod asking;
-mod builder;
 pub(crate) mod catching_up;
 pub(crate) mod children;
-mod co_partitioned;
-mod discarding;
-mod first_join;
-mod given_up;
-mod group;
-mod handle;
-mod key_sampling;
-mod lag;
-mod late_seeks;
+mod control;
 mod life;
-mod metrics;
-mod named_topics;
-mod offsets;
-mod partition_status;
-mod pausing;
-mod ports;
-mod rebalance_closures;
+mod monitor;
 mod recovery;
-mod rejections;
-mod replacing;
-mod rewinding;
-mod seeking;
-mod selecting;
-mod sessions;
-mod settling;
 #[cfg(feature = "share")]
 mod sharing;
-mod shutdown;
-mod skipping;
-mod stalls;
+mod start;
 mod status;
-mod stuck;
-mod terminated;
-mod writing;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -86,22 +59,24 @@ pub use crate::actors::stream_queue::HandlerStatus;
 pub use crate::base::actor_meter::{ActorMetrics, ActorPanic};
 pub use crate::data::share_status::{SharePartitionStatus, ShareStatus};
 pub use crate::system::subscription::Subscribed;
-pub use asking::{Ask, AskError};
-pub use builder::{Builder, StartError};
 pub use catching_up::{CatchUpError, Job};
-pub use discarding::DiscardError;
-pub use group::Group;
-pub use handle::{ConsumerHandle, PendingHandle};
+#[doc(hidden)]
+pub use control::actions;
+pub use control::asking::{Ask, AskError};
+pub use control::discarding::DiscardError;
+pub use control::group::Group;
+pub use control::handle::{ConsumerHandle, PendingHandle};
+pub use control::offsets::Offsets;
+pub use control::pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
+pub use control::replacing::ReplaceError;
+pub use control::seeking::Seek;
+pub use control::shutdown::Shutdown;
+pub use control::skipping::SkipError;
 pub use life::{ShutdownError, ShutdownOutcome};
-pub use offsets::Offsets;
-pub use pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
-pub use replacing::ReplaceError;
-pub use seeking::Seek;
-pub use sessions::GroupMembership;
-pub use shutdown::Shutdown;
-pub use skipping::SkipError;
+pub use start::builder::{Builder, StartError};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use status::Status as StatusDetails;
+pub use status::sessions::GroupMembership;
 pub use status::{Status, TableStatus};
 
 use crate::actors::coordinator::{RebalanceCoordinator, Requirements, Selection};
@@ -125,17 +100,13 @@ use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
-use actions::Actions;
-use co_partitioned::CoPartitioned;
-use key_sampling::KeySampling;
-use lag::LagRefresh;
+use control::actions::Actions;
+use control::key_sampling::KeySampling;
 use life::Alive;
-use named_topics::NamedTopics;
-use ports::Ports;
-use settling::Settling;
-use stalls::Stalls;
-use stuck::StuckHandlers;
-use writing::Writing;
+use monitor::Monitor;
+use start::co_partitioned::CoPartitioned;
+use start::ports::Ports;
+use start::writing::Writing;
 
 /// Asks for the [`Status`], gathered from the actors by message.
 #[derive(Message)]
@@ -287,12 +258,8 @@ pub struct ConsumerSystem {
     lives: OrderedMap<String, u64>,
     /// Members added by [`ConsumerHandle::subscribe`].
     added: Vec<ConsumerHandle>,
-    stuck: StuckHandlers,
-    stalls: Stalls,
-    settling: Settling,
-    topics: NamedTopics,
+    monitor: Monitor,
     actions: Actions,
-    lag: LagRefresh,
     key_sampling: KeySampling,
     alive: Alive,
 }
@@ -305,16 +272,12 @@ impl ConsumerSystem {
 
     fn new(parts: Parts, alive: Alive) -> Self {
         Self {
-            lag: LagRefresh::new(&parts),
+            monitor: Monitor::new(&parts),
             key_sampling: KeySampling::default(),
             parts: Arc::new(parts),
             budgets: OrderedMap::new(),
             lives: OrderedMap::new(),
             added: Vec::new(),
-            stuck: StuckHandlers::default(),
-            stalls: Stalls::default(),
-            settling: Settling::default(),
-            topics: NamedTopics::default(),
             actions: Actions::default(),
             alive,
         }
@@ -330,14 +293,8 @@ impl Actor for ConsumerSystem {
         // before anything can be delivered
         self.parts.offsets.set(Address::of(ctx));
         self.start_all(ctx);
-        self.look_for_stuck_handlers(ctx);
         self.watch_for_rejections(ctx);
-        Self::watch_for_stalls(ctx);
-        Self::watch_settling(ctx);
-        self.watch_subscribed_topics(ctx);
-        self.watch_co_partitioned_topics(ctx);
-        Self::watch_given_up_records(ctx);
-        Self::keep_lag_fresh(ctx);
+        Monitor::start(&self.parts, ctx);
     }
 }
 

@@ -8,6 +8,7 @@ use super::rows::Map;
 use super::{TableError, TableProblem};
 use crate::data::lease::BootInstant;
 use crate::system::consumer_system::{Status, TableStatus};
+use kafka_troupe_proto::health::{Fault, FaultKind};
 
 /// The staleness up to which a table is merely between two checks.
 const USUAL_STALENESS: Duration = Duration::from_secs(5);
@@ -103,7 +104,7 @@ impl<K: Eq + Hash, V> Served<K, V> {
         status.table = Some(self.status());
         match self.map() {
             Err(error) if error.problem() != TableProblem::Loading || self.is_held_up => {
-                status.add_fault(error.to_string());
+                status.faults.push(Fault::of_member(FaultKind::TableUnavailable, error.to_string()));
             }
             Err(_) if status.phase != "leaving" => status.snapshot.phase = "loading".to_owned(),
             _ => {}

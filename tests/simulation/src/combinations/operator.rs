@@ -23,6 +23,7 @@ pub async fn watch(app: Arc<Application>, member: ConsumerHandle) {
     let scene = &app.scene;
     while let Ok(status) = member.status().await {
         check_memory(&app, &status);
+        check_faults(scene, &status);
         if let Health::Failing { why } = Health::of(&status)
             && let Some(line) = scene.chance.one_of(&why)
         {
@@ -109,6 +110,22 @@ async fn act(scene: &Scene, member: &ConsumerHandle, line: &str) -> Option<()> {
 }
 
 /// Each stream may exceed its limit by the output of one call for each partition, or of its calls in flight.
+/// A member's typed faults say the same as its snapshot, and their fields name the record that their advice names.
+fn check_faults(scene: &Scene, status: &Status) {
+    if status.health() != Health::of(&status.snapshot) {
+        scene.violated(format!("faults: {:?} differ from {:?}", status.faults, Health::of(&status.snapshot)));
+    }
+
+    for fault in &status.faults {
+        let Some(advice) = fault.advice() else { continue };
+        let advised = advised_skip(&advice).or_else(|| advised_discard(&advice));
+
+        if advised.is_some() && advised != fault.partition.clone().zip(fault.offset) {
+            scene.violated(format!("faults: {fault:?} advises {advice}"));
+        }
+    }
+}
+
 fn check_memory(app: &Application, status: &Status) {
     let scene = &app.scene;
     // the writer still counts the unanswered batches of claims that have ended

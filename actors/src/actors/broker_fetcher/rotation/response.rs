@@ -151,6 +151,7 @@ impl Rotation {
                     if let Some(next_offset) = next_offset {
                         why = offer_skip(&partition, entry.next..next_offset, &why);
                     }
+                    partition.problems.set_oversized_batch(entry.next);
                     outcome.oversize.push((partition, Disposition::Retry, why));
                     self.remove(key);
                 }

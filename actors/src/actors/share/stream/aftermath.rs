@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::group::{Remedy, Unstored};
-use kafka_troupe_proto::health::{ACTOR_ENDED, GRACE, times};
+use kafka_troupe_proto::health::{ACTOR_ENDED, FaultKind, GRACE, times, without_direction_controls};
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 use kafka_troupe_proto::{Decision, OutputProblem};
 use tokio::runtime::Handle;
@@ -75,7 +75,7 @@ impl Aftermath {
             return self.continue_with(Step::Finish(Ack::Release));
         }
         if let Some(not_ready) = error.and_then(HandlerError::not_ready) {
-            self.report(not_ready.to_string(), 0, None);
+            self.report_wait(FaultKind::DecoderWaiting, not_ready.to_string());
             return self.continue_with(Step::Decoder(not_ready));
         }
         self.why = error.map_or_else(|| Ending::current().reason(), |error| format!("{error:#}"));
@@ -170,6 +170,10 @@ impl Aftermath {
         self.report_trouble(Trouble { stop, ..self.trouble(why, attempts) });
     }
 
+    fn report_wait(&mut self, kind: FaultKind, why: String) {
+        self.report_trouble(Trouble { kind, ..self.trouble(why, 0) });
+    }
+
     fn report_trouble(&mut self, trouble: Trouble) {
         self.stop = trouble.stop;
         self.stream.member.backlog.report(&mut self.job, trouble);
@@ -195,7 +199,11 @@ impl Aftermath {
 
     fn failure(&self) -> String {
         let (partition, offset) = (&self.job.locked().lock.partition, self.job.record.offset());
-        format!("{partition}@{offset}, tried {}: {}", times(self.attempts()), self.why)
+        format!(
+            "{partition}@{offset}, tried {}: {}",
+            times(self.attempts()),
+            without_direction_controls(&self.why)
+        )
     }
 
     fn passed_over(&self) -> PassedOver {
@@ -266,7 +274,7 @@ impl Aftermath {
                     self.why = why;
                     return Ok(self.stop(Stop::Partition, Duration::MAX));
                 }
-                Err(_) => self.report(not_ready.to_string(), 0, None),
+                Err(_) => self.report_wait(FaultKind::DecoderWaiting, not_ready.to_string()),
             }
         }
     }
@@ -280,7 +288,9 @@ impl Aftermath {
                 }
                 let (message, why) = ("output is not stored yet; retrying", error.to_string());
                 log_failure!(self.stream.handling.log, warn, message, &why, input = ?self.job.record, why);
-                self.report(why, 0, None);
+                let is_rejected = error.problem.is_of_record();
+                let kind = if is_rejected { FaultKind::OutputRejected } else { FaultKind::OutputUnstored };
+                self.report_wait(kind, why);
                 // the later records have usually failed for the same cause, which has passed
                 if !std::mem::take(&mut has_waited) {
                     self.wait(sleep(REWRITE)).await?;
@@ -303,7 +313,7 @@ impl Aftermath {
             match timeout(GRACE / 3, &mut delivery).await {
                 Ok(result) => return Ok(result),
                 Err(_) if self.is_abandoned() => return Err(Step::Finish(Ack::Release)),
-                Err(_) => self.report(record.delay(), 0, None),
+                Err(_) => self.report_wait(FaultKind::OutputUnstored, record.delay()),
             }
         }
     }
@@ -314,7 +324,9 @@ impl Aftermath {
             if let Some(step) = self.rejected(Unstored::Letter(topic), &error.cause, why) {
                 return Ok(step);
             }
-            self.report(error.to_string(), 0, None);
+            let is_rejected = error.cause.is_of_record();
+            let kind = if is_rejected { FaultKind::LetterRejected } else { FaultKind::LetterUnstored };
+            self.report_wait(kind, error.to_string());
             self.wait(sleep(REWRITE)).await?;
         }
         Ok(Step::Finish(Ack::Accept))

@@ -167,7 +167,7 @@ impl ShareStream {
         reported.endings.made(handled, panic);
         reported.status.stopped = launched.err().map(|Detached| why_stopped(&self.last_ending));
         match reported.status.stopped.clone() {
-            Some(why) => reported.endings.set_cause(why),
+            Some(why) => reported.endings.actor_lost(why),
             None => self.last_ending = Ending::Unknown,
         }
     }

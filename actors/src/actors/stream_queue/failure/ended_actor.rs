@@ -35,12 +35,12 @@ pub(crate) fn why_stopped(ending: &Ending) -> String {
 /// Halts a partition until its stream has a new actor. One that the failure policy has stopped keeps its own reason.
 pub(crate) fn halt_for_ended_actor(partition: &OwnedPartition, why: &str) {
     if !partition.gate.is_halted_as(HaltReason::Failed) {
-        partition.gate.halt(HaltReason::Failed, Halt::now(why));
+        partition.gate.halt(HaltReason::Failed, Halt { awaits_actor: true, ..Halt::now(why) });
     }
 }
 
 fn awaits_actor(partition: &OwnedPartition) -> bool {
-    partition.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.why.starts_with(ACTOR_ENDED))
+    partition.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.awaits_actor)
 }
 
 impl StreamQueue {

@@ -19,6 +19,8 @@ pub struct HandlerEnding {
     pub times: u32,
     /// The most recent cause, as far as it is known.
     pub why: String,
+    /// The handler is an actor of the application that has ended, so only a new actor helps.
+    pub(crate) awaits_actor: bool,
 }
 
 /// The restart history of a stream's handler.
@@ -28,6 +30,8 @@ pub(crate) struct Endings {
     made: Option<(Instant, u64)>,
     /// Why the current handler could not be created.
     cause: Option<String>,
+    /// That cause is the end of the application's actor.
+    has_lost_actor: bool,
     last: Option<HandlerEnding>,
 }
 
@@ -36,12 +40,14 @@ impl Endings {
     pub(crate) fn made(&mut self, delivered: u64, panic: Option<String>) {
         self.made = Some((Instant::now(), delivered));
         self.cause = panic.map(|panic| format!("the handler factory panicked: {panic}"));
+        self.has_lost_actor = false;
     }
 
-    /// Says why the handler that was just created will end.
+    /// Notes that the handler that was just created will end, because the application's actor has.
     #[cfg(feature = "share")]
-    pub(crate) fn set_cause(&mut self, why: String) {
+    pub(crate) fn actor_lost(&mut self, why: String) {
         self.cause = Some(why);
+        self.has_lost_actor = true;
     }
 
     /// Notes that the handler ended with no record at fault.
@@ -56,8 +62,10 @@ impl Endings {
             since: clock::now(),
             times: 0,
             why: String::new(),
+            awaits_actor: false,
         });
         (last.times, last.why) = (last.times.saturating_add(1), why);
+        last.awaits_actor = self.has_lost_actor;
     }
 
     /// Forgets the endings of an actor that the application has replaced.

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::times;
+use kafka_troupe_proto::health::{times, without_direction_controls};
 
 use super::advice::Advice;
 use super::policy::PARTITION_STOPPED;
@@ -43,6 +43,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { partition, offset, why, attempts } = self;
+        let why = without_direction_controls(why);
         write!(f, "{}@{offset}, tried {}: {why}", partition.topic_partition, times(*attempts))
     }
 }

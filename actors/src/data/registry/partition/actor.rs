@@ -22,6 +22,8 @@ pub(crate) struct PartitionActor {
     /// The actor may hold results that it has not stored.
     is_unflushed: AtomicBool,
     failure: Mutex<Option<(ActorStep, Retried)>>,
+    /// The step that is in progress.
+    running: Mutex<Option<ActorStep>>,
     start: Mutex<Start>,
     /// A seek or an offset reset waits for the deferred records.
     must_finish: AtomicBool,
@@ -138,6 +140,14 @@ impl PartitionActor {
 
     pub(crate) fn set_unflushed(&self, is_unflushed: bool) {
         self.is_unflushed.store(is_unflushed, SeqCst);
+    }
+
+    pub(crate) fn running_step(&self) -> Option<ActorStep> {
+        *lock(&self.running)
+    }
+
+    pub(crate) fn set_running_step(&self, step: Option<ActorStep>) {
+        *lock(&self.running) = step;
     }
 
     /// Records that a step failed while `offset` was the position to commit.

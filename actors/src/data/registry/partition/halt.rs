@@ -45,11 +45,13 @@ pub struct Halt {
     pub why: String,
     /// The number of attempts at the record; 0 for a pause.
     pub attempts: u32,
+    /// The partition waits for a new actor of the application, and not for a resume.
+    pub(crate) awaits_actor: bool,
 }
 
 impl Halt {
     /// A halt that begins now and names no record.
     pub(crate) fn now(why: &str) -> Self {
-        Self { offset: None, since: clock::now(), why: why.to_owned(), attempts: 0 }
+        Self { offset: None, since: clock::now(), why: why.to_owned(), attempts: 0, awaits_actor: false }
     }
 }

@@ -59,7 +59,7 @@ pub use gate::{Gate, Round};
 pub use halt::{Halt, HaltReason};
 pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
 pub(crate) use log_state::{LogState, Pass};
-pub(crate) use outbox::{Binding, LetterNote, NO_RESPONSE, Outbox};
+pub(crate) use outbox::{Binding, LetterNote, Outbox};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;

@@ -24,7 +24,7 @@ const ENOUGH: usize = 512 << 10;
 const SUSPECT_WAITS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
 /// The report on output that is late without a failure of its own.
-pub(crate) const NO_RESPONSE: &str = "its output is not stored: no response yet";
+const NO_RESPONSE: &str = "its output is not stored: no response yet";
 
 /// The writer that an outbox is bound to.
 #[derive(Clone)]
@@ -560,6 +560,11 @@ impl Outbox {
         self.failure
             .as_ref()
             .is_some_and(|failure| failure.problem.is_of_record() && failure.total_from.is_none())
+    }
+
+    /// Whether an attempt to store a record has failed. If not, late output has only had no response.
+    pub(crate) fn has_failure(&self) -> bool {
+        self.failure.is_some()
     }
 
     /// Why output is not stored, and whether that makes the member fail.

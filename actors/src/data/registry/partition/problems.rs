@@ -20,6 +20,8 @@ pub(crate) struct Problems {
     fetch_failure: Mutex<Option<(SystemTime, String)>>,
     /// The last failure of a fetch persists until an operator intervenes.
     is_fetch_failure_lasting: AtomicBool,
+    /// The offset of the last batch that was too large to be fetched.
+    oversized_batch: Mutex<Option<i64>>,
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
     skip_counted_to: Mutex<Option<i64>>,
     retries: Mutex<BTreeMap<i64, Retried>>,
@@ -153,6 +155,15 @@ impl Problems {
         self.is_fetch_failure_lasting.load(Relaxed).then_some(why)
     }
 
+    pub(crate) fn set_oversized_batch(&self, offset: i64) {
+        *lock(&self.oversized_batch) = Some(offset);
+    }
+
+    /// Whether the batch at `offset` is too large to be fetched.
+    pub(crate) fn is_batch_oversized(&self, offset: i64) -> bool {
+        *lock(&self.oversized_batch) == Some(offset)
+    }
+
     /// Records that a fetch succeeded, or that none is needed because the stream is full.
     pub(crate) fn clear_fetch_failure(&self) {
         if self.has_fetch_failure.load(Relaxed) {
@@ -195,6 +206,7 @@ impl Problems {
                 since: it.stopped?,
                 why: it.why.clone(),
                 attempts: it.attempts,
+                awaits_actor: false,
             })
         })
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, try_join_all};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
-use kafka_troupe_proto::health::{GRACE, Health};
+use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, Health};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::goal::Log;
@@ -208,7 +208,8 @@ impl<'a> Part<'a> {
         member.add_to_status(move |status| {
             if let Some((_, why)) = lock(&transaction).as_ref().filter(|(since, _)| since.elapsed() >= GRACE)
             {
-                status.add_fault(format!("the job cannot end: {why}"));
+                let sentence = format!("the job cannot end: {why}");
+                status.faults.push(Fault::of_member(FaultKind::OpenTransaction, sentence));
             }
         });
         part

@@ -51,8 +51,9 @@ impl Handler<ListLogs> for ConsumerSystem {
     type Result = ResponseFuture<Result<Listing, String>>;
 
     fn handle(&mut self, ListLogs(scope): ListLogs, _: &mut Self::Context) -> Self::Result {
-        let (parts, tails) = (Arc::clone(&self.parts), self.compacted_tails());
-        let client = self.lag.client.clone();
+        let parts = Arc::clone(&self.parts);
+        let tails = self.monitor.compacted_tails(&parts);
+        let client = self.monitor.offsets_client();
         Box::pin(async move { Ok(Listing { tails, ..list(&parts, &client, &scope).await? }) })
     }
 }

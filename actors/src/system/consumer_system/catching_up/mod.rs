@@ -20,7 +20,7 @@ use kafka_troupe_proto::config::Coordination;
 use tokio::time::{Instant, sleep};
 
 use super::ConsumerHandle;
-use super::added::ListAdded;
+use super::control::added::ListAdded;
 use crate::base::tasks::with_runtime;
 pub(crate) use goal::{Goal, POLL, Wait};
 pub use job::Job;

@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 pub(super) use refusals::check;
 
 use super::children::STREAM;
-use super::first_join::JoinError;
 use super::life::Life;
+use super::start::first_join::JoinError;
 use super::{ConsumerSystem, Parts, Subscribed};
 use crate::actors::share::{
     Close, Leave, Member, MemberParts, Phase, ProbeRight, Refused, ShareSession, ShareStream, Stream,

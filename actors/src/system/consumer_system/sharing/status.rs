@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::{GRACE, skip_advice};
-use kafka_troupe_proto::schemas::status::v1::{self as status, SessionState, StatusSnapshot};
+use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, snapshot};
+use kafka_troupe_proto::schemas::status::v1::{self as status, SessionState};
 
 use super::{Share, Sharing};
 use crate::actors::share::{Describe, Stop, Trouble};
@@ -12,7 +12,7 @@ use crate::actors::stream_queue::StreamStatus;
 use crate::base::clock::millis;
 use crate::base::tasks;
 use crate::data::registry::{Halt, HaltReason};
-use crate::system::consumer_system::metrics::ask;
+use crate::system::consumer_system::status::collecting::ask;
 use crate::system::consumer_system::{GroupMembership, Status};
 
 impl Sharing {
@@ -32,7 +32,7 @@ impl Sharing {
                 actor.answered_in_ms = Some(took.as_millis() as u64);
             }
             share.describe_standing(status);
-            share.describe_work(&mut status.snapshot);
+            share.describe_work(status);
         }
         let has_joined = self.0.iter().all(|it| it.member.standing().epoch > 0);
         let state = match self.0.iter().any(|it| it.member.standing().membership_problem().is_some()) {
@@ -51,7 +51,8 @@ impl Sharing {
 impl Share {
     fn describe_standing(&self, status: &mut Status) {
         let (standing, config) = (self.member.standing(), &self.member.parts.config);
-        standing.faults().for_each(|why| status.add_fault(why));
+        let taken_ms = status.taken_ms;
+        status.faults.extend(standing.faults(taken_ms));
         let share = status.share.get_or_insert_default();
         share.member_ids.push(self.member.id.to_string());
         share.lock_duration = share.lock_duration.or(standing.lock_duration);
@@ -86,64 +87,76 @@ impl Share {
         }
     }
 
-    fn describe_work(&self, snapshot: &mut StatusSnapshot) {
-        let (backlog, limit) = (&self.member.backlog, self.member.parts.config.handler_stuck);
+    fn describe_work(&self, status: &mut Status) {
+        let Status { snapshot, faults, .. } = status;
+        let backlog = &self.member.backlog;
+        let taken_ms = snapshot.taken_ms;
+
         let (records, bytes) = backlog.counted();
-        (snapshot.records, snapshot.bytes) = (snapshot.records + records, snapshot.bytes + bytes);
+        snapshot.records += records;
+        snapshot.bytes += bytes;
+
         for key in self.partitions() {
             snapshot.halted.extend(backlog.pauses(&key).map(|(reason, halt)| halted(&key, reason, halt)));
         }
+
+        // each partition reports its first stop and its first wait
         for troubles in backlog.troubles().chunk_by(|a, b| a.lock.partition == b.lock.partition) {
-            if let Some(Trouble { lock, offsets, why, attempts, since, stop, .. }) =
-                troubles.iter().find(|it| it.stop.is_some())
+            if let Some((trouble, stop)) = troubles.iter().find_map(|trouble| Some((trouble, trouble.stop?)))
             {
-                let reason = if matches!(stop, Some(Stop::Unreadable { .. })) {
-                    HaltReason::Unreadable
-                } else {
-                    HaltReason::Failed
-                };
-                let halt = Halt {
-                    offset: Some(offsets.start),
-                    since: since.1,
-                    why: why.clone(),
-                    attempts: *attempts,
-                };
-                snapshot.halted.push(halted(&lock.partition, reason, halt));
+                let halt = stopped(trouble, stop);
+                faults.push(snapshot::halted(stop.fault_kind(), &halt, taken_ms));
+                snapshot.halted.push(halt);
             }
-            if let Some(Trouble { lock, offsets, why, attempts, since, .. }) =
-                troubles.iter().find(|it| it.stop.is_none())
-            {
-                let (TopicPartition { topic, partition, .. }, waited) = (&lock.partition, since.0.elapsed());
-                let is_stuck =
-                    if *attempts == 0 { waited >= GRACE } else { !limit.is_zero() && waited >= limit };
-                let advice = || skip_advice(topic, *partition, offsets.start);
-                snapshot.retried.push(status::RetriedRecord {
-                    topic: topic.to_string(),
-                    partition: *partition,
-                    offset: offsets.start,
-                    attempts: *attempts,
-                    since_ms: millis(since.1),
-                    why: match is_stuck {
-                        true => format!(
-                            "{why}; its lock can block the partition for the whole group; {}",
-                            advice()
-                        ),
-                        false => why.clone(),
-                    },
-                    is_stuck,
-                });
+            if let Some(trouble) = troubles.iter().find(|trouble| trouble.stop.is_none()) {
+                faults.push(self.waiting(trouble, taken_ms));
             }
         }
+
         for stream in &self.streams {
-            for Trouble { lock, offsets, since, .. } in stream.calls.stuck(limit) {
-                let (topic, partition) = (lock.partition.topic.to_string(), lock.partition.partition);
-                if !snapshot.stuck.iter().any(|it| it.topic == topic && it.partition == partition) {
-                    let (offset, since_ms, thread) = (offsets.start, millis(since.1), stream.name.clone());
-                    snapshot.stuck.push(status::StuckHandler { topic, partition, offset, since_ms, thread });
+            for call in stream.calls.stuck(self.member.parts.config.handler_stuck) {
+                let fault = fault_of(FaultKind::HandlerStuck, &call, taken_ms).naming(&stream.name);
+                if !faults.iter().any(|known| known.kind == fault.kind && known.partition == fault.partition)
+                {
+                    faults.push(fault);
                 }
             }
         }
     }
+
+    /// The fault of a record that is being retried, or that waits for its decoder or a write.
+    fn waiting(&self, trouble: &Trouble, taken_ms: i64) -> Fault {
+        let retry_limit = self.member.parts.config.handler_stuck;
+        let waited = trouble.since.0.elapsed();
+        let is_overdue = match trouble.attempts {
+            0 => waited >= GRACE,
+            _ => !retry_limit.is_zero() && waited >= retry_limit,
+        };
+
+        fault_of(trouble.kind, trouble, taken_ms).holding_lock().failing_if(is_overdue)
+    }
+}
+
+fn fault_of(kind: FaultKind, trouble: &Trouble, taken_ms: i64) -> Fault {
+    Fault::new(kind, &trouble.why)
+        .at(trouble.lock.partition.clone(), trouble.offsets.start)
+        .lasting(millis(trouble.since.1), taken_ms)
+        .after_attempts(trouble.attempts)
+}
+
+fn stopped(trouble: &Trouble, stop: Stop) -> status::HaltedPartition {
+    let reason = match stop {
+        Stop::Unreadable { .. } => HaltReason::Unreadable,
+        _ => HaltReason::Failed,
+    };
+    let halt = Halt {
+        offset: Some(trouble.offsets.start),
+        since: trouble.since.1,
+        attempts: trouble.attempts,
+        ..Halt::now(&trouble.why)
+    };
+
+    halted(&trouble.lock.partition, reason, halt)
 }
 
 fn halted(key: &TopicPartition, reason: HaltReason, halt: Halt) -> status::HaltedPartition {

@@ -64,11 +64,15 @@ async fn loaded(
         hold.open();
         std::future::pending().await
     };
+
+    claim.actor.set_running_step(Some(ActorStep::Load));
     let loaded = tokio::select! {
         biased;
         loaded = AssertUnwindSafe(async { load(handle.clone()).await }).catch_unwind() => loaded,
         never = hold_if_slow => never,
     };
+    claim.actor.set_running_step(None);
+
     let loaded = loaded.map_err(|panic| {
         let message = message_of(&*panic);
         claim.credit.handler_meter.count_panic(message.clone());

@@ -218,6 +218,7 @@ impl Hosted {
             }
             let flush = Flush::new(self.claim.gate.is_closed(), self.claim.forces_flush().is_some());
             self.busy = Some(self.driver.handling.meter.actor().begin_work());
+            self.claim.actor.set_running_step(Some(ActorStep::Flush));
             match callee.flush(flush.clone()) {
                 Answer::Now(result) => return Poll::Ready(Some((result, flush))),
                 Answer::Later(later) => {
@@ -232,6 +233,7 @@ impl Hosted {
         let OwnedPartition { actor, gate, positions, topic_partition: partition, .. } = &*self.claim;
         (self.flushing, self.age) = (None, None);
         self.busy = None;
+        actor.set_running_step(None);
         let (is_final, keeps_open) = (flush.is_final, flush.is_kept_open());
         if result.is_ok()
             && keeps_open

@@ -1,0 +1,411 @@
+//! What an operator does through the dashboard: looks at the record that holds up a partition, retries, skips or
+//! dead-letters it, discards a rejected total, and pauses or resumes the partition.
+//!
+//! An action on a record names its offset, and applies only while that record holds up the partition. A partition has one
+//! action at a time, so a repeated request cannot write a second letter.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
+
+use crate::actors::stream_queue::{Destination, Failure, Handling};
+use crate::data::record::Record;
+use crate::data::registry::BY_OPERATOR;
+use crate::data::registry::{Blocker, HaltReason, OwnedPartition};
+use crate::system::consumer_system::recovery::{Fate, Outcome, Reason, Recovery};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+
+/// An operator's request for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Delivers the record at this offset again, at which the partition is stopped.
+    Retry(i64),
+    /// Gives up the record at the first offset. The second must be the offset after it, or after its unreadable batch.
+    Skip(i64, i64),
+    /// Writes the record at this offset to the dead-letter topic, and gives it up.
+    DeadLetter(i64),
+    /// Pauses the partition.
+    Pause,
+    /// Ends the partition's pause, but not a stop at a record.
+    Resume,
+    /// Gives up the rejected total that holds up the partition at this offset.
+    DiscardOutput(i64),
+}
+
+impl Action {
+    /// The name of the action in routes, logs and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Retry(_) => "retry",
+            Self::Skip(..) => "skip",
+            Self::DeadLetter(_) => "dead-letter",
+            Self::DiscardOutput(_) => "discard-output",
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+        }
+    }
+
+    fn offset(self) -> Option<i64> {
+        match self {
+            Self::Retry(offset)
+            | Self::Skip(offset, _)
+            | Self::DeadLetter(offset)
+            | Self::DiscardOutput(offset) => Some(offset),
+            Self::Pause | Self::Resume => None,
+        }
+    }
+}
+
+/// Why an [`Action`] has not taken effect.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ActionError {
+    /// The member does not own the partition.
+    #[error("this member does not own the partition")]
+    NotOwned,
+    /// The action does not fit the partition's state.
+    #[error("{0}")]
+    Refused(String),
+    /// A server or the member has failed. The action may be repeated.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// A record that holds up its partition, and what an operator can do about it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct BlockingRecord {
+    /// The last error.
+    pub why: String,
+    /// The number of failed attempts.
+    pub attempts: u32,
+    /// The offset after the record, or after its batch if that is unreadable.
+    pub next: i64,
+    /// Whether [`Action::Retry`] applies.
+    pub is_stopped: bool,
+    /// A rejected total holds up the partition instead of a record, so only [`Action::DiscardOutput`] applies.
+    pub is_total: bool,
+    /// The topic of [`Action::DeadLetter`].
+    pub dead_letter_topic: Option<Arc<str>>,
+    /// The record, or why it cannot be read.
+    pub record: Result<Record, String>,
+}
+
+/// The running actions, and the count of those that have ended.
+#[derive(Default)]
+pub(crate) struct Actions {
+    running: BTreeSet<TopicPartition>,
+    /// By action and outcome.
+    pub(crate) counts: BTreeMap<(&'static str, &'static str), u64>,
+}
+
+#[derive(Message)]
+#[rtype(result = "Result<(), ActionError>")]
+struct Act(TopicPartition, Action);
+
+#[derive(Message)]
+#[rtype(result = "Result<BlockingRecord, ActionError>")]
+struct Inspect(TopicPartition, i64);
+
+#[doc(hidden)]
+impl ConsumerHandle {
+    /// This member or an added one, if it owns the partition.
+    pub async fn local_owner(&self, partition: &TopicPartition) -> Option<Self> {
+        self.find(|member| member.reads(partition).then(|| member.clone())).await
+    }
+
+    /// Carries out an operator's action, and logs and counts it. Added members are not asked.
+    pub async fn act(&self, partition: TopicPartition, action: Action) -> Result<(), ActionError> {
+        self.system.send(Act(partition, action)).await.unwrap_or_else(|_| Err(shut_down()))
+    }
+
+    /// Describes the record at `offset`, if that holds up the partition. Added members are not asked.
+    pub async fn blocking_record(
+        &self,
+        partition: TopicPartition,
+        offset: i64,
+    ) -> Result<BlockingRecord, ActionError> {
+        self.system.send(Inspect(partition, offset)).await.unwrap_or_else(|_| Err(shut_down()))
+    }
+}
+
+fn shut_down() -> ActionError {
+    ActionError::Failed("the consumer system has shut down".to_owned())
+}
+
+impl Handler<Inspect> for ConsumerSystem {
+    type Result = ResponseFuture<Result<BlockingRecord, ActionError>>;
+
+    fn handle(&mut self, Inspect(partition, offset): Inspect, _: &mut Self::Context) -> Self::Result {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move {
+            #[cfg(feature = "share")]
+            if let Some(share) = parts.sharing.as_ref().and_then(|it| it.of(&partition)) {
+                return share.inspect(&partition, offset);
+            }
+            let claim = parts.registry.get(&partition).ok_or(ActionError::NotOwned)?;
+            if let Some(total) = rejected_total_at(&claim, offset) {
+                return Ok(total);
+            }
+
+            let Blocker { offsets, why, attempts, .. } = blocker_at(&claim, offset)?;
+            let record = match offsets.end == offset + 1 {
+                true => parts.read_again(&claim, offset).await,
+                false => Err(format!("the batch up to offset {} is unreadable", offsets.end - 1)),
+            };
+            let (is_stopped, dead_letter_topic) =
+                (is_stopped_at(&claim, offset), parts.operator_topic(&claim));
+            Ok(BlockingRecord {
+                why,
+                attempts,
+                next: offsets.end,
+                is_stopped,
+                is_total: false,
+                dead_letter_topic,
+                record,
+            })
+        })
+    }
+}
+
+impl Handler<Act> for ConsumerSystem {
+    type Result = ResponseActFuture<Self, Result<(), ActionError>>;
+
+    fn handle(&mut self, Act(partition, action): Act, _: &mut Self::Context) -> Self::Result {
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.parts.sharing.clone() {
+            if let Err(error) = self.begin_action(&partition) {
+                return Box::pin(fut::ready(self.note_action(&partition, action, Err(error))));
+            }
+            let key = partition.clone();
+            let performed =
+                async move { sharing.of(&key).ok_or(ActionError::NotOwned)?.act(&key, action).await };
+            return Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
+                this.actions.running.remove(&partition);
+                this.note_action(&partition, action, outcome)
+            }));
+        }
+        let claim = self.parts.registry.get(&partition).ok_or(ActionError::NotOwned);
+        let claim = match claim.and_then(|claim| self.begin_action(&partition).map(|()| claim)) {
+            Ok(claim) => claim,
+            Err(error) => return Box::pin(fut::ready(self.note_action(&partition, action, Err(error)))),
+        };
+        let performed = perform(Arc::clone(&self.parts), Arc::clone(&claim), action);
+        Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
+            this.actions.running.remove(&partition);
+            if outcome.is_ok() {
+                this.continue_after(&claim, action);
+            }
+            this.note_action(&partition, action, outcome)
+        }))
+    }
+}
+
+impl ConsumerSystem {
+    /// Makes an action the only one of its partition.
+    fn begin_action(&mut self, partition: &TopicPartition) -> Result<(), ActionError> {
+        match () {
+            () if self.parts.is_stopping() => {
+                Err(ActionError::Failed("the member is shutting down".to_owned()))
+            }
+            () if self.actions.running.insert(partition.clone()) => Ok(()),
+            () => Err(ActionError::Refused(format!("another action on {partition} is still running"))),
+        }
+    }
+
+    /// Tells the stream of an action. The partitions that were stopped with the record's stream continue with it.
+    fn continue_after(&mut self, claim: &OwnedPartition, action: Action) {
+        let is_stopped_with_it = |it: &OwnedPartition| {
+            action.offset().is_some()
+                && Arc::ptr_eq(&it.credit, &claim.credit)
+                && it.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.offset.is_none())
+        };
+        let mut changed = self.parts.registry.matching(is_stopped_with_it);
+        changed.iter().for_each(|it| it.retry());
+        changed.extend(self.parts.registry.get(&claim.topic_partition));
+        self.parts.notify_halts(changed);
+        if matches!(action, Action::Skip(..) | Action::DeadLetter(_)) {
+            self.monitor.position_changed(&claim.topic_partition);
+        }
+    }
+
+    fn note_action(
+        &mut self,
+        partition: &TopicPartition,
+        action: Action,
+        result: Result<(), ActionError>,
+    ) -> Result<(), ActionError> {
+        let outcome = match result {
+            Ok(()) => "done",
+            Err(ActionError::NotOwned | ActionError::Refused(_)) => "refused",
+            Err(ActionError::Failed(_)) => "failed",
+        };
+        *self.actions.counts.entry((action.name(), outcome)).or_default() += 1;
+        let (group, why) = (&self.parts.config.group_id, result.as_ref().err().map(ToString::to_string));
+        tracing::warn!(action = action.name(), group, %partition, offset = action.offset(), outcome, why, "an operator's action");
+        result
+    }
+}
+
+async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) -> Result<(), ActionError> {
+    let (partition, refuse) = (&claim.topic_partition, |why| Err(ActionError::Refused(why)));
+    let is_paused = claim.gate.is_halted_as(HaltReason::Paused);
+    match action {
+        Action::Retry(offset) if is_stopped_at(&claim, offset) && !claim.gate.is_closed() => {
+            claim.retry();
+            Ok(())
+        }
+        Action::Retry(offset) => refuse(format!("{partition} is not stopped at offset {offset}")),
+        Action::Skip(offset, next) => {
+            let blocker = blocker_at(&claim, offset)?;
+            if blocker.offsets.end != next {
+                return Err(wrong_next(offset, blocker.offsets.end));
+            }
+            give_up(&parts, claim, blocker, Fate::Skipped).await
+        }
+        Action::DeadLetter(offset) => dead_letter(&parts, claim, offset).await,
+        Action::DiscardOutput(offset) => {
+            let is_discarded = claim.positions.with(|outbox| outbox.discard_totals(offset));
+            if is_discarded { Ok(()) } else { Err(no_total(offset)) }
+        }
+        Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
+        Action::Pause => parts.registry.pause(partition, BY_OPERATOR).map(drop).ok_or(ActionError::NotOwned),
+        Action::Resume if is_paused => {
+            parts.registry.unpause(partition).map(drop).ok_or(ActionError::NotOwned)
+        }
+        Action::Resume if claim.gate.is_halted_as(HaltReason::TopicPaused) => {
+            refuse(format!("the application has paused the topic of {partition}, and must resume it"))
+        }
+        Action::Resume => {
+            refuse(format!("{partition} is not paused; if it is stopped at a record, retry that"))
+        }
+    }
+}
+
+/// Stores the letter before the record is given up. With transactions, both take effect in one.
+async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> Result<(), ActionError> {
+    let (blocker, unset) = (blocker_at(&claim, offset)?, Handling::default());
+    let handling = parts.handling_of(&claim).unwrap_or(&unset);
+    let (Some(topic), Some(letters)) = (parts.operator_topic(&claim), parts.dead_letters(handling)) else {
+        return Err(no_letter_topic());
+    };
+    let queue = parts.stream_of(&claim).and_then(|stream| stream.queue.address()).ok_or_else(shut_down)?;
+    if blocker.offsets.end != offset + 1 {
+        return Err(ActionError::Refused(format!(
+            "the batch at offset {offset} is unreadable, and can only be skipped"
+        )));
+    }
+    let record = parts.read_again(&claim, offset).await.map_err(ActionError::Failed)?;
+    let failure = Failure {
+        partition: Arc::clone(&claim),
+        offset,
+        why: blocker.why.clone(),
+        attempts: blocker.attempts,
+    };
+    let letter = Destination::new(handling, &letters, Arc::clone(&topic)).letter(&record, &failure, &queue);
+    let letter = letter.map_err(|error| ActionError::Failed(error.to_string()))?;
+
+    if claim.is_transactional() && !blocker.is_replayed() {
+        return give_up(parts, claim, blocker, Fate::Replaced(Arc::new(letter))).await;
+    }
+
+    letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
+    give_up(parts, claim, blocker, Fate::Settled).await.map_err(|_| {
+        ActionError::Failed(format!(
+            "the letter is stored in {topic}, but the record has finished or its partition has moved meanwhile"
+        ))
+    })
+}
+
+async fn give_up(
+    parts: &Parts,
+    claim: Arc<OwnedPartition>,
+    record: Blocker,
+    fate: Fate,
+) -> Result<(), ActionError> {
+    let offset = record.offsets.start;
+
+    match Recovery::new(parts, claim, Reason::GiveUp(record, fate)).run().await {
+        Outcome::Done => Ok(()),
+        Outcome::NotOwned => Err(ActionError::NotOwned),
+        Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking(offset)),
+    }
+}
+
+/// Why a skip that does not end at `end` is refused.
+pub(crate) fn wrong_next(offset: i64, end: i64) -> ActionError {
+    ActionError::Refused(match end == offset + 1 {
+        true => format!("only offset {offset} can be skipped; remove next"),
+        false => format!(
+            "the whole batch at offset {offset} is unreadable; to give up all its records, add next={end}"
+        ),
+    })
+}
+
+pub(crate) fn no_letter_topic() -> ActionError {
+    let why = "the failure policy names no dead-letter topic; set troupe.actions.dead.letter.topic, or skip";
+    ActionError::Refused(why.to_owned())
+}
+
+pub(crate) fn not_blocking(offset: i64) -> ActionError {
+    ActionError::Refused(format!("the record at offset {offset} does not hold up the partition"))
+}
+
+pub(crate) fn no_total(offset: i64) -> ActionError {
+    ActionError::Refused(format!("no rejected total holds up the partition at offset {offset}"))
+}
+
+fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingRecord> {
+    let total = claim.positions.with(|outbox| outbox.rejected_total())?;
+
+    (total.offset == offset).then(|| BlockingRecord {
+        why: total.why,
+        attempts: total.attempts,
+        next: offset + 1,
+        is_stopped: false,
+        is_total: true,
+        dead_letter_topic: None,
+        record: Err("the output is the total of several records, none of which is at fault".to_owned()),
+    })
+}
+
+/// The record that the status names, or else the first that a handler has not acknowledged.
+fn blocker_at(claim: &OwnedPartition, offset: i64) -> Result<Blocker, ActionError> {
+    if claim.credit.has_lost_actor() {
+        return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
+    }
+
+    let named = claim.blockers().find(|it| it.offsets.start == offset);
+    if named.is_none()
+        && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
+    {
+        let TopicPartition { topic, partition, .. } = &claim.topic_partition;
+        return Err(ActionError::Refused(discard_advice(topic, *partition, total.offset)));
+    }
+
+    let is_first = claim.positions.handled() == offset;
+    let blocker = named.or_else(|| is_first.then(|| claim.unacknowledged(offset))?);
+    blocker.filter(|it| !claim.has_given_up(it)).ok_or_else(|| not_blocking(offset))
+}
+
+/// Whether a failure has stopped the partition at `offset`, or the policy's limit keeps its rejected output.
+fn is_stopped_at(claim: &OwnedPartition, offset: i64) -> bool {
+    let is_limited = claim.allowances.get().is_some_and(|it| it.has_refused(&claim.topic_partition));
+    let has_halt = claim.halts().into_iter().any(|(reason, halt)| {
+        matches!(reason, HaltReason::Failed | HaltReason::Unreadable)
+            && halt.offset.unwrap_or_else(|| claim.positions.acked()) == offset
+    });
+    has_halt || (is_limited && claim.rejection().is_some_and(|it| it.blocker.offsets.start == offset))
+}
+
+impl Parts {
+    /// Where an operator's letters of this partition go.
+    fn operator_topic(&self, claim: &OwnedPartition) -> Option<Arc<str>> {
+        let of_policy = self.handling_of(claim).and_then(|it| it.on_failure.dead_letter_topics().next());
+        of_policy.cloned().or_else(|| self.config.actions_dead_letter_topic.as_deref().map(Into::into))
+    }
+}

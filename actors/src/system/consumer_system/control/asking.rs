@@ -1,0 +1,318 @@
+//! Sends the application's messages to the actor that holds a partition.
+
+use std::any::type_name;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::kafka::list_offsets::LATEST;
+use kafka_troupe_proto::{Partitioner, TopicPartition};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::added::ListAdded;
+use super::key_sampling::KeyMapped;
+use crate::base::tasks::with_runtime;
+use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
+use crate::services::admin::KafkaAdmin;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
+
+/// How often a waiting question looks for changes that its partition's actor does not announce.
+const RECHECK: Duration = Duration::from_millis(20);
+/// The longest wait for the group's view, which only adds the owner's name to an error.
+const OWNER_LOOKUP: Duration = Duration::from_secs(1);
+
+/// A question to the actor `A` of one partition. Created by [`ConsumerHandle::ask_partition`] and
+/// [`ConsumerHandle::ask_key`].
+#[must_use = "call `send`"]
+pub struct Ask<A> {
+    member: ConsumerHandle,
+    topic: Arc<str>,
+    target: Target,
+    /// `None` if the property names a mapping that Troupe lacks.
+    partitioner: Option<Partitioner>,
+    after: Option<i64>,
+    caught_up: bool,
+    asks_leader: bool,
+    within: Duration,
+    actor: PhantomData<fn() -> A>,
+}
+
+enum Target {
+    Partition(i32),
+    Key(Vec<u8>),
+}
+
+/// Why a partition's actor gave no answer. Except after [`WrongActor`](Self::WrongActor) and
+/// [`UnknownPartitioner`](Self::UnknownPartitioner), a later question may succeed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AskError {
+    /// This member does not own the partition, or its lease has expired.
+    #[error("ask {partition}: this member does not own the partition; ask {}", owner_text(.owner, .client_id))]
+    #[non_exhaustive]
+    NotOwner {
+        /// The partition that was asked.
+        partition: TopicPartition,
+        /// The id of the member that owns the partition, if it is known. It may be a second old.
+        owner: Option<String>,
+        /// The owner's `client.id`, if brokers coordinate the group.
+        client_id: Option<String>,
+    },
+    /// A key cannot be mapped to a partition, because the member has not seen the topic.
+    #[error(
+        "ask {0}: this member knows no partitions of the topic; check the subscription, or wait for the first rebalance"
+    )]
+    UnknownTopic(String),
+    /// The partition's actor has another type.
+    #[error("ask {0}: the partition's actor is not a {1}; name the type that handle_partitions creates")]
+    WrongActor(TopicPartition, &'static str),
+    /// The actor panicked or stopped before it answered. It may have handled the message.
+    #[error("ask {0}: the partition's actor ended before it answered; ask again")]
+    ActorEnded(TopicPartition),
+    /// The time limit passed; see [`Ask::within`].
+    #[error("ask {partition}: timed out, because {why}")]
+    #[non_exhaustive]
+    TimedOut {
+        /// The partition that was asked.
+        partition: TopicPartition,
+        /// What the question was waiting for.
+        why: String,
+    },
+    /// A key cannot be mapped to a partition, because Troupe lacks the mapping that the property `partitioner` names.
+    #[error(
+        "ask_key: partitioner={0} is not supported; call Ask::partitioner, or compute the partition for ask_partition"
+    )]
+    UnknownPartitioner(String),
+}
+
+fn owner_text(owner: &Option<String>, client_id: &Option<String>) -> String {
+    let client = client_id.as_ref().map(|id| format!(" (client.id {id})")).unwrap_or_default();
+    format!("{}{client}", owner.as_deref().unwrap_or("its owner"))
+}
+
+impl ConsumerHandle {
+    /// Prepares a question to the actor that [`handle_partitions`](crate::Subscription::handle_partitions) has created
+    /// for a partition, on this member or on one that was [added](Self::subscribe) to it.
+    pub fn ask_partition<A>(&self, topic: &str, partition: i32) -> Ask<A> {
+        self.ask(topic, Target::Partition(partition))
+    }
+
+    /// Like [`ask_partition`](Self::ask_partition), for the partition to which producers send `key`. Declare how they
+    /// hash keys in the property `troupe.input.partitioners`; otherwise `partitioner` applies. The member logs a warning if
+    /// a sample of the topic's recent keys contradicts that mapping. Adding partitions to a topic moves its keys.
+    pub fn ask_key<A>(&self, topic: &str, key: impl AsRef<[u8]>) -> Ask<A> {
+        self.ask(topic, Target::Key(key.as_ref().to_vec()))
+    }
+
+    fn ask<A>(&self, topic: &str, target: Target) -> Ask<A> {
+        let declared = self.config.input_partitioners.get(topic);
+        let partitioner = declared.or_else(|| Partitioner::named(self.config.partitioner.trim()));
+
+        Ask {
+            member: self.clone(),
+            topic: topic.into(),
+            target,
+            partitioner,
+            after: None,
+            caught_up: false,
+            asks_leader: false,
+            within: Duration::from_secs(10),
+            actor: PhantomData,
+        }
+    }
+
+    /// The first result of `find` in the registries of this member and its added members.
+    pub(crate) async fn find<T>(&self, find: impl Fn(&Self) -> Option<T>) -> Option<T> {
+        let mut members = vec![self.clone()];
+        while let Some(member) = members.pop() {
+            if let Some(found) = find(&member) {
+                return Some(found);
+            }
+            members.extend(member.system.send(ListAdded).await.unwrap_or_default());
+        }
+        None
+    }
+}
+
+impl<A> Ask<A> {
+    /// Waits until the actor has handled the record at `offset`, so that a producer can read its own write. A record that
+    /// the failure policy has skipped or dead-lettered counts as handled.
+    pub fn after(mut self, offset: i64) -> Self {
+        self.after = Some(offset);
+        self
+    }
+
+    /// Waits until the actor has handled all records that the member knows of when it is asked. Without this, a new or
+    /// recreated actor answers from older state than its predecessor did, until it has caught up.
+    /// A record that was written a moment ago may be missing; see [`caught_up_with_leader`](Self::caught_up_with_leader).
+    pub fn caught_up(mut self) -> Self {
+        self.caught_up = true;
+        self
+    }
+
+    /// Requests the end of the log from the partition's leader, and waits until the actor has handled all records before
+    /// it. The answer then covers every write that was acknowledged with `acks=all` before the question. Under
+    /// `read_committed`, the wait includes the transactions that are open.
+    pub fn caught_up_with_leader(mut self) -> Self {
+        (self.caught_up, self.asks_leader) = (true, true);
+        self
+    }
+
+    /// Sets the time limit for the wait and the answer together (default 10 s).
+    pub fn within(mut self, limit: Duration) -> Self {
+        self.within = limit;
+        self
+    }
+
+    /// Sets how a key is mapped to its partition (default: by `troupe.input.partitioners`, or else by `partitioner`).
+    pub fn partitioner(mut self, partitioner: Partitioner) -> Self {
+        self.partitioner = Some(partitioner);
+        self
+    }
+
+    /// Sends `message` to the actor's mailbox and returns its answer. The member checks its claim and its lease before it
+    /// sends the message and again after the answer, so no answer comes from a time when another member could own the
+    /// partition.
+    ///
+    /// # Errors
+    /// See [`AskError`]. The actor may have handled the message despite an error, so ask only to read.
+    pub async fn send<M>(self, message: M) -> Result<M::Result, AskError>
+    where
+        A: Actor<Context = Context<A>> + Handler<M>,
+        M: Message<Result: Send> + Send + 'static,
+    {
+        with_runtime(self.exchange(message)).await
+    }
+
+    async fn exchange<M>(self, message: M) -> Result<M::Result, AskError>
+    where
+        A: Actor<Context = Context<A>> + Handler<M>,
+        M: Message<Result: Send> + Send + 'static,
+    {
+        // a year stands for "no limit", which would overflow
+        let deadline = Instant::now() + self.within.min(Duration::from_secs(365 * 86_400));
+        let partition = self.partition().await?;
+        let timed_out = |why| AskError::TimedOut { partition: partition.clone(), why };
+        if let Some((claim, actor)) = self.ready(&partition, deadline).await? {
+            let answer = timeout_at(deadline, actor.send(message)).await;
+            if !claim.gate.is_fenced() {
+                let answer =
+                    answer.map_err(|_| timed_out("the partition's actor did not answer".to_owned()))?;
+                return answer.map_err(|_| AskError::ActorEnded(partition));
+            }
+        }
+        let view = timeout_at(deadline, timeout(OWNER_LOOKUP, self.member.group())).await;
+        let view = view.into_iter().flatten().flatten().next().unwrap_or_default();
+        let shown =
+            view.partitions.iter().find(|it| *it.topic == *self.topic && it.partition == partition.partition);
+        let owner =
+            shown.and_then(|shown| view.members.iter().find(|it| it.id == shown.owner_member && !it.is_own));
+        let client_id = owner.and_then(|it| it.client_id()).map(str::to_owned);
+        Err(AskError::NotOwner { partition, owner: owner.map(|it| it.id.clone()), client_id })
+    }
+
+    async fn partition(&self) -> Result<TopicPartition, AskError> {
+        let number = match &self.target {
+            Target::Partition(number) => *number,
+            Target::Key(key) => {
+                let count = self.member.find(|it| it.registry.partition_count(&self.topic)).await;
+                let count = count.ok_or_else(|| AskError::UnknownTopic(self.topic.to_string()))?;
+                let unknown = || AskError::UnknownPartitioner(self.member.config.partitioner.clone());
+                let partitioner = self.partitioner.ok_or_else(unknown)?;
+                let number = partitioner.partition_of(key, count);
+
+                // every partitioner is right about a single partition
+                if count.get() > 1 {
+                    let asked = TopicPartition::new(&*self.topic, number);
+                    self.member.system.do_send(KeyMapped { asked, partition_count: count, partitioner });
+                }
+                number
+            }
+        };
+        Ok(TopicPartition::new(&*self.topic, number))
+    }
+
+    /// Waits until the actor runs and has come far enough. Returns `None` if this member may not answer.
+    async fn ready(
+        &self,
+        partition: &TopicPartition,
+        deadline: Instant,
+    ) -> Result<Option<(Arc<OwnedPartition>, Addr<A>)>, AskError>
+    where
+        A: Actor,
+    {
+        let mut log_end = if self.caught_up { NO_OFFSET } else { 0 };
+        loop {
+            let Some(claim) = self.member.find(|it| it.registry.get(partition)).await else {
+                return Ok(None);
+            };
+            if log_end == NO_OFFSET && self.asks_leader && claim.gate.is_leased() {
+                match self.member.system.send(LogEnd(partition.clone(), deadline)).await {
+                    Ok(Ok(end)) => log_end = end,
+                    Ok(Err(why)) => {
+                        let why = format!("the end of the log is unknown: {why}");
+                        return Err(AskError::TimedOut { partition: partition.clone(), why });
+                    }
+                    Err(_) => return Ok(None),
+                }
+            }
+            let mut changed = std::pin::pin!(claim.actor.changed.notified());
+            changed.as_mut().enable();
+            if log_end == NO_OFFSET && !self.asks_leader {
+                log_end = claim.log.high_watermark();
+            }
+            // in this order: if the actor ends in between, the position is not credited to its successor
+            let (actor, reached) = (claim.actor.address(), claim.positions.acked().max(0));
+            // a closed claim that is still registered is being replaced by a seek
+            let why = match actor.filter(|_| !claim.gate.is_closed()) {
+                _ if !claim.gate.is_leased() => return Ok(None),
+                None => claim.actor_failure().map_or_else(
+                    || "the partition has no actor: it is loading, or the subscription does not use handle_partitions".to_owned(),
+                    |failure| failure.why,
+                ),
+                Some(_) if log_end == NO_OFFSET => "the partition has not been fetched yet".to_owned(),
+                Some(_) if reached < log_end || self.after.is_some_and(|offset| reached <= offset) => {
+                    match claim.gate.halted_for(HaltReason::Failed).or_else(|| claim.reported_stop()) {
+                        Some(stop) => format!("the partition is stopped at offset {reached}: {}", stop.why),
+                        None => format!("the partition's actor has only come to offset {reached}"),
+                    }
+                }
+                Some(actor) => {
+                    let wrong = || AskError::WrongActor(partition.clone(), type_name::<A>());
+                    let actor = actor.downcast_ref::<Addr<A>>().ok_or_else(wrong)?.clone();
+                    return Ok(Some((Arc::clone(&claim), actor)));
+                }
+            };
+            if Instant::now() >= deadline {
+                return Err(AskError::TimedOut { partition: partition.clone(), why });
+            }
+            let _ = timeout_at(deadline.min(Instant::now() + RECHECK), changed).await;
+        }
+    }
+}
+
+/// Requests the end of a partition's log from its leader, with retries until the deadline.
+#[derive(Message)]
+#[rtype(result = "Result<i64, String>")]
+struct LogEnd(TopicPartition, Instant);
+
+impl Handler<LogEnd> for ConsumerSystem {
+    type Result = ResponseFuture<Result<i64, String>>;
+
+    fn handle(&mut self, LogEnd(partition, deadline): LogEnd, _: &mut Self::Context) -> Self::Result {
+        // acknowledged writes can lie beyond the last stable offset
+        let admin = KafkaAdmin::with(self.parts.client()).with_timeout(deadline - Instant::now());
+        Box::pin(async move {
+            let found = admin.log_offsets(std::slice::from_ref(&partition), LATEST).await.remove(&partition);
+            found.transpose()?.flatten().ok_or_else(|| "the leader returned no offset".to_owned())
+        })
+    }
+}
+
+impl<A> fmt::Debug for Ask<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ask").field("topic", &self.topic).field("after", &self.after).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,282 @@
+//! The application's handle to a running member.
+
+use std::fmt;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::health::Health;
+use kafka_troupe_proto::schemas::group::v1::GroupView;
+use kafka_troupe_proto::zk::ConsumerId;
+use tokio::time::timeout;
+
+use crate::actors::offset_committer::{CommitError, CommitOutcome};
+use crate::actors::stream_queue::{
+    CommitAfter, DecodedStream, KafkaStream, OpenRecords, StreamHandle, Streams, Tally,
+};
+use crate::base::actor_meter::{ActorMeter, ActorMetrics};
+use crate::base::mailbox::Address;
+use crate::base::tasks::with_runtime;
+use crate::data::record::ReadOptions;
+use crate::data::record::decoder::Decoder;
+use crate::data::registry::{Habit, Puller, TopicRegistry};
+use crate::system::consumer_system::life::Life;
+use crate::system::consumer_system::start::ports::Ports;
+use crate::system::consumer_system::status::collecting::describe_actors;
+use crate::system::consumer_system::{
+    Builder, ConsumerSystem, GetStatus, Group, Offsets, Seek, SeekError, StartError, Status,
+};
+use crate::system::group_view::GroupViewError;
+use crate::system::subscription::subscribed::Subscribed;
+
+/// A system that returns no status in this time is hung: it waits only 1 s for a child and 2 s for an added member.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A handle to a running member. Dropping the handle does not stop the member: it runs until
+/// [`shutdown`](Self::shutdown), or until the runtime that started it ends.
+#[derive(Clone)]
+pub struct ConsumerHandle {
+    pub(crate) system: Address<ConsumerSystem>,
+    /// The meter of the `ConsumerSystem`, which holds those of its children.
+    pub(crate) meter: ActorMeter,
+    pub(crate) consumer_id: ConsumerId,
+    pub(crate) streams: Arc<Streams>,
+    pub(crate) pulled: Arc<[Subscribed]>,
+    pub(crate) life: Arc<Life>,
+    pub(crate) config: Arc<ConsumerConfig>,
+    pub(crate) ports: Ports,
+    pub(crate) offsets: Offsets,
+    pub(crate) commit_after: Option<Arc<CommitAfter>>,
+    /// The owned partitions, readable even when no actor responds.
+    pub(crate) registry: Arc<TopicRegistry>,
+    /// How often [`subscribe`](Self::subscribe) was called.
+    pub(crate) added: Arc<AtomicU32>,
+    /// Weak, because the actors of a share group end with its last owner.
+    #[cfg(feature = "share")]
+    pub(crate) sharing: std::sync::Weak<crate::system::consumer_system::sharing::Sharing>,
+}
+
+/// A [`ConsumerHandle`] that handlers and listeners can capture before their member starts. Created by
+/// [`Builder::pending_handle`]; clones refer to the same member.
+#[derive(Clone, Debug)]
+pub struct PendingHandle(pub(crate) Arc<OnceLock<ConsumerHandle>>);
+
+impl PendingHandle {
+    /// Returns the member's handle. This always succeeds in the member's handlers, their factories and its listener.
+    ///
+    /// A seek, a skip or a shutdown waits for the running handlers, so a handler spawns those instead of awaiting them.
+    ///
+    /// # Errors
+    /// [`StartError::NotStarted`] until `start` or `spawn` has created the member.
+    pub fn get(&self) -> Result<&ConsumerHandle, StartError> {
+        self.0.get().ok_or(StartError::NotStarted)
+    }
+}
+
+impl fmt::Debug for ConsumerHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConsumerHandle").field("consumer_id", &self.consumer_id).finish_non_exhaustive()
+    }
+}
+
+impl ConsumerHandle {
+    /// The actor's address, to send [`Commit`](crate::system::consumer_system::Commit) or [`Shutdown`](crate::system::consumer_system::Shutdown) from other actors.
+    pub fn address(&self) -> &Addr<ConsumerSystem> {
+        self.system.uncounted()
+    }
+
+    /// Whether this member owns the partition, or reads it in a share group.
+    pub(crate) fn reads(&self, partition: &TopicPartition) -> bool {
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.sharing.upgrade() {
+            return sharing.of(partition).is_some();
+        }
+        self.registry.get(partition).is_some()
+    }
+
+    /// Returns the member's id, as in [`Status::consumer_id`].
+    #[doc(hidden)]
+    pub fn consumer_id(&self) -> &str {
+        self.consumer_id.as_str()
+    }
+
+    /// Returns the member's configuration.
+    pub fn config(&self) -> &ConsumerConfig {
+        &self.config
+    }
+
+    /// Returns the streams of a topic subscribed to with [`Builder::pull`]. Call this once per topic: each stream
+    /// supports one consumer, and a second copy would compete with the first for its records.
+    pub fn streams(&self, topic: &str) -> Vec<KafkaStream> {
+        self.pulled(Some(topic))
+    }
+
+    /// Returns the streams of the [`Builder::pull_matching`] subscription. Like [`streams`](Self::streams), call this
+    /// only once.
+    pub fn matching_streams(&self) -> Vec<KafkaStream> {
+        self.pulled(None)
+    }
+
+    /// Like [`streams`](Self::streams), with the records decoded by the subscription's decoder, whose output is `T`.
+    ///
+    /// # Errors
+    /// [`StartError::Subscription`] if the topic is not pulled, or if its decoder has another output.
+    pub fn decoded_streams<T: 'static>(&self, topic: &str) -> Result<Vec<DecodedStream<T>>, StartError> {
+        self.decoded(Some(topic))
+    }
+
+    /// Like [`decoded_streams`](Self::decoded_streams), for the subscription with a filter.
+    ///
+    /// # Errors
+    /// [`StartError::Subscription`] if no filter is pulled, or if its decoder has another output.
+    pub fn decoded_matching_streams<T: 'static>(&self) -> Result<Vec<DecodedStream<T>>, StartError> {
+        self.decoded(None)
+    }
+
+    fn decoded<T: 'static>(&self, topic: Option<&str>) -> Result<Vec<DecodedStream<T>>, StartError> {
+        let invalid =
+            |why| StartError::Subscription(format!("{}: {why}", topic.unwrap_or("the topic filter")));
+        let asked =
+            self.pulled.iter().find(|it| it.topics.name() == topic).and_then(|it| it.decoder.as_ref());
+        let (decoder, output) = asked
+            .ok_or_else(|| invalid("not pulled; end its subscription with .decoder(..).pull()".to_owned()))?;
+        let decoder = decoder.downcast_ref::<Arc<dyn Decoder<Output = T>>>().ok_or_else(|| {
+            invalid(format!(
+                "its decoder returns {output}, not {}; ask for that type",
+                std::any::type_name::<T>()
+            ))
+        })?;
+        let decoded = |stream| DecodedStream { stream, decoder: Arc::clone(decoder) };
+        Ok(self.pulled(topic).into_iter().map(decoded).collect())
+    }
+
+    fn pulled(&self, topic: Option<&str>) -> Vec<KafkaStream> {
+        let asked = self.pulled.iter().filter(|it| it.topics.name() == topic);
+        let needs_acks = asked.clone().any(|subscribed| subscribed.needs_acks);
+        let indices = asked.flat_map(|it| 0..it.streams);
+        let streams = indices.filter_map(|index| self.streams.get(topic, index));
+        let options = ReadOptions::from(&*self.config);
+        let stream = |stream: &StreamHandle| {
+            let tally = Tally::new(self.commit_after.clone());
+            let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout)
+                .seeking_through(self.offsets.system().inbox());
+            if self.config.auto_offset_store && !needs_acks {
+                return pulled;
+            }
+            let after = self.commit_after.clone();
+            let count = Box::new(move |records| after.iter().for_each(|it| it.add(records as u32)));
+            let puller = Puller::new(stream.name.clone(), self.config.pull_max_open_records as usize, count);
+            if needs_acks {
+                puller.shows(Habit::Acks);
+            }
+            pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))
+        };
+        streams.map(stream).collect()
+    }
+
+    /// Returns a builder for adding subscriptions at runtime. Add them to the builder, then start it.
+    ///
+    /// Other members do not watch a registration for changes, so the new subscriptions join the group as a second
+    /// member. That member has its own session, fetchers, streams and consumer id (`<consumer.id>.1` and so on, if one
+    /// is configured). `group.instance.id` gets the same suffix.
+    /// This handle's [`status`](Self::status), [`commit`](Self::commit) and
+    /// [`shutdown`](Self::shutdown) include it. Use the new handle to get its streams or to shut it down separately.
+    ///
+    /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
+    /// [`commit_after`](Builder::commit_after) as a default, and counts its own records.
+    pub fn subscribe(&self) -> Builder {
+        let mut config = ConsumerConfig::clone(&self.config);
+        let number = self.added.fetch_add(1, Ordering::Relaxed) + 1;
+        config.consumer_id = config.consumer_id.map(|id| format!("{id}.{number}"));
+        config.group_instance_id = config.group_instance_id.map(|id| format!("{id}.{number}"));
+        let commit_after = self.commit_after.as_ref().map_or(0, |after| after.records());
+        Builder::new(config).commit_after(commit_after).add_to(self.system.clone(), self.ports.clone())
+    }
+
+    /// Returns the member's status: its session, partitions, lag, streams, actors and rebalances.
+    ///
+    /// # Errors
+    /// [`MailboxError`] when the system has shut down.
+    pub async fn status(&self) -> Result<Status, MailboxError> {
+        self.address().send(GetStatus).await
+    }
+
+    /// Returns the figures of this member's actors and handlers, as in [`Status::actor_metrics`]. It asks no actor, so it works
+    /// even while the member is too busy to report its status.
+    pub fn actor_metrics(&self) -> Vec<ActorMetrics> {
+        describe_actors(&self.meter, &self.streams)
+    }
+
+    /// Returns the whole group, including other processes and clients: the members, and each
+    /// partition's owner and progress. The view is read on demand, at most once a second.
+    ///
+    /// # Errors
+    /// Returns [`GroupViewError`] if the group cannot be read or the system has shut down. Other data that cannot be
+    /// read, such as an end offset, is omitted and listed in [`GroupView::errors`].
+    pub async fn group(&self) -> Result<GroupView, GroupViewError> {
+        let ended = |_| GroupViewError::new(&self.config.group_id, "the consumer system has shut down");
+        self.address().send(Group).await.map_err(ended)?
+    }
+
+    /// Returns the health of this member and its [added](Self::subscribe) members, for liveness and readiness probes.
+    /// [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if the system has
+    /// shut down or does not respond within 5 s.
+    pub async fn health(&self) -> Health {
+        match with_runtime(async { timeout(HEALTH_TIMEOUT, self.status()).await }).await {
+            Ok(Ok(status)) => status.health(),
+            _ => Health::Ended,
+        }
+    }
+
+    /// Returns a handle for committing offsets from other tasks or actors. For handlers, see [`Builder::offsets`].
+    pub fn offsets(&self) -> Offsets {
+        self.offsets.clone()
+    }
+
+    /// Commits the acknowledged position of every partition that is owned, or revoked but not yet released.
+    ///
+    /// # Errors
+    /// See [`Offsets::commit`].
+    pub async fn commit(&self) -> Result<CommitOutcome, CommitError> {
+        self.offsets.commit().await
+    }
+
+    /// Commits the given offsets, each the next offset to consume in its partition. Delivery is not affected.
+    ///
+    /// # Errors
+    /// See [`Offsets::commit_offsets`].
+    pub async fn commit_offsets(
+        &self,
+        offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
+    ) -> Result<CommitOutcome, CommitError> {
+        self.offsets.commit_offsets(offsets).await
+    }
+
+    /// Moves a partition backwards or forwards, so that the next record delivered is the first at or after `offset`.
+    ///
+    /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so unfinished
+    /// records before it are still delivered. The same holds for an [unreadable](crate::ConsumeError) batch.
+    /// [`seek_exactly`](Self::seek_exactly) always moves.
+    ///
+    /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. A loop that pulls
+    /// the partition would wait for itself, so it calls [`KafkaStream::seek`] instead.
+    ///
+    /// With automatic commits the new position is committed at once, otherwise by your next commit. The committed
+    /// offset may decrease. If `offset` is out of range, `auto.offset.reset` applies.
+    ///
+    /// While the partition waits for a listener's actor, the seek returns at once and sets where it starts, like
+    /// [`BeforeStartingPartitions::seek`](crate::rebalance_listener::BeforeStartingPartitions::seek). A partition that
+    /// waits for [`on_assigned`](crate::system::consumer_system::Builder::on_assigned) keeps waiting, and the closure's start offset takes precedence.
+    ///
+    /// # Errors
+    /// Returns [`SeekError`] if this member does not own the partition, `offset` is negative, or the position could not
+    /// be committed. The partition then keeps its old position; see [`SeekError::NotStored`].
+    pub async fn seek(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
+        let partition = TopicPartition::new(topic, partition);
+        let seek = Seek { partition: partition.clone(), offset };
+        self.system.send(seek).await.unwrap_or(Err(SeekError::NotRunning(partition)))
+    }
+}

@@ -1,0 +1,233 @@
+//! Pausing and resuming partitions and topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+
+use crate::actors::stream_queue::HaltsChanged;
+use crate::base::tasks;
+use crate::data::registry::OwnedPartition;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+
+/// Pauses partitions; see [`ConsumerHandle::pause`].
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "Result<(), PauseError>")]
+pub struct Pause(pub Vec<TopicPartition>);
+
+/// Resumes partitions; see [`ConsumerHandle::resume`].
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "Result<(), PauseError>")]
+pub struct Resume(pub Vec<TopicPartition>);
+
+/// Pauses a topic; see [`ConsumerHandle::pause_topic`].
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "Result<(), PauseError>")]
+pub struct PauseTopic(pub String);
+
+/// Resumes a topic; see [`ConsumerHandle::resume_topic`].
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "Result<(), PauseError>")]
+pub struct ResumeTopic(pub String);
+
+/// Why a pause or resume did not apply to every requested partition.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PauseError {
+    /// This member does not own the listed partitions. The other partitions were paused or resumed.
+    #[error("this member does not own {}; any other requested partitions were paused or resumed", list(.0))]
+    NotOwned(Vec<TopicPartition>),
+    /// The consumer system has shut down.
+    #[error("the consumer system has shut down")]
+    NotRunning,
+}
+
+fn list(partitions: &[TopicPartition]) -> String {
+    partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+impl ConsumerHandle {
+    /// Stops fetching and delivering these partitions, and drops their queued records. The member keeps owning them,
+    /// and other partitions continue. The call does not wait for a record that a handler or a
+    /// [`KafkaStream`](crate::KafkaStream) consumer is handling; that record is acknowledged as usual.
+    ///
+    /// The pause lasts until [`resume`](Self::resume), or until the member stops owning the partition: the next owner
+    /// starts unpaused, even if it is this member. A [`seek`](Self::seek) moves a paused partition without resuming it.
+    /// A partition that an eager assignor revokes and returns in one rebalance stays paused.
+    ///
+    /// In a share group, the pause lasts until `resume`, and the records that the member has already acquired are still handled.
+    ///
+    /// # Errors
+    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still paused.
+    pub async fn pause(
+        &self,
+        partitions: impl IntoIterator<Item = TopicPartition>,
+    ) -> Result<(), PauseError> {
+        self.system.send(Pause(partitions.into_iter().collect())).await.unwrap_or(Err(PauseError::NotRunning))
+    }
+
+    /// Resumes partitions at their acknowledged position. This applies to [paused](Self::pause) partitions, and to
+    /// those stopped by the failure policy or by an unreadable record, which is then retried. Partitions of a [paused
+    /// topic](Self::pause_topic) stay paused until the topic is resumed.
+    ///
+    /// # Errors
+    /// [`PauseError::NotOwned`] lists the partitions that this member does not own. The others are still resumed.
+    pub async fn resume(
+        &self,
+        partitions: impl IntoIterator<Item = TopicPartition>,
+    ) -> Result<(), PauseError> {
+        self.system
+            .send(Resume(partitions.into_iter().collect()))
+            .await
+            .unwrap_or(Err(PauseError::NotRunning))
+    }
+
+    /// [Pauses](Self::pause) all partitions of a topic, including those claimed later, until
+    /// [`resume_topic`](Self::resume_topic) or shutdown. This applies to this member and its [added](Self::subscribe)
+    /// members, not to the rest of the group.
+    ///
+    /// # Errors
+    /// Returns [`PauseError::NotRunning`] if the system has shut down.
+    pub async fn pause_topic(&self, topic: impl Into<String>) -> Result<(), PauseError> {
+        self.system.send(PauseTopic(topic.into())).await.unwrap_or(Err(PauseError::NotRunning))
+    }
+
+    /// [Resumes](Self::resume) the partitions of a topic. Partitions that were paused individually stay paused.
+    ///
+    /// # Errors
+    /// Returns [`PauseError::NotRunning`] if the system has shut down.
+    pub async fn resume_topic(&self, topic: impl Into<String>) -> Result<(), PauseError> {
+        self.system.send(ResumeTopic(topic.into())).await.unwrap_or(Err(PauseError::NotRunning))
+    }
+}
+
+impl Parts {
+    /// Notifies the streams of these claims that their halts have changed.
+    pub(crate) fn notify_halts(&self, claims: Vec<Arc<OwnedPartition>>) {
+        let mut by_stream: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for claim in claims {
+            let topic = Arc::clone(&claim.topic_partition.topic);
+            by_stream.entry((topic, claim.thread.index())).or_default().push(claim);
+        }
+        for ((topic, index), claims) in by_stream {
+            if let Some(stream) = self.streams.of(&topic, index) {
+                stream.queue.do_send(HaltsChanged(claims));
+            }
+        }
+    }
+}
+
+impl ConsumerSystem {
+    /// Applies `change` to the partitions that this member owns, and returns the others.
+    fn change(
+        &self,
+        partitions: Vec<TopicPartition>,
+        change: impl Fn(&TopicPartition) -> Option<Arc<OwnedPartition>>,
+    ) -> Vec<TopicPartition> {
+        let (mut claims, mut others) = (Vec::new(), Vec::new());
+        for partition in partitions {
+            match change(&partition) {
+                Some(claim) => claims.push(claim),
+                None => others.push(partition),
+            }
+        }
+        self.parts.notify_halts(claims);
+        others
+    }
+
+    /// Forwards the partitions that this member does not own to the added members.
+    fn change_others<M>(
+        &mut self,
+        mut others: Vec<TopicPartition>,
+        message: impl Fn(Vec<TopicPartition>) -> M + 'static,
+    ) -> Changing
+    where
+        Self: Handler<M>,
+        M: Message<Result = Result<(), PauseError>> + Send + 'static,
+    {
+        self.forget_ended();
+        let added = self.added.clone();
+        Box::pin(async move {
+            for member in added {
+                if others.is_empty() {
+                    break;
+                }
+                match member.address().send(message(others.clone())).await {
+                    Ok(Ok(())) => others.clear(),
+                    Ok(Err(PauseError::NotOwned(still))) => others = still,
+                    Ok(Err(PauseError::NotRunning)) | Err(_) => {}
+                }
+            }
+            if others.is_empty() { Ok(()) } else { Err(PauseError::NotOwned(others)) }
+        })
+    }
+
+    /// Forwards a message to all added members, ignoring any that have shut down.
+    fn forward_to_added<M>(&mut self, message: &M) -> Changing
+    where
+        Self: Handler<M>,
+        M: Message<Result = Result<(), PauseError>> + Clone + Send + 'static,
+    {
+        self.forget_ended();
+        let telling: Vec<_> = self.added.iter().map(|it| it.address().send(message.clone())).collect();
+        Box::pin(async move {
+            tasks::join_all(telling).await;
+            Ok(())
+        })
+    }
+}
+
+type Changing = ResponseFuture<Result<(), PauseError>>;
+
+impl Handler<Pause> for ConsumerSystem {
+    type Result = Changing;
+
+    fn handle(&mut self, Pause(partitions): Pause, _: &mut Self::Context) -> Self::Result {
+        tracing::info!(partitions = list(&partitions), why = "the application", "paused");
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.parts.sharing.clone() {
+            return self.change_others(sharing.set_paused(partitions, true), Pause);
+        }
+        let others = self.change(partitions, |partition| {
+            self.parts.registry.pause(partition, "paused by the application")
+        });
+        self.change_others(others, Pause)
+    }
+}
+
+impl Handler<Resume> for ConsumerSystem {
+    type Result = Changing;
+
+    fn handle(&mut self, Resume(partitions): Resume, _: &mut Self::Context) -> Self::Result {
+        tracing::info!(partitions = list(&partitions), why = "the application", "resumed");
+        #[cfg(feature = "share")]
+        if let Some(sharing) = self.parts.sharing.clone() {
+            return self.change_others(sharing.set_paused(partitions, false), Resume);
+        }
+        let others = self.change(partitions, |partition| self.parts.registry.resume(partition));
+        self.change_others(others, Resume)
+    }
+}
+
+impl Handler<PauseTopic> for ConsumerSystem {
+    type Result = Changing;
+
+    fn handle(&mut self, pause: PauseTopic, _: &mut Self::Context) -> Self::Result {
+        tracing::info!(topic = pause.0, why = "the application", "paused");
+        self.parts.notify_halts(self.parts.registry.pause_topic(&pause.0));
+        self.forward_to_added(&pause)
+    }
+}
+
+impl Handler<ResumeTopic> for ConsumerSystem {
+    type Result = Changing;
+
+    fn handle(&mut self, resume: ResumeTopic, _: &mut Self::Context) -> Self::Result {
+        tracing::info!(topic = resume.0, why = "the application", "resumed");
+        self.parts.notify_halts(self.parts.registry.resume_topic(&resume.0));
+        #[cfg(feature = "share")]
+        self.parts.sharing.iter().for_each(|it| it.retry_topic(&resume.0));
+        self.forward_to_added(&resume)
+    }
+}

@@ -1,0 +1,287 @@
+//! Changes the position of a partition while the member runs.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::IsolationLevel;
+use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, LATEST};
+
+use crate::actors::offset_committer::SeekError;
+use crate::actors::stream_queue::{SeekTarget, StreamSeek, TakenBack};
+use crate::base::clock;
+use crate::services::admin::KafkaAdmin;
+use crate::services::rebalance_listener::BeforeStartingPartitions;
+use crate::system::consumer_system::recovery::{Outcome, Reason, Recovery};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+
+/// Moves a partition to another offset; see [`ConsumerHandle::seek`].
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "Result<(), SeekError>")]
+pub struct Seek {
+    /// The partition to move, which this member must own.
+    pub partition: TopicPartition,
+    /// The next offset to deliver.
+    pub offset: i64,
+}
+
+impl Parts {
+    /// A client for which the logs of `topic` end where they do for the member's streams.
+    pub(super) fn admin_for(&self, topic: &str) -> KafkaAdmin {
+        let read_committed = self.config.isolation_level == IsolationLevel::ReadCommitted
+            || self.writing.delays.contains_key(topic);
+        KafkaAdmin::with(self.client()).with_read_committed(read_committed)
+    }
+
+    /// The offset for the target of a seek, which the partition's leader may have to look up.
+    async fn offset_of(&self, partition: TopicPartition, target: SeekTarget) -> Result<i64, SeekError> {
+        let time = match target {
+            SeekTarget::Offset(offset) => return Ok(offset),
+            SeekTarget::Time(time) => clock::millis(time),
+            SeekTarget::Beginning => EARLIEST,
+            SeekTarget::End => LATEST,
+        };
+
+        let found = self.admin_for(&partition.topic).offset_at(&partition, time).await;
+        found.map_err(|why| match target {
+            SeekTarget::Time(_) => SeekError::TimeNotFound { partition, why },
+            _ => SeekError::EndNotFound { partition, why },
+        })
+    }
+}
+
+/// A seek, and how to read it.
+#[derive(Message, Clone)]
+#[rtype(result = "Result<(), SeekError>")]
+struct SeekRequest {
+    seek: Seek,
+    /// A seek to just past a record that holds up the partition gives up that record alone.
+    may_skip: bool,
+}
+
+/// Looks up the offset for the target of a seek.
+#[derive(Message)]
+#[rtype(result = "Result<i64, SeekError>")]
+struct OffsetAt(TopicPartition, SeekTarget);
+
+impl Handler<OffsetAt> for ConsumerSystem {
+    type Result = ResponseFuture<Result<i64, SeekError>>;
+
+    fn handle(&mut self, OffsetAt(partition, target): OffsetAt, _: &mut Self::Context) -> Self::Result {
+        let parts = Arc::clone(&self.parts);
+        Box::pin(async move { parts.offset_of(partition, target).await })
+    }
+}
+
+impl ConsumerHandle {
+    /// Moves a partition like [`seek`](Self::seek), but is never a [`skip`](Self::skip): no record before `offset` is
+    /// delivered afterwards.
+    ///
+    /// For example, records 8 and 9 are both being retried. `seek` to 10 gives up only record 9, and delivers 8 again.
+    /// `seek_exactly` to 10 drops both.
+    ///
+    /// # Errors
+    /// The errors of [`seek`](Self::seek).
+    pub async fn seek_exactly(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SeekError> {
+        let seek = Seek { partition: TopicPartition::new(topic, partition), offset };
+        self.request_seek(SeekRequest { seek, may_skip: false }).await
+    }
+
+    async fn request_seek(&self, request: SeekRequest) -> Result<(), SeekError> {
+        let partition = request.seek.partition.clone();
+        self.system.send(request).await.unwrap_or(Err(SeekError::NotRunning(partition)))
+    }
+
+    /// [Seeks exactly](Self::seek_exactly) to the first record whose timestamp is at or after `time`, or to the end of the
+    /// log if all records are older. Returns the new offset.
+    ///
+    /// # Errors
+    /// The errors of [`seek`](Self::seek), and [`SeekError::TimeNotFound`] if the leader does not answer within
+    /// `socket.timeout.ms`, or cannot search by time: that needs Kafka 0.10.1 and a message format with timestamps.
+    pub async fn seek_to_time(
+        &self,
+        topic: &str,
+        partition: i32,
+        time: SystemTime,
+    ) -> Result<i64, SeekError> {
+        self.seek_to(topic, partition, SeekTarget::Time(time)).await
+    }
+
+    /// [Seeks exactly](Self::seek_exactly) to the oldest record that the partition still has. Returns the new offset.
+    ///
+    /// # Errors
+    /// The errors of [`seek`](Self::seek), and [`SeekError::EndNotFound`] if the leader does not answer within
+    /// `socket.timeout.ms`.
+    pub async fn seek_to_beginning(&self, topic: &str, partition: i32) -> Result<i64, SeekError> {
+        self.seek_to(topic, partition, SeekTarget::Beginning).await
+    }
+
+    /// [Seeks exactly](Self::seek_exactly) past all records that the partition has now. With `read_committed`, the log ends
+    /// at its first open transaction. Returns the new offset.
+    ///
+    /// # Errors
+    /// The errors of [`seek_to_beginning`](Self::seek_to_beginning).
+    pub async fn seek_to_end(&self, topic: &str, partition: i32) -> Result<i64, SeekError> {
+        self.seek_to(topic, partition, SeekTarget::End).await
+    }
+
+    async fn seek_to(&self, topic: &str, partition: i32, target: SeekTarget) -> Result<i64, SeekError> {
+        let key = TopicPartition::new(topic, partition);
+        let found = self.system.send(OffsetAt(key.clone(), target)).await;
+        let offset = found.unwrap_or(Err(SeekError::NotRunning(key)))?;
+
+        self.seek_exactly(topic, partition, offset).await?;
+        Ok(offset)
+    }
+}
+
+impl BeforeStartingPartitions {
+    /// Starts a partition of this message at `offset` instead of its stored position. Call it before the listener replies.
+    /// [`ConsumerHandle::seek`] has the same effect during that time, but the first message can precede the handle.
+    ///
+    /// With automatic commits the position is committed when the partition starts. If `offset` is out of range,
+    /// `auto.offset.reset` applies. A start that is cancelled or fails discards its seek, so seek in every message. The
+    /// seek is ignored with a warning if the member sees that the topic was recreated, and knows of no progress in the new
+    /// log, because the offset may be one of the old log.
+    ///
+    /// A listener that is late can still seek. If the partition has started at its committed offset meanwhile, it moves to
+    /// `offset`, unless it has already delivered that record.
+    ///
+    /// # Errors
+    /// [`SeekError::Negative`]; [`SeekError::NotOwned`] if the message does not list the partition, the listener has replied,
+    /// or the partition was revoked or lost meanwhile.
+    pub fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<(), SeekError> {
+        if offset < 0 {
+            return Err(SeekError::Negative { partition: partition.clone(), offset });
+        }
+        let is_set = self.pending.seek_in_call(partition, self.call, offset);
+        is_set.then_some(()).ok_or_else(|| SeekError::NotOwned(partition.clone()))
+    }
+}
+
+impl Handler<Seek> for ConsumerSystem {
+    type Result = ResponseActFuture<Self, Result<(), SeekError>>;
+
+    fn handle(&mut self, seek: Seek, ctx: &mut Self::Context) -> Self::Result {
+        self.handle(SeekRequest { seek, may_skip: true }, ctx)
+    }
+}
+
+impl Handler<SeekRequest> for ConsumerSystem {
+    type Result = ResponseActFuture<Self, Result<(), SeekError>>;
+
+    fn handle(&mut self, request: SeekRequest, _: &mut Self::Context) -> Self::Result {
+        let partition = request.seek.partition.clone();
+
+        #[cfg(feature = "share")]
+        if let Some(sharing) = &self.parts.sharing {
+            let added = self.added.iter().filter_map(|member| member.sharing.upgrade());
+            let mut all = std::iter::once(Arc::clone(sharing)).chain(added);
+            let is_skip = request.may_skip
+                && all.any(|sharing| {
+                    sharing.of(&partition).is_some_and(|share| share.skip_to(&partition, request.seek.offset))
+                });
+            return Box::pin(fut::ready(is_skip.then_some(()).ok_or(SeekError::ShareGroup(partition))));
+        }
+
+        self.forget_ended();
+        let parts = Arc::clone(&self.parts);
+        let added = self.added.clone();
+        let sought = async move {
+            match seek_own(&parts, request.clone(), None).await {
+                Err(SeekError::NotOwned(_)) => seek_in(&added, request).await,
+                outcome => outcome,
+            }
+        };
+
+        Box::pin(sought.into_actor(self).map(move |outcome, this, _| {
+            if outcome.is_ok() {
+                this.monitor.position_changed(&partition);
+            }
+            outcome
+        }))
+    }
+}
+
+impl Handler<StreamSeek> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(&mut self, seek: StreamSeek, ctx: &mut Self::Context) {
+        let StreamSeek { partition, target, taken_back, reply } = seek;
+        let sought = seek_for_stream(Arc::clone(&self.parts), partition.clone(), target, taken_back);
+
+        ctx.spawn(sought.into_actor(self).map(move |outcome, this, _| {
+            if outcome.is_ok() {
+                this.monitor.position_changed(&partition);
+            }
+            // the application may have stopped waiting
+            let _ = reply.send(outcome);
+        }));
+    }
+}
+
+/// Seeks for the loop that pulls the partition, and returns the new offset.
+async fn seek_for_stream(
+    parts: Arc<Parts>,
+    partition: TopicPartition,
+    target: SeekTarget,
+    taken_back: Option<TakenBack>,
+) -> Result<i64, SeekError> {
+    let sought = async {
+        let offset = parts.offset_of(partition.clone(), target).await?;
+        let request = SeekRequest { seek: Seek { partition: partition.clone(), offset }, may_skip: false };
+        seek_own(&parts, request, taken_back.clone()).await?;
+        Ok(offset)
+    };
+    let outcome = sought.await;
+
+    // The stream has closed its claim, so a seek that has failed early must still replace that.
+    if let Some(taken_back) = taken_back
+        && let Some(claim) = parts.registry.get(&partition)
+        && Arc::ptr_eq(&claim, &taken_back.claim)
+    {
+        Recovery::new(&parts, claim, Reason::Redelivery).after(Some(taken_back)).run().await;
+    }
+
+    outcome
+}
+
+/// Forwards the seek to the added member that owns the partition.
+async fn seek_in(added: &[ConsumerHandle], request: SeekRequest) -> Result<(), SeekError> {
+    for member in added {
+        match member.request_seek(request.clone()).await {
+            Err(SeekError::NotOwned(_) | SeekError::NotRunning(_)) => {}
+            outcome => return outcome,
+        }
+    }
+    Err(SeekError::NotOwned(request.seek.partition))
+}
+
+async fn seek_own(
+    parts: &Parts,
+    request: SeekRequest,
+    taken_back: Option<TakenBack>,
+) -> Result<(), SeekError> {
+    let Seek { partition, offset } = request.seek;
+    if offset < 0 {
+        return Err(SeekError::Negative { partition, offset });
+    }
+
+    // no claim exists until the listener has replied, and the listener may be waiting for this seek
+    if parts.listener.as_ref().is_some_and(|listener| listener.pending.seek_before_start(&partition, offset))
+    {
+        return Ok(());
+    }
+    let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
+
+    let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
+    match Recovery::new(parts, Arc::clone(&claim), reason).after(taken_back).run().await {
+        Outcome::Done | Outcome::NotBlocking => {
+            claim.start.sought_by_application();
+            Ok(())
+        }
+        Outcome::NotOwned => Err(SeekError::NotOwned(partition)),
+        Outcome::SeekFailed(error) => Err(error),
+    }
+}

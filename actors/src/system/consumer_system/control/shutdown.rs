@@ -1,0 +1,261 @@
+//! Leaves the group: stops delivery, commits offsets, releases partitions, closes the session and stops the threads. A
+//! deadline shortens these steps but never reorders them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
+use tokio::time::{Instant, timeout};
+
+use crate::actors::coordinator;
+use crate::actors::fetcher_manager;
+use crate::actors::group_session;
+use crate::actors::offset_committer;
+use crate::actors::stream_queue;
+use crate::actors::zk_session;
+use crate::actors::zk_session::SessionState;
+use crate::base::tasks;
+use crate::data::registry::{NO_OFFSET, Outbox, OwnedPartition};
+use crate::services::topic_metadata;
+use crate::system::consumer_system::life::{Life, ShutdownOutcome};
+use crate::system::consumer_system::status::collecting::DESCRIBE;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+use crate::system::group_view;
+
+/// The time for committing and releasing, on top of the drain timeout.
+const STEP: Duration = Duration::from_secs(5);
+/// The time reserved for closing the session.
+const SESSION_CLOSE: Duration = Duration::from_secs(2);
+
+/// Starts a shutdown, and replies as soon as it has begun. A second message can only bring the deadline forward. Use
+/// [`ConsumerHandle::shutdown`] to wait for completion.
+#[derive(Message, Clone, Debug)]
+#[rtype(result = "()")]
+pub struct Shutdown {
+    /// The time limit, as in [`ConsumerHandle::shutdown_within`]. With `None`, each step has its usual timeout.
+    pub within: Option<Duration>,
+    /// The reason to log.
+    pub why: &'static str,
+}
+
+/// The reason logged when the application requests the shutdown.
+const ASKED: &str = "the application";
+
+impl Handler<Shutdown> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(&mut self, shutdown: Shutdown, ctx: &mut Self::Context) {
+        if self.parts.begin_stopping() {
+            let leaving = self.leave(shutdown);
+            ctx.spawn(leaving);
+        } else if let Some(within) = shutdown.within {
+            self.hurry(within, shutdown.why);
+        }
+    }
+}
+
+impl Handler<coordinator::MemberRefused> for ConsumerSystem {
+    type Result = ();
+
+    fn handle(
+        &mut self,
+        coordinator::MemberRefused(why): coordinator::MemberRefused,
+        ctx: &mut Self::Context,
+    ) {
+        self.alive.life().cut_off(why);
+        ctx.notify(Shutdown { within: None, why: "the group coordinator refused the member" });
+    }
+}
+
+impl ConsumerSystem {
+    /// Brings the deadlines of a running shutdown forward, if `within` is sooner.
+    fn hurry(&self, within: Duration, why: &'static str) {
+        self.alive.life().stopped.bring_forward(Instant::now() + within);
+        if end_within(self.alive.life(), Instant::now(), within) {
+            self.parts.coordinator.do_send(coordinator::Shutdown { drain: drain_within(within) });
+            let shutdown = Shutdown { within: Some(within), why };
+            self.added.iter().for_each(|member| member.system.do_send(shutdown.clone()));
+        }
+    }
+
+    fn leave(&mut self, Shutdown { within, why }: Shutdown) -> ResponseActFuture<Self, ()> {
+        tracing::info!(why, ?within, "leaving the group");
+        // keep the added members: their draining handlers may still commit through this member's handle
+        let added = self.added.clone();
+        let others = async move {
+            tasks::join_all(added.iter().map(|member| async move { member.leave(within, why).await })).await
+        };
+        let own = leave_group(Arc::clone(&self.parts), within, Arc::clone(self.alive.life()));
+        let all = async move { tokio::join!(own, others) };
+        Box::pin(all.into_actor(self).map(|((), others), this, ctx| {
+            let life = this.alive.life();
+            for outcome in others {
+                outcome.cut_off.into_iter().for_each(|what| life.cut_off(what));
+                for (partition, count) in outcome.open_records {
+                    life.add_open_records(partition, count);
+                }
+            }
+            // last, because the added members' handlers may emit through this member
+            this.parts.writing.stop();
+            this.alive.left();
+            ctx.stop();
+        }))
+    }
+}
+
+/// The longest that handlers may take in a shutdown of length `all`. The rest is for committing and leaving.
+fn drain_within(all: Duration) -> Duration {
+    all - STEP.min(all / 2)
+}
+
+/// Sets the deadlines for a shutdown of length `all`; returns `false` if they were already earlier.
+fn end_within(life: &Life, begun: Instant, all: Duration) -> bool {
+    let closed = begun + all;
+    life.drained.bring_forward(begun + drain_within(all));
+    life.released.bring_forward(closed - SESSION_CLOSE.min(all / 4));
+    life.closed.bring_forward(closed)
+}
+
+/// The time limit for all steps. Nothing can be released without a session, and a shutdown must not hang, so the wait
+/// for a session is limited to two backoffs plus `zookeeper.connection.timeout.ms`.
+fn needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
+    if !is_connected {
+        return config.drain_timeout.min(config.rebalance_backoff * 2) + config.zookeeper_connection_timeout;
+    }
+    let in_flight = match config.offsets_storage {
+        // commits to Kafka are not fenced, so wait for two responses: the commit in flight and the final one
+        OffsetsStorage::Kafka => config.offsets_channel_socket_timeout * 2,
+        _ => Duration::ZERO,
+    };
+    config.drain_timeout + in_flight + STEP + SESSION_CLOSE
+}
+
+/// Runs the shutdown steps. A dead or hung actor cannot block them: closing the session releases whatever remains.
+async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life>) {
+    let begun = Instant::now();
+    life.stopped.bring_forward(begun + within.unwrap_or(parts.config.shutdown_timeout));
+    let has_zookeeper = parts.config.zookeeper().is_some();
+    let status = timeout(DESCRIBE, parts.session.send(zk_session::Describe)).await;
+    let is_connected = matches!(status, Ok(Ok(status)) if status.state == SessionState::Connected);
+    let needed = needed(&parts.config, is_connected || !has_zookeeper);
+    let all = within.map_or(needed, |within| within.min(needed));
+    end_within(&life, begun, all);
+    let drain = parts.config.drain_timeout.min(drain_within(all));
+    #[cfg(feature = "share")]
+    if let Some(sharing) = &parts.sharing {
+        sharing.leave(&life, begun + drain).await;
+    }
+    let claims = parts.registry.committable();
+    let released = life.released.bound(parts.coordinator.send(coordinator::Shutdown { drain })).await;
+    report_unfinished(&parts, &claims, &life);
+    report_open_records(&claims, &life);
+    // a mailbox error means that the rebalance coordinator panicked and released nothing
+    if !matches!(released, Some(Ok(_))) && !claims.is_empty() {
+        life.cut_off(format!("{} partitions were not released in time", claims.len()));
+    }
+    stop_children(&parts);
+    let (left, closed) = tokio::join!(
+        life.closed.bound(parts.group_session.send(group_session::Leave)),
+        life.closed.bound(parts.session.send(zk_session::Shutdown)),
+    );
+    if left.is_none() {
+        life.cut_off(
+            "the group coordinator did not respond: it keeps the member until its session expires".to_owned(),
+        );
+    }
+    parts.group_session.do_send(group_session::Stop);
+    if has_zookeeper && !matches!(closed, Some(Ok(true))) {
+        life.cut_off("the zookeeper session is not closed: its nodes stay until it expires".to_owned());
+    }
+    tracing::info!("consumer system left the group");
+}
+
+fn stop_children(parts: &Parts) {
+    // the open records of a claim that was not released would keep a pull from seeing the end of its stream
+    parts.registry.committable().iter().for_each(|claim| claim.positions.with(Outbox::retire));
+    for stream in parts.streams.all() {
+        stream.queue.do_send(stream_queue::Stop);
+        stream.queue.clear();
+    }
+    parts.metadata.do_send(topic_metadata::Stop);
+    parts.fetchers.do_send(fetcher_manager::Stop);
+    parts.committer.do_send(offset_committer::Stop);
+    // an empty slot stops pending commits from waiting for a restart
+    parts.committer.clear();
+    parts.group_reader.do_send(group_view::Stop);
+    parts.group_reader.clear();
+}
+
+/// Reports the records that the next owner will handle again.
+fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life) {
+    let automatic = parts.commits_automatically();
+    for claim in claims {
+        let (partition, acked) = (&claim.topic_partition, claim.positions.handled());
+        // records that are deferred after a successful flush were kept open on purpose
+        let acked = if claim.actor.is_unflushed() { acked } else { claim.positions.finished() };
+        let is_held = claim.gate.is_held() && !claim.holds_only_committed_records();
+        if is_held || claim.expects_acknowledgement() {
+            life.cut_off(format!("{partition}: the record at offset {acked} is still being handled"));
+        }
+        let committed = claim.commits.committed();
+        if automatic && acked != NO_OFFSET && committed < acked {
+            life.cut_off(format!(
+                "{partition}: handled up to offset {acked}, but the committed offset is {committed}"
+            ));
+        }
+    }
+}
+
+/// Adds the pulled records that are not acknowledged to the outcome. Warns if their loop has never acknowledged one.
+fn report_open_records(claims: &[Arc<OwnedPartition>], life: &Life) {
+    let mut never_acknowledged = 0;
+
+    for claim in claims {
+        let open = claim.positions.progress(|progress| progress.open_records().len()) as u64;
+        if open == 0 {
+            continue;
+        }
+
+        life.add_open_records(claim.topic_partition.clone(), open);
+        if claim.credit.puller.get().is_some_and(|puller| !puller.acknowledges()) {
+            never_acknowledged += open;
+        }
+    }
+
+    if never_acknowledged > 0 {
+        tracing::warn!(
+            open = never_acknowledged,
+            "pulled records were not acknowledged, and will be delivered again; with enable.auto.offset.store=false, the loop must call ack()"
+        );
+    }
+}
+
+impl ConsumerHandle {
+    /// Leaves the group, together with any added members. Stops delivery, waits up to `troupe.drain.timeout.ms` for
+    /// handlers, commits offsets if commits are automatic, releases the partitions, closes the session and stops the
+    /// threads. Each handler's `Actor::stopped` may run until `troupe.shutdown.timeout.ms` has passed. Further calls
+    /// wait for the same shutdown and return its outcome.
+    pub async fn shutdown(&self) -> ShutdownOutcome {
+        self.leave(None, ASKED).await
+    }
+
+    /// Runs [`shutdown`](Self::shutdown) with a time limit. Its last 5 s, or its second half if that is shorter, are
+    /// reserved for committing and leaving, so handlers may get less than `troupe.drain.timeout.ms`. The outcome lists
+    /// the steps that did not finish. This can shorten a running shutdown, but never extends it.
+    pub async fn shutdown_within(&self, deadline: Duration) -> ShutdownOutcome {
+        self.leave(Some(deadline), ASKED).await
+    }
+
+    pub(crate) async fn leave(&self, within: Option<Duration>, why: &'static str) -> ShutdownOutcome {
+        self.system.do_send(Shutdown { within, why });
+        let Some(deadline) = within else { return self.life.over().await };
+        // the actor may be gone already, while a handler's thread is still waited for
+        self.life.stopped.bring_forward(Instant::now() + deadline);
+        let over = tasks::with_runtime(async { timeout(deadline + DESCRIBE, self.life.over()).await }).await;
+        over.unwrap_or_else(|_| ShutdownOutcome {
+            cut_off: vec!["the shutdown is still in progress".to_owned()],
+            ..ShutdownOutcome::default()
+        })
+    }
+}

@@ -1,0 +1,168 @@
+//! Gives up one record of a partition, and keeps all others.
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
+use tokio::time::timeout;
+
+use crate::data::record::{ReadOptions, Record};
+use crate::data::registry::OwnedPartition;
+use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
+use crate::system::consumer_system::recovery::{Fate, Outcome, Reason, Recovery};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
+
+/// Why [`ConsumerHandle::skip`] has given up no record.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SkipError {
+    /// This member does not own the partition.
+    #[error("skip {0}: this member does not own the partition; skip on its owner")]
+    NotOwned(TopicPartition),
+    /// The record is handled, is already given up, or has not been delivered.
+    #[error(
+        "skip {partition}: the record at offset {offset} does not hold up the partition; pass the offset that health names now"
+    )]
+    #[non_exhaustive]
+    NotBlocking {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The requested offset.
+        offset: i64,
+    },
+    /// The record is the first of an unreadable batch, whose other records would be lost too.
+    #[error(
+        "skip {partition}: the whole batch at offset {offset} is unreadable; to give it up, seek to {resume_at}"
+    )]
+    #[non_exhaustive]
+    UnreadableBatch {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The requested offset.
+        offset: i64,
+        /// The offset after the batch.
+        resume_at: i64,
+    },
+    /// The partition waits for a rejected total, at which no single record is at fault.
+    #[error("skip {partition}: {}", discard_advice(&partition.topic, partition.partition, *offset))]
+    #[non_exhaustive]
+    RejectedTotal {
+        /// The total's input partition.
+        partition: TopicPartition,
+        /// The offset to pass to [`ConsumerHandle::discard_output`].
+        offset: i64,
+    },
+    /// The application's actor, to which the partition's stream delivers, has ended. Any later record would fail too.
+    #[error("skip {0}: {ACTOR_ENDED}")]
+    ActorEnded(TopicPartition),
+    /// The system has shut down.
+    #[error("skip {0}: the consumer system has shut down")]
+    NotRunning(TopicPartition),
+}
+
+#[derive(Message)]
+#[rtype(result = "Result<(), SkipError>")]
+struct Skip(TopicPartition, i64);
+
+impl ConsumerHandle {
+    /// Gives up the record at `offset`, and resumes its partition. The record must have failed, have output that its topic
+    /// refuses, be too large to fetch, or be delivered and unacknowledged. It is logged, and counts among its stream's
+    /// skipped records.
+    ///
+    /// No other record is lost. The call waits up to `troupe.drain.timeout.ms` for running handlers, and delivery then
+    /// restarts at the first record that could not be committed, so later ones can repeat. A partition's actor is
+    /// recreated, and does not receive the record even if it starts at an earlier offset.
+    ///
+    /// Only this member knows of the skip. If the partition moves before a commit has passed the record, or if the next
+    /// owner's actor starts before it, the record is delivered again.
+    ///
+    /// # Errors
+    /// Returns [`SkipError`] if this member does not own the partition, or the record does not hold it up. A repeated call
+    /// therefore changes nothing.
+    pub async fn skip(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SkipError> {
+        let partition = TopicPartition::new(topic, partition);
+        self.system
+            .send(Skip(partition.clone(), offset))
+            .await
+            .unwrap_or(Err(SkipError::NotRunning(partition)))
+    }
+}
+
+impl Handler<Skip> for ConsumerSystem {
+    type Result = ResponseActFuture<Self, Result<(), SkipError>>;
+
+    fn handle(&mut self, Skip(partition, offset): Skip, _: &mut Self::Context) -> Self::Result {
+        #[cfg(feature = "share")]
+        if let Some(share) = self.parts.sharing.as_ref().and_then(|it| it.of(&partition)) {
+            return Box::pin(fut::ready(share.skip(partition, offset)));
+        }
+        self.forget_ended();
+        if let Some(owner) = self.added.iter().find(|it| it.reads(&partition)).cloned() {
+            return Box::pin(fut::wrap_future(async move {
+                owner.skip(&partition.topic, partition.partition, offset).await
+            }));
+        }
+        let skipped = skip(Arc::clone(&self.parts), partition.clone(), offset);
+        Box::pin(skipped.into_actor(self).map(move |outcome, this, _| {
+            if outcome.is_ok() {
+                this.monitor.position_changed(&partition);
+            }
+            outcome
+        }))
+    }
+}
+
+async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
+    let not_blocking = || SkipError::NotBlocking { partition: partition.clone(), offset };
+    let claim = parts.registry.get(&partition).ok_or_else(|| SkipError::NotOwned(partition.clone()))?;
+    if claim.credit.has_lost_actor() {
+        return Err(SkipError::ActorEnded(partition));
+    }
+
+    let named = claim.blockers().find(|blocker| blocker.offsets.start == offset);
+    if named.is_none()
+        && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
+    {
+        return Err(SkipError::RejectedTotal { partition, offset: total.offset });
+    }
+
+    let blocker = named.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
+    if blocker.offsets.end != offset + 1 {
+        return Err(SkipError::UnreadableBatch { partition, offset, resume_at: blocker.offsets.end });
+    }
+
+    match Recovery::new(&parts, claim, Reason::GiveUp(blocker, Fate::Skipped)).run().await {
+        Outcome::Done => Ok(()),
+        Outcome::NotOwned => Err(SkipError::NotOwned(partition.clone())),
+        Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking()),
+    }
+}
+
+impl Parts {
+    /// Fetches a record that the stream may no longer have.
+    pub(crate) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
+        let read = ReadOptions::from(&*self.config);
+        let mut options = PartitionReadOptions {
+            backoff: self.config.refresh_leader_backoff,
+            until: ReadUntil::Offset(offset + 1),
+            read,
+            ..Default::default()
+        };
+        // the reader must manage every record that the fetchers do
+        options.most_fetch_bytes =
+            options.most_fetch_bytes.max(self.config.fetch_message_max_bytes_limit.cast_signed());
+        let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];
+        let first =
+            async { KafkaAdmin::with(self.client()).read_partitions(start, options).await.next().await };
+        let why = match timeout(self.config.socket_timeout, Box::pin(first)).await {
+            Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.incarnation.is_outdated() => {
+                return Ok(record);
+            }
+            Ok(Some(Err(error))) => error.to_string(),
+            Ok(_) => "it is no longer in the log; skip it".to_owned(),
+            Err(_) => "its leader has not responded".to_owned(),
+        };
+        Err(format!("the record at offset {offset} cannot be read: {why}"))
+    }
+}

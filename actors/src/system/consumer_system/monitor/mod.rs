@@ -1,0 +1,130 @@
+//! Watches a member for the faults that no single actor can see.
+//!
+//! | Check | Finds |
+//! |---|---|
+//! | [`stuck`] | A call of the application that does not return |
+//! | [`stalls`] | A partition that has lag, and receives no records |
+//! | [`settling`] | A partition that has work and finishes none, whatever the reason |
+//! | [`named_topics`] | Missing topics, and co-partitioned topics that are separated |
+//! | [`given_up`] | A high rate of skipped and dead-lettered records, which it only logs |
+//!
+//! [`lag`] keeps the end offsets fresh, on which these checks rely. All of them run on timers of the `ConsumerSystem`, and
+//! read the registry, so they also work while a handler blocks its thread.
+
+mod given_up;
+mod lag;
+mod named_topics;
+mod settling;
+mod stalls;
+mod stuck;
+
+use std::ops::Range;
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::health::Fault;
+use kafka_troupe_proto::schemas::status::v1::OwnedPartition;
+
+use super::{ConsumerSystem, Parts, Status};
+use crate::clients::brokers::ClusterClient;
+use lag::LagRefresh;
+use named_topics::NamedTopics;
+use settling::{Settling, Unsettled};
+use stalls::Stalls;
+use stuck::StuckHandlers;
+
+/// The context of the actor that owns the [`Monitor`].
+type Ctx = Context<ConsumerSystem>;
+
+/// The state of all checks.
+pub(super) struct Monitor {
+    stuck: StuckHandlers,
+    stalls: Stalls,
+    settling: Settling,
+    topics: NamedTopics,
+    lag: LagRefresh,
+}
+
+impl Monitor {
+    pub(super) fn new(parts: &Parts) -> Self {
+        Self {
+            stuck: StuckHandlers::default(),
+            stalls: Stalls::default(),
+            settling: Settling::default(),
+            topics: NamedTopics::default(),
+            lag: LagRefresh::new(parts),
+        }
+    }
+
+    /// Starts the checks that need no connection.
+    pub(super) fn start(parts: &Parts, ctx: &mut Ctx) {
+        StuckHandlers::watch(parts, ctx);
+        Stalls::watch(ctx);
+        Settling::watch(ctx);
+        NamedTopics::watch_subscribed(parts, ctx);
+        NamedTopics::watch_co_partitioned(parts, ctx);
+        given_up::watch(ctx);
+        LagRefresh::watch(ctx);
+    }
+
+    /// Starts the checks that ask the brokers, which the member knows once it has joined.
+    pub(super) fn start_after_join(parts: &Parts, ctx: &mut Ctx) {
+        NamedTopics::watch_letter_topics(parts, ctx);
+    }
+
+    /// Restarts the time without progress of a partition whose position the application or an operator has changed.
+    pub(super) fn position_changed(&mut self, partition: &TopicPartition) {
+        self.settling.forget(partition);
+    }
+
+    /// Reports the partition as unfetched if it is stalled.
+    pub(super) fn add_stall(&self, partition: &mut OwnedPartition) {
+        self.stalls.add_to(partition);
+    }
+
+    /// The last failure of a partition since its last progress. A restart may have cleared that from the claim.
+    pub(super) fn last_cause(&self, parts: &Parts, partition: &TopicPartition) -> Option<&str> {
+        self.settling.last_cause(parts, partition)
+    }
+
+    /// What the checks have found, for a status that is taken at `taken_ms`.
+    pub(super) fn findings(&self, parts: &Parts, taken_ms: i64) -> Findings {
+        Findings {
+            of_topics: self.topics.fault(),
+            missing_topics: self.topics.missing(),
+            stuck: self.stuck.faults(taken_ms),
+            unsettled: self.settling.describe(parts, taken_ms),
+        }
+    }
+
+    /// The offsets at the ends of logs from which the cleaner has removed all batches.
+    pub(super) fn compacted_tails(&self, parts: &Parts) -> OrderedMap<TopicPartition, Range<i64>> {
+        self.stalls.compacted_tails(parts)
+    }
+
+    /// The client that reads end offsets. Other readers of them share its connections.
+    pub(super) fn offsets_client(&self) -> ClusterClient {
+        self.lag.client.clone()
+    }
+}
+
+/// What the [`Monitor`] adds to a status.
+pub(super) struct Findings {
+    of_topics: Option<Fault>,
+    missing_topics: Vec<String>,
+    stuck: Vec<Fault>,
+    unsettled: Unsettled,
+}
+
+impl Findings {
+    /// Completes a status that has the replies of all actors, and the faults of its partitions.
+    pub(super) fn add_to(self, status: &mut Status, fault_of_group: Option<Fault>) {
+        // a broker group has its own report of a denied topic
+        status.faults.extend(fault_of_group.or(self.of_topics));
+        status.missing_topics = self.missing_topics;
+        status.faults.extend(self.stuck);
+
+        self.unsettled.add_to(status);
+    }
+}

@@ -1,0 +1,232 @@
+//! Reports partitions that have lag, an empty queue and no progress, whatever the cause.
+//!
+//! The check reads only the registry, so it also finds faults that the fetch path does not recognise. These are not
+//! stalls:
+//! * A slow handler: its partition has records queued or in transit, or waits for a retry or for its stream's memory.
+//! * A slow link: the records of other partitions are arriving, and this partition's turn has not come.
+//! * A halted partition, or an expired lease: nothing is meant to be delivered.
+//! * An open transaction under `read_committed`: the end offset is the last stable offset.
+//! * A compacted tail. A batch keeps its last offset, so the position normally reaches the end. If the cleaner removed
+//!   the last batches whole, fetches below the end return nothing until the next append. That looks exactly like a
+//!   broker that cannot read its log, so it is accepted only if the topic's configuration says that it is compacted.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::health::GRACE;
+use kafka_troupe_proto::schemas::status::v1 as status;
+use kafka_troupe_proto::zk::{paths, topic};
+use tokio::time::Instant;
+
+use super::Ctx;
+use crate::actors::zk_session::ReadData;
+use crate::base::clock;
+use crate::data::registry::OwnedPartition;
+use crate::services::admin::KafkaAdmin;
+use crate::system::consumer_system::{ConsumerSystem, Parts};
+
+/// The interval between checks.
+const CHECK: Duration = Duration::from_secs(1);
+
+/// The partitions that were waiting for records at the last check.
+#[derive(Default)]
+pub(super) struct Stalls(OrderedMap<TopicPartition, Waiting>);
+
+/// A partition that has been waiting for records at one position.
+struct Waiting {
+    claim: Arc<OwnedPartition>,
+    position: i64,
+    /// The partition's count of moves towards its turn on the connection.
+    moves: usize,
+    /// The end offset when the wait began.
+    end: i64,
+    began: Instant,
+    since: SystemTime,
+    /// Whether the topic's configuration has shown that it is compacted.
+    is_compacted: bool,
+    /// When to read that configuration next. An outage or a missing ACL may have failed the last read.
+    read_at: Instant,
+    /// When a check last found that all fetches fail.
+    outage_at: Option<Instant>,
+    /// The report, while the wait counts as a stall.
+    stall: Option<String>,
+}
+
+/// A broker may hold a fetch for the whole wait while it has less than `fetch.min.bytes`.
+fn stall_limit(parts: &Parts) -> Duration {
+    GRACE + parts.config.fetch_wait_max
+}
+
+/// The position of a partition that has records to fetch and nothing left to handle.
+fn waits_at(claim: &OwnedPartition) -> Option<i64> {
+    let position = claim.positions.fetched();
+    if !(0..claim.log.high_watermark()).contains(&position) {
+        return None;
+    }
+    let has_room = !claim.positions.has_unhandled() && claim.queue.is_idle() && claim.credit.free_bytes() > 0;
+    (has_room && claim.gate.may_open() && claim.gate.is_leased()).then_some(position)
+}
+
+impl Waiting {
+    fn of(claim: Arc<OwnedPartition>) -> Option<Self> {
+        let (position, end) = (waits_at(&claim)?, claim.log.high_watermark());
+        let (began, since, moves) = (Instant::now(), clock::now(), claim.queue.moves());
+        Some(Self {
+            claim,
+            position,
+            moves,
+            end,
+            began,
+            since,
+            is_compacted: false,
+            read_at: began + GRACE / 2,
+            outage_at: None,
+            stall: None,
+        })
+    }
+
+    fn continues(&self) -> bool {
+        waits_at(&self.claim) == Some(self.position)
+            && self.claim.queue.moves() == self.moves
+            && !self.is_outdated()
+    }
+
+    /// Whether the log must be judged anew, because it has shrunk, or could grow and be cleaned during an outage.
+    fn is_outdated(&self) -> bool {
+        let log = &self.claim.log;
+        log.high_watermark() < self.end || self.outage_at.is_some_and(|at| log.last_fetch() >= Some(at))
+    }
+
+    fn is_fetched(&self, limit: Duration) -> bool {
+        self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit)
+    }
+
+    fn is_compacted_tail(&self, limit: Duration) -> bool {
+        self.is_fetched(limit) && self.claim.log.high_watermark() == self.end && self.is_compacted
+    }
+
+    /// Why the wait is a stall, if it is one.
+    fn diagnose(&self, limit: Duration) -> Option<String> {
+        if self.began.elapsed() < limit || self.is_compacted_tail(limit) {
+            return None;
+        }
+        Some(match self.claim.problems.fetch_failure() {
+            Some((_, error)) => error,
+            None if self.is_fetched(limit) => {
+                "stalled with lag and an empty queue: the broker returns no records below the end \
+                                   of the log; check the broker's log and its storage"
+                    .to_owned()
+            }
+            None => {
+                "stalled with lag and an empty queue: no fetch completes; check the partition's leader, its \
+                     quotas and the network"
+                    .to_owned()
+            }
+        })
+    }
+
+    fn report(&mut self, stall: Option<String>) {
+        let (partition, offset) = (&self.claim.topic_partition, self.position);
+        match (&self.stall, &stall) {
+            (None, Some(why)) => {
+                tracing::warn!(%partition, offset, lag = self.claim.lag(), why, "partition is stalled");
+            }
+            (Some(_), None) => {
+                tracing::info!(%partition, offset, after = ?self.began.elapsed(), "partition is no longer stalled");
+            }
+            _ => {}
+        }
+        self.stall = stall;
+    }
+}
+
+impl Stalls {
+    /// Whether the partition waits for records, and that is no stall so far.
+    pub(super) fn excuses(&self, partition: &TopicPartition) -> bool {
+        self.0.get(partition).is_some_and(|it| it.stall.is_none())
+    }
+
+    /// Marks a stalled partition as unfetched, which health, metrics and the dashboard report.
+    pub(super) fn add_to(&self, shown: &mut status::OwnedPartition) {
+        let waiting = self.0.get(&TopicPartition::new(shown.topic.as_str(), shown.partition));
+        let Some(Waiting { stall: Some(why), since, .. }) = waiting.filter(|waiting| waiting.continues())
+        else {
+            return;
+        };
+
+        let since_ms = clock::millis(*since);
+        if shown.unfetched.is_empty() || shown.unfetched_since_ms > since_ms {
+            shown.unfetched.clone_from(why);
+            shown.unfetched_since_ms = since_ms;
+        }
+    }
+
+    pub(super) fn watch(ctx: &mut Ctx) {
+        ctx.run_interval(CHECK, |system, ctx| system.monitor.stalls.check(&system.parts, ctx));
+    }
+
+    /// The offsets at the ends of logs from which the cleaner has removed all batches.
+    pub(super) fn compacted_tails(&self, parts: &Parts) -> OrderedMap<TopicPartition, Range<i64>> {
+        let limit = stall_limit(parts);
+        let is_tail = |it: &Waiting| {
+            let is_answered = it.claim.log.last_fetch().is_some_and(|at| at >= it.began + limit);
+            is_answered && it.continues() && it.is_compacted_tail(limit)
+        };
+        let tails = self.0.iter().filter(|(_, waiting)| is_tail(waiting));
+        tails.map(|(key, waiting)| (key.clone(), waiting.position..waiting.end)).collect_tree()
+    }
+
+    fn check(&mut self, parts: &Parts, ctx: &mut Ctx) {
+        for stream in parts.streams.all() {
+            if let Some(puller) = stream.credit.puller.get() {
+                puller.warn_if_silent(stream.credit.open_records());
+            }
+        }
+        let limit = stall_limit(parts);
+        self.0.retain(|_, waiting| {
+            let continues = waiting.continues();
+            waiting.report(waiting.diagnose(limit).filter(|_| continues));
+            continues
+        });
+        let (mut asked, now) = (BTreeSet::new(), Instant::now());
+        for waiting in
+            parts.registry.matching(|it| waits_at(it).is_some()).into_iter().filter_map(Waiting::of)
+        {
+            let key = waiting.claim.topic_partition.clone();
+            let waiting = self.0.entry(key.clone()).or_insert(waiting);
+            if !waiting.is_fetched(limit) && waiting.claim.problems.fetch_failure().is_some() {
+                waiting.outage_at = Some(now);
+            } else if !waiting.is_compacted && waiting.read_at <= now {
+                waiting.read_at = now + GRACE;
+                if asked.insert(Arc::clone(&key.topic)) {
+                    Self::read_cleanup_policy(parts, key, ctx);
+                }
+            }
+        }
+    }
+
+    /// Asks ZooKeeper, or the brokers if the topic has no node there.
+    fn read_cleanup_policy(parts: &Parts, key: TopicPartition, ctx: &mut Ctx) {
+        let read = parts.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
+        let brokers = KafkaAdmin::with(parts.client());
+        let name = Arc::clone(&key.topic);
+        let is_compacted = async move {
+            match read.await {
+                Ok(Ok((config, _))) => topic::is_compacted(&config),
+                _ => brokers.is_compacted(&name).await == Ok(true),
+            }
+        };
+        ctx.spawn(fut::wrap_future(is_compacted).map(move |is_compacted, system: &mut ConsumerSystem, _| {
+            // one request serves all partitions of the topic
+            for (_, waiting) in system.monitor.stalls.0.iter_mut().filter(|(it, _)| it.topic == key.topic) {
+                waiting.is_compacted |= is_compacted;
+                waiting.read_at = Instant::now() + GRACE;
+            }
+        }));
+    }
+}

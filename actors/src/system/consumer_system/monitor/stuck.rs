@@ -1,0 +1,131 @@
+//! Detects handlers that make no progress on a record. Polling the registry costs no clock read per record, and works
+//! while a handler blocks its thread.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actix::prelude::*;
+use kafka_troupe_proto::collections::SharedSort;
+use kafka_troupe_proto::health::{Fault, FaultKind};
+use tokio::time::Instant;
+
+use super::Ctx;
+use crate::base::clock;
+use crate::data::registry::{ActorStep, OwnedPartition, TopicRegistry};
+use crate::system::consumer_system::Parts;
+
+/// The interval between checks.
+const CHECK: Duration = Duration::from_secs(1);
+
+/// A partition whose handler has been busy at the same position since an earlier check.
+struct Waiting {
+    claim: Arc<OwnedPartition>,
+    acked: i64,
+    /// What the partition's actor does, if it is not handling a record.
+    step: Option<ActorStep>,
+    since: (Instant, SystemTime),
+    /// The limit has passed, and the warning was logged.
+    is_stuck: bool,
+}
+
+/// The partitions whose handlers were busy at the last check.
+#[derive(Default)]
+pub(super) struct StuckHandlers(Vec<Waiting>);
+
+impl StuckHandlers {
+    pub(super) fn watch(parts: &Parts, ctx: &mut Ctx) {
+        let limit = parts.config.handler_stuck;
+        if !limit.is_zero() {
+            ctx.run_interval(CHECK, move |system, _| {
+                system.monitor.stuck.check(&system.parts.registry, limit);
+            });
+        }
+    }
+
+    fn check(&mut self, registry: &TopicRegistry, limit: Duration) {
+        let now = (Instant::now(), clock::now());
+        // keep claims that have left the registry (after a seek or a loss): their handler still blocks its stream
+        self.0.retain_mut(|waiting| waiting.is_with_handler(now));
+        for claim in registry.matching(is_with_handler).into_iter().chain(registry.unflushed()) {
+            let is_known = self.0.iter().any(|waiting| Arc::ptr_eq(&waiting.claim, &claim));
+            if !is_known && is_with_handler(&claim) {
+                self.0.push(Waiting::new(claim, now));
+            }
+        }
+        self.0.iter_mut().for_each(|waiting| waiting.note(now.0, limit));
+    }
+
+    /// The calls that are stuck now.
+    pub(super) fn faults(&self, taken_ms: i64) -> Vec<Fault> {
+        let mut stuck: Vec<_> = self.0.iter().filter(|waiting| waiting.is_stuck).collect();
+        stuck.shared_sort_by_key(|waiting| (&waiting.claim.topic_partition, waiting.acked));
+
+        let fault = |waiting: &Waiting| {
+            let (kind, cause) = waiting.diagnosis();
+            Fault::new(kind, cause)
+                .at(waiting.claim.topic_partition.clone(), waiting.acked)
+                .lasting(clock::millis(waiting.since.1), taken_ms)
+                .naming(waiting.claim.thread.to_string())
+        };
+        stuck.into_iter().map(fault).collect()
+    }
+}
+
+/// Whether the partition waits for its handler. The wait for a retry is reported separately.
+pub(super) fn is_with_handler(claim: &OwnedPartition) -> bool {
+    claim.gate.is_held() && !claim.waits_for_retry()
+}
+
+impl Waiting {
+    fn new(claim: Arc<OwnedPartition>, since: (Instant, SystemTime)) -> Self {
+        let acked = claim.positions.acked();
+        let step = claim.actor.running_step();
+        Self { claim, acked, step, since, is_stuck: false }
+    }
+
+    /// The kind of fault and its cause.
+    fn diagnosis(&self) -> (FaultKind, &'static str) {
+        match self.step {
+            Some(ActorStep::Load) => {
+                (FaultKind::FactoryStuck, "the factory of the partition's actor has not returned")
+            }
+            Some(ActorStep::Flush) => {
+                (FaultKind::FlushStuck, "the flush of the partition's actor has not returned")
+            }
+            None => (FaultKind::HandlerStuck, "the handler has not answered"),
+        }
+    }
+
+    /// Whether the handler is still busy. Restarts the timer if the position has advanced, or another step has begun.
+    fn is_with_handler(&mut self, now: (Instant, SystemTime)) -> bool {
+        let is_with_handler = is_with_handler(&self.claim);
+        let has_moved =
+            self.claim.positions.acked() != self.acked || self.claim.actor.running_step() != self.step;
+
+        if !is_with_handler || has_moved {
+            self.moved_on();
+            *self = Self::new(Arc::clone(&self.claim), now);
+        }
+        is_with_handler
+    }
+
+    fn note(&mut self, now: Instant, limit: Duration) {
+        if !self.is_stuck && now - self.since.0 >= limit {
+            self.is_stuck = true;
+
+            let message = match self.step {
+                Some(_) => self.diagnosis().1,
+                None => "handler is stuck on a record",
+            };
+            let Self { claim, acked, .. } = self;
+            tracing::warn!(partition = %claim.topic_partition, offset = *acked, thread = %claim.thread, ?limit, why = "troupe.handler.stuck.ms", "{message}");
+        }
+    }
+
+    fn moved_on(&self) {
+        if self.is_stuck {
+            let Self { claim, acked, since: (since, _), .. } = self;
+            tracing::info!(partition = %claim.topic_partition, offset = *acked, after = ?since.elapsed(), "handler is no longer stuck");
+        }
+    }
+}

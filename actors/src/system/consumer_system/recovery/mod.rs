@@ -1,0 +1,326 @@
+//! Replaces a partition's claim, so that the chunks, calls and receipts of the old claim have no further effect.
+//!
+//! A seek, a skip, rejected output, an operator's action, an aborted transaction and the restart of a stream all take the
+//! same steps:
+//!
+//! 1. **Close** the claim, so that no further record is delivered.
+//! 2. **Drain** it: wait for the calls that are running, and for their output.
+//! 3. **Copy** it to the position that the [`Reason`] calls for, and put the copy in the registry.
+//! 4. **Restart** fetching and delivery under the copy.
+//!
+//! Two recoveries of one partition can overlap. The registry accepts only the first copy, and the other recovery then
+//! begins again with that copy.
+
+mod late_seeks;
+mod rejections;
+mod rewinding;
+
+use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+
+use super::{Parts, SeekError};
+use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip};
+use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
+use crate::data::registry::{Blocker, HaltReason, OwnedPartition};
+
+/// Why a claim is replaced.
+#[derive(Clone)]
+pub(super) enum Reason {
+    /// Delivery continues at this offset, whatever holds up the partition.
+    Seek(i64),
+    /// Like `Seek`, unless the offset follows a record that holds up the partition. That record alone is then skipped.
+    SeekOrSkip(i64),
+    /// One record is not delivered again. All other unsettled records are.
+    GiveUp(Blocker, Fate),
+    /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered again.
+    Redelivery,
+    /// A transaction was aborted, and has closed the claim. Its records are delivered again.
+    Abort,
+    /// The claim's stream has panicked, and has dropped its handler.
+    StreamRestart,
+}
+
+/// What becomes of a record that is given up.
+#[derive(Clone)]
+pub(super) enum Fate {
+    /// The application or an operator skips it. The recovery logs and counts that.
+    Skipped,
+    /// Its dead letter is stored, or the failure policy skips it. The caller reports that.
+    Settled,
+    /// The next transaction commits this dead letter in place of the record's output.
+    Replaced(Arc<Letter>),
+}
+
+/// How a recovery has ended.
+pub(super) enum Outcome {
+    /// The claim is replaced as the reason asked.
+    Done,
+    /// The record has finished meanwhile, or was already given up.
+    NotBlocking,
+    /// The member no longer owns the partition. After an abort or a restart, another recovery may also have come first.
+    NotOwned,
+    /// The seek would have lost results, or was not committed. The partition continues at its old position.
+    SeekFailed(SeekError),
+}
+
+/// The replacement of one claim.
+pub(super) struct Recovery<'a> {
+    parts: &'a Parts,
+    claim: Arc<OwnedPartition>,
+    reason: Reason,
+    /// Set if the loop that pulls the partition has asked for this recovery.
+    taken_back: Option<TakenBack>,
+}
+
+impl<'a> Recovery<'a> {
+    pub(super) fn new(parts: &'a Parts, claim: Arc<OwnedPartition>, reason: Reason) -> Self {
+        Self { parts, claim, reason, taken_back: None }
+    }
+
+    /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it.
+    pub(super) fn after(self, taken_back: Option<TakenBack>) -> Self {
+        Self { taken_back, ..self }
+    }
+
+    /// The first offset that the pulling loop has taken back from the current claim.
+    fn held_from(&self) -> Option<i64> {
+        let taken_back = self.taken_back.as_ref()?;
+        Arc::ptr_eq(&taken_back.claim, &self.claim).then_some(taken_back.held_from)
+    }
+
+    /// Closes, drains, copies and restarts the claim.
+    pub(super) async fn run(mut self) -> Outcome {
+        loop {
+            self.turn_seek_into_skip();
+            if matches!(&self.reason, Reason::GiveUp(record, _) if self.claim.has_given_up(record)) {
+                return Outcome::NotBlocking;
+            }
+
+            self.close_and_drain().await;
+
+            if let Some(outcome) = self.replace().await {
+                self.restart();
+                return outcome;
+            }
+
+            // whoever has replaced the claim has also rewound it
+            if matches!(self.reason, Reason::Abort | Reason::StreamRestart | Reason::Redelivery) {
+                return Outcome::NotOwned;
+            }
+            match self.parts.registry.get(self.partition()) {
+                Some(successor) => self.claim = successor,
+                None => return Outcome::NotOwned,
+            }
+        }
+    }
+
+    fn partition(&self) -> &TopicPartition {
+        &self.claim.topic_partition
+    }
+
+    /// If record 10 holds up the partition, a seek to 11 must not drop the unfinished records 8 and 9.
+    fn turn_seek_into_skip(&mut self) {
+        let Reason::SeekOrSkip(offset) = self.reason else { return };
+
+        if let Some(record) = self.claim.blockers().find(|record| record.offsets.end == offset) {
+            self.reason = Reason::GiveUp(record, Fate::Skipped);
+        }
+    }
+
+    async fn close_and_drain(&mut self) {
+        let limit = self.parts.config.drain_timeout;
+
+        match self.reason {
+            Reason::StreamRestart => self.claim.gate.close(),
+            Reason::Abort => {
+                self.clear_queue();
+                // a record must not be delivered again while its handler is still running
+                self.claim.handed_back(limit).await;
+            }
+            Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::GiveUp(..) | Reason::Redelivery => {
+                let held_from = self.held_from();
+                if held_from.is_none() && matches!(self.reason, Reason::Seek(_) | Reason::SeekOrSkip(_)) {
+                    self.claim.require_finish();
+                }
+                self.claim.gate.begin_drain();
+                self.clear_queue();
+
+                let has_finished = match held_from {
+                    Some(offset) => self.claim.wound_up_before(offset, limit).await,
+                    None => self.claim.wound_up(limit).await,
+                };
+                self.claim.gate.close();
+
+                // a call may have failed during the drain
+                self.turn_seek_into_skip();
+                if !has_finished {
+                    self.handler_is_late();
+                }
+            }
+        }
+    }
+
+    /// Reports a call that has outlasted the drain. A seek to just past its record skips that record.
+    fn handler_is_late(&mut self) {
+        let unfinished = self.claim.positions.handled();
+
+        if let Reason::SeekOrSkip(offset) = self.reason
+            && offset == unfinished + 1
+            && !self.claim.credit.has_lost_actor()
+            && let Some(record) = self.claim.unacknowledged(unfinished)
+        {
+            self.reason = Reason::GiveUp(record, Fate::Skipped);
+        }
+
+        let partition = self.partition();
+        if matches!(self.reason, Reason::GiveUp(..)) {
+            tracing::warn!(%partition, why = "skip", "timed out waiting for the handler; giving up the record anyway");
+        } else {
+            tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
+        }
+    }
+
+    /// Puts a copy of the closed claim in the registry. Returns `None` if the claim is no longer the current one.
+    async fn replace(&self) -> Option<Outcome> {
+        match &self.reason {
+            Reason::Seek(offset) | Reason::SeekOrSkip(offset) => self.seek(*offset).await,
+            Reason::GiveUp(record, fate) => self.give_up(record, fate).await,
+            Reason::Abort if self.parts.is_stopping() => None,
+            Reason::Abort => {
+                let copy = self.claim.renewed();
+                // the records before one that has stopped the partition must be delivered again too
+                copy.gate.lift(&[HaltReason::Failed]);
+                tracing::debug!(partition = %self.partition(), offset = copy.positions.acked(), "rewinding after an abort");
+                self.install(copy, Outcome::Done)
+            }
+            Reason::StreamRestart | Reason::Redelivery => self.install(self.claim.renewed(), Outcome::Done),
+        }
+    }
+
+    /// Returns `outcome` if the registry has accepted the copy.
+    fn install(&self, copy: OwnedPartition, outcome: Outcome) -> Option<Outcome> {
+        let is_installed = self.parts.registry.renew(&self.claim, Arc::new(copy));
+        is_installed.then_some(outcome)
+    }
+
+    async fn seek(&self, offset: i64) -> Option<Outcome> {
+        let partition = self.partition().clone();
+        let old = self.claim.positions.handled();
+
+        let error = match self.check_that_no_result_is_lost(offset) {
+            Err(error) => error,
+            Ok(()) => {
+                // the committer installs the copy, so that no commit of the old position can follow that of the new one
+                let seek = CommitSeek { claim: Arc::clone(&self.claim), offset };
+                match self.parts.committer.send(seek).await.unwrap_or(Err(CommitError::NotRunning)) {
+                    Ok(Some(_)) => {
+                        self.parts.registry.named.forget(&partition);
+                        tracing::info!(%partition, old, new = offset, why = "seek", "position set");
+                        return Some(Outcome::Done);
+                    }
+                    Ok(None) => return None,
+                    Err(source) => SeekError::NotStored { partition, offset, source },
+                }
+            }
+        };
+
+        // the seek has failed even if another recovery has replaced the claim meanwhile
+        self.install(self.claim.renewed(), Outcome::Done);
+        Some(Outcome::SeekFailed(error))
+    }
+
+    /// Fails if a seek to `offset` would pass handled records whose results are not stored.
+    fn check_that_no_result_is_lost(&self, offset: i64) -> Result<(), SeekError> {
+        let partition = self.partition().clone();
+        let positions = &self.claim.positions;
+
+        // in this order, because a late handler may still advance both
+        let handled = positions.handled();
+        let deferred = positions.finished();
+
+        if let Some(held) = positions.held_by_output().filter(|held| *held < offset) {
+            let has_only_letters = positions.progress(|progress| progress.released().has_only_letters());
+            let skips_only_letters = has_only_letters && offset >= handled;
+            if !skips_only_letters && !positions.with(|outbox| outbox.is_input_rejected()) {
+                return Err(SeekError::OutputNotStored { partition, offset: held });
+            }
+
+            let letters = positions.progress(|progress| progress.released().letters().len());
+            tracing::warn!(%partition, from = held, letters, "the seek skips handled records whose output or letters are not stored");
+        }
+
+        // Records 5 to 7 are open, and the loop retries 7. The commit of that seek would lose 5 and 6 in a crash.
+        if let Some(held_from) = self.held_from()
+            && let Some((first_open, _)) = positions.with(|outbox| outbox.first_open())
+            && first_open < held_from.min(offset)
+        {
+            return Err(SeekError::NotAcknowledged { partition, offset: first_open });
+        }
+
+        if deferred < handled.min(offset) {
+            return Err(SeekError::NotFlushed { partition, deferred });
+        }
+        Ok(())
+    }
+
+    async fn give_up(&self, record: &Blocker, fate: &Fate) -> Option<Outcome> {
+        let claim = &self.claim;
+        if !claim.is_held_up_by(record) {
+            return self.install(claim.renewed(), Outcome::NotBlocking);
+        }
+
+        if let Fate::Replaced(letter) = fate {
+            let letter = Arc::clone(letter);
+            let copy = claim.renewed().replacing(record, Arc::new(move |claim| _ = letter.stage(claim)));
+            return self.install(copy, Outcome::Done);
+        }
+
+        if !self.commit_past(record).await {
+            self.install(claim.renewed().omitting(record), Outcome::Done)?;
+        }
+
+        claim.name(record.clone());
+        if matches!(fate, Fate::Skipped) {
+            self.report_skip(record);
+        }
+        Some(Outcome::Done)
+    }
+
+    /// Commits the offset after the record, if all earlier records are settled. Returns whether the committer has done
+    /// that, and has installed the copy.
+    async fn commit_past(&self, record: &Blocker) -> bool {
+        if !self.claim.has_reached(record) {
+            return false;
+        }
+
+        let skip = CommitSkip(Arc::clone(&self.claim), record.clone());
+        matches!(self.parts.committer.send(skip).await, Ok(Ok(Some(_))))
+    }
+
+    fn report_skip(&self, record: &Blocker) {
+        let Blocker { offsets, why, attempts, .. } = record.clone();
+        let failure = Failure { partition: Arc::clone(&self.claim), offset: offsets.start, why, attempts };
+        tracing::warn!(%failure, next = offsets.end, "the record is skipped by the application or an operator");
+
+        if let Some(stream) = self.parts.stream_of(&self.claim) {
+            let records = offsets.end.abs_diff(offsets.start);
+            self.parts.streams.report_of(&stream.name).count_skipped(records, failure);
+        }
+    }
+
+    fn clear_queue(&self) {
+        if let Some(stream) = self.parts.stream_of(&self.claim) {
+            stream.queue.do_send(Clear(vec![self.partition().clone()]));
+        }
+    }
+
+    /// Starts the partition's current claim. This also resumes a stream that the failure policy has stopped.
+    fn restart(&self) {
+        let Some(copy) = self.parts.registry.get(self.partition()) else { return };
+
+        self.clear_queue();
+        self.parts.notify_halts(vec![Arc::clone(&copy)]);
+        self.parts.fetch_again(vec![copy]);
+    }
+}

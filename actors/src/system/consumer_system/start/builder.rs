@@ -1,0 +1,552 @@
+//! Configures and starts a member.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fmt, io};
+
+use actix::dev::ToEnvelope;
+use actix::prelude::*;
+use kafka_troupe_proto::collections::OrderedMap;
+use kafka_troupe_proto::config::{ConsumerConfig, Coordination};
+use kafka_troupe_proto::zk::ConsumerId;
+use kafka_troupe_proto::zk::topic_filter::TopicFilter;
+
+use super::application::Application;
+use super::co_partitioned::CoPartitioned;
+use super::first_join::{self, StartGuard};
+use super::ports::Ports;
+use super::selecting;
+use super::writing::Writing;
+use crate::actors::coordinator::{Requirements, Selection};
+use crate::actors::offset_committer::{Inherited, MemoryStore};
+use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
+use crate::actors::zk_session::ClientHolder;
+use crate::base::actor_meter::ActorMeter;
+use crate::base::mailbox::Address;
+use crate::base::platform;
+use crate::base::supervise::Slot;
+use crate::clients::broker_connection::ConnectOptions;
+use crate::clients::brokers::ClusterClient;
+use crate::clients::zookeeper::{ZkError, port::ZkConnector};
+use crate::data::lease::Lease;
+use crate::data::record::Record;
+use crate::data::registry::{Credit, TopicRegistry};
+use crate::services::admin::cluster_of;
+use crate::services::rebalance_listener::{
+    BeforeReleasingPartitions, BeforeStartingPartitions, ListeningMember, OwnershipLost, RebalanceClosures,
+    RebalanceListener,
+};
+use crate::services::writer::Output;
+use crate::system::consumer_system::children::STREAM;
+use crate::system::consumer_system::life::{Alive, Guard, Life};
+#[cfg(feature = "share")]
+use crate::system::consumer_system::sharing;
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
+use crate::system::stream_runtime::StreamRuntime;
+use crate::system::subscription::subscribed::{self, Subscribed};
+use crate::system::subscription::{Subscription, retry_topics};
+
+/// Why a member or a producer could not start. A failed start leaves nothing running.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// ZooKeeper is unreachable or unusable. The error names the connect string or the path.
+    #[error(transparent)]
+    ZooKeeper(#[from] ZkError),
+    /// The member could not register in its group or, if it has no group, could not read its topics.
+    #[error(fmt = first_join::describe_failure)]
+    Group(String),
+    /// The subscriptions are invalid.
+    #[error("{0}")]
+    Subscription(String),
+    /// The caller has no tokio runtime, or its actix `System` has stopped.
+    #[error(
+        "no actix System runs on this thread: start the consumer system under #[actix::main] or #[tokio::main], \
+         and not after System::stop"
+    )]
+    NoSystem,
+    /// The operating system could not spawn a thread.
+    #[error("could not spawn a thread for the consumer system: {0}")]
+    Thread(#[source] io::Error),
+    /// A security setting cannot be used, or the brokers refuse it. The text names the cause and the setting.
+    #[error("{0}")]
+    Security(String),
+    /// A property of the [`Output`] or the producer is invalid, the brokers refuse `troupe.exactly.once`, or a producer reaches
+    /// no broker. The text names the remedy.
+    #[error("{0}")]
+    Output(String),
+    /// A [`PendingHandle`] was used before its member existed.
+    #[error("the member has not been started; call start or spawn on its builder first")]
+    NotStarted,
+    /// A member or a producer of the testkit was started outside `testkit::run`.
+    #[error(
+        "the testkit needs its own runtime: mark the test with #[test] instead of #[tokio::test], and wrap its body in \
+         testkit::run(async {{ .. }})"
+    )]
+    OutsideTestkit,
+}
+
+/// Configures and starts a [`ConsumerSystem`].
+///
+/// As in the Scala consumer, a registration in ZooKeeper holds either named topics or one filter, so a filter must be
+/// the builder's only subscription there. Use [`ConsumerHandle::subscribe`] to add more. Without ZooKeeper, one filter can
+/// stand beside named topics, and leaves those to their own subscriptions.
+pub struct Builder {
+    config: ConsumerConfig,
+    subscribed: Vec<Subscribed>,
+    co_partitioned: Vec<CoPartitioned>,
+    pub(crate) selection: Selection,
+    ports: Ports,
+    listener: Option<RebalanceListener>,
+    pub(super) closures: RebalanceClosures,
+    listener_start_limit: Duration,
+    offsets: Offsets,
+    output: OnceLock<Output>,
+    pending: PendingHandle,
+    /// The number of records that triggers a commit; 0 disables the trigger.
+    commit_after: u32,
+    /// The running system that the new member is added to.
+    to: Option<Address<ConsumerSystem>>,
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder").field("subscribed", &self.subscribed).finish_non_exhaustive()
+    }
+}
+
+impl Builder {
+    pub(crate) fn new(config: ConsumerConfig) -> Self {
+        Self {
+            config,
+            subscribed: Vec::new(),
+            co_partitioned: Vec::new(),
+            selection: Selection::default(),
+            ports: Ports::default(),
+            listener: None,
+            closures: RebalanceClosures::default(),
+            listener_start_limit: RebalanceListener::START_LIMIT,
+            offsets: Offsets::default(),
+            output: OnceLock::new(),
+            pending: PendingHandle(Arc::default()),
+            commit_after: 0,
+            to: None,
+        }
+    }
+
+    pub(crate) fn add_to(mut self, system: Address<ConsumerSystem>, ports: Ports) -> Self {
+        (self.to, self.ports) = (Some(system), ports);
+        self
+    }
+
+    /// Adds a [`Subscription`]: the topics to read, with their decoder, handler and failure policy.
+    pub fn subscription(mut self, subscription: Subscribed) -> Self {
+        self.subscribed.push(subscription);
+        self
+    }
+
+    /// Subscribes to a topic with `streams` handler actors. `make` creates each actor on its own thread, and creates a
+    /// replacement if it panics or stops.
+    ///
+    /// Records are delivered one at a time, in order per partition, and acknowledged when the handler succeeds. A
+    /// failed record is retried until it succeeds, and its partition waits; see [`Subscription::on_failure`] to change that.
+    pub fn handle<H>(
+        self,
+        topic: impl Into<String>,
+        streams: u32,
+        make: impl Fn() -> H + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>> + Handler<Record>,
+        <H as Handler<Record>>::Result: 'static,
+    {
+        self.subscription(Subscription::topic(topic).streams(streams).handle(make))
+    }
+
+    /// Subscribes `streams` handler actors to every current and future topic that matches `filter`, like
+    /// `createMessageStreamsByFilter`. All matching topics share these streams. A topic created while the member runs
+    /// is read from its beginning. Internal topics are excluded unless `exclude.internal.topics` is false.
+    pub fn handle_matching<H>(
+        self,
+        filter: TopicFilter,
+        streams: u32,
+        make: impl Fn() -> H + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>> + Handler<Record>,
+        <H as Handler<Record>>::Result: 'static,
+    {
+        self.subscription(Subscription::matching(filter).streams(streams).handle(make))
+    }
+
+    /// Subscribes to a topic with streams that the application pulls. Get them from [`ConsumerHandle::streams`].
+    pub fn pull(self, topic: impl Into<String>, streams: u32) -> Self {
+        self.subscription(Subscription::topic(topic).streams(streams).pull())
+    }
+
+    /// Subscribes to the topics that match `filter`, like [`handle_matching`](Self::handle_matching), with streams that
+    /// the application pulls. Get them from [`ConsumerHandle::matching_streams`].
+    pub fn pull_matching(self, filter: TopicFilter, streams: u32) -> Self {
+        self.subscription(Subscription::matching(filter).streams(streams).pull())
+    }
+
+    /// Declares that these subscribed topics are joined by key, so that one member must own the partitions with the same
+    /// number. Within one [`Subscription::topics`], those partitions also share a stream. Call this once for each set.
+    ///
+    /// The member then uses the range assignor, and the start refuses a setting that selects another. If the topics' partition
+    /// counts differ or the group separates their partitions, the member logs an error and is failing after 15 s, but keeps
+    /// delivering. The topics' retry topics belong to the set.
+    pub fn co_partitioned(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.co_partitioned.push(CoPartitioned::new(topics.into_iter().map(Into::into).collect()));
+        self
+    }
+
+    /// Sets the actor that is notified before partitions start or are released, and after they are lost, like
+    /// `setConsumerRebalanceListener`. See [`rebalance_listener`](crate::rebalance_listener). There is none by default,
+    /// and an [added](ConsumerHandle::subscribe) member does not inherit it.
+    ///
+    /// An actor needs an actix `System`. Under `#[tokio::main]`, or to retry after an error, use [`on_assigned`](Self::on_assigned)
+    /// instead.
+    pub fn rebalance_listener<A>(mut self, listener: Addr<A>) -> Self
+    where
+        A: Handler<BeforeReleasingPartitions> + Handler<BeforeStartingPartitions> + Handler<OwnershipLost>,
+        A::Context: ToEnvelope<A, BeforeReleasingPartitions>
+            + ToEnvelope<A, BeforeStartingPartitions>
+            + ToEnvelope<A, OwnershipLost>,
+    {
+        self.listener = Some(RebalanceListener::new(&listener));
+        self
+    }
+
+    /// Sets how long new partitions wait for the rebalance listener (default 30 s) before they start anyway, with a
+    /// warning. A longer timeout leaves more time to load state, but lets a hung listener block the partitions for
+    /// longer. Releases use `troupe.drain.timeout.ms` instead, because other members wait for them.
+    ///
+    /// An offset reset keeps waiting for the listener if it would skip records, or if commits are not automatic. Partitions
+    /// always keep waiting for [`on_assigned`](Self::on_assigned), and after this time the member reports that as a fault.
+    pub fn rebalance_listener_timeout(mut self, before_start: Duration) -> Self {
+        self.listener_start_limit = before_start;
+        self
+    }
+
+    /// Returns a handle for committing offsets. Handlers can be given it now; it works once the member has started.
+    ///
+    /// The handle of an [added](ConsumerHandle::subscribe) member commits only that member's partitions. The handle of
+    /// the first member also commits those of all added members.
+    pub fn offsets(&self) -> Offsets {
+        self.offsets.clone()
+    }
+
+    /// Returns a handle for producing records with this member's brokers and security settings. Handlers can be given it
+    /// now; it works from the member's start until its shutdown.
+    pub fn output(&self) -> Output {
+        self.output.get_or_init(|| Writing::output(&self.config)).clone()
+    }
+
+    /// Returns a handle through which handlers and listeners reach their own member, for example to pause a partition or
+    /// to ask another partition's actor.
+    pub fn pending_handle(&self) -> PendingHandle {
+        self.pending.clone()
+    }
+
+    /// Commits after every `records` acknowledged records, counted over all streams of the member. The default, 0,
+    /// disables this. A commit may start up to a sixteenth early, because streams report their counts in batches. One
+    /// commit runs at a time; records acknowledged meanwhile count towards the next.
+    ///
+    /// These commits are in addition to those of `auto.commit.interval.ms`. With `auto.commit.enable=false` they
+    /// replace the timer, and the other automatic commits, such as that of a revoked partition, still happen.
+    ///
+    /// A crash redelivers at most `records` records, plus those acknowledged during commits, plus the record that each
+    /// stream was handling. Each failed commit before the crash adds another `records`.
+    pub fn commit_after(mut self, records: u32) -> Self {
+        self.commit_after = records;
+        self
+    }
+
+    /// Lets the member's handlers and rebalance closures create their sockets, timers and tasks on a runtime that outlasts the
+    /// member. Use this if they share a connection pool with the rest of the application.
+    ///
+    /// [Added](ConsumerHandle::subscribe) members inherit the runtime. A member of the testkit ignores it, and uses the test's.
+    pub fn stream_runtime(mut self, runtime: &StreamRuntime) -> Self {
+        self.ports.stream_runtime = Some(runtime.clone());
+        self
+    }
+
+    /// Replaces the default ZooKeeper client.
+    pub fn connector(mut self, connector: Arc<dyn ZkConnector>) -> Self {
+        self.ports.connector = connector;
+        self
+    }
+
+    /// Uses in-memory brokers, which identify the member by its `client.id`. All actors then run on the thread that
+    /// starts the member, so that a test can pause the clock.
+    #[cfg(feature = "testkit")]
+    pub fn in_memory(mut self, brokers: crate::clients::broker_connection::memory::MemoryBrokers) -> Self {
+        let client = self.config.client_id.clone();
+        self.ports.transport = crate::clients::broker_connection::Transport::Memory { brokers, client };
+        self.ports.threads = super::ports::Threads::Here;
+        self
+    }
+
+    /// Starts the member and waits until it is registered in its group. Call it under `#[actix::main]` or
+    /// `#[tokio::main]`; either way, each handler runs on a thread of its own.
+    ///
+    /// If that runtime ends first (`System::stop`, or its main future returns), the member leaves its group as in
+    /// [`ConsumerHandle::shutdown`], and the runtime waits up to `troupe.shutdown.timeout.ms` for it.
+    /// `std::process::exit` and unhandled signals bypass this; see [`ConsumerHandle::run_until_terminated`].
+    ///
+    /// If the start fails or its future is dropped, for example by a timeout, the member leaves its group and nothing
+    /// is left running. In a broker's group the start waits for a rebalance in progress, which can take a minute after
+    /// a crash. To serve probes or handle signals meanwhile, use [`spawn`](Self::spawn).
+    ///
+    /// # Errors
+    /// Returns [`StartError`] if there is no runtime, ZooKeeper is unreachable, the chroot is missing, the consumer id
+    /// is in use, a subscription is invalid or needs newer brokers, or a security setting is wrong. A missing topic or an
+    /// unreachable broker only logs a warning, since it may appear later.
+    ///
+    /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
+    /// or if the broker or the group refuses a setting.
+    pub async fn start(self) -> Result<ConsumerHandle, StartError> {
+        Box::pin(self.begin()).await?.joined().await
+    }
+
+    /// Starts the member like [`start`](Self::start), but returns its handle without waiting for any server. Until it
+    /// has joined its group, the member is live and not ready, and a shutdown interrupts the join.
+    ///
+    /// If the join fails, the member ends. [`ConsumerHandle::joined`] and [`ConsumerHandle::run_until_terminated`]
+    /// return the error. If no server responds, the member keeps trying, unless a caller is waiting in `joined`.
+    ///
+    /// # Errors
+    /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is unusable.
+    pub async fn spawn(self) -> Result<ConsumerHandle, StartError> {
+        Ok(Box::pin(self.begin()).await?.hand_over())
+    }
+
+    async fn begin(mut self) -> Result<StartGuard, StartError> {
+        self.config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
+        let uses_zookeeper = self.config.zookeeper().is_some();
+        let checked = subscribed::check(&self.subscribed, uses_zookeeper);
+        checked
+            .and_then(|()| {
+                if self.config.exactly_once {
+                    subscribed::check_transactional(&self.subscribed)
+                } else {
+                    Ok(())
+                }
+            })
+            .and_then(|()| self.check_listener())
+            .and_then(|()| self.check_share_group())
+            .and_then(|()| selecting::check(&self.config, &self.selection, &self.subscribed))
+            .and_then(|()| retry_topics::subscribe(&mut self.subscribed, uses_zookeeper))
+            .map_err(StartError::Subscription)?;
+        for set in &mut self.co_partitioned {
+            set.prepare(&self.subscribed, &mut self.config).map_err(StartError::Subscription)?;
+        }
+        if !self.ports.threads.are_own() && !System::is_registered() {
+            return Err(StartError::OutsideTestkit);
+        }
+        let mut connect = ConnectOptions::from(&self.config);
+        connect.transport = self.ports.transport.clone();
+        let brokers = cluster_of(&self.config, Arc::clone(&self.ports.connector));
+        connect.prepare().await.map_err(StartError::Security)?;
+        let client = ClusterClient::new(&brokers, connect.clone());
+        let writing = Writing::new(&self.config, self.output.get(), &self.subscribed, client)
+            .map_err(StartError::Output)?;
+        let life = Life::new(self.config.shutdown_timeout);
+        let application = Application::current(&life)?;
+        let meter = ActorMeter::default();
+        let laid_out = self
+            .start_closures(&application.system, &life)
+            .and_then(|()| self.lay_out(&application.system, &life, &meter))
+            .and_then(|streams| Ok((streams, self.ports.threads.start(&life)?)));
+        let ((streams, handlers, stream_arbiters), places) = laid_out.map_err(|error| {
+            life.end();
+            StartError::Thread(error)
+        })?;
+        let commit_after = self.counting().map(Arc::new);
+        let lease = Arc::new(Lease::new());
+        let config = Arc::new(self.config);
+        let registry = Arc::new(TopicRegistry::default());
+        if config.exactly_once {
+            registry.transactional_writer.get_or_init(|| writing.output.collector().id());
+        }
+        let consumer_id = consumer_id(&config);
+        #[cfg(feature = "testkit")]
+        self.ports.introduce(super::ports::progress_name(&config, &consumer_id), &registry);
+        let memory = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
+        let parts = Parts {
+            consumer_id: consumer_id.clone(),
+            config: Arc::clone(&config),
+            subscription: subscribed::registered(&self.subscribed),
+            co_partitioned: self.co_partitioned,
+            selection: Arc::new(self.selection),
+            registry: Arc::clone(&registry),
+            holder: ClientHolder::new(Arc::clone(&lease)),
+            lease,
+            streams: Arc::clone(&streams),
+            handlers,
+            stream_arbiters,
+            listener: self.listener.map(|listener| Arc::new(listener.waiting_for(self.listener_start_limit))),
+            offsets: self.offsets.clone(),
+            commit_after: commit_after.clone(),
+            meter: meter.clone(),
+            control: places.control.clone(),
+            fetching: places.fetching,
+            ports: self.ports.clone(),
+            session: Slot::default(),
+            group_session: Slot::default(),
+            membership: Arc::default(),
+            metadata: Slot::default(),
+            coordinator: Slot::default(),
+            fetchers: Slot::default(),
+            committer: Slot::default(),
+            group_reader: Slot::default(),
+            writer: writing.setup.slot.clone(),
+            writing,
+            inherited: Arc::new(Inherited::new(&brokers, memory)),
+            brokers,
+            connect,
+            security_check: Arc::default(),
+            requirements: Arc::new(Requirements::new(subscribed::refusal_without_headers(&self.subscribed))),
+            stopping: false.into(),
+            #[cfg(feature = "share")]
+            sharing: None,
+        };
+        if let Some(listener) = &parts.listener {
+            let has_manual_commits = !parts.commits_automatically();
+            let late_seeks = parts.offsets.system().inbox();
+            listener.pending.set_member(ListeningMember { has_manual_commits, late_seeks });
+        }
+        #[cfg(feature = "share")]
+        let parts = parts.with_sharing(&self.subscribed);
+        let (control, ended) = places.thread.unzip();
+        let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);
+        // the address precedes the actor, so that the pending handle is set before any handler runs
+        let (system, unstarted) = Address::<ConsumerSystem>::before_start(meter.clone());
+        if let Some(alive) = ended {
+            let (system, life, limit) =
+                (system.uncounted().clone(), Arc::clone(&life), config.shutdown_timeout);
+            let host = application.tokio.is_some().then(|| application.system.clone());
+            Guard { system, life, alive, limit, host }.watch(&application, &places.control);
+        }
+        let pulled = self.subscribed.into_iter().filter(|it| it.handler.is_none()).collect();
+        let handle = ConsumerHandle {
+            system,
+            meter,
+            consumer_id,
+            streams,
+            pulled,
+            life,
+            config,
+            ports: self.ports,
+            offsets: self.offsets,
+            commit_after,
+            registry,
+            added: Arc::default(),
+            #[cfg(feature = "share")]
+            sharing: parts.sharing.as_ref().map(Arc::downgrade).unwrap_or_default(),
+        };
+        self.pending.0.get_or_init(|| handle.clone());
+        unstarted.start(&places.control, |_| ConsumerSystem::new(parts, alive));
+        StartGuard::begin(handle, self.to).await
+    }
+
+    fn check_listener(&self) -> Result<(), String> {
+        if self.listener.is_some() && !self.closures.is_empty() {
+            let why = "a member has one rebalance listener; remove either rebalance_listener, or on_assigned, on_revoked and on_lost";
+            return Err(why.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Makes the rebalance closures, if there are any, the member's listener. They get a thread of their own, so that they
+    /// delay neither heartbeats nor handlers.
+    fn start_closures(&mut self, system: &System, life: &Life) -> io::Result<()> {
+        let closures = std::mem::take(&mut self.closures);
+        if closures.is_empty() {
+            return Ok(());
+        }
+
+        let arbiter = self.ports.arbiter_for("rebalance closures".to_owned(), system, life)?;
+        self.listener = Some(RebalanceListener::of_closures(closures, &arbiter, self.config.drain_timeout));
+        Ok(())
+    }
+
+    /// Refuses what needs the order or the offsets that a share group lacks.
+    fn check_share_group(&self) -> Result<(), String> {
+        let why = match () {
+            () if self.config.coordination != Coordination::Share => return Ok(()),
+            () if self.listener.is_some() => {
+                "a member of a share group owns no partitions; remove the rebalance listener"
+            }
+            () if !self.closures.is_empty() => {
+                "a member of a share group owns no partitions; remove on_assigned, on_revoked and on_lost"
+            }
+            () if !self.co_partitioned.is_empty() => {
+                "a share group gives the records of a key to any member; remove co_partitioned"
+            }
+            () if self.commit_after > 0 || !self.config.auto_commit_enable => {
+                "a share group has no offsets to commit, and a handler's success accepts its record; remove commit_after and \
+                 enable.auto.commit=false"
+            }
+            #[cfg(feature = "share")]
+            () => return sharing::check(&self.subscribed),
+            #[cfg(not(feature = "share"))]
+            () => "this program is built without share groups; enable the feature `share` of kafka-troupe",
+        };
+        Err(format!("{why}, or set troupe.coordination=kafka"))
+    }
+
+    fn counting(&self) -> Option<CommitAfter> {
+        let streams = self.subscribed.iter().map(|it| it.streams).sum();
+        (self.commit_after > 0)
+            .then(|| CommitAfter::new(self.commit_after, streams, self.offsets.system().inbox()))
+    }
+
+    /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
+    fn lay_out(&self, system: &System, life: &Life, meter: &ActorMeter) -> io::Result<LaidOut> {
+        let (mut streams, mut handlers, mut places) =
+            (Streams::default(), OrderedMap::new(), OrderedMap::new());
+        for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
+            streams.share(topics.names(), *count);
+            for index in 0..*count {
+                let chunks = self.config.queued_max_message_chunks as usize;
+                let mut credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
+                credit.has_partition_actors =
+                    handler.as_ref().is_some_and(|it| it.handling().mode.is_per_partition());
+                if let Some(handler) = handler {
+                    credit.has_handler = true;
+                    credit.failure_policy = handler.handling().on_failure.clone();
+                }
+                credit.queue_meter = meter.child(&format!("{STREAM}{}", Streams::name(topics.name(), index)));
+                let name = streams.add(topics.name(), index, credit);
+                let place = match handler {
+                    Some(handler) => {
+                        handlers.insert(name.clone(), handler.clone());
+                        Some(self.ports.arbiter_for(format!("handler of stream {name}"), system, life)?)
+                    }
+                    None => Arbiter::try_current(),
+                };
+                places.extend(place.map(|place| (name, place)));
+            }
+        }
+        Ok((Arc::new(streams), handlers, places))
+    }
+}
+
+/// The streams, with their handler factories and arbiters by stream name.
+type LaidOut = (Arc<Streams>, OrderedMap<String, HandlerFactory>, OrderedMap<String, ArbiterHandle>);
+
+/// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`. Without a group, the first part is `none`.
+fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
+    let group = if config.has_group() { &config.group_id } else { "none" };
+    if let Some(id) = &config.consumer_id {
+        return ConsumerId::configured(group, id);
+    }
+    let host = platform::host_name();
+    // the real clock, even in tests that pause time, so that ids stay unique
+    let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    // `RandomState` is seeded by the operating system
+    let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), millis);
+    ConsumerId::generate(group, &host, u64::try_from(millis).unwrap_or_default(), random)
+}

@@ -1,0 +1,10 @@
+//! Configures a member, starts it, and waits for its first join.
+
+pub(super) mod application;
+pub(super) mod builder;
+pub(super) mod co_partitioned;
+pub(super) mod first_join;
+pub(super) mod ports;
+mod rebalance_closures;
+mod selecting;
+pub(super) mod writing;

@@ -1,0 +1,128 @@
+//! The parts of a member that tests can replace: its ZooKeeper client, broker transport and threads.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+#[cfg(feature = "testkit")]
+use actix::Arbiter;
+use actix::{ArbiterHandle, System};
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::zk::ConsumerId;
+
+use crate::clients::broker_connection::Transport;
+use crate::clients::zookeeper::{ZooKeeperAsync, port::ZkConnector};
+use crate::system::consumer_system::life::Life;
+use crate::system::stream_runtime::StreamRuntime;
+use crate::system::threads::{CONTROL, FETCHING, Thread};
+
+#[derive(Clone)]
+pub(crate) struct Ports {
+    pub(crate) connector: Arc<dyn ZkConnector>,
+    pub(super) transport: Transport,
+    pub(crate) threads: Threads,
+    /// `None` if each handler's thread has a runtime of its own.
+    pub(super) stream_runtime: Option<StreamRuntime>,
+}
+
+impl Default for Ports {
+    fn default() -> Self {
+        Self {
+            connector: Arc::new(ZooKeeperAsync),
+            transport: Transport::default(),
+            threads: Threads::default(),
+            stream_runtime: None,
+        }
+    }
+}
+
+impl Ports {
+    /// An arbiter for code of the application, which `name` describes. Its `System::current()` is `system`.
+    pub(super) fn arbiter_for(
+        &self,
+        name: String,
+        system: &System,
+        life: &Life,
+    ) -> io::Result<ArbiterHandle> {
+        match self.threads {
+            Threads::Own => {
+                let thread = Thread::of_handler(name, system.clone(), self.stream_runtime.as_ref())?;
+                let arbiter = thread.arbiter();
+                life.add(thread);
+                Ok(arbiter)
+            }
+            #[cfg(feature = "testkit")]
+            Threads::Here => Ok(Arbiter::current()),
+        }
+    }
+}
+
+#[cfg(feature = "testkit")]
+impl Ports {
+    /// Gives in-memory brokers access to the member's positions.
+    pub(super) fn introduce(&self, group: &str, registry: &Arc<crate::data::registry::TopicRegistry>) {
+        if let Transport::Memory { brokers, .. } = &self.transport {
+            brokers.0.clone().introduce(group, registry);
+        }
+    }
+}
+
+/// The name under which the dashboard and in-memory brokers know a member's positions.
+pub(super) fn progress_name<'a>(config: &'a ConsumerConfig, id: &'a ConsumerId) -> &'a str {
+    if config.has_group() { &config.group_id } else { id.as_str() }
+}
+
+impl crate::system::consumer_system::ConsumerHandle {
+    /// The member's group, or its id if it has no group.
+    #[doc(hidden)]
+    pub fn progress_name(&self) -> &str {
+        progress_name(&self.config, &self.consumer_id)
+    }
+}
+
+/// Where actors run.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum Threads {
+    /// On threads of their own: control, fetching, and each stream that has a handler.
+    #[default]
+    Own,
+    /// All on the thread that starts the member.
+    #[cfg(feature = "testkit")]
+    Here,
+}
+
+/// The arbiters of a member's internal actors.
+pub(crate) struct Places {
+    pub(crate) control: ArbiterHandle,
+    pub(crate) fetching: ArbiterHandle,
+    /// The control thread; `None` if the actors run on the caller's thread.
+    pub(crate) thread: Option<(System, Receiver<()>)>,
+}
+
+impl Threads {
+    /// Whether the actors run on threads of their own, and need no `System` on the caller's.
+    pub(crate) fn are_own(self) -> bool {
+        matches!(self, Self::Own)
+    }
+
+    /// Starts the fetch thread and the control thread. The control thread calls [`Life::end`] when it stops.
+    pub(crate) fn start(self, life: &Arc<Life>) -> io::Result<Places> {
+        match self {
+            Self::Own => {
+                let fetching = Thread::own(FETCHING, || {})?;
+                let fetchers = fetching.arbiter();
+                life.add(fetching);
+                let end = Arc::clone(life);
+                let control = Thread::own(CONTROL, move || end.end())?;
+                let arbiter = control.arbiter();
+                let (system, alive) = control.into_parts();
+                let thread = system.map(|system| (system, alive));
+                Ok(Places { control: arbiter, fetching: fetchers, thread })
+            }
+            #[cfg(feature = "testkit")]
+            Self::Here => {
+                Ok(Places { control: Arbiter::current(), fetching: Arbiter::current(), thread: None })
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Lets a member without a group choose its partitions and start offsets.
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
+
+use crate::actors::coordinator::Selection;
+use crate::system::consumer_system::Builder;
+use crate::system::subscription::subscribed::{Subscribed, Topics};
+
+impl Builder {
+    /// Reads only these partitions of a subscribed topic, and none that is added later. This needs
+    /// `troupe.coordination=none`, where a member otherwise reads all partitions. Further calls add to the list.
+    ///
+    /// The member is failing while one of the partitions does not exist, unless `troupe.allow.missing.topics` is set.
+    pub fn partitions(mut self, topic: &str, partitions: impl IntoIterator<Item = i32>) -> Self {
+        self.selection.partitions.entry(topic.into()).or_default().extend(partitions);
+        self
+    }
+
+    /// Starts partitions at these offsets, each the next one to consume. This needs `troupe.coordination=none`.
+    ///
+    /// `auto.offset.reset` applies to the other partitions, and to an offset that is out of range. If it skips records,
+    /// the member logs a warning and counts them.
+    pub fn start_offsets(mut self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) -> Self {
+        self.selection.offsets.extend(offsets);
+        self
+    }
+}
+
+/// Checks that the subscriptions and the selection fit each other and the coordination.
+pub(crate) fn check(
+    config: &ConsumerConfig,
+    selection: &Selection,
+    all: &[Subscribed],
+) -> Result<(), String> {
+    if config.has_group() {
+        return match selection.partitions.is_empty() && selection.offsets.is_empty() {
+            true => Ok(()),
+            false => Err(
+                "a group assigns the partitions and stores their offsets; remove Builder::partitions and \
+                          Builder::start_offsets, or set troupe.coordination=none"
+                    .to_owned(),
+            ),
+        };
+    }
+    if config.bootstrap_servers.is_empty() && !config.finds_brokers_in_zookeeper() {
+        return Err(
+            "the configuration names no server; set bootstrap.servers or zookeeper.connect".to_owned()
+        );
+    }
+    for Subscribed { topics, handler, .. } in all {
+        if handler.as_ref().is_some_and(|it| !it.handling().on_failure.stages().is_empty()) {
+            return Err(format!(
+                "{topics}: with troupe.coordination=none, every process would handle the retries of all others; remove \
+                 the retry topics, or use a group"
+            ));
+        }
+    }
+    if let Some((topic, _)) = selection.partitions.iter().find(|(_, chosen)| chosen.is_empty()) {
+        return Err(format!(
+            "topic {topic}: the list of Builder::partitions is empty; name at least one partition"
+        ));
+    }
+    for key in selection.named() {
+        let is_subscribed = all.iter().any(|it| match &it.topics {
+            Topics::Named(names) => names.iter().any(|name| **name == *key.topic),
+            Topics::Matching(filter) => filter.allows(&key.topic, config.kept_out_topics()),
+        });
+        let why = match selection.offsets.get(&key) {
+            _ if !is_subscribed => "its topic has no subscription; add one, or correct the name",
+            _ if key.partition < 0 => "partitions are numbered from 0",
+            Some(..0) => {
+                "its start offset is negative; pass 0 or more, or omit it to apply auto.offset.reset"
+            }
+            Some(_) if !selection.includes(&key) => {
+                "it has a start offset, but Builder::partitions omits it; list it there"
+            }
+            _ => continue,
+        };
+        return Err(format!("partition {} of {}: {why}", key.partition, key.topic));
+    }
+    Ok(())
+}

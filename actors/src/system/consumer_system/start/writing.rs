@@ -1,0 +1,144 @@
+//! Assembles a member's writers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
+use kafka_troupe_proto::config::ConsumerConfig;
+
+use crate::actors::offset_committer::Transacting;
+use crate::base::supervise::Slot;
+use crate::base::sync::lock;
+use crate::clients::brokers::ClusterClient;
+use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
+use crate::system::consumer_system::children::{LETTERS, WRITER};
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, StartError};
+use crate::system::subscription::subscribed::{Subscribed, dead_letter_topics};
+
+/// What a member writes.
+pub(crate) struct Writing {
+    pub(crate) output: Output,
+    /// The writer of the claims' outboxes.
+    pub(crate) setup: WriterSetup,
+    /// Set if that writer uses transactions.
+    pub(crate) transactions: Option<Arc<Transacting>>,
+    /// The writer that such a member needs for `Output::send`.
+    pub(crate) direct: Option<WriterSetup>,
+    /// The writer's name in the status.
+    pub(crate) name: &'static str,
+    /// Whether the writer starts with the member, and not when the application asks for its output.
+    pub(crate) is_needed: bool,
+    /// The member has a dead-letter or retry topic.
+    pub(crate) has_letters: bool,
+    /// The retry topics and their delays.
+    pub(crate) delays: OrderedMap<Arc<str>, Duration>,
+}
+
+impl Writing {
+    /// `output` is set if the application has asked for one.
+    pub(crate) fn new(
+        config: &ConsumerConfig,
+        output: Option<&Output>,
+        subscribed: &[Subscribed],
+        client: ClusterClient,
+    ) -> Result<Self, String> {
+        if let Some((property, why)) = config.refuses_transactions() {
+            return Err(format!("{property}: {why}"));
+        }
+        let settings = if output.is_some() { Settings::of(config)? } else { Settings::for_letters(config) };
+        let handlers = subscribed.iter().filter_map(|it| it.handler.as_ref());
+        let delays: OrderedMap<_, _> =
+            handlers.flat_map(|it| it.handling().on_failure.stages()).cloned().collect_tree();
+        let mut topics = dead_letter_topics(subscribed);
+        if let Some(topic) = config.actions_dead_letter_topic.as_ref().filter(|it| !topics.contains(it)) {
+            if delays.contains_key(topic.as_str()) {
+                return Err(format!(
+                    "troupe.actions.dead.letter.topic: {topic} is a retry topic; name a topic of its own"
+                ));
+            }
+            topics.push(topic.clone());
+        }
+        let has_letters = !topics.is_empty() || !delays.is_empty();
+        // the released name is a metric label
+        let name = if topics.is_empty() { WRITER } else { LETTERS };
+        let is_needed = has_letters || output.is_some() || config.exactly_once;
+        let output = output.cloned().unwrap_or_else(|| Self::output(config));
+        let (plain, collector) =
+            (WriterSetup::of(output.buffer(), client.clone(), settings), output.collector());
+        let (setup, transactions, direct) = if config.exactly_once {
+            let mut setup = WriterSetup::new(collector.writer().clone(), client, settings);
+            let transactions = Transacting::install(
+                &mut setup,
+                collector,
+                transactional_id(config),
+                config.transaction_timeout,
+            );
+            (setup, Some(transactions), Some(plain))
+        } else {
+            (plain.with(Arc::clone(collector) as _), None, None)
+        };
+        lock(&setup.ledger).letters.topics = topics;
+        Ok(Self { output, setup, transactions, direct, name, is_needed, has_letters, delays })
+    }
+
+    /// The handle that the application may ask for before the writers exist.
+    pub(crate) fn output(config: &ConsumerConfig) -> Output {
+        let writer = Slot::default();
+        let direct = if config.exactly_once { Slot::default() } else { writer.clone() };
+        let collector = Collector::new(writer, config.output_linger, config.output_max_bytes as usize);
+        let buffer = Buffer::new(direct, Limits::AWAITED);
+        Output::new(collector, buffer, config.output_record_max_bytes as usize, config.exactly_once)
+    }
+
+    pub(crate) fn stop(&self) {
+        self.output.set_running(false);
+        self.direct.iter().chain([&self.setup]).for_each(|writer| writer.stop("the member has shut down"));
+    }
+}
+
+/// Starts the writer unless it is running. The reply is `None` if a shutdown prevents that.
+#[derive(Message)]
+#[rtype(result = "Option<Output>")]
+struct GetOutput;
+
+impl Handler<GetOutput> for ConsumerSystem {
+    type Result = Option<Output>;
+
+    fn handle(&mut self, _: GetOutput, ctx: &mut Self::Context) -> Self::Result {
+        if !self.lives.contains_key(self.parts.writing.name) {
+            if self.parts.is_stopping() {
+                return None;
+            }
+            self.start_writer(ctx);
+        }
+        Some(self.parts.writing.output.clone())
+    }
+}
+
+impl ConsumerHandle {
+    /// Returns the member's handle for producing records, as [`Builder::output`](crate::system::consumer_system::Builder::output) does before the
+    /// start.
+    ///
+    /// # Errors
+    /// [`StartError::Output`] if `compression.type` or `partitioner` is invalid, or if the member has shut down.
+    pub async fn output(&self) -> Result<Output, StartError> {
+        Settings::of(&self.config).map_err(StartError::Output)?;
+        let ended = || StartError::Output("the member has shut down; write with a Producer".to_owned());
+        self.system.send(GetOutput).await.ok().flatten().ok_or_else(ended)
+    }
+}
+
+/// A member that ends without a shutdown must not leave the callers of `Output::send` waiting.
+impl Drop for Writing {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// A static member's id outlives the process, so that its successor aborts the open transaction at once.
+fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
+    let random = || format!("{:016x}", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
+    let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
+    format!("{prefix}{}-{}", config.group_id, config.group_instance_id.clone().unwrap_or_else(random)).into()
+}

@@ -1,0 +1,406 @@
+//! Builds the member's status from the actors' replies and the streams' shared reports.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::MailboxError;
+use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::config::Coordination;
+use kafka_troupe_proto::group::peers::PeerFault;
+use kafka_troupe_proto::health::snapshot::not_started;
+use kafka_troupe_proto::health::{Fault, FaultKind};
+use kafka_troupe_proto::schemas::rebalance::v1::Partition;
+use kafka_troupe_proto::schemas::status::v1 as status;
+use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+use tokio::join;
+use tokio::time::{Instant, timeout};
+
+use super::partitions::{add_partition, add_unwritten_letters};
+use super::sessions::{add_membership, describe_session};
+use crate::actors::coordinator;
+use crate::actors::coordinator::{EventCounter, GroupStatus};
+use crate::actors::fetcher_manager;
+use crate::actors::fetcher_manager::FetchingStatus;
+use crate::actors::group_session::{DescribeMembership, MembershipStatus};
+use crate::actors::offset_committer;
+use crate::actors::offset_committer::CommitterStatus;
+use crate::actors::stream_queue::{PassedOver, StreamStatus, Streams, Unreadable};
+use crate::actors::zk_session;
+use crate::actors::zk_session::SessionStatus;
+use crate::base::actor_meter::{ActorMeter, ActorMetrics};
+use crate::base::clock::{self, millis};
+use crate::base::sync::lock;
+use crate::services::dead_letters;
+use crate::services::topic_metadata;
+use crate::services::topic_metadata::TopicMetadataStatus;
+use crate::system::consumer_system::monitor::Monitor;
+use crate::system::consumer_system::{
+    ConsumerSystem, GetStatus, GroupMembership, Metrics, Parts, Status, children,
+};
+use crate::system::group_view;
+
+impl Handler<Metrics> for ConsumerSystem {
+    type Result = ResponseFuture<StatusSnapshot>;
+
+    fn handle(&mut self, _: Metrics, ctx: &mut Self::Context) -> Self::Result {
+        let status = self.handle(GetStatus, ctx);
+        Box::pin(async { status.await.snapshot })
+    }
+}
+
+impl Handler<GetStatus> for ConsumerSystem {
+    type Result = ResponseFuture<Status>;
+
+    fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
+        let added = self.describe_added();
+        let parts = &self.parts;
+        let session = ask(parts.session.probe(zk_session::Describe));
+        let member = ask(parts.group_session.probe(DescribeMembership));
+        let topics = ask(parts.metadata.probe(topic_metadata::Describe));
+        let group = ask(parts.coordinator.probe(coordinator::DescribeGroup));
+        let committer = ask(parts.committer.probe(offset_committer::Describe));
+        let fetchers = ask(parts.fetchers.probe(fetcher_manager::Describe));
+        let letters = ask(parts.writer.probe(dead_letters::Describe));
+        let direct = parts.writing.direct.clone();
+        let reader = ask(parts.group_reader.probe(group_view::Describe));
+
+        let mut status = begin(parts, &self.monitor);
+        status.actions = self.actions.counts.clone();
+        let findings = self.monitor.findings(parts, status.taken_ms);
+
+        let config = Arc::clone(&parts.config);
+        let streams = parts.describe_streams();
+        let is_leaving = parts.is_stopping();
+        let is_starting = self.alive.life().joined.borrow().is_none();
+        let children = Vec::from_iter(self.lives.iter().map(|(name, life)| status::ActorStatus {
+            name: name.clone(),
+            restarts: life - 1,
+            handled: parts.meter.child(name).messages(),
+            answered_in_ms: None,
+        }));
+        let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
+        let life = Arc::clone(self.alive.life());
+        #[cfg(feature = "share")]
+        let sharing = parts.sharing.clone();
+        Box::pin(async move {
+            let all = join!(session, member, topics, group, committer, fetchers, letters, reader, added);
+            let (session, member, topics, group, committer, fetchers, mut letters, reader, added) = all;
+            if let (Some((status, _)), Some(direct)) = (&mut letters, &direct) {
+                status.add(direct);
+            }
+            let asked =
+                Replies { session, member, topics, group, committer, fetchers, letters, reader, streams };
+
+            let snapshot = &mut status.snapshot;
+            snapshot.actors = children.into_iter().map(|child| asked.with_response_time(child)).collect();
+            asked.fill(snapshot);
+            asked.member.iter().for_each(|(member, _)| add_membership(snapshot, member, &lease));
+            (snapshot.records, snapshot.bytes) = registry.counted();
+            snapshot.added = added.iter().map(|member| member.snapshot.clone()).collect();
+            if is_leaving {
+                // actors that the shutdown has stopped do not reply, which must not count as a failure
+                snapshot.phase = "leaving".to_owned();
+            } else if is_starting {
+                snapshot.phase = "starting".to_owned();
+            }
+
+            add_unwritten_letters(&mut status, &registry);
+            asked.add_faults_of_streams(&mut status);
+            findings.add_to(&mut status, asked.fault_of_group());
+
+            status.membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
+            status.output = asked.letters.map(|(writer, _)| writer.output);
+            status.added = added;
+            #[cfg(feature = "share")]
+            if let Some(sharing) = sharing {
+                sharing.describe(&mut status).await;
+            }
+            lock(&life.additions).iter().for_each(|add| add(&mut status));
+
+            status.conclude();
+            status
+        })
+    }
+}
+
+/// The part of the status that comes from shared state.
+fn begin(parts: &Parts, monitor: &Monitor) -> Status {
+    let (group, consumer_id) = (parts.config.group_id.clone(), parts.consumer_id.as_str().to_owned());
+    let claims = parts.registry.all();
+    let snapshot = StatusSnapshot {
+        group: group.clone(),
+        consumer_id: consumer_id.clone(),
+        client_id: parts.config.client_id.clone(),
+        listener: parts.listener.as_ref().map(|listener| listener.describe()),
+        taken_ms: millis(clock::now()),
+        ..StatusSnapshot::default()
+    };
+    let mut status = Status { group, consumer_id, snapshot, ..Status::default() };
+    (status.skipping_resets, status.records_skipped_by_reset) = parts.registry.skipped.totals();
+    status.handlers = parts.streams.describe_handlers();
+    status.ended_pauses = parts.registry.ended_pauses();
+    status.actor_metrics = describe_actors(&parts.meter, &parts.streams);
+    status.lost_zookeeper_sessions = parts.config.zookeeper().map(|_| parts.holder.lost_sessions.get());
+    if parts.config.coordination != Coordination::Share {
+        status.rebalance_events =
+            Some(parts.meter.child(children::COORDINATOR).kept::<EventCounter>().events());
+    }
+    let delays = parts.writing.delays.iter();
+    status.retry_delays = delays.map(|(topic, delay)| (topic.to_string(), *delay)).collect_tree();
+
+    for claim in &claims {
+        add_partition(&mut status, parts, monitor, claim);
+
+        let key = &claim.topic_partition;
+        let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();
+        let age = claim.log.time_lag(claim.positions.acked());
+        status.time_lags.extend(age.map(|age| (key.clone(), age.saturating_sub(delay))));
+        status.delayed.extend(claim.due_in().map(|left| (key.clone(), left)));
+    }
+    let with_lag = claims.iter().filter(|claim| claim.lag().is_some());
+    status.lag_ages =
+        with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect_tree();
+    status
+}
+
+/// The figures of the `ConsumerSystem` whose meter this is, of its children and of the streams' handlers.
+pub(crate) fn describe_actors(system: &ActorMeter, streams: &Streams) -> Vec<ActorMetrics> {
+    let mut actors = system.describe_all(children::SYSTEM.to_owned());
+    actors.extend(streams.describe_handler_actors());
+    actors
+}
+
+/// How long an actor may take to describe itself.
+pub(crate) const DESCRIBE: Duration = Duration::from_secs(1);
+
+/// An actor's status and its response time.
+type Answer<T> = Option<(T, Duration)>;
+
+/// Waits for an actor's status; `None` if the actor is gone or times out.
+pub(crate) async fn ask<T>(answer: impl Future<Output = Result<T, MailboxError>>) -> Answer<T> {
+    let asked = Instant::now();
+    let answer = timeout(DESCRIBE, answer).await.ok()?.ok()?;
+    Some((answer, asked.elapsed()))
+}
+
+struct Replies {
+    session: Answer<SessionStatus>,
+    member: Answer<MembershipStatus>,
+    topics: Answer<TopicMetadataStatus>,
+    group: Answer<GroupStatus>,
+    committer: Answer<CommitterStatus>,
+    fetchers: Answer<FetchingStatus>,
+    letters: Answer<dead_letters::WriterStatus>,
+    reader: Answer<u64>,
+    streams: Vec<StreamStatus>,
+}
+
+impl Replies {
+    /// Adds the time that the child has taken to reply, if it has.
+    fn with_response_time(&self, child: status::ActorStatus) -> status::ActorStatus {
+        fn took<T>(answer: &Answer<T>) -> Option<Duration> {
+            answer.as_ref().map(|(_, took)| *took)
+        }
+
+        let took = match child.name.as_str() {
+            children::SESSION => took(&self.session),
+            children::GROUP_SESSION => took(&self.member),
+            children::METADATA => took(&self.topics),
+            children::FETCHERS => took(&self.fetchers),
+            children::COORDINATOR => took(&self.group),
+            children::COMMITTER => took(&self.committer),
+            children::WRITER | children::DIRECT_WRITER | children::LETTERS => took(&self.letters),
+            children::GROUP_READER => took(&self.reader),
+            queue => {
+                let stream = queue.strip_prefix(children::STREAM);
+                self.streams.iter().any(|alive| stream == Some(&alive.name)).then_some(Duration::ZERO)
+            }
+        };
+
+        status::ActorStatus { answered_in_ms: took.map(as_millis), ..child }
+    }
+
+    /// The fault that the rebalance coordinator reports, or else that of the session with the group coordinator.
+    fn fault_of_group(&self) -> Option<Fault> {
+        let of_rebalance = self.group.as_ref().and_then(|(group, _)| group.failing.as_ref());
+        let of_session = self.member.as_ref().and_then(|(member, _)| member.failing.as_ref());
+
+        match (of_rebalance, of_session) {
+            // both report a member that cannot join
+            (Some(why), Some(_)) | (None, Some(why)) => Some(Fault::of_member(FaultKind::Membership, why)),
+            (Some(why), None) => Some(Fault::of_member(FaultKind::Assignment, why)),
+            (None, None) => None,
+        }
+    }
+
+    /// Adds a fault for each handler that does not start. The snapshot must have its streams.
+    fn add_faults_of_streams(&self, status: &mut Status) {
+        for (stream, described) in self.streams.iter().zip(&status.snapshot.streams) {
+            let awaits_actor = stream.handler_ending.as_ref().is_some_and(|ending| ending.awaits_actor);
+            let kind = if awaits_actor { FaultKind::ActorEnded } else { FaultKind::HandlerNotStarted };
+
+            status.faults.extend(not_started(kind, described, status.snapshot.taken_ms));
+        }
+    }
+
+    /// Copies the replies into the snapshot.
+    fn fill(&self, snapshot: &mut StatusSnapshot) {
+        snapshot.topic_metadata = self.topics.as_ref().map(|(topics, _)| describe_topics(topics));
+        snapshot.session = self.session.as_ref().map(|(session, _)| describe_session(session));
+        if let Some((group, _)) = &self.group {
+            describe_group(snapshot, group);
+        }
+        if let Some((fetching, _)) = &self.fetchers {
+            describe_fetching(snapshot, fetching);
+        }
+        snapshot.commits =
+            self.committer.as_ref().map(|(committer, _)| describe_commits(committer, &snapshot.partitions));
+        snapshot.dead_letters = self
+            .letters
+            .as_ref()
+            .map(|(writer, _)| writer.letters.clone())
+            .filter(|it| !it.topics.is_empty());
+        snapshot.streams = self.streams.iter().map(describe_stream).collect();
+    }
+}
+
+fn describe_fetching(snapshot: &mut StatusSnapshot, fetching: &FetchingStatus) {
+    let actor = |broker: &fetcher_manager::BrokerStatus| status::ActorStatus {
+        name: broker.name.clone(),
+        restarts: broker.restarts,
+        handled: broker.requests,
+        answered_in_ms: None,
+    };
+    snapshot.actors.extend(fetching.brokers.iter().map(actor));
+    snapshot.brokers = fetching.brokers.iter().map(describe_broker).collect();
+    let waiting = |waiting: &fetcher_manager::WaitingPartition| status::WaitingPartition {
+        topic: waiting.partition.topic.to_string(),
+        partition: waiting.partition.partition,
+        failed: waiting.failed,
+        why: waiting.why.clone().unwrap_or_default(),
+    };
+    snapshot.waiting = fetching.waiting.iter().map(waiting).collect();
+}
+
+fn describe_broker(broker: &fetcher_manager::BrokerStatus) -> status::Broker {
+    status::Broker {
+        id: broker.broker,
+        address: broker.address.clone(),
+        connected: broker.connected,
+        partitions: u32::try_from(broker.partitions).unwrap_or(u32::MAX),
+        requests: broker.requests,
+        bytes: broker.bytes,
+        last_error: broker.last_error.clone().unwrap_or_default(),
+        fetcher: broker.fetcher,
+        errors: broker.errors,
+        waited_ms: as_millis(broker.waited),
+    }
+}
+
+fn describe_topics(topics: &TopicMetadataStatus) -> status::TopicMetadata {
+    status::TopicMetadata {
+        polls: topics.polls,
+        age_ms: topics.age.map(as_millis),
+        last_error: topics.last_error.clone().unwrap_or_default(),
+    }
+}
+
+/// Omits failed commits of partitions that are no longer owned: this member can never retry them.
+fn describe_commits(committer: &CommitterStatus, owned: &[status::OwnedPartition]) -> status::Commits {
+    let is_owned = |tp: &TopicPartition| {
+        owned.iter().any(|owned| owned.partition == tp.partition && *owned.topic == *tp.topic)
+    };
+    let failing = committer.failing.iter().filter(|failing| is_owned(&failing.partition));
+    status::Commits {
+        written: committer.commits,
+        to_zookeeper: committer.to_zookeeper,
+        to_kafka: committer.to_kafka,
+        coordinator: committer.coordinator.clone().unwrap_or_default(),
+        failures: committer.failures,
+        last_error: committer.last_error.clone().unwrap_or_default(),
+        failing: failing.map(describe_failing).collect(),
+    }
+}
+
+fn describe_failing(failing: &offset_committer::FailingCommit) -> status::FailingCommit {
+    status::FailingCommit {
+        topic: failing.partition.topic.to_string(),
+        partition: failing.partition.partition,
+        why: failing.why.clone(),
+        since_ms: millis(failing.since),
+        attempts: failing.attempts,
+    }
+}
+
+fn describe_group(snapshot: &mut StatusSnapshot, group: &GroupStatus) {
+    snapshot.phase = format!("{:?}", group.phase).to_lowercase();
+    snapshot.generation = group.generation.0;
+    snapshot.peers = group.peers.iter().map(describe_peer).collect();
+    let last = group.traces.iter().rev().cloned().collect();
+    snapshot.rebalances =
+        Some(status::Rebalances { count: group.rebalances, last, total_ms: as_millis(group.took) });
+}
+
+fn describe_peer(fault: &PeerFault) -> status::PeerFault {
+    let partition = |tp: &TopicPartition| Partition { topic: tp.topic.to_string(), partition: tp.partition };
+    status::PeerFault {
+        member: fault.member.clone(),
+        partitions: fault.partitions.iter().map(partition).collect(),
+        why: fault.to_string(),
+        problem: fault.problem.as_str().to_owned(),
+    }
+}
+
+fn describe_stream(stream: &StreamStatus) -> status::Stream {
+    status::Stream {
+        name: stream.name.clone(),
+        queued_chunks: u32::try_from(stream.queued_chunks).unwrap_or(u32::MAX),
+        in_flight: u32::try_from(stream.in_flight).unwrap_or(u32::MAX),
+        queued_bytes: stream.queued_bytes as u64,
+        chunks: stream.chunks,
+        handler_restarts: stream.handler_restarts,
+        last_error: stream.last_error.clone().unwrap_or_default(),
+        unreadable: stream.unreadable.iter().map(describe_unreadable).collect(),
+        skipped: stream.skipped,
+        dead_letters: stream.dead_letters,
+        stopped: stream.stopped.clone().unwrap_or_default(),
+        handler_ending: stream.handler_ending.as_ref().map(|ending| status::HandlerEnding {
+            since_ms: millis(ending.since),
+            times: ending.times,
+            why: ending.why.clone(),
+        }),
+        last_skipped: stream.last_skipped.as_ref().map(describe_passed_over),
+        last_dead_letter: stream.last_dead_letter.as_ref().map(describe_passed_over),
+    }
+}
+
+fn describe_passed_over(record: &PassedOver) -> status::PassedOverRecord {
+    status::PassedOverRecord {
+        topic: record.partition.topic.to_string(),
+        partition: record.partition.partition,
+        offset: record.offset,
+        why: record.why.clone(),
+        attempts: record.attempts,
+        at_ms: millis(record.at),
+    }
+}
+
+fn describe_unreadable(unreadable: &Unreadable) -> status::UnreadablePartition {
+    let error = &unreadable.error;
+    status::UnreadablePartition {
+        topic: error.topic.clone(),
+        partition: error.partition,
+        offset: error.offset,
+        resume_at: error.resume_at,
+        why: error.why.clone(),
+        since_ms: millis(unreadable.since),
+        attempts: unreadable.attempts,
+    }
+}
+
+fn as_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,174 @@
+//! The status that a member reports to the application.
+
+pub(super) mod collecting;
+mod partitions;
+pub(super) mod sessions;
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
+
+use super::{ActorMetrics, ConsumerHandle, GroupMembership, RebalanceEvents};
+use crate::actors::stream_queue::HandlerStatus;
+use crate::base::sync::lock;
+use crate::data::share_status::ShareStatus;
+use crate::services::writer::OutputStatus;
+use kafka_troupe_proto::health::{Fault, Health, snapshot};
+
+/// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
+/// fields.
+///
+/// A status dereferences to its [`StatusSnapshot`], so `status.partitions`, `status.streams` and the snapshot's other
+/// fields read like the fields below.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The consumer group.
+    pub group: String,
+    /// The member's id.
+    pub consumer_id: String,
+    /// The part of the status that has a Protobuf and a JSON form: session, partitions, streams, actors and rebalances.
+    pub snapshot: StatusSnapshot,
+    /// Why this member is failing; empty if it is not. An added member has its own: see [`members`](Self::members).
+    ///
+    /// ```
+    /// # use kafka_troupe_actors::ConsumerHandle;
+    /// # use kafka_troupe_proto::health::FaultKind;
+    /// # async fn check(member: ConsumerHandle) -> anyhow::Result<()> {
+    /// for fault in &member.status().await?.faults {
+    ///     if let (FaultKind::RecordFailed, Some(partition)) = (fault.kind, &fault.partition) {
+    ///         eprintln!("{partition} needs an operator: {}", fault.cause);
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub faults: Vec<Fault>,
+    /// The faults that do not make the member fail, mostly because they have not lasted long enough.
+    #[doc(hidden)]
+    pub minor_faults: Vec<Fault>,
+    /// Offset resets that skipped records, since the member started. The log names each partition and range.
+    pub skipping_resets: u64,
+    /// Records that offset resets skipped, since the member started.
+    pub records_skipped_by_reset: u64,
+    /// For each owned partition whose lag is known, the age of the end offset that the lag is computed from. At most
+    /// 10 s while the partition's leader responds.
+    pub lag_ages: BTreeMap<TopicPartition, Duration>,
+    /// For each owned partition, the age of its first unacknowledged record by that record's timestamp, or zero without
+    /// lag. Absent while the lag is unknown, and for records without timestamps. A retry topic's delay does not count.
+    pub time_lags: BTreeMap<TopicPartition, Duration>,
+    /// The duration, errors and retries of each stream's handler calls. They stay 0 for a pulled stream.
+    pub handlers: Vec<HandlerStatus>,
+    /// The messages, waiting time, busy time, restarts and panics of each of Troupe's actors, and of each stream's handlers.
+    pub actor_metrics: Vec<ActorMetrics>,
+    /// The events that have made the member rebalance, by cause. `None` in a share group.
+    pub rebalance_events: Option<RebalanceEvents>,
+    /// How many of the member's ZooKeeper sessions have expired, or were given up because they may have. `None` if the member
+    /// does not use ZooKeeper.
+    pub lost_zookeeper_sessions: Option<u64>,
+    /// What the member has written. `None` if it writes nothing, or while its writer is not responding.
+    pub output: Option<OutputStatus>,
+    /// The owned partitions of retry topics whose next record is not due, with the time that is left.
+    pub delayed: BTreeMap<TopicPartition, Duration>,
+    /// The delay of each retry topic that the member reads.
+    #[doc(hidden)]
+    pub retry_delays: BTreeMap<String, Duration>,
+    /// The owned partitions whose records the application has not pulled for over `troupe.handler.stuck.ms` + 15 s, with the
+    /// time since their last progress. These do not affect health.
+    pub unpulled: BTreeMap<TopicPartition, Duration>,
+    /// The dead-letter topics that do not exist, and the subscribed topics whose absence makes the member fail.
+    pub missing_topics: Vec<String>,
+    /// The number of operators' actions, by action and outcome.
+    #[doc(hidden)]
+    pub actions: BTreeMap<(&'static str, &'static str), u64>,
+    /// The partitions whose last pause by an operator has ended without a resume, each with a warning.
+    #[doc(hidden)]
+    pub ended_pauses: BTreeMap<TopicPartition, String>,
+    /// The member's place in the broker group. `None` with `troupe.coordination=zookeeper` or `none`, or while the actor
+    /// that keeps the membership is not responding.
+    pub membership: Option<GroupMembership>,
+    /// The state of the [`Table`](crate::Table) that this member loads, if it has one.
+    pub table: Option<TableStatus>,
+    /// The member's locks and acknowledgements with `troupe.coordination=share`. Such a member owns no `partitions`.
+    pub share: Option<ShareStatus>,
+    /// The status of each member that was [added](super::ConsumerHandle::subscribe) to this one and responded in time.
+    pub added: Vec<Status>,
+}
+
+/// The size and the age of a [`Table`](crate::Table).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TableStatus {
+    /// The topic that the table follows.
+    pub topic: String,
+    /// The number of keys that lookups see.
+    pub keys: usize,
+    /// The bytes of the live keys, which count towards the table's limit. During a load, they are those of the new map.
+    pub bytes: usize,
+    /// The table's limit of bytes.
+    pub max_bytes: usize,
+    /// The time since the table last had every record of its topic; `None` until it has loaded.
+    pub staleness: Option<Duration>,
+    /// How often the table has loaded its topic whole.
+    pub loads: u64,
+    /// What the table waits for, while it loads or has been behind for more than 5 s.
+    pub waiting_for: Option<String>,
+}
+
+/// Completes a status before its health is derived.
+pub(super) type Addition = Box<dyn Fn(&mut Status) + Send + Sync>;
+
+impl ConsumerHandle {
+    pub(crate) fn add_to_status(&self, addition: impl Fn(&mut Status) + Send + Sync + 'static) {
+        lock(&self.life.additions).push(Box::new(addition));
+    }
+}
+
+// the snapshot has no floating-point field
+impl Eq for Status {}
+
+impl Status {
+    /// The health of this member and of its added members, from their sessions and their [`faults`](Self::faults).
+    pub fn health(&self) -> Health {
+        let members = self.members();
+        let faults_of = |snapshot: &StatusSnapshot| {
+            let member = members.iter().find(|member| member.consumer_id == snapshot.consumer_id);
+            member.map(|member| member.faults.clone()).unwrap_or_default()
+        };
+
+        Health::of_faults(&self.snapshot, &faults_of)
+    }
+
+    /// Ends the collection of a status, during which `faults` also holds the minor ones. Derives the snapshot's reports and
+    /// its health from them.
+    fn conclude(&mut self) {
+        let found = std::mem::take(&mut self.faults);
+        let is_leaving = self.phase == "leaving";
+
+        for fault in snapshot::complete(&mut self.snapshot, found) {
+            if fault.is_failing() && !is_leaving {
+                self.faults.push(fault);
+            } else {
+                self.minor_faults.push(fault);
+            }
+        }
+
+        self.snapshot.health = Some(self.health().into());
+    }
+
+    /// Returns this status, followed by those of all added members.
+    pub fn members(&self) -> Vec<&Self> {
+        std::iter::once(self).chain(self.added.iter().flat_map(Self::members)).collect()
+    }
+}
+
+impl Deref for Status {
+    type Target = StatusSnapshot;
+
+    fn deref(&self) -> &StatusSnapshot {
+        &self.snapshot
+    }
+}

@@ -1,0 +1,90 @@
+//! The kinds of fault.
+
+/// Declares [`FaultKind`] with the name of each kind, so that no list of them can be incomplete.
+macro_rules! fault_kinds {
+    ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
+        /// What is wrong in a [`Fault`](super::Fault). Later releases add kinds.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum FaultKind {
+            $($(#[$doc])* $kind,)*
+        }
+
+        impl FaultKind {
+            /// Every kind of this release.
+            pub const ALL: &[Self] = &[$(Self::$kind,)*];
+
+            /// The label `kind` of the metric `troupe_faults`, such as `record_failed`.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $name,)*
+                }
+            }
+        }
+    };
+}
+
+fault_kinds! {
+    /// The group coordinator cannot be reached, or refuses the member or its settings.
+    Membership = "membership",
+    /// The member cannot get, claim or start its partitions.
+    Assignment = "assignment",
+    /// A subscribed topic does not exist, or an ACL hides it.
+    MissingTopic = "missing_topic",
+    /// Records of co-partitioned topics that have the same key do not reach the same member.
+    SeparatedTopics = "separated_topics",
+    /// The member's table refuses lookups, because it is full, blocked or stale, or cannot finish its first load.
+    TableUnavailable = "table_unavailable",
+    /// Another producer's open transaction keeps a job from ending.
+    OpenTransaction = "open_transaction",
+    /// Fetches fail, or the partition has no leader.
+    FetchFailed = "fetch_failed",
+    /// The partition has lag but receives no records, although no fetch has failed.
+    FetchStalled = "fetch_stalled",
+    /// A batch exceeds the largest fetch that the configuration allows, on a broker before Kafka 0.10.1.
+    BatchTooLarge = "batch_too_large",
+    /// The partition is stopped at a batch that is corrupt or cannot be decompressed.
+    UnreadableBatch = "unreadable_batch",
+    /// The partition is stopped at a record that has failed.
+    RecordFailed = "record_failed",
+    /// The partition is stopped because a record of another partition has stopped their stream.
+    StreamStopped = "stream_stopped",
+    /// The application's actor that handles a partition or a stream has ended, and needs a replacement. No record is at fault.
+    ActorEnded = "actor_ended",
+    /// The handler of a stream cannot be created, or ends before it receives a record.
+    HandlerNotStarted = "handler_not_started",
+    /// A call of the handler has not returned within `troupe.handler.stuck.ms`.
+    HandlerStuck = "handler_stuck",
+    /// The factory of the partition's actor has not returned within `troupe.handler.stuck.ms`.
+    FactoryStuck = "factory_stuck",
+    /// A `Flush` of the partition's actor has not returned within `troupe.handler.stuck.ms`.
+    FlushStuck = "flush_stuck",
+    /// The factory or the `Flush` of the partition's actor keeps failing.
+    PartitionActorFailed = "partition_actor_failed",
+    /// A record keeps failing, and is still retried.
+    RecordRetried = "record_retried",
+    /// A record waits for its decoder, for example during an outage of the schema registry.
+    DecoderWaiting = "decoder_waiting",
+    /// The application has pulled a record, and has not acknowledged it.
+    Unacknowledged = "unacknowledged",
+    /// A record's output is not stored, for a cause in the output topic or the brokers.
+    OutputUnstored = "output_unstored",
+    /// A record's output is not stored, for a cause in the output itself, such as its size.
+    OutputRejected = "output_rejected",
+    /// A topic rejects output that is the total of several records.
+    TotalRejected = "total_rejected",
+    /// A record's dead letter or retry is not stored, for a cause in its topic or the brokers.
+    LetterUnstored = "letter_unstored",
+    /// A record's dead letter or retry is not stored, for a cause in the letter itself, such as its size.
+    LetterRejected = "letter_rejected",
+    /// The partition has work and finishes none, and no other fault explains that.
+    NoProgress = "no_progress",
+    /// Offsets or, in a share group, acknowledgements are not stored.
+    CommitFailed = "commit_failed",
+    /// A call of the rebalance listener or of a rebalance closure is overdue or has failed.
+    Listener = "listener",
+    /// No broker returns topic metadata.
+    Metadata = "metadata",
+    /// One of Troupe's own actors does not respond.
+    UnresponsiveActor = "unresponsive_actor",
+}
