@@ -68,6 +68,9 @@ pub use topic_metadata::KnownTopic;
 
 #[doc(hidden)]
 pub use base::platform::{Signals, terminal};
+#[cfg(feature = "http-client")]
+#[doc(hidden)]
+pub use clients::http::dashboard::RemoteDashboard;
 
 // Internal modules that were released.
 #[cfg_attr(not(semver_checks), doc(hidden))]

@@ -85,7 +85,7 @@ fn checked(token: &Secret, other: Option<&Secret>) -> io::Result<Secret> {
     Ok(token.into())
 }
 
-fn invalid(why: String) -> io::Error {
+pub(super) fn invalid(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why)
 }
 
@@ -100,6 +100,11 @@ impl Access {
     /// Admits no request.
     pub fn nobody() -> Self {
         Self { hosts: Some(Vec::new()), ..Self::default() }
+    }
+
+    /// The token of readers.
+    pub fn token(&self) -> Option<&Secret> {
+        self.token.as_ref()
     }
 
     pub fn has_actions(&self) -> bool {
@@ -171,10 +176,14 @@ fn is_from_another_origin(request: &Request) -> bool {
     if let Some(site) = request.headers().get(SEC_FETCH_SITE) {
         return site != "same-origin";
     }
-    request.headers().get(ORIGIN).is_some_and(|origin| {
-        let origin = origin.to_str().ok().and_then(|it| authority(it.split_once("://")?.1.as_bytes()));
-        origin.is_none() || origin != host(request)
-    })
+
+    let Some(origin) = request.headers().get(ORIGIN) else { return false };
+    let origin = origin.to_str().ok().and_then(|url| authority(url.split_once("://")?.1.as_bytes()));
+    let (Some(origin), Some(host)) = (origin, host(request)) else { return true };
+
+    // nginx's usual `Host $host` turns ops.example:8443 into ops.example
+    let is_same_port = host.port().is_none() || host.port_u16() == origin.port_u16();
+    !(is_same_port && origin.host().eq_ignore_ascii_case(host.host()))
 }
 
 fn is_for_one_of(hosts: &[Authority], request: &Request) -> bool {

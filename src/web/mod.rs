@@ -25,7 +25,8 @@
 //! ```
 //!
 //! The routes are open to everyone unless you use [`Dashboard::with_token`] or [`Dashboard::with_allowed_hosts`].
-//! They change nothing unless you use [`Dashboard::with_actions`]. The operations guide describes its [routes](crate::observing#routes) and the
+//! They change nothing unless you use [`Dashboard::with_actions`]. Behind a load balancer, use [`Dashboard::with_peers`].
+//! The operations guide describes the [routes](crate::observing#routes) and the
 //! [dashboard](crate::observing#dashboard).
 
 mod access;
@@ -37,12 +38,14 @@ mod for_actix_web;
 mod for_axum;
 mod history;
 mod patch;
+mod peers;
 mod picture;
 mod response;
 mod routes;
 mod source;
 
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use actix::prelude::*;
@@ -54,15 +57,20 @@ pub use for_actix_web::{probe_scope, scope};
 #[cfg(feature = "axum")]
 pub use for_axum::{probe_router, router};
 use history::{Close, History};
+use peers::Directory;
+pub use peers::Peers;
 pub use source::{Observation, Source};
 
 /// The state behind the routes: the systems and 30 minutes of their history. Create one per process and clone it.
 #[derive(Clone)]
 pub struct Dashboard {
     history: Addr<History>,
+    /// A random id, by which this dashboard recognises itself among its peers.
+    process: Arc<str>,
     sources: Arc<[Source]>,
     producers: Arc<[Producer]>,
     access: Access,
+    peers: Option<Arc<Directory>>,
 }
 
 impl Dashboard {
@@ -74,8 +82,10 @@ impl Dashboard {
     /// If that thread cannot be started.
     pub fn new<S: Into<Source>>(systems: impl IntoIterator<Item = S>) -> Self {
         let sources: Arc<[Source]> = systems.into_iter().map(Into::into).collect();
-        let history = History::new(sources.to_vec()).spawn();
-        Self { history, sources, producers: Arc::default(), access: Access::default() }
+        let process: Arc<str> = format!("{:016x}", RandomState::new().hash_one(())).into();
+        let history = History::new(sources.to_vec(), Arc::clone(&process)).spawn();
+
+        Self { history, process, sources, producers: Arc::default(), access: Access::default(), peers: None }
     }
 
     /// Serves the probes and metrics of a process that has no member. There is no group to show, so the page redirects

@@ -26,13 +26,13 @@ fn diff_members(old: &Map<String, Value>, new: &Map<String, Value>) -> Map<Strin
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use serde_json::json;
 
     use super::*;
 
     /// Applies a patch as the page does.
-    fn merge(target: &mut Value, patch: &Value) {
+    pub(in crate::web) fn merge(target: &mut Value, patch: &Value) {
         let Value::Object(patch) = patch else {
             *target = patch.clone();
             return;

@@ -13,7 +13,8 @@ use serde_json::json;
 use super::Dashboard;
 use super::actions::{OPERATIONS, Operation};
 use super::events::events;
-use super::history::Samples;
+use super::history::{GetReport, Samples};
+use super::peers::REPORT_ROUTE;
 use super::response::{Body, JSON, Response, error, json, ok, response};
 use super::source::{Observation, Source};
 use crate::metrics::{CONTENT_TYPE, render_with};
@@ -26,13 +27,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PROTOBUF: &str = "application/x-protobuf";
 
 /// The files of the page, by name and type.
-pub(super) const FILES: [(&str, &str, &str); 14] = [
+pub(super) const FILES: [(&str, &str, &str); 15] = [
     (PAGE, "text/html; charset=utf-8", include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("lists.css", "text/css; charset=utf-8", include_str!("page/lists.css")),
     ("diagram.css", "text/css; charset=utf-8", include_str!("page/diagram.css")),
     ("icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
     ("page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
+    ("attention.js", "text/javascript; charset=utf-8", include_str!("page/attention.js")),
     ("dom.js", "text/javascript; charset=utf-8", include_str!("page/dom.js")),
     ("live.js", "text/javascript; charset=utf-8", include_str!("page/live.js")),
     ("partitions.js", "text/javascript; charset=utf-8", include_str!("page/partitions.js")),
@@ -60,6 +62,8 @@ pub(super) enum Route {
     Group,
     History,
     Events,
+    /// What this process tells its peers.
+    Report,
     Operation(Operation),
 }
 
@@ -72,6 +76,7 @@ pub(super) fn all(path: &str, dashboard: &Dashboard) -> Vec<(String, Route)> {
         ("group", Route::Group),
         ("history", Route::History),
         ("events", Route::Events),
+        (REPORT_ROUTE, Route::Report),
     ];
     let files = FILES.iter().enumerate().map(|(index, (name, ..))| (*name, Route::File(index)));
     let below = fixed.into_iter().chain(files).map(|(name, route)| (format!("/{name}"), route));
@@ -115,7 +120,8 @@ impl Route {
             (Self::Status, None) => system(sources, &request, false).await,
             (Self::Group, None) => system(sources, &request, true).await,
             (Self::History, None) => samples(&dashboard, &request).await,
-            (Self::Events, None) => events(dashboard.history.clone()),
+            (Self::Events, None) => events(&dashboard),
+            (Self::Report, None) => report(&dashboard).await,
         }
     }
 }
@@ -147,7 +153,7 @@ async fn health(dashboard: &Dashboard, well: impl Fn(&Health) -> bool, with_deta
         .iter()
         .map(|system| match system {
             Some(system) => {
-                (Health::of(&system.status), system.status.group.as_str(), system.status.consumer_id.as_str())
+                (system.health(), system.status.group.as_str(), system.status.consumer_id.as_str())
             }
             None => (Health::Ended, "", ""),
         })
@@ -268,8 +274,19 @@ async fn samples(dashboard: &Dashboard, request: &Request) -> Response {
     };
     let asked = Samples { key: of.group.to_string(), partition: of.topic.zip(of.partition) };
     match dashboard.history.send(asked).await {
-        Ok(Some(samples)) => json(StatusCode::OK, &samples),
+        Ok(Some(mut samples)) => {
+            // behind a load balancer, the page's events may come from another process
+            samples["process"] = (*dashboard.process).into();
+            json(StatusCode::OK, &samples)
+        }
         Ok(None) => error(StatusCode::NOT_FOUND, &format!("there is no group {}", of.group)),
         Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the dashboard has ended"),
+    }
+}
+
+async fn report(dashboard: &Dashboard) -> Response {
+    match dashboard.history.send(GetReport).await {
+        Ok(Some(report)) => ok(JSON, report),
+        Ok(None) | Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the dashboard has ended"),
     }
 }

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kafka_troupe_proto::health::snapshot::faults_in;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 use tokio::time::timeout;
 
-use crate::{ConsumerHandle, Status};
+use crate::{ConsumerHandle, Fault, Health, Status};
 
 /// How long to wait for a fresh group view before using the previous one.
 const PROMPT: Duration = Duration::from_secs(1);
@@ -36,6 +37,35 @@ impl Observation {
     /// recognise a member without ZooKeeper in the group view.
     pub fn new(status: StatusSnapshot, group: Option<GroupView>) -> Self {
         Self { status, group, details: Vec::new() }
+    }
+
+    /// The figures of one of the system's members that are not in its snapshot.
+    pub(super) fn details_of(&self, member: &StatusSnapshot) -> Option<&Status> {
+        self.details.iter().find(|details| details.consumer_id == member.consumer_id)
+    }
+
+    /// The faults of one of the system's members, the minor ones first. Their kinds are approximate if the source supplies
+    /// only the snapshot.
+    pub(super) fn faults_of(&self, member: &StatusSnapshot) -> Vec<Fault> {
+        let details = self.details_of(member).into_iter();
+        let mut faults = Vec::from_iter(
+            details.flat_map(|status| [&status.minor_faults, &status.faults]).flatten().cloned(),
+        );
+
+        if faults.is_empty() {
+            faults = faults_in(member);
+            faults.sort_by_key(Fault::is_failing);
+        }
+        faults
+    }
+
+    /// The health of the system or, for the snapshot of an added member, of that member.
+    pub(super) fn health_of(&self, member: &StatusSnapshot) -> Health {
+        Health::of_faults(member, &|member| self.faults_of(member))
+    }
+
+    pub(super) fn health(&self) -> Health {
+        self.health_of(&self.status)
     }
 }
 

@@ -149,6 +149,7 @@ mod access;
 mod actions;
 mod events;
 mod groups;
+mod peers;
 mod probes;
 
 fn header<B>(response: &dev::ServiceResponse<B>, name: impl actix_web::http::header::AsHeaderName) -> &str {
@@ -234,7 +235,8 @@ async fn a_nested_root_leads_to_a_page_whose_relative_links_work() {
 
 #[tokio::test]
 async fn the_dashboard_samples_without_an_actix_system() {
-    let following = System::new("g", "t").dashboard().history.send(history::Follow).await.unwrap();
+    let following =
+        System::new("g", "t").dashboard().history.send(history::Follow { peers: None }).await.unwrap();
     let change = following.changes.unwrap().recv().await.unwrap();
     assert!(String::from_utf8_lossy(&[following.picture, change].concat()).contains("g_a"));
 }

@@ -1,9 +1,9 @@
-//! Connections to brokers, ZooKeeper, token endpoints and schema registries. No other layer opens a socket.
+//! Connections to brokers, ZooKeeper, token endpoints, schema registries and dashboards. No other layer opens a socket.
 
 pub mod broker_connection;
 pub(crate) mod brokers;
-#[cfg(feature = "sasl")]
-mod http;
+#[cfg(feature = "http-client")]
+pub(crate) mod http;
 mod routes;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;

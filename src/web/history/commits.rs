@@ -1,7 +1,7 @@
 //! Follows the partitions of members in other processes, whose positions are visible only when they commit.
 //!
 //! Between two commits such a partition's lag seems to grow, however fast its owner is. So its trend and its throughput
-//! are measured from one commit to another.
+//! are measured from one commit to another. A commit that stands still beside lag is the only sign that the owner has stopped.
 
 use std::collections::BTreeMap;
 
@@ -44,19 +44,45 @@ struct Followed {
 }
 
 impl Commits {
-    /// Sets the age, trend and rate of the partitions that other processes own.
+    /// Sets the age, trend and rate of the partitions that other processes own, and since when their commit stands still.
     pub(super) fn note(&mut self, group: &mut Group) {
         let mut before = std::mem::take(&mut self.0);
         let Some(at) = group.read else { return };
+
         for (topic, partitions) in &mut group.topics {
-            for (number, partition) in partitions.iter_mut().filter(|(_, it)| it.is_elsewhere()) {
-                let Some((committed, lag)) = partition.committed.zip(partition.lag) else { continue };
-                let (key, last) = ((topic.clone(), *number), Reading { at, committed, lag });
-                let mut followed = before.remove(&key).unwrap_or_else(|| Followed::new(last));
-                followed.read(last);
-                followed.describe(partition, group.at);
+            // the records of a retry topic are meant to wait
+            let delay = group.retry_delays.get(topic).copied().unwrap_or(0);
+
+            for (number, partition) in partitions {
+                let Some(reading) = Reading::of(partition, at) else { continue };
+                let key = (topic.clone(), *number);
+                let mut followed = before.remove(&key).unwrap_or_else(|| Followed::new(reading));
+
+                followed.read(reading);
+                partition.still_since = followed.still_since(delay);
+                if partition.committed.is_some() {
+                    followed.describe(partition, group.at);
+                }
                 self.0.insert(key, followed);
             }
+        }
+    }
+}
+
+impl Reading {
+    /// `None` if this process owns the partition, nobody does, or its position is unknown.
+    fn of(partition: &Partition, at: i64) -> Option<Self> {
+        if let Some(sharing) = &partition.share {
+            return Some(Self { at, committed: sharing.start?, lag: partition.lag? });
+        }
+        if !partition.is_elsewhere() {
+            return None;
+        }
+
+        match partition.committed {
+            Some(committed) => Some(Self { at, committed, lag: partition.lag? }),
+            // an owner that has stopped at its first record may never commit
+            None => Some(Self { at, committed: 0, lag: partition.end? }),
         }
     }
 }
@@ -89,9 +115,17 @@ impl Followed {
         };
     }
 
+    /// Since when the partition has had lag and the same commit, once that exceeds its owner's patience plus `delay`.
+    fn still_since(&self, delay: i64) -> Option<i64> {
+        let since = self.as_of.unwrap_or(self.first_read);
+        let is_overdue = self.last.at - since >= self.patience().saturating_add(delay);
+
+        is_overdue.then_some(since)
+    }
+
     fn describe(&self, partition: &mut Partition, now: i64) {
         partition.age = self.as_of.map(|at| (now - at).max(0) / 1000);
-        if self.last.at - self.as_of.unwrap_or(self.first_read) >= self.patience() {
+        if self.still_since(0).is_some() {
             // the trend of the plain samples is right for an owner that has stopped
             partition.rate = Some(0.0);
             return;

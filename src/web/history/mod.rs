@@ -1,17 +1,20 @@
 //! # History: samples the systems and publishes changes to open pages
 //!
-//! - *Mailbox*: requests `Follow`, `Samples`, `Close`.
-//! - *State*: each system's last observation, a bounded history per group, and the state last sent to pages.
+//! - *Mailbox*: requests `Follow`, `Samples`, `GetReport`, `GetPeers`, `Close`.
+//! - *State*: each system's last observation, a bounded history per group, the peers' last reports, and the state last sent
+//!   to pages.
 //! - *Supervision*: none; consuming does not depend on this actor.
-//! - *Talks to*: the systems, every 2 s until they shut down; pages, by a broadcast. A page that falls behind gets the
-//!   full state again.
+//! - *Talks to*: the systems, every 2 s until they shut down; the peers' dashboards, every 2 s while a page is open; pages,
+//!   by a broadcast. A page that falls behind gets the full state again.
 
 mod actors;
 mod commits;
 mod memory;
+mod peers;
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actix::prelude::*;
@@ -22,9 +25,11 @@ use tokio::sync::broadcast;
 use tokio::time::Instant;
 
 use super::patch::diff;
-use super::picture::{Keys, Observed, Picture, picture, problems};
+use super::peers::{PeerClient, Reached};
+use super::picture::{Keys, Observed, Picture, Report, picture, problems, with_other_processes};
 use super::source::{Observation, Source};
 use memory::Memory;
+use peers::PeerWatch;
 
 /// The sampling interval.
 pub(super) const EVERY: Duration = Duration::from_secs(2);
@@ -34,11 +39,16 @@ const PATIENCE: Duration = Duration::from_millis(2500);
 const UNSEEN: u64 = 15;
 /// How many events a page may fall behind.
 const BEHIND: usize = 8;
+/// The responses of peers within this time reach the pages in one event.
+const GATHERING: Duration = Duration::from_millis(250);
 
 /// Requests the full state and subscribes to changes.
 #[derive(Message)]
 #[rtype(result = "Following")]
-pub(super) struct Follow;
+pub(super) struct Follow {
+    /// Set if the page shows peers.
+    pub(super) peers: Option<PeerClient>,
+}
 
 /// The answer to [`Follow`].
 #[derive(MessageResponse)]
@@ -55,6 +65,16 @@ pub(super) struct Samples {
     pub(super) key: String,
     pub(super) partition: Option<(String, i32)>,
 }
+
+/// Requests the JSON of this process's [`Report`], as of the last sample. `None` once the dashboard is closed.
+#[derive(Message)]
+#[rtype(result = "Option<Bytes>")]
+pub(super) struct GetReport;
+
+/// Requests the reports that other processes have sent for the open pages.
+#[derive(Message)]
+#[rtype(result = "Vec<Reached>")]
+pub(super) struct GetPeers;
 
 /// Disconnects all pages and stops sampling.
 #[derive(Message)]
@@ -79,8 +99,15 @@ pub(super) struct History {
     systems: Vec<Watched>,
     memory: BTreeMap<String, Memory>,
     keys: Keys,
+    process: Arc<str>,
+    /// What this process knows by itself.
     picture: Picture,
-    /// `picture` as the JSON that pages hold; `None` while no page is open.
+    /// The report on `picture`, once a peer has asked for it.
+    report: Option<Bytes>,
+    peers: PeerWatch,
+    /// Whether an event with the peers' responses is due.
+    is_gathering: bool,
+    /// The JSON that pages hold; `None` while no page is open.
     shown: Option<Value>,
     /// `None` once sampling has stopped.
     changes: Option<broadcast::Sender<Bytes>>,
@@ -95,13 +122,17 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn new(sources: Vec<Source>) -> Self {
+    pub(super) fn new(sources: Vec<Source>, process: Arc<str>) -> Self {
         let watched = |source| Watched { source, last: None, ended: None, silent: false };
         Self {
             systems: sources.into_iter().map(watched).collect(),
             memory: BTreeMap::new(),
             keys: Keys::new(),
+            process,
             picture: Picture::new(),
+            report: None,
+            peers: PeerWatch::default(),
+            is_gathering: false,
             shown: None,
             changes: Some(broadcast::channel(BEHIND).0),
             asking: false,
@@ -173,25 +204,67 @@ impl History {
         let before = std::mem::replace(&mut self.rebalances, count(&observed));
         self.has_rebalanced = self.rebalances != before;
         drop(observed);
-        self.publish(new);
+
+        self.picture = new;
+        self.report = None;
+        self.publish();
+
         if self.systems.iter().all(|system| system.ended.is_some()) {
             self.end("ended");
         }
     }
 
-    /// Stores the new state, and sends open pages a patch and each group's latest totals.
-    fn publish(&mut self, new: Picture) {
-        let before = std::mem::replace(&mut self.picture, new);
-        let shown = self.shown.take();
-        if !self.is_seen() {
-            return;
+    /// The JSON for the pages: this process's picture, completed by the peers' reports.
+    fn whole_picture(&mut self) -> Value {
+        let picture = with_other_processes(self.picture.clone(), &self.process, self.peers.answers());
+
+        for (key, group) in &picture {
+            if let Some(memory) = self.memory.get_mut(key) {
+                memory.amend_last(group);
+            }
         }
-        let (before, new) = (shown.unwrap_or_else(|| as_json(&before)), as_json(&self.picture));
+        // serializing strings and numbers cannot fail
+        serde_json::to_value(picture).unwrap_or_default()
+    }
+
+    /// Sends open pages a patch and each group's latest totals.
+    fn publish(&mut self) {
+        let Some(before) = self.shown.take().filter(|_| self.is_seen()) else { return };
+        let now = self.whole_picture();
+
         let samples: BTreeMap<_, _> =
             self.memory.iter().filter_map(|(key, memory)| Some((key, memory.last()?))).collect();
-        let patch = diff(&before, &new).unwrap_or_else(|| json!({}));
+        let patch = diff(&before, &now).unwrap_or_else(|| json!({}));
         self.send(&event("change", &json!({ "patch": patch, "samples": samples })));
-        self.shown = Some(new);
+        self.shown = Some(now);
+    }
+
+    /// Publishes what the peers answer within [`GATHERING`].
+    fn publish_soon(&mut self, ctx: &mut Context<Self>) {
+        if self.is_gathering {
+            return;
+        }
+
+        self.is_gathering = true;
+        ctx.run_later(GATHERING, |history, _| {
+            history.is_gathering = false;
+            history.publish();
+        });
+    }
+
+    fn tick(&mut self, ctx: &mut Context<Self>) {
+        // the timer would keep the actor, and any thread of its own, after the last `Dashboard` is dropped
+        if !ctx.connected() {
+            return ctx.stop();
+        }
+
+        self.sample(ctx);
+        if self.is_seen() {
+            self.peers.ask_all(ctx);
+        } else {
+            self.peers.rest();
+            self.shown = None;
+        }
     }
 
     fn is_seen(&self) -> bool {
@@ -217,16 +290,22 @@ impl Actor for History {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.sample(ctx);
-        // the timer would keep the actor, and any thread of its own, after the last `Dashboard` is dropped
-        ctx.run_interval(EVERY, |this, ctx| if ctx.connected() { this.sample(ctx) } else { ctx.stop() });
+        ctx.run_interval(EVERY, Self::tick);
     }
 }
 
 impl Handler<Follow> for History {
     type Result = Following;
 
-    fn handle(&mut self, _: Follow, ctx: &mut Self::Context) -> Following {
-        let picture = event("picture", self.shown.get_or_insert_with(|| as_json(&self.picture)));
+    fn handle(&mut self, Follow { peers }: Follow, ctx: &mut Self::Context) -> Following {
+        if let Some(client) = peers.filter(|_| self.changes.is_some()) {
+            self.peers.watch(client, ctx);
+        }
+
+        let shown = self.shown.take().unwrap_or_else(|| self.whole_picture());
+        let picture = event("picture", &shown);
+        self.shown = Some(shown);
+
         let changes = self.changes.as_ref().map(broadcast::Sender::subscribe);
         // refresh a possibly stale group, unless the last sample is too recent to give a meaningful rate
         if self.sampled.is_none_or(|at| at.elapsed() >= EVERY / 2) {
@@ -245,6 +324,26 @@ impl Handler<Samples> for History {
             Some(partition) => memory.lag_of(partition),
             None => memory.totals(),
         }))
+    }
+}
+
+impl Handler<GetReport> for History {
+    type Result = Option<Bytes>;
+
+    fn handle(&mut self, _: GetReport, _: &mut Self::Context) -> Self::Result {
+        // without sampling, the picture would stay as it is
+        self.changes.as_ref()?;
+
+        let report = self.report.get_or_insert_with(|| Report::of(&self.process, &self.picture).into_json());
+        Some(report.clone())
+    }
+}
+
+impl Handler<GetPeers> for History {
+    type Result = Vec<Reached>;
+
+    fn handle(&mut self, _: GetPeers, _: &mut Self::Context) -> Self::Result {
+        self.peers.reached(&self.process)
     }
 }
 
@@ -268,11 +367,6 @@ impl Watched {
         let (cluster, ended, silent) = (&*self.source.cluster, self.ended, self.silent);
         self.last.as_ref().map(|observation| Observed { cluster, observation, ended, silent })
     }
-}
-
-/// Serializing strings and numbers cannot fail.
-fn as_json(picture: &Picture) -> Value {
-    serde_json::to_value(picture).unwrap_or_default()
 }
 
 /// Rebalances of all systems.

@@ -17,6 +17,8 @@ import { route } from './live.js';
  * @property {boolean} [total] A rejected total holds up the partition, and no single record.
  * @property {Preview} [key]
  * @property {Preview} [value]
+ * @property {{key: Preview, value: Preview}[]} [headers]
+ * @property {number} [header_count]
  * @property {number | null} [timestamp]
  * @property {string | null} [dead_letter_topic]
  * @property {string} [unread]
@@ -24,14 +26,23 @@ import { route } from './live.js';
 
 /** The states in which a record may hold up its partition, the most certain first. */
 const HELD = ['failed', 'unreadable', 'blocked', 'stuck', 'stalled', 'retrying', 'waiting'];
-/** A partition that waits to be fetched is held up by a record only if that is too large, and its reason then offers a skip. */
-const OFFERS_SKIP = 'use Skip in the dashboard';
 /** Each preview is a read from a broker. */
 const MOST_CARDS = 5;
 
 const isEnabled = document.body.hasAttribute('data-actions');
 /** Kept only in this page's memory. */
 let token = '';
+/**
+ * The last Retry, until the next action. `stop` identifies the failure that was retried.
+ * @type {{key: string, topic: string, number: number, offset: number, place: string, stop: string} | null}
+ */
+let retried = null;
+/**
+ * The view that was drawn last.
+ * @type {{key: string, partitions: Partition[]}}
+ */
+let drawn = { key: '', partitions: [] };
+let redrawPage = () => {};
 
 const element = (/** @type {string} */ id) => /** @type {HTMLElement} */ (byId(id));
 
@@ -64,8 +75,10 @@ function say(place, is, words) {
 /** @param {() => void} redraw */
 export function startActions(redraw) {
   if (!isEnabled) return;
+  redrawPage = redraw;
   const [form, input] = [element('unlock'), /** @type {HTMLInputElement} */ (byId('action-token'))];
   element('actions').hidden = false;
+  element('actions-link').hidden = false;
   form.addEventListener('submit', async event => {
     event.preventDefault();
     const typed = input.value.trim();
@@ -87,21 +100,73 @@ export function startActions(redraw) {
  */
 const queryOf = (group, { topic, number, it }) => {
   const member = it.get('share')?.get('reporter');
-  return { group: group.get('group'), cluster: group.get('cluster'), topic, partition: number, ...(member && { member }) };
+  // replicas may list the same brokers differently
+  const cluster = group.get('members').get(member ?? it.get('member'))?.get('cluster') ?? group.get('cluster');
+  return { group: group.get('group'), cluster, topic, partition: number, ...(member && { member }) };
 };
 
 /**
- * Draws a card for each record that holds up a partition of this process.
+ * Whether a card shows the error of this partition's record.
+ * @param {Partition} partition
+ */
+export function showsRecordOf({ topic, number }) {
+  const cards = /** @type {HTMLElement[]} */ ([...element('held').children]);
+  return cards.some(shown => shown.dataset.shows === JSON.stringify([topic, number]));
+}
+
+/**
+ * Draws a card for each record that holds up a partition of this process or of a peer.
  * @param {{key: string, group: Fields, partitions: Partition[]}} view
  */
 export function drawActions({ key, group, partitions }) {
   if (!isEnabled) return;
+  drawn = { key, partitions };
+  followRetry();
+
   const rank = (/** @type {Partition} */ of) => HELD.indexOf(of.it.get('state'));
-  const isHeld = (/** @type {Partition} */ of) => rank(of) >= 0 && (of.it.get('state') !== 'waiting' || of.it.get('why')?.includes(OFFERS_SKIP));
-  const held = partitions.filter(of => isHeld(of) && of.it.has('stands_at') && !group.has('ended')).sort((a, b) => rank(a) - rank(b));
+  const held = partitions.filter(of => of.it.has('held') && !group.has('ended')).sort((a, b) => rank(a) - rank(b));
   const name = (/** @type {Partition} */ of) => JSON.stringify([key, of.topic, of.number, of.it.get('stands_at'), of.it.get('stands_since'), rank(of), token !== '']);
   keep(element('held'), held.slice(0, MOST_CARDS), name, (/** @type {Partition} */ of) => card(group, of));
   element('held').dataset.more = held.length > MOST_CARDS ? `${count(held.length - MOST_CARDS)} more follow when these are cleared.` : '';
+}
+
+/**
+ * @param {string | number} topic
+ * @param {string | number} number
+ */
+const fieldsOf = (topic, number) => drawn.partitions.find(of => of.topic === topic && of.number === number)?.it;
+
+/** Changes whenever the record fails again: a consumer group renews the time, and a share group counts on. */
+const stopOf = (/** @type {Fields | undefined} */ fields) => JSON.stringify([fields?.get('stands_since'), fields?.get('attempts')]);
+
+/** Replaces "is being retried" with the result, once the partition shows one. */
+function followRetry() {
+  if (retried?.key !== drawn.key) return;
+  const fields = fieldsOf(retried.topic, retried.number);
+  if (!fields) return;
+
+  const isHeldThere = fields.has('held') && fields.get('stands_at') === retried.offset;
+  // a share group has no position, but a record that no longer holds up its partition has lost its card
+  const hasPassed = fields.has('share') ? fields.get('state') !== 'unknown' : fields.get('acked') > retried.offset;
+
+  // while the retry runs, the partition may still count as stalled
+  const isStopped = ['failed', 'unreadable'].includes(fields.get('state'));
+
+  if (isHeldThere && isStopped && stopOf(fields) !== retried.stop) {
+    say(element('action-outcome'), 'bad', `${retried.place} was retried, and has failed again.`);
+  } else if (!isHeldThere && hasPassed) {
+    say(element('action-outcome'), 'good', `${retried.place} no longer holds up its partition.`);
+  }
+}
+
+/**
+ * @param {Query} query
+ * @param {string} place
+ */
+function retryButton(query, place) {
+  const { topic, partition, offset } = query;
+  const watch = () => ({ key: drawn.key, topic: String(topic), number: Number(partition), offset: Number(offset), place, stop: stopOf(fieldsOf(topic, partition)) });
+  return button('Retry', 'retry', query, `${place} is being retried.`, { watch });
 }
 
 /**
@@ -113,18 +178,40 @@ function card(group, partition) {
   const offset = it.get('stands_at');
   const place = `${topic} ${number} at offset ${offset}`;
   const body = el('div', {}, el('p', { class: 'quiet' }, token ? 'Reading the record…' : 'Enter the action token to see the record and to clear it.'));
+  const item = el('li', {}, el('h3', {}, place, ' ', el('span', { class: 'tag' }, it.get('state'))), body);
+
   if (token) {
     const query = { ...queryOf(group, partition), offset };
+    // the owner's dashboard may have been unreachable for a moment
+    const reload = el('button', { type: 'button', class: 'plain', click: () => { item.remove(); redrawPage(); } }, 'Read again');
     request('GET', 'record', query).then(
-      held => body.replaceChildren(facts(/** @type {Held} */ (held)), buttons(/** @type {Held} */ (held), query, place)),
+      held => {
+        body.replaceChildren(facts(/** @type {Held} */ (held)), buttons(/** @type {Held} */ (held), query, place));
+        item.dataset.shows = JSON.stringify([topic, number]);
+        redrawPage();
+      },
       // a partition that was stopped with its stream has no record of its own
       error => body.replaceChildren(
-        el('p', { class: 'quiet' }, it.get('why') || reason(error)),
-        el('div', { class: 'buttons' }, it.get('state') === 'failed' ? button('Retry', 'retry', query, `${place} is being retried.`) : null),
+        el('p', { class: 'quiet' }, it.get('fault') === 'stream_stopped' ? 'A record of another partition has stopped the stream.' : reason(error)),
+        el('div', { class: 'buttons' }, it.get('state') === 'failed' ? retryButton(query, place) : null, reload),
       ),
     );
   }
-  return el('li', {}, el('h3', {}, place, ' ', el('span', { class: 'tag' }, it.get('state'))), body);
+  return item;
+}
+
+/**
+ * One line for each header.
+ * @param {{key: Preview, value: Preview}[]} shown
+ * @param {number} total
+ */
+function headers(shown, total) {
+  if (total === 0) return [el('span', { class: 'quiet' }, 'none')];
+
+  const content = (/** @type {Preview} */ field) => (field ? `${field.text.replaceAll('\n', '\\n')}${field.cut ? '…' : ''}` : 'null');
+  const lines = shown.map(header => `${content(header.key)}: ${content(header.value)}`);
+  const more = total > shown.length ? `and ${count(total - shown.length)} more` : '';
+  return [el('pre', { tabindex: '0' }, lines.join('\n')), el('span', { class: 'quiet' }, more)];
 }
 
 /** @param {Held} held */
@@ -137,6 +224,7 @@ function facts(held) {
   if (held.timestamp) rows.push(['Written', clock(held.timestamp)]);
   if (held.unread) rows.push(['Record', held.unread]);
   else rows.push(['Key', content(held.key)], ['Value', content(held.value)]);
+  if (held.headers) rows.push(['Headers', headers(held.headers, held.header_count ?? 0)]);
   return el('dl', {}, rows.map(([title, value]) => el('div', {}, el('dt', {}, title), el('dd', {}, value))));
 }
 
@@ -148,15 +236,15 @@ function facts(held) {
 function buttons({ next, stopped, total, dead_letter_topic: topic }, query, place) {
   if (total) {
     const question = `Discard the rejected total of ${place}? Its records will be committed without it.`;
-    const discard = button('Discard output', 'discard-output', query, `The rejected total of ${place} is discarded.`, question);
+    const discard = button('Discard output', 'discard-output', query, `The rejected total of ${place} is discarded.`, { question });
     return el('div', { class: 'buttons' }, discard);
   }
 
   const records = next - Number(query.offset) > 1 ? `the whole batch, up to offset ${next - 1},` : 'the record';
   return el('div', { class: 'buttons' },
-    stopped ? button('Retry', 'retry', query, `${place} is being retried.`) : null,
+    stopped ? retryButton(query, place) : null,
     topic ? button(`Dead-letter to ${topic}`, 'dead-letter', query, `${place} is dead-lettered to ${topic}.`) : null,
-    button('Skip', 'skip', { ...query, next }, `${place} is skipped.`, `Skip ${records} of ${place}? The group will never handle it.`));
+    button('Skip', 'skip', { ...query, next }, `${place} is skipped.`, { question: `Skip ${records} of ${place}? The group will never handle it.` }));
 }
 
 /**
@@ -165,16 +253,21 @@ function buttons({ next, stopped, total, dead_letter_topic: topic }, query, plac
  * @param {string} action
  * @param {Query} query
  * @param {string} done
+ * @param {{question?: string, outcome?: HTMLElement, watch?: () => typeof retried}} options `watch` describes a retry.
  */
-function button(label, action, query, done, question = '', outcome = element('action-outcome')) {
+function button(label, action, query, done, { question = '', outcome = element('action-outcome'), watch } = {}) {
   const post = async () => {
     if (made.ariaBusy === 'true' || (question && !confirm(question))) return;
     made.ariaBusy = 'true';
+    const watched = watch?.() ?? null;
+    retried = null;
+
     try {
       await request('POST', action, query);
       say(outcome, 'good', done);
+      retried = watched;
     } catch (error) {
-      say(outcome, 'bad', `${label} was not carried out: ${reason(error)}`);
+      say(outcome, 'bad', `${label} has failed: ${reason(error)}`);
     }
     made.ariaBusy = 'false';
   };
@@ -196,7 +289,7 @@ export function drawPause(parent, group, partition) {
   if (parent.hidden || parent.dataset.name === name) return;
   const hadFocus = parent.contains(document.activeElement);
   const outcome = el('p', { class: 'outcome', role: 'status' });
-  const made = button(label, action, query, done, '', outcome);
+  const made = button(label, action, query, done, { outcome });
   parent.dataset.name = name;
   parent.replaceChildren(made, outcome);
   if (hadFocus) made.focus();

@@ -2,11 +2,17 @@
 
 export const byId = id => document.getElementById(id);
 
+/** The characters that change the direction of text. In a record that an error quotes, U+202E would reverse all that follows. */
+const DIRECTION_CONTROLS = /[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/g;
+
+/** Escapes the direction controls of a string, and returns any other value as it is. */
+const visible = value => (typeof value === 'string' ? value.replace(DIRECTION_CONTROLS, control => `\\u{${control.charCodeAt(0).toString(16)}}`) : value);
+
 /** An element with attributes (functions are listeners) and children (strings become text). */
 export function el(name, attributes = {}, ...children) {
   const element = document.createElement(name);
   set(element, attributes);
-  element.append(...children.flat().filter(child => child !== null && child !== undefined));
+  element.append(...children.flat().filter(child => child !== null && child !== undefined).map(visible));
   return element;
 }
 
@@ -30,7 +36,8 @@ function set(element, attributes) {
 
 /** Sets text only if it differs, which keeps the selection and avoids needless layout and screen reader output. */
 export function text(element, value) {
-  if (element.textContent !== value) element.textContent = value;
+  const shown = visible(value);
+  if (element.textContent !== shown) element.textContent = shown;
 }
 
 /**
@@ -77,8 +84,17 @@ export const fine = number => number === null ? '–' : number < 10 ? number.toL
 /** One notation for all labels of an axis that ends at `most`. */
 export const scale = most => (most < 10000 ? WHOLE : SHORT).format;
 
-/** Whether a member in another process owns the partition: only its commits are visible. */
+/** Whether a member in another process owns the partition, and only its commits are visible. */
 export const isElsewhere = it => it.has('member') && !it.has('acked');
+
+/** Whether a member in this process owns the partition. */
+export const isHere = it => it.has('acked') && !it.has('peer');
+
+/** Whether a member's own status is known, because it runs in this process or a peer reports it. */
+export const isSeen = member => member.get('here') || member.has('peer');
+
+/** `1 member`, `3 members`. */
+export const counted = (number, noun) => `${count(number)} ${noun}${number === 1 ? '' : 's'}`;
 
 /** A partition's lag, marked if it is an upper bound. */
 export const lagOf = it => `${isElsewhere(it) && it.get('lag') ? '≤ ' : ''}${count(it.get('lag'))}`;

@@ -1,7 +1,7 @@
 // Lists: partitions furthest behind, rebalances, members, actors, errors.
 
 import { drawDiagram, duration, shownName } from './diagram.js';
-import { ageOf, byId, bytes, chip, clock, count, el, keep, lagOf, linkTo, reasons, short, span, text, trend } from './dom.js';
+import { ageOf, byId, bytes, chip, clock, count, el, isSeen, keep, lagOf, linkTo, reasons, short, span, text, trend } from './dom.js';
 import { now } from './live.js';
 import { RECORDS, readers, settingsOf } from './share.js';
 
@@ -59,7 +59,7 @@ const link = ({ topic, number }) => ({ like: '', make: () => el('a', { href: lin
 function drawLocks() {
   const rows = view.partitions.toSorted((a, b) => (b.it.get('lag') ?? 0) - (a.it.get('lag') ?? 0)).slice(0, MOST_ENTRIES);
   const cut = rows.length < view.partitions.length ? ` Only the ${rows.length} partitions furthest behind are listed.` : '';
-  text(byId('share-settings'), `${settingsOf(view.group.get('share'))}. Locks and deliveries are those of this process.${cut}`);
+  text(byId('share-settings'), `${settingsOf(view.group.get('share'))}. Locks and deliveries are those of this process${view.group.has('peers') ? ' and its peers' : ''}.${cut}`);
   const columns = [['Partition'], ['Members', 'number'], ['Group lag', 'number'], ...RECORDS.map(([title]) => [title, 'number'])];
   table(byId('laggards'), 'Records and locks', columns, rows, of => `${of.topic}/${of.number}`,
     of => [link(of), count(readers(of.it).length), lagOf(of.it), ...RECORDS.map(([, name]) => count(of.it.get('share').get(name)))],
@@ -92,7 +92,7 @@ function drawTimeline() {
   const found = all.filter(of => !wanted || words(of).includes(wanted));
   const make = () => el('li', { tabindex: '-1' }, el('time'), el('div', { class: 'what' }, el('p', { class: 'why' }), el('p', { class: 'did quiet' }), el('p', { class: 'error' })));
   keep(byId('timeline'), found.slice(0, MOST_ENTRIES), of => of.key, make, (child, of) => {
-    const mark = of.it.get('mark') ?? view.marks.get(of.it.get('member'));
+    const mark = view.marks.get(of.it.get('member'));
     const like = words(of) + mark;
     if (child.like === like) return;
     child.like = like;
@@ -130,20 +130,27 @@ export function drawMembers(now) {
   // members at risk of losing their session come first
   const left = of => of.member.get('session')?.get('lease') ?? Infinity;
   const rows = [...view.members].sort((a, b) => Number(isWell(a)) - Number(isWell(b)) || left(a) - left(b) || a.mark - b.mark);
-  table(byId('member-table'), 'Members', [['Member'], ['Session'], ['Partitions', 'number'], ['Lag', 'number'], ['Records/s', 'number'], ['Details']], rows, of => of.id,
-    of => [owner(of.id), view.group.has('groupless') ? 'without a group' : session(of), count(owned.get(of.id)?.length ?? 0), lag(of, owned.get(of.id) ?? []), rate(of), about(of)],
+  table(byId('member-table'), 'Members', [['Member'], ['Health'], ['Session'], ['Partitions', 'number'], ['Lag', 'number'], ['Records/s', 'number'], ['Details']], rows, of => of.id,
+    of => [owner(of.id), health(of), view.group.has('groupless') ? 'without a group' : session(of), count(owned.get(of.id)?.length ?? 0), lag(of, owned.get(of.id) ?? []), rate(of), about(of)],
     'No members are known.');
 }
 
 function drawShareMembers() {
   const assigned = Map.groupBy(view.partitions.flatMap(of => readers(of.it)), id => id);
-  table(byId('member-table'), 'Members of the share group', [['Member'], ['Session'], ['Partitions', 'number'], ['Records/s', 'number'], ['Details']], view.members, of => of.id,
-    of => [owner(of.id), of.member.get('here') ? of.member.get('session')?.get('state') ?? 'unknown' : session(of), count(assigned.get(of.id)?.length ?? 0), rate(of), about(of)],
+  table(byId('member-table'), 'Members of the share group', [['Member'], ['Health'], ['Session'], ['Partitions', 'number'], ['Records/s', 'number'], ['Details']], view.members, of => of.id,
+    of => [owner(of.id), health(of), isSeen(of.member) ? of.member.get('session')?.get('state') ?? 'unknown' : session(of), count(assigned.get(of.id)?.length ?? 0), rate(of), about(of)],
     'No members are known.');
 }
 
+function health({ member }) {
+  const state = member.get('health') ?? 'unknown';
+  const is = ['failing', 'suspended', 'silent'].includes(state) ? 'bad' : '';
+  const place = member.get('here') ? 'this process' : member.get('peer')?.replace(/\/.*/, '') ?? '';
+  return { like: `${state} ${place}`, make: () => el('div', {}, el('div', { 'data-is': is }, state), el('div', { class: 'quiet place' }, place)) };
+}
+
 function about({ member }) {
-  if (!member.get('here')) return member.get('subscription') || member.get('error') || '';
+  if (!isSeen(member)) return member.get('subscription') || member.get('error') || '';
   const isShare = view.group.has('share');
   const local = isShare ? member.get('phase') : `${member.get('phase')}, rebalance ${member.get('generation')}`;
   if (!member.has('membership')) return local;
@@ -162,11 +169,11 @@ function about({ member }) {
 function lag({ member }, partitions) {
   const known = partitions.filter(of => of.it.has('lag'));
   const sum = known.reduce((total, of) => total + of.it.get('lag'), 0);
-  return known.length ? `${sum && !member.get('here') ? '≤ ' : ''}${short(sum)}` : '–';
+  return known.length ? `${sum && !isSeen(member) ? '≤ ' : ''}${short(sum)}` : '–';
 }
 
 function rate({ member }) {
-  if (member.get('here')) return short(member.get('rate'));
+  if (isSeen(member)) return short(member.get('rate'));
   return member.has('committed_rate') ? `≈ ${short(member.get('committed_rate'))}` : '–';
 }
 
@@ -200,13 +207,17 @@ function calls(handler) {
 }
 
 function drawActors() {
-  const here = view.members.filter(of => of.member.get('here'));
-  const make = of => el('details', { open: here.length <= 2 }, el('summary', {}, chip(of.mark, of.id), el('span', { class: 'name' }, of.id), ' ', el('span', { class: 'quiet' })),
+  const seen = view.members.filter(of => isSeen(of.member));
+  const make = of => el('details', { open: seen.length <= 2, toggle: drawActors }, el('summary', {}, chip(of.mark, of.id), el('span', { class: 'name' }, of.id), ' ', el('span', { class: 'quiet' })),
     el('div', { class: 'diagram', role: 'region', 'aria-label': `Diagram of the actors of ${of.id}`, tabindex: '0' }), el('div'), el('div'), el('div'), el('div', { class: 'writer' }, el('div'), el('p', { class: 'quiet' })));
-  keep(byId('actor-tables'), here, of => of.id, make, (child, of) => {
+  keep(byId('actor-tables'), seen, of => of.id, make, (child, of) => {
+    // a member's letter changes when another joins before it
+    child.querySelector('summary .chip').replaceWith(chip(of.mark, of.id));
     const actors = [...of.member.get('actors')].sort();
     const restarts = actors.reduce((sum, [, actor]) => sum + actor.get('restarts'), 0);
     text(child.querySelector('summary .quiet'), `${actors.length} actors, ${count(restarts)} restart${restarts === 1 ? '' : 's'}`);
+    // with many peers, only the members that somebody looks at are drawn
+    if (!child.open) return;
     const answers = (name, actor) => {
       const took = actor.get('answered');
       if (took !== undefined) return took > 250 ? { like: took, make: () => el('span', { 'data-is': 'bad' }, `${count(took)} ms`) } : `${count(took)} ms`;
@@ -227,7 +238,7 @@ function drawActors() {
       ([name, broker]) => [`${name.replace(/-0$/, '')} at ${broker.get('address')}`, broker.get('connected') ? 'connected' : { like: 'not', make: () => el('span', { 'data-is': 'bad' }, 'not connected') }, count(broker.get('partitions')), count(broker.get('requests')), bytes(broker.get('bytes'))], 'No broker connections.');
     drawWriter(child.children[5], of);
   });
-  note('actor-tables', here.length ? '' : 'No member of this process is known.');
+  note('actor-tables', seen.length ? '' : 'No member of this process is known.');
 }
 
 function drawWriter(parent, { id, member }) {
@@ -245,7 +256,14 @@ function drawWriter(parent, { id, member }) {
 }
 
 function drawErrors() {
-  const all = [...view.group.get('errors')].sort(([a], [b]) => (a < b ? 1 : -1)).slice(0, MOST_ENTRIES);
+  const errors = [...view.group.get('errors')];
+  const moment = (it, at) => JSON.stringify([it.get('member'), it.get('place'), it.get(at)]);
+  const isCurrent = it => it.has('listed') && !it.has('until');
+  // the retries that have led to a stop are the same error
+  const beginnings = new Set(errors.filter(([, it]) => isCurrent(it)).map(([, it]) => moment(it, 'at')));
+
+  const all = errors.filter(([, it]) => !isCurrent(it) && !beginnings.has(moment(it, 'until')))
+    .sort(([a, one], [b, other]) => other.get('at') - one.get('at') || (a < b ? 1 : -1)).slice(0, MOST_ENTRIES);
   const make = () => el('li', {}, el('time'), el('div', { class: 'what' }, el('p', { class: 'why' }), el('p', { class: 'did quiet' })));
   keep(byId('error-list'), all, ([key]) => key, make, (child, [, it]) => {
     child.dataset.is = it.has('until') ? 'over' : 'bad';
@@ -254,5 +272,5 @@ function drawErrors() {
     text(why, it.get('text'));
     text(place, `${it.get('member')}, ${it.get('place')}; ${it.has('until') ? `until ${clock(it.get('until'))}` : 'ongoing'}`);
   });
-  note('error-list', all.length ? '' : 'None so far.');
+  note('error-list', all.length ? '' : 'None.');
 }

@@ -23,6 +23,8 @@ const ENDED = 10000;
 let tell = () => {};
 let events = null;
 let unseen = 0;
+/** The id of the process whose figures `samples` holds. */
+let sampledBy;
 
 /** Begins to listen; `changed()` is called after each event and change of the connection. */
 export function follow(changed) {
@@ -46,6 +48,9 @@ function listen() {
   its.addEventListener('picture', event => {
     groups.clear();
     merge(groups, JSON.parse(event.data));
+    // behind a load balancer, a reconnection may reach another replica
+    for (const [key, rows] of samples) samples.set(key, rows.map(row => (groups.get(key)?.get('process') === sampledBy ? row : ofWholeGroup(row))));
+    sampledBy = [...groups.values()].map(group => group.get('process')).find(Boolean);
     heard();
     remember();
   });
@@ -77,7 +82,7 @@ function heard() {
   const at = Math.max(...[...groups.values()].map(group => group.get('at')));
   if (Number.isFinite(at)) link.skew = Date.now() - at;
   link.heard = Date.now();
-  const all = [...groups.values()];
+  const all = [...groups.values()].filter(group => group.get('process'));
   become(all.length && all.every(group => group.has('ended')) ? 'ended' : 'live');
 }
 
@@ -102,13 +107,20 @@ export function merge(target, patch) {
 
 /** Loads the samples from before the page was opened, and merges them with those received since. */
 async function remember() {
-  for (const key of groups.keys()) {
+  for (const [key, group] of groups) {
     const before = await history({ group: key });
     if (!before) continue;
-    samples.set(key, joined(before.totals.map((row, index) => completed(row, before.shares[index], before.handlers[index])), samples.get(key) ?? []));
+
+    const rows = before.totals.map((row, index) => completed(row, before.shares[index], before.handlers[index]));
+    // behind a load balancer, another replica may have answered
+    const known = before.process === group.get('process') ? rows : rows.map(ofWholeGroup);
+    samples.set(key, joined(known, samples.get(key) ?? []));
   }
   tell();
 }
+
+/** Keeps only the time, and the lag and the throughput of the group. */
+const ofWholeGroup = row => row.map((value, index) => ([0, 1, 5].includes(index) ? value : null));
 
 const completed = (row, [lagHere, elsewhere], handlers) => [...row, lagHere, elsewhere === null ? null : row[2] + elsewhere, ...handlers];
 
@@ -124,6 +136,9 @@ export const route = (name, query) => new URL(`${name}?${new URLSearchParams(que
 
 /** Fetches history from the server; null on failure. */
 export async function history(query) {
+  // this process has no history of a group that only a peer has
+  if (groups.get(query.group)?.get('process') === '') return null;
+
   try {
     const answer = await fetch(route('history', query));
     return answer.ok ? await answer.json() : null;

@@ -1,15 +1,21 @@
 // The entry point: group selection, summary tiles, the attention list, the theme and the connection status.
 
 import { drawActions, startActions } from './actions.js';
-import { bottlenecksOf } from './diagram.js';
-import { ageOf, byId, bytes, clock, count, el, fine, isElsewhere, keep, linkTo, short, span, text, trend } from './dom.js';
-import { follow, groups, link, now, samples } from './live.js';
+import { BAD, drawAttention } from './attention.js';
+import { ageOf, byId, bytes, clock, count, counted, el, isElsewhere, isHere, isSeen, keep, short, span, text, trend } from './dom.js';
+import { follow, groups, link, samples } from './live.js';
 import { drawDetail, drawPartitions, select, startPartitions } from './partitions.js';
 import { drawPlots, startPlots } from './plots.js';
 import { drawLists, drawMembers, startLists } from './lists.js';
-import { drawWording, readers, risksOf, total } from './share.js';
+import { drawWording, readers, total } from './share.js';
 
 let shown = null;
+
+/** A member's mark, by its consumer id and by its ids at the group coordinator. */
+const marksOf = ({ id, member, mark }) => [id, ...member.get('ids') ?? []].map(name => [name, mark]);
+
+/** The groups of this process have numbers as keys, and come before those that only a peer has. */
+const byKey = (a, b) => a.localeCompare(b, 'en', { numeric: true });
 
 /** The selected group, flattened for drawing. */
 function view() {
@@ -22,13 +28,13 @@ function view() {
     const numbers = [...group.get('topics').get(topic)].map(([number, it]) => ({ topic, number: Number(number), it }));
     partitions.push(...numbers.sort((a, b) => a.number - b.number));
   }
-  return { key: shown, group, members, partitions, samples: samples.get(shown) ?? [], marks: new Map(members.map(of => [of.id, of.mark])) };
+  return { key: shown, group, members, partitions, samples: samples.get(shown) ?? [], marks: new Map(members.flatMap(marksOf)) };
 }
 
 /** Draws everything, or only the parts that show elapsed time. */
 function draw(all = true) {
   drawLink();
-  if (!groups.has(shown)) shown = [...groups.keys()].sort((a, b) => a - b)[0] ?? null;
+  if (!groups.has(shown)) shown = [...groups.keys()].sort(byKey)[0] ?? null;
   const now = view();
   document.body.classList.toggle('empty', !now);
   drawSwitch();
@@ -65,13 +71,15 @@ function drawLink() {
 }
 
 function drawSwitch() {
-  const all = [...groups].sort(([a], [b]) => a - b);
+  const all = [...groups].sort(([a], [b]) => byKey(a, b));
   const name = group => (group.has('table') ? `table ${group.get('table').get('topic')}` : group.get('group'));
   const twice = group => all.filter(([, other]) => name(other) === name(group)).length > 1;
   byId('pick').hidden = all.length < 2;
   byId('group-name').hidden = all.length !== 1;
   keep(byId('group'), all, ([key]) => key, ([key]) => el('option', { value: key }), (option, [, group]) => {
-    text(option, twice(group) ? `${name(group)} on ${group.get('cluster')}` : name(group));
+    const place = group.has('groupless') && !group.get('process') ? [...group.get('members').values()][0]?.get('peer') : group.get('cluster');
+    const label = twice(group) ? `${name(group)} on ${place}` : name(group);
+    text(option, healthOf(group) === 'failing' ? `${label} (failing)` : label);
   });
   byId('group').value = shown;
   const group = groups.get(shown);
@@ -87,7 +95,8 @@ function tile(name, value, more, is = '', parts = []) {
 /** The sum of the partitions' lags and trends, and how old each part of it is. */
 function lagTile(group, partitions) {
   const known = partitions.map(of => of.it).filter(it => it.has('lag'));
-  const [here, elsewhere] = [known.filter(it => it.has('acked')), known.filter(isElsewhere)];
+  const [here, elsewhere] = [known.filter(isHere), known.filter(isElsewhere)];
+  const ofPeers = known.filter(it => it.has('acked') && it.has('peer'));
   const sum = (all, name) => (all.length && all.every(it => it.has(name)) ? all.reduce((total, it) => total + it.get(name), 0) : undefined);
   const unowned = sum(known.filter(it => !it.has('member') && !it.has('share')), 'lag');
   const bound = sum(elsewhere, 'lag') ? '≤ ' : '';
@@ -100,6 +109,7 @@ function lagTile(group, partitions) {
   const more = words ? `${sign} ${words}${whole === undefined ? ' here' : ''}`.trim() : 'records';
   return tile(`Lag of ${group.has('share') || (group.has('read') && !group.has('groupless')) ? 'the group' : 'this process'}`, bound + short(sum(known, 'lag')), more, is, [
     here.length && `${short(sum(here, 'lag'))} here, ${ageOf(here)}`,
+    ofPeers.length && `${short(sum(ofPeers, 'lag'))} on peers, ${ageOf(ofPeers)}`,
     elsewhere.length && `${bound}${short(sum(elsewhere, 'lag'))} elsewhere, ${ageOf(elsewhere)}`,
     behind > 0 && `oldest record here: ${span(behind * 1000)}`,
     delayed && `${short(delayed)} waiting for a retry`,
@@ -109,10 +119,11 @@ function lagTile(group, partitions) {
 }
 
 /** The group's throughput once the commits of other processes show theirs; until then this process's. */
-function throughputTile(totals, isShared, isGroupless) {
+function throughputTile(totals, isShared, isGroupless, isExact) {
   const [here, elsewhere] = [totals.get('records'), totals.get('records_elsewhere')];
   const more = `${short(here)}/s here, ${bytes(totals.get('bytes'))}/s`;
   if (elsewhere === undefined || isGroupless) return tile('Throughput of this process', `${short(here)}/s`, more, '', [isShared && 'elsewhere: known after two commits']);
+  if (isShared && isExact) return tile('Throughput of the group', `${short(here + elsewhere)}/s`, more, '', [`${short(elsewhere)}/s on peers`]);
   return tile('Throughput of the group', `${isShared ? '≈ ' : ''}${short(here + elsewhere)}/s`, more, '', [isShared && `≈ ${short(elsewhere)}/s elsewhere, from commits`]);
 }
 
@@ -135,19 +146,48 @@ function tableTile(table) {
   return tile('Keys of the table', short(table.get('keys')), more, '', [`${bytes(table.get('bytes'))} of ${bytes(table.get('max_bytes'))}`, table.get('waiting_for')]);
 }
 
-function drawTiles({ group, members, partitions }) {
+/** The states of health, the best first. */
+const RANKS = ['ended', 'healthy', 'rebalancing', 'leaving', 'suspended', 'silent', 'failing'];
+
+/** The worst state of this process and of the members that peers report. */
+function healthOf(group) {
+  const ofPeers = [...group.get('members').values()].filter(member => member.has('peer')).map(member => member.get('health'));
+  return RANKS.findLast(state => state === group.get('health') || ofPeers.includes(state)) ?? 'unknown';
+}
+
+/** Says whose health it shows, unless that is the whole group's. */
+function healthTile(group, members) {
+  const seen = members.map(of => of.member).filter(isSeen);
+  const unseen = members.length - seen.length;
+  const hasPeer = seen.some(member => member.has('peer'));
+  const scope = unseen === 0 ? '' : hasPeer ? ` of ${counted(seen.length, 'member')}` : ' of this process';
+
+  const health = healthOf(group);
+  const faults = seen.reduce((sum, member) => sum + member.get('fault_count'), 0);
+  const caption = group.has('groupless') && health === 'suspended' ? 'starting or loading' : HEALTH[health] ?? '';
+  return tile(`Health${scope}`, health, health === 'failing' ? counted(faults, 'fault') : caption, health, [unseen > 0 && `${counted(unseen, 'member')} unknown`]);
+}
+
+function membersTile(group, members) {
   const here = members.filter(of => of.member.get('here')).length;
-  const why = group.get('why');
-  const caption = group.has('groupless') && group.get('health') === 'suspended' ? 'starting or loading' : HEALTH[group.get('health')];
+  const ofPeers = members.filter(of => of.member.has('peer')).length;
+
+  return tile('Members', count(members.length), group.has('read') ? `${count(here)} in this process` : 'other processes unknown', '', [
+    ofPeers > 0 && `${count(ofPeers)} on peers`,
+    group.has('read') && `read ${span(Math.max(1000, group.get('at') - group.get('read')))} ago`,
+  ]);
+}
+
+function drawTiles({ group, members, partitions }) {
+  const isExact = members.every(of => isSeen(of.member));
+  const isShared = members.some(of => !of.member.get('here')) && (isExact || !group.has('share'));
   const all = [
-    tile('Health', group.get('health'), why.length ? `${count(why.length)} fault${why.length === 1 ? '' : 's'}` : caption ?? '', group.get('health')),
+    healthTile(group, members),
     partitionsTile(group, partitions),
     lagTile(group, partitions),
-    throughputTile(group.get('totals'), here < members.length && !group.has('share'), group.has('groupless')),
-    group.has('table') ? tableTile(group.get('table')) : tile('Members', count(members.length), group.has('read') ? `${count(here)} in this process` : 'other processes unknown', '', [group.has('read') && `read ${span(Math.max(1000, group.get('at') - group.get('read')))} ago`]),
+    throughputTile(group.get('totals'), isShared, group.has('groupless'), isExact),
+    group.has('table') ? tableTile(group.get('table')) : membersTile(group, members),
   ];
-  // a reason can be long, so it gets a row of its own
-  if (why.length) all.push(tile(why.length === 1 ? 'Fault' : 'First fault', '', why[0], 'reason'));
   keep(byId('tiles'), all, it => it.name, it => el('div', { class: 'tile' }, el('h2', {}, it.name), el('p', { class: 'value' }), el('p', { class: 'more' }), el('p', { class: 'parts' })), (child, it) => {
     child.dataset.is = it.is;
     text(child.children[1], it.value);
@@ -156,89 +196,9 @@ function drawTiles({ group, members, partitions }) {
   });
 }
 
-/** Lists current problems, the worst first. */
-function drawAttention({ group, members, partitions, samples }) {
-  const all = [];
-  const add = (is, words, to) => all.push({ is, words, to });
-  if (!group.has('ended')) {
-    // omit health reasons about partitions that get their own entry below
-    const names = partitions.filter(of => of.it.get('state') in SAYS).map(of => `${of.topic}-${of.number}`);
-    const again = why => names.some(name => why.split(name).slice(1).some(rest => !/^\d/.test(rest)));
-    for (const why of group.get('why')) if (!again(why)) add('bad', why, '#errors');
-    for (const { id, member } of members) {
-      const session = member.get('session');
-      const state = session?.get('state');
-      if (state === 'connected' && session.get('lease') < session.get('timeout') / 3) {
-        add('bad', `${id} is about to lose its session: ${member.has('membership') ? 'heartbeats or commits' : 'heartbeats'} are overdue, ${(session.get('lease') / 1000).toFixed(1)} s of its lease left`, '#members');
-      } else if (session && !session.has('lease')) {
-        if (state !== 'connected') add('bad', `${id} has no connected session with the group coordinator: ${state}`, '#members');
-      } else if (session && state !== 'connected') {
-        const left = session.get('lease') - (now() - group.get('at'));
-        add('bad', `${id} is about to lose its session: ${state}, ${left > 0 ? `${span(left)} of its lease left` : 'its lease has expired'}`, '#members');
-      }
-      const writer = member.get('writer');
-      if (writer?.has('error') && writer.get('unstored_records')) add('warn', `The writer of ${id} has unstored records: ${writer.get('error')}`, '#actors');
-      for (const words of bottlenecksOf(id, member)) add('warn', words, '#actors');
-      if (member.get('error')) add('warn', `${id}: ${member.get('error')}`, '#members');
-    }
-    for (const words of givenUp(group, samples)) add('warn', words, '#handlers');
-    for (const topic of group.get('missing')) {
-      if (!group.get('why').some(why => why.includes(topic))) add('warn', `The topic ${topic} does not exist, or an ACL hides it`);
-    }
-    for (const unread of group.get('unread')) add('warn', `Part of the group could not be read: ${unread}`);
-    if (group.get('at') - group.get('read') > 45000) add('warn', `Data on other members is from ${clock(group.get('read'))}: the group cannot be read`);
-    for (const state of Object.keys(SAYS)) {
-      const its = partitions.filter(of => of.it.get('state') === state);
-      const bad = BAD.includes(state);
-      if (its.length > 5) add(bad ? 'bad' : 'warn', `${count(its.length)} partitions are ${state}`, linkTo(its[0]));
-      else for (const of of its) add(bad ? 'bad' : 'warn', describe(of, state), linkTo(of));
-    }
-    if (group.has('share')) for (const words of risksOf(group.get('share'), partitions)) add('warn', words, '#share-settings');
-  }
-  byId('attention').parentElement.classList.toggle('calm', all.length === 0);
-  text(byId('attention-title'), all.length === 0 ? 'Status' : 'Needs attention');
-  if (all.length === 0) {
-    const active = partitions.some(of => of.it.has('due')) ? 'active or waiting for a retry' : 'active';
-    const words = group.has('ended') ? 'All consumers in this process have shut down.' : `No problems: all partitions are ${active}, no handler is stuck, and all local sessions are connected.`;
-    all.push({ is: 'good', words });
-  }
-  keep(byId('attention'), all, it => it.is + it.words.replace(/(\d+ (s|min)|in the last minute).*/, ''), it => el('li', { 'data-is': it.is }, it.to ? el('a', { href: it.to }) : el('span')), (child, it) => {
-    text(child.firstElementChild, it.words);
-    if (it.to) child.firstElementChild.setAttribute('href', it.to);
-  });
-}
-
-/** The rate and the last cause of the records that were dead-lettered or skipped in the last minute. */
-function givenUp(group, samples) {
-  const rows = samples.filter(row => row[0] > group.get('at') - 60000);
-  return [[8, 'dead-lettered'], [9, 'skipped']].flatMap(([index, verb]) => {
-    const rate = rows.reduce((sum, row) => sum + row[index], 0) / rows.length;
-    const amount = rate < 0.1 ? 'under 0.1' : fine(rate);
-    return rate > 0 ? [`Records were ${verb} in the last minute, ${amount} per second. The last cause: ${group.get('given_up')?.get('why')}`] : [];
-  });
-}
-
-/** The message for each partition state, the worst first. */
-const SAYS = {
-  stuck: name => `The handler of ${name} is stuck`, failed: name => `${name} has failed and is stopped`, unreadable: name => `${name} has an unreadable record`,
-  blocked: name => `${name} is waiting for a write`, stalled: name => `${name} makes no progress`,
-  suspended: name => `${name} is suspended: the lease has expired`,
-  unowned: name => `${name} has no owner`, waiting: name => `${name} is waiting to be fetched`, paused: name => `${name} is paused`,
-  retrying: name => `${name} is retrying the record`, rebalancing: name => `${name} is rebalancing`,
-};
-/** The states that are errors; the others are warnings. */
-const BAD = ['stuck', 'failed', 'unreadable', 'blocked', 'stalled', 'suspended', 'unowned'];
-
-function describe({ topic, number, it }, state) {
-  const at = it.get('stands_at') === undefined ? '' : ` at offset ${it.get('stands_at')}`;
-  const since = it.get('stands_since') === undefined ? '' : ` for ${span(now() - it.get('stands_since'))}`;
-  const why = it.get('why') ? `: ${it.get('why')}` : '';
-  return `${SAYS[state](`${topic} ${number}`)}${at}${since}${why}`;
-}
-
 /** The caption for each health state. */
 const HEALTH = {
-  healthy: 'no fault in this process', rebalancing: 'partitions are being reassigned', suspended: 'the session may have expired', leaving: 'shutting down', ended: 'shut down',
+  healthy: 'no fault', rebalancing: 'partitions are being reassigned', suspended: 'the session may have expired', leaving: 'shutting down', ended: 'shut down',
 };
 
 function startTheme() {

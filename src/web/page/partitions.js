@@ -216,8 +216,9 @@ function facts(it) {
   if (thread) all.push(['Thread', thread.startsWith(`${member}-`) ? thread.slice(member.length + 1) : thread]);
   if (it.has('since')) all.push(['Since', `${clock(it.get('since'))}, for ${span(now() - it.get('since'))}`]);
   if (it.has('due')) all.push(['State', `delayed: waiting for a retry that is due in ${span(it.get('due') - now())}`]);
+  else if (state === 'unknown') all.push(['State', 'unknown: it is read in a process that this page cannot see']);
   else all.push(['State', state || 'active', state ? 'bad' : '']);
-  if (state && share?.has('reporter')) all.push(['In member', share.get('reporter'), '', view.marks.get(share.get('reporter'))]);
+  if (state && !['unknown', 'standstill'].includes(state) && share?.has('reporter')) all.push(['In member', share.get('reporter'), '', view.marks.get(share.get('reporter'))]);
   if (it.has('stands_at')) all.push(['Held', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
   if (it.get('why')) all.push(['Reason', it.get('why'), 'bad']);
   all.push(['Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 && !it.has('due') ? 'warn' : '']);

@@ -1,6 +1,6 @@
 // Plots over time, as SVG: one or more lines, axes, a cursor by pointer or arrow keys, marks of rebalances.
 
-import { ageOf, byId, clock, el, fine, isElsewhere, reasons, scale, short, span, svg, text } from './dom.js';
+import { ageOf, byId, clock, el, fine, isElsewhere, isHere, reasons, scale, short, span, svg, text } from './dom.js';
 
 const HEIGHT = 200;
 const HEIGHT_SHORT = 120;
@@ -172,8 +172,9 @@ export function drawPlots({ group, partitions, samples }) {
   for (const key of document.querySelectorAll('#flow .key .n1')) key.hidden = !isShared;
   const known = partitions.map(of => of.it).filter(it => it.has('lag'));
   const age = all => (all.length ? `, ${ageOf(all)}` : '');
-  text(byId('age-here'), age(known.filter(it => it.has('acked'))));
+  text(byId('age-here'), age(known.filter(isHere)));
   text(byId('age-elsewhere'), age(known.filter(isElsewhere)));
+  text(byId('rate-of-group'), group.has('peers') ? 'group' : 'group, estimated from commits');
   const covers = samples.length > 1 ? `the last ${span(samples.at(-1)[0] - samples[0][0])}${group.has('share') ? '' : '; rebalances are marked'}` : '';
   text(byId('flow-span'), covers);
 }

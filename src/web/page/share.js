@@ -42,7 +42,7 @@ export function risksOf(share, partitions) {
   const last = total(partitions, 'last_deliveries');
   const limit = share.has('delivery_limit') ? `${share.get('delivery_limit')} deliveries` : 'its last delivery';
   return [
-    last > 0 && `${count(last)} record${last === 1 ? ' has' : 's have'} reached the last delivery in this process`,
+    last > 0 && `${count(last)} record${last === 1 ? ' has' : 's have'} reached the last delivery`,
     // a member knows the lock's duration only after it has read the group's settings
     share.has('lock') && !share.has('dead_letter_topic')
       && `The brokers report no dead-letter topic, so they drop a record that is unfinished after ${limit}. Set errors.deadletterqueue.topic.name on the group (Kafka 4.4).`,

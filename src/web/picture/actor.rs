@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::schemas::status::v1::ActorStatus;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::ActorMetrics;
 
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Actor {
     restarts: u64,
     handled: u64,
@@ -28,7 +29,7 @@ pub(in crate::web) struct Actor {
 }
 
 /// What an actor has done in the last few seconds.
-#[derive(Serialize, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub(in crate::web) struct Load {
     /// Messages each second.
     pub(in crate::web) rate: f64,
@@ -46,7 +47,7 @@ pub(in crate::web) struct Load {
 }
 
 /// Why an actor needs attention.
-#[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "lowercase")]
 pub(in crate::web) enum Mark {
     Saturated,

@@ -1,22 +1,46 @@
 //! A member on the page, with its session, actors, streams and brokers.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use kafka_troupe_proto::health::Health;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
 use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::actor::{self, Actor};
-use super::{LocalIds, Observed, Rebalance};
-use crate::{GroupMembership, HandlerStatus, OutputStatus, Status};
+use super::fault::ShownFault;
+use super::{GivenUp, LocalIds, Observed, Rebalance, member_ids};
+use crate::{Fault, GroupMembership, HandlerStatus, OutputStatus, Status};
 
-/// A member. For one in another process, only its entry in the group view is known.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+/// The most faults of one kind that are listed for a member.
+const MAX_FAULTS_OF_KIND: usize = 5;
+
+/// A member. For one in another process, only its entry in the group view is known, unless a peer reports it.
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Member {
     /// Whether the member runs in this process.
     pub(in crate::web) here: bool,
+    /// The dashboard that has reported the member, if that is a peer's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) peer: Option<String>,
+    /// What that peer calls the cluster. An action must use this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) cluster: Option<String>,
+    /// The member's ids at the group coordinator.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::web) ids: Vec<String>,
+    /// A `Health` state or `silent`; empty if it is unknown.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(in crate::web) health: Cow<'static, str>,
+    /// The first faults of each kind.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::web) faults: Vec<ShownFault>,
+    pub(in crate::web) fault_count: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) given_up: Option<GivenUp>,
     /// An index, unique among current members, that selects the member's letter and colour.
     pub(in crate::web) mark: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,9 +74,10 @@ pub(in crate::web) struct Member {
     pub(in crate::web) brokers: BTreeMap<String, Broker>,
 }
 
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Session {
-    state: &'static str,
+    state: Cow<'static, str>,
     /// In hexadecimal, as ZooKeeper's tools write it.
     id: String,
     timeout: u32,
@@ -62,7 +87,8 @@ pub(in crate::web) struct Session {
 }
 
 /// The figures of an [`OutputStatus`].
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Writer {
     records: u64,
     bytes: u64,
@@ -79,7 +105,7 @@ pub(in crate::web) struct Writer {
 }
 
 /// The figures of a [`TransactionStatus`](crate::TransactionStatus).
-#[derive(Serialize, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 struct Transactions {
     id: String,
     committed: u64,
@@ -114,11 +140,12 @@ impl From<OutputStatus> for Writer {
 }
 
 /// A member's place in the broker group. Unknown values are empty.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Membership {
     coordination: String,
     protocol: String,
-    state: &'static str,
+    state: Cow<'static, str>,
     id: String,
     instance: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -133,7 +160,7 @@ impl From<GroupMembership> for Membership {
         Self {
             coordination: member.coordination.to_string(),
             protocol: member.protocol.to_string(),
-            state: member.state,
+            state: member.state.into(),
             id: member.member_id.unwrap_or_default(),
             instance: member.instance_id.unwrap_or_default(),
             generation: member.generation,
@@ -144,7 +171,8 @@ impl From<GroupMembership> for Membership {
     }
 }
 
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Stream {
     chunks: u32,
     bytes: u64,
@@ -159,7 +187,8 @@ pub(in crate::web) struct Stream {
     handler: Option<Handler>,
 }
 
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 struct Handler {
     calls: u64,
     /// The total duration of the calls in seconds.
@@ -168,7 +197,8 @@ struct Handler {
     retries: u64,
 }
 
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Broker {
     address: String,
     connected: bool,
@@ -204,12 +234,31 @@ impl Member {
         }
     }
 
+    /// Lists and counts those of the `faults` that make the member fail.
+    pub(super) fn set_faults(&mut self, faults: &[Fault]) {
+        let mut counts = BTreeMap::new();
+
+        for fault in faults.iter().filter(|fault| fault.is_failing()) {
+            let of_kind = counts.entry(fault.kind).or_insert(0);
+            *of_kind += 1;
+            self.fault_count += 1;
+
+            if *of_kind <= MAX_FAULTS_OF_KIND {
+                self.faults.push(fault.into());
+            }
+        }
+    }
+
     pub(super) fn of(status: &StatusSnapshot, details: Option<&Status>) -> Self {
         let handlers = details.map_or(&[][..], |details| &details.handlers);
         let actor_metrics = details.map_or(&[][..], |details| &details.actor_metrics);
         let commits = status.commits.clone().unwrap_or_default();
         Self {
             here: true,
+            ids: details.into_iter().flat_map(member_ids).map(str::to_owned).collect(),
+            given_up: GivenUp::last_of(status),
+            membership: details.and_then(|details| details.membership.clone()).map(Into::into),
+            writer: details.and_then(|details| details.output.clone()).map(Into::into),
             phase: status.phase.clone(),
             generation: status.generation,
             session: status.session.as_ref().map(|it| session(it, status.needs_lease())),
@@ -227,7 +276,7 @@ impl Member {
 
 fn session(session: &status::Session, needs_lease: bool) -> Session {
     let (timeout, lease) = (session.negotiated_timeout_ms, needs_lease.then_some(session.lease_remaining_ms));
-    Session { state: session.state().word(), id: format!("{:#x}", session.id), timeout, lease }
+    Session { state: session.state().word().into(), id: format!("{:#x}", session.id), timeout, lease }
 }
 
 fn stream(stream: &status::Stream, handlers: &[HandlerStatus]) -> (String, Stream) {
@@ -274,16 +323,15 @@ pub(super) fn add_foreign(members: &mut BTreeMap<String, Member>, view: &GroupVi
     }
 }
 
-/// A system's health state and its reasons.
-pub(super) fn health(system: &Observed<'_>) -> (&'static str, Vec<String>) {
-    let status = &system.observation.status;
+/// The health state of one of a system's members, and its reasons.
+pub(super) fn health(system: &Observed<'_>, status: &StatusSnapshot) -> (&'static str, Vec<String>) {
     if system.ended.is_some() {
         return ("ended", Vec::new());
     }
     if system.silent {
         return ("silent", vec![format!("{} is not responding", status.consumer_id)]);
     }
-    let health = Health::of(status);
+    let health = system.observation.health_of(status);
     let word = health.as_str();
     (word, if let Health::Failing { why } = health { why } else { Vec::new() })
 }
@@ -305,7 +353,7 @@ pub(super) fn rebalance(member: &str, trace: &RebalanceTrace) -> Rebalance {
         claimed: trace.claimed,
         moved: trace.moved,
         waited: waited.collect(),
-        outcome: trace.outcome().word(),
+        outcome: trace.outcome().word().into(),
         error: trace.error.clone(),
     }
 }

@@ -1,26 +1,36 @@
-//! The JSON of the `picture` event: each group's view, overlaid with the status of the members in this process.
+//! The JSON of the `picture` event: each group's view, overlaid with the status of the members in this process, and then
+//! with the reports of its peers.
 
 mod actor;
+mod fault;
 mod member;
+mod other_processes;
 mod partition;
 mod problems;
+mod report;
 mod share;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_troupe_proto::letters::shortened;
 use kafka_troupe_proto::schemas::group::total_lag;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::source::Observation;
 use crate::metrics::share::is_share_member;
-use crate::{Status, TableStatus};
+use crate::{Status, StatusSnapshot, TableStatus};
 pub(super) use actor::{Load, Mark};
 pub(super) use member::{Counts, Member};
+pub(super) use other_processes::{PeerAnswer, PeerState, with_other_processes};
 pub(super) use partition::Partition;
 pub(super) use problems::{Problems, Reported, problems};
+pub(super) use report::{GroupReport, MAX_REPORT_BYTES, Report};
 
 /// The maximum number of partitions shown per group. The rest are only counted.
 pub(super) const MOST_PARTITIONS: usize = 5_000;
+
+const MAX_ERROR_BYTES: usize = 2_000;
 
 /// A system and its latest observation.
 pub(super) struct Observed<'a> {
@@ -59,6 +69,14 @@ pub(super) struct Group {
     pub(super) at: i64,
     pub(super) group: String,
     pub(super) cluster: String,
+    /// The id of the process that has sampled the group. Empty if only a peer has a member of it.
+    pub(super) process: String,
+    /// The peers' dashboards by name; absent without `with_peers`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) peers: Option<BTreeMap<String, other_processes::Peer>>,
+    /// The delay of each retry topic in milliseconds.
+    #[serde(skip)]
+    pub(super) retry_delays: BTreeMap<String, i64>,
     /// `group` is the id of a member without a group.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) groupless: bool,
@@ -80,9 +98,14 @@ pub(super) struct Group {
     pub(super) unread: Vec<String>,
     /// The topics that members of this process name and do not find.
     pub(super) missing: Vec<String>,
+    /// Those of them that are dead-letter topics, whose absence is no fault until a letter waits.
+    pub(super) missing_for_letters: Vec<String>,
     /// The last record that a member of this process has skipped or dead-lettered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) given_up: Option<GivenUp>,
+    /// The ids under which the group view lists the members.
+    #[serde(skip)]
+    pub(super) listed: BTreeSet<String>,
     pub(super) members: BTreeMap<String, Member>,
     pub(super) topics: BTreeMap<String, BTreeMap<i32, Partition>>,
     /// Partitions that are not shown.
@@ -95,7 +118,7 @@ pub(super) struct Group {
 }
 
 /// The figures of a [`TableStatus`].
-#[derive(Serialize, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub(super) struct Table {
     topic: String,
     keys: usize,
@@ -122,10 +145,23 @@ impl From<TableStatus> for Table {
 }
 
 /// A record that was skipped or dead-lettered.
-#[derive(Serialize, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub(super) struct GivenUp {
     at: i64,
     why: String,
+}
+
+impl GivenUp {
+    /// The last record that the member has skipped or dead-lettered.
+    fn last_of(member: &StatusSnapshot) -> Option<Self> {
+        let records = member
+            .streams
+            .iter()
+            .flat_map(|stream| stream.last_skipped.iter().chain(&stream.last_dead_letter));
+        let last = records.max_by_key(|record| record.at_ms)?;
+
+        Some(Self { at: last.at_ms, why: shown(&last.why) })
+    }
 }
 
 /// Sums over the group.
@@ -133,9 +169,9 @@ pub(super) struct GivenUp {
 pub(super) struct Totals {
     /// The sum of the known lags.
     pub(super) lag: i64,
-    /// The part of `lag` that this process's members own. The rest is measured from commits.
+    /// The part of `lag` that this process's members own. The rest is reported by peers, or measured from commits.
     pub(super) lag_here: i64,
-    /// Records committed each second by members in other processes.
+    /// Records that members in other processes deliver each second or, if no peer reports that, commit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) records_elsewhere: Option<f64>,
     /// Records delivered by this process's members each second.
@@ -154,7 +190,8 @@ pub(super) struct Totals {
 }
 
 /// What one rebalance of a member of this process did.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(super) struct Rebalance {
     pub(super) at: i64,
     pub(super) member: String,
@@ -167,7 +204,7 @@ pub(super) struct Rebalance {
     pub(super) moved: u32,
     /// `orders 7, held by billing_b-0`.
     pub(super) waited: Vec<String>,
-    pub(super) outcome: &'static str,
+    pub(super) outcome: Cow<'static, str>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) error: String,
 }
@@ -178,13 +215,14 @@ pub(super) struct Change {
     /// The time of the registration, or the time at which the departure was noticed.
     pub(super) at: i64,
     pub(super) member: String,
-    /// See [`Member::mark`].
+    /// The [`Member::mark`] at that time.
     pub(super) mark: usize,
     pub(super) came: bool,
 }
 
 /// An entry in the list of recent errors.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(super) struct Problem {
     pub(super) at: i64,
     /// When the error cleared.
@@ -193,6 +231,9 @@ pub(super) struct Problem {
     pub(super) member: String,
     pub(super) place: String,
     pub(super) text: String,
+    /// Whether the page lists the error among the current faults while it lasts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) listed: bool,
 }
 
 /// Builds the groups of `systems`. The history adds rates, trends and errors later.
@@ -217,6 +258,7 @@ pub(super) fn picture(at: i64, systems: &[Option<Observed<'_>>], keys: &mut Keys
     }
     for group in picture.values_mut() {
         group.cut();
+        group.mark_members();
         group.totals.lag = total_lag(group.partitions().map(|it| it.lag)).unwrap_or(0);
         group.totals.lag_here = total_lag(group.partitions().map(|it| it.acked.and(it.lag))).unwrap_or(0);
     }
@@ -246,6 +288,7 @@ impl Group {
         if let Some(view) = group {
             self.read = self.read.max(Some(view.taken_ms));
             add_new(&mut self.unread, &view.errors);
+            self.listed.extend(view.members.iter().map(|member| member.id.clone()));
             member::add_foreign(&mut self.members, view, local);
             match self.share {
                 Some(_) => share::add_view(&mut self.topics, view, local),
@@ -254,27 +297,61 @@ impl Group {
         }
         self.merge_health(system);
         for status in std::iter::once(status).chain(&status.added) {
-            let since = self.members.get(&status.consumer_id).and_then(|member| member.since);
-            let its = details.iter().find(|it| it.consumer_id == status.consumer_id);
-            let membership = its.and_then(|it| it.membership.clone()).map(Into::into);
-            let writer = its.and_then(|it| it.output.clone()).map(Into::into);
-            let member = Member::of(status, its);
-            self.members.insert(status.consumer_id.clone(), Member { since, membership, writer, ..member });
-            if let Some(share) = its.and_then(|it| it.share.as_ref()) {
-                share::add_own(&mut self.topics, status, share);
-            }
-            partition::add_own(&mut self.topics, status);
-            self.note_rebalances(status);
-            self.note_given_up(status);
-            add_new(&mut self.missing, its.map_or(&[], |it| &it.missing_topics));
+            self.add_member(system, status);
         }
         partition::add_delays(&mut self.topics, details, status.taken_ms);
         partition::add_ages(&mut self.topics, details, at - status.taken_ms);
     }
 
+    /// Adds a member of this process, and its partitions.
+    fn add_member(&mut self, system: &Observed<'_>, status: &StatusSnapshot) {
+        let details = system.observation.details_of(status);
+        let faults = system.observation.faults_of(status);
+
+        let mut member = Member::of(status, details);
+        member.since = self.members.get(&status.consumer_id).and_then(|member| member.since);
+        member.health = member::health(system, status).0.into();
+        member.set_faults(&faults);
+        self.given_up =
+            [self.given_up.take(), member.given_up.clone()].into_iter().flatten().max_by_key(|last| last.at);
+        self.members.insert(status.consumer_id.clone(), member);
+
+        if let Some(share) = details.and_then(|details| details.share.as_ref()) {
+            share::add_own(&mut self.topics, status, share);
+        }
+        partition::add_own(&mut self.topics, status, &faults);
+        self.note_rebalances(status);
+
+        let Some(details) = details else { return };
+        let for_letters = status.dead_letters.iter().flat_map(|letters| &letters.topics);
+        let missing_for_letters =
+            Vec::from_iter(for_letters.filter(|topic| details.missing_topics.contains(topic)).cloned());
+        add_new(&mut self.missing, &details.missing_topics);
+        add_new(&mut self.missing_for_letters, &missing_for_letters);
+
+        for (topic, delay) in &details.retry_delays {
+            self.retry_delays.insert(topic.clone(), i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
+        }
+    }
+
+    /// Numbers the members in the order of their ids in the group view, which every process sees alike.
+    fn mark_members(&mut self) {
+        let sort_key = |id: &String, member: &Member| {
+            let listed = member.ids.iter().chain([id]).filter(|id| self.listed.contains(*id)).min();
+            // the view may be older than the member
+            listed.or(member.ids.first()).unwrap_or(id).clone()
+        };
+        let keys = Vec::from_iter(self.members.iter().map(|(id, member)| sort_key(id, member)));
+        let order = Vec::from_iter(BTreeSet::from_iter(self.listed.iter().chain(&keys)));
+
+        for (member, key) in self.members.values_mut().zip(&keys) {
+            member.mark = order.partition_point(|other| *other < key);
+        }
+    }
+
     /// Merges a system's health into the group's: the worst state, and all reasons.
     fn merge_health(&mut self, system: &Observed<'_>) {
-        let (word, why) = member::health(system);
+        let (word, why) = member::health(system, &system.observation.status);
         let rank = |word: &str| {
             ["", "ended", "healthy", "rebalancing", "leaving", "suspended", "silent", "failing"]
                 .iter()
@@ -303,20 +380,17 @@ impl Group {
         self.topics.retain(|_, partitions| !partitions.is_empty());
     }
 
-    fn note_given_up(&mut self, status: &crate::StatusSnapshot) {
-        for last in status.streams.iter().flat_map(|it| it.last_skipped.iter().chain(&it.last_dead_letter)) {
-            if self.given_up.as_ref().is_none_or(|it| it.at < last.at_ms) {
-                self.given_up = Some(GivenUp { at: last.at_ms, why: last.why.clone() });
-            }
-        }
-    }
-
-    fn note_rebalances(&mut self, status: &crate::StatusSnapshot) {
+    fn note_rebalances(&mut self, status: &StatusSnapshot) {
         for trace in status.rebalances.iter().flat_map(|rebalances| &rebalances.last) {
             let rebalance = member::rebalance(&status.consumer_id, trace);
             self.rebalances.insert(rebalance.key(), rebalance);
         }
     }
+}
+
+/// Shortens an error, which may quote a whole record.
+fn shown(error: &str) -> String {
+    shortened(error, MAX_ERROR_BYTES)
 }
 
 /// Appends messages without duplicates.

@@ -6,17 +6,18 @@ use kafka_troupe_proto::schemas::group::PartitionProblem::{
     Missing, PersistentOwner, Unowned, UnregisteredOwner,
 };
 use kafka_troupe_proto::schemas::group::v1::{GroupPartition, GroupView};
-use kafka_troupe_proto::schemas::status::v1::{OwnedPartition, StatusSnapshot};
-use serde::Serialize;
+use kafka_troupe_proto::schemas::status::v1::{HaltedPartition, OwnedPartition, StatusSnapshot};
+use serde::{Deserialize, Serialize};
 
-use super::LocalIds;
 use super::share::{Sharing, take_report};
-use crate::Status;
+use super::{LocalIds, fault};
+use crate::{Fault, Status};
 
 pub(super) type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
 
 /// A partition's owner, progress and state.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Partition {
     /// The owner's id; empty if the partition is unowned.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -25,7 +26,7 @@ pub(in crate::web) struct Partition {
     pub(in crate::web) thread: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) since: Option<i64>,
-    /// The acknowledged position, known only for owners in this process.
+    /// The acknowledged position, known only for owners in this process or a peer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) acked: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,7 +38,7 @@ pub(in crate::web) struct Partition {
     /// The age of the lag in seconds: of the end offset in this process, of the last commit in another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) age: Option<i64>,
-    /// The age of the first unacknowledged record in seconds, known only for owners in this process.
+    /// The age of the first unacknowledged record in seconds, known only for owners in this process or a peer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) behind: Option<u64>,
     /// Records committed each second by an owner in another process.
@@ -46,10 +47,24 @@ pub(in crate::web) struct Partition {
     /// By how much the lag grows each second, over the last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) trend: Option<f64>,
-    /// `unowned`, `waiting`, `paused`, `unreadable`, `failed`, `stuck`, `retrying`, `blocked` (by a write),
-    /// `stalled` (for any other reason), `rebalancing`, `suspended` or `delayed` (until a retry is due); empty if the partition is active.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub(in crate::web) state: &'static str,
+    /// Whether a peer has reported the partition.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::web) peer: bool,
+    #[serde(skip_serializing_if = "State::is_active")]
+    pub(in crate::web) state: State,
+    /// The kind of the fault that explains the state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) fault: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) advice: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) attempts: Option<u32>,
+    /// Whether an operator can act on the record at `stands_at`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::web) held: bool,
+    /// Since when a partition of another process has had lag and the same commit, once that is suspicious.
+    #[serde(skip)]
+    pub(in crate::web) still_since: Option<i64>,
     /// Whether the partition itself is paused, whatever its state.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::web) paused: bool,
@@ -67,8 +82,64 @@ pub(in crate::web) struct Partition {
     pub(in crate::web) share: Option<Sharing>,
 }
 
+/// What a partition is doing.
+#[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::web) enum State {
+    #[default]
+    Active,
+    /// Its next record is a retry that is not due.
+    Delayed,
+    Rebalancing,
+    Unowned,
+    /// Its owner's lease has expired.
+    Suspended,
+    Waiting,
+    Paused,
+    Retrying,
+    Stuck,
+    /// It waits for a write.
+    Blocked,
+    /// It makes no progress for any other reason.
+    Stalled,
+    Unreadable,
+    Failed,
+    /// Its state is unknown, but its commit stands still although it has lag.
+    Standstill,
+    /// A member that this process cannot see reads it, or a later release has reported a new state.
+    #[serde(other)]
+    Unknown,
+}
+
+impl State {
+    pub(super) fn is_active(&self) -> bool {
+        *self == Self::Active
+    }
+}
+
 impl Partition {
-    /// Whether a member in another process owns the partition.
+    /// Shows `state`, and forgets the explanation of the previous one.
+    pub(super) fn set_state(&mut self, state: State, why: String) {
+        self.state = state;
+        self.why = why;
+        self.fault = None;
+        self.advice = None;
+        self.attempts = None;
+        self.held = false;
+        self.stands_at = None;
+        self.stands_since = None;
+    }
+
+    fn explain_by(&mut self, fault: &Fault) {
+        self.fault = Some(fault.kind.as_str().to_owned());
+        self.advice = fault.advice();
+        self.attempts = Some(fault.attempts);
+        self.held = fault::offers_actions(fault);
+        self.stands_at = fault.offset;
+        self.stands_since = fault.since.map(|_| fault.since_ms());
+    }
+
+    /// Whether a member in another process owns the partition, and only its commits are visible.
     pub(in crate::web) fn is_elsewhere(&self) -> bool {
         self.acked.is_none() && !self.member.is_empty()
     }
@@ -92,8 +163,8 @@ pub(super) fn add_ages(topics: &mut Topics, details: &[Status], elapsed_ms: i64)
 pub(super) fn add_delays(topics: &mut Topics, details: &[Status], taken_ms: i64) {
     for (key, left) in details.iter().flat_map(|member| &member.delayed) {
         let partition = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition));
-        if let Some(partition) = partition.filter(|it| it.state.is_empty()) {
-            partition.state = "delayed";
+        if let Some(partition) = partition.filter(|it| it.state.is_active()) {
+            partition.state = State::Delayed;
             partition.due = i64::try_from(left.as_millis()).ok().and_then(|ms| taken_ms.checked_add(ms));
         }
     }
@@ -109,15 +180,15 @@ pub(super) fn add_foreign(topics: &mut Topics, view: &GroupView, local: &LocalId
 
 fn foreign(partition: &GroupPartition, local: &LocalIds<'_>) -> Partition {
     let state = partition.problems().find_map(|problem| match problem {
-        Missing => Some(("failed", problem.to_string())),
+        Missing => Some((State::Failed, problem.to_string())),
         Unowned if partition.error == GroupPartition::REBALANCING => {
-            Some(("rebalancing", partition.error.clone()))
+            Some((State::Rebalancing, partition.error.clone()))
         }
-        Unowned => Some(("unowned", partition.error.clone())),
-        UnregisteredOwner | PersistentOwner => Some(("unowned", problem.to_string())),
+        Unowned => Some((State::Unowned, partition.error.clone())),
+        UnregisteredOwner | PersistentOwner => Some((State::Unowned, problem.to_string())),
         _ => None,
     });
-    let (state, why) = state.unwrap_or_else(|| ("", partition.error.clone()));
+    let (state, why) = state.unwrap_or_else(|| (State::Active, partition.error.clone()));
     let owner = partition.owner_member.as_str();
     Partition {
         member: local.get(owner).copied().unwrap_or(owner).to_owned(),
@@ -132,66 +203,74 @@ fn foreign(partition: &GroupPartition, local: &LocalIds<'_>) -> Partition {
     }
 }
 
-/// Overlays the partitions that a member of this process owns.
-pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot) {
+/// Overlays the partitions that a member of this process owns. Of two states, the one that is applied later stays.
+pub(super) fn add_own(topics: &mut Topics, status: &StatusSnapshot, faults: &[Fault]) {
     for owned in &status.partitions {
         let known = topics.entry(owned.topic.clone()).or_default().entry(owned.partition).or_default();
         *known = own(status, owned, known);
     }
-    let mut note = |topic: &str, partition: i32, state, why: &str, stands: Option<(i64, i64)>| {
-        let Some(it) = topics.get_mut(topic).and_then(|all| all.get_mut(&partition)) else { return };
-        if !take_report(it, &status.consumer_id, state) {
-            return;
-        }
-        (it.state, it.why) = (state, why.to_owned());
-        (it.stands_at, it.stands_since) = stands.unzip();
-        if it.share.is_some() {
-            it.paused = status
-                .halted
-                .iter()
-                .any(|it| it.topic == topic && it.partition == partition && it.reason == "paused");
-            // a paused member of a share group has no position
-            it.stands_at = it.stands_at.filter(|offset| *offset >= 0);
-        }
-    };
-    // later states take precedence
+
+    let mut reporter = Reporter { topics, status };
     if status.session.as_ref().is_some_and(|session| session.lease_remaining_ms == 0) {
-        status.partitions.iter().for_each(|it| note(&it.topic, it.partition, "suspended", "", None));
+        for owned in &status.partitions {
+            reporter.report(&owned.topic, owned.partition, State::Suspended, "");
+        }
     }
-    for it in &status.waiting {
-        let state = if it.failed { "failed" } else { "waiting" };
-        note(&it.topic, it.partition, state, &it.why, None);
+    for waiting in &status.waiting {
+        let state = if waiting.failed { State::Failed } else { State::Waiting };
+        reporter.report(&waiting.topic, waiting.partition, state, &waiting.why);
     }
-    for it in status.partitions.iter().filter(|it| !it.unfetched.is_empty()) {
-        note(&it.topic, it.partition, "waiting", &it.unfetched, Some((it.fetched, it.unfetched_since_ms)));
+
+    // a pause explains any wait, but does not end a stop
+    let is_stop = |fault: &&Fault| matches!(fault::state_of(fault), Some(State::Failed | State::Unreadable));
+    faults.iter().filter(|fault| !is_stop(fault)).for_each(|fault| reporter.report_fault(fault));
+    status.halted.iter().for_each(|halt| reporter.report_pause(halt));
+    faults.iter().filter(is_stop).for_each(|fault| reporter.report_fault(fault));
+}
+
+/// Applies the states that one member of this process reports.
+struct Reporter<'a> {
+    topics: &'a mut Topics,
+    status: &'a StatusSnapshot,
+}
+
+impl Reporter<'_> {
+    /// Returns the partition, if it now shows this state.
+    fn report(&mut self, topic: &str, number: i32, state: State, why: &str) -> Option<&mut Partition> {
+        let partition = self.topics.get_mut(topic)?.get_mut(&number)?;
+        if !take_report(partition, &self.status.consumer_id, state) {
+            return None;
+        }
+
+        partition.set_state(state, why.to_owned());
+        if partition.share.is_some() {
+            let mut halts = self.status.halted.iter();
+            partition.paused =
+                halts.any(|halt| halt.topic == topic && halt.partition == number && halt.reason == "paused");
+        }
+        Some(partition)
     }
-    for it in status.streams.iter().flat_map(|stream| &stream.unreadable) {
-        note(&it.topic, it.partition, "unreadable", &it.why, Some((it.offset, it.since_ms)));
+
+    fn report_fault(&mut self, fault: &Fault) {
+        let (Some(place), Some(state)) = (&fault.partition, fault::state_of(fault)) else { return };
+
+        if let Some(partition) = self.report(&place.topic, place.partition, state, &fault::cause_of(fault)) {
+            partition.explain_by(fault);
+        }
     }
-    for it in &status.stuck {
-        note(&it.topic, it.partition, "stuck", "", Some((it.offset, it.since_ms)));
-    }
-    for it in &status.retried {
-        // the snapshot also reports unstored output and other waits as retries
-        let state = match it.is_stuck {
-            true if it.why.starts_with("its output is not stored") => "blocked",
-            true if it.attempts == 0 => "stalled",
-            true => "stuck",
-            false => "retrying",
+
+    fn report_pause(&mut self, halt: &HaltedPartition) {
+        let state = match halt.reason.as_str() {
+            "failed" | "unreadable" => return,
+            "starting" => State::Waiting,
+            _ => State::Paused,
         };
-        note(&it.topic, it.partition, state, &it.why, Some((it.offset, it.since_ms)));
-    }
-    for it in status.dead_letters.iter().flat_map(|it| &it.unwritten).filter(|it| !it.why.is_empty()) {
-        note(&it.topic, it.partition, "blocked", &it.why, Some((it.offset, it.since_ms)));
-    }
-    for it in &status.halted {
-        let state = match it.reason.as_str() {
-            "failed" => "failed",
-            "unreadable" => "unreadable",
-            "starting" => "waiting",
-            _ => "paused",
-        };
-        note(&it.topic, it.partition, state, &it.why, Some((it.offset, it.since_ms)));
+
+        if let Some(partition) = self.report(&halt.topic, halt.partition, state, &halt.why) {
+            // a paused member of a share group has no position
+            partition.stands_at = Some(halt.offset).filter(|offset| *offset >= 0);
+            partition.stands_since = Some(halt.since_ms);
+        }
     }
 }
 

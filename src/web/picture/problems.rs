@@ -1,9 +1,10 @@
 //! Collects the errors in an observation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
+use super::shown;
 use crate::web::Observation;
 
 /// Errors by member id and location.
@@ -13,19 +14,32 @@ pub(in crate::web) struct Reported {
     pub(in crate::web) text: String,
     /// Whether the error is current. If not, it is a "last error" that may have cleared long ago.
     pub(in crate::web) lasts: bool,
+    /// Whether the page already shows the error as a fault, or as the state of a partition.
+    pub(in crate::web) is_listed: bool,
 }
 
 /// The current and last errors of a member and its added members.
-pub(in crate::web) fn problems(Observation { status, details, .. }: &Observation) -> Problems {
+pub(in crate::web) fn problems(observation: &Observation) -> Problems {
     let mut all = Problems::new();
-    for status in std::iter::once(status).chain(&status.added) {
-        let mut note = |place: String, text: &str, lasts| {
+
+    for status in std::iter::once(&observation.status).chain(&observation.status.added) {
+        let faults = observation.faults_of(status);
+        let failing = faults.iter().filter(|fault| fault.is_failing());
+        let causes = BTreeSet::from_iter(failing.map(|fault| fault.cause.as_str()));
+
+        let mut insert = |place: String, text: &str, lasts, is_listed| {
             if !text.is_empty() {
-                all.insert((status.consumer_id.clone(), place), Reported { text: text.to_owned(), lasts });
+                all.insert(
+                    (status.consumer_id.clone(), place),
+                    Reported { text: shown(text), lasts, is_listed },
+                );
             }
         };
+        shown_elsewhere(status, &mut |place, text| insert(place, text, true, true));
+
+        let mut note = |place: String, text: &str, lasts| insert(place, text, lasts, causes.contains(text));
         last_errors(status, &mut note);
-        let its = details.iter().find(|it| it.consumer_id == status.consumer_id);
+        let its = observation.details_of(status);
         if let Some(output) = its.and_then(|it| it.output.as_ref()) {
             note(
                 "writer".into(),
@@ -40,7 +54,6 @@ pub(in crate::web) fn problems(Observation { status, details, .. }: &Observation
             let panic = actor.last_panic.as_ref().map(|panic| format!("panicked: {}", panic.message));
             note(format!("actor {}", actor.name), &panic.unwrap_or_default(), false);
         }
-        partitions(status, &mut |place, text| note(place, text, true));
         others(status, &mut |place, text| note(place, text, true));
     }
     all
@@ -67,7 +80,9 @@ fn last_errors(status: &StatusSnapshot, note: &mut impl FnMut(String, &str, bool
     }
 }
 
-fn partitions(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
+/// The current errors that are always a fault or the state of a partition.
+fn shown_elsewhere(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
+    note("group".into(), &status.failing);
     for it in &status.waiting {
         note(format!("{} {}", it.topic, it.partition), &it.why);
     }
@@ -91,16 +106,15 @@ fn partitions(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
     for it in &status.partitions {
         note(format!("{} {}, fetching", it.topic, it.partition), &it.unfetched);
     }
-    for it in status.commits.iter().flat_map(|commits| &commits.failing) {
-        note(format!("{} {}, commits", it.topic, it.partition), &it.why);
-    }
     for it in status.dead_letters.iter().flat_map(|letters| &letters.unwritten) {
         note(format!("{} {}, dead letter", it.topic, it.partition), &it.why);
     }
 }
 
 fn others(status: &StatusSnapshot, note: &mut impl FnMut(String, &str)) {
-    note("group".into(), &status.failing);
+    for it in status.commits.iter().flat_map(|commits| &commits.failing) {
+        note(format!("{} {}, commits", it.topic, it.partition), &it.why);
+    }
     for stream in &status.streams {
         note(format!("stream {}, stopped", stream.name), &stream.stopped);
         if let Some(ending) = &stream.handler_ending {

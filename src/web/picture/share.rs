@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe_proto::schemas::group::v1::GroupView;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::partition::Topics;
+use super::partition::{State, Topics};
 use super::{LocalIds, Partition};
 use crate::{SharePartitionStatus, ShareStatus, StatusSnapshot};
 
 /// The settings of a share group, as far as the brokers have reported them.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Settings {
     /// The duration of a lock in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -30,23 +31,24 @@ impl Settings {
 }
 
 /// What only a partition of a share group has.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq, Debug)]
+#[serde(default)]
 pub(in crate::web) struct Sharing {
     /// The members to which the partition is assigned.
-    members: BTreeSet<String>,
+    pub(super) members: BTreeSet<String>,
     /// The group's start offset.
     #[serde(skip_serializing_if = "Option::is_none")]
-    start: Option<i64>,
-    /// The member of this process that has reported the partition's state, and that receives actions.
+    pub(in crate::web) start: Option<i64>,
+    /// The member that has reported the partition's state, and that receives actions.
     #[serde(skip_serializing_if = "Option::is_none")]
-    reporter: Option<String>,
-    /// Absent if no member of this process has read the partition.
+    pub(super) reporter: Option<String>,
+    /// Absent if no member of this process or of a peer has read the partition.
     #[serde(flatten)]
     records: Option<Records>,
 }
 
-/// The sums of the [`SharePartitionStatus`] of this process's members.
-#[derive(Serialize, Default, Clone, PartialEq, Debug)]
+/// The sums of the [`SharePartitionStatus`] of the members that this process can see.
+#[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Debug)]
 struct Records {
     locked: u64,
     accepted: u64,
@@ -58,14 +60,30 @@ struct Records {
 }
 
 impl Records {
-    fn add(&mut self, status: &SharePartitionStatus) {
-        self.locked += status.locked;
-        self.accepted += status.accepted;
-        self.rejected += status.rejected;
-        self.released += status.released;
-        self.redelivered += status.redelivered;
-        self.lost += status.lost;
-        self.last_deliveries += status.last_deliveries;
+    fn add(&mut self, other: Self) {
+        self.locked = self.locked.saturating_add(other.locked);
+        self.accepted = self.accepted.saturating_add(other.accepted);
+        self.rejected = self.rejected.saturating_add(other.rejected);
+        self.released = self.released.saturating_add(other.released);
+        self.redelivered = self.redelivered.saturating_add(other.redelivered);
+        self.lost = self.lost.saturating_add(other.lost);
+        self.last_deliveries = self.last_deliveries.saturating_add(other.last_deliveries);
+    }
+}
+
+impl From<&SharePartitionStatus> for Records {
+    fn from(status: &SharePartitionStatus) -> Self {
+        let SharePartitionStatus {
+            locked,
+            accepted,
+            rejected,
+            released,
+            redelivered,
+            lost,
+            last_deliveries,
+            ..
+        } = *status;
+        Self { locked, accepted, rejected, released, redelivered, lost, last_deliveries }
     }
 }
 
@@ -86,7 +104,7 @@ pub(super) fn add_own(topics: &mut Topics, member: &StatusSnapshot, share: &Shar
     for (key, status) in &share.partitions {
         let partition = entry(topics, &key.topic, key.partition);
         let sharing = partition.share.get_or_insert_default();
-        sharing.records.get_or_insert_default().add(status);
+        sharing.records.get_or_insert_default().add(status.into());
         if status.is_assigned {
             partition.lag = partition.lag.or(status.lag.and_then(|lag| lag.try_into().ok()));
             sharing.members.insert(member.consumer_id.clone());
@@ -95,15 +113,41 @@ pub(super) fn add_own(topics: &mut Topics, member: &StatusSnapshot, share: &Shar
     }
 }
 
-/// Makes `member` the one whose state a partition shows, unless another member of this process has a worse `state`.
-pub(super) fn take_report(partition: &mut Partition, member: &str, state: &str) -> bool {
-    let Some(sharing) = &mut partition.share else { return true };
-    let rank = |state: &str| match state {
-        "" => 0,
-        "paused" => 1,
-        "retrying" => 2,
+/// Adds what a peer's members have done with a partition. The partition shows the worst state of all its readers.
+pub(super) fn add_reported(partition: &mut Partition, reported: &Partition) {
+    let Some(of_peer) = &reported.share else { return };
+    let mut sharing = partition.share.take().unwrap_or_default();
+
+    if let Some(records) = of_peer.records {
+        sharing.records.get_or_insert_default().add(records);
+    }
+    sharing.members.extend(of_peer.reporter.clone());
+
+    if sharing.reporter.is_none() || rank(reported.state) > rank(partition.state) {
+        sharing.reporter.clone_from(&of_peer.reporter);
+        *partition = Partition {
+            lag: partition.lag.or(reported.lag),
+            end: partition.end.max(reported.end),
+            trend: partition.trend,
+            still_since: partition.still_since,
+            ..reported.clone()
+        };
+    }
+    partition.share = Some(sharing);
+}
+
+fn rank(state: State) -> u8 {
+    match state {
+        State::Active => 0,
+        State::Paused => 1,
+        State::Retrying | State::Waiting => 2,
         _ => 3,
-    };
+    }
+}
+
+/// Makes `member` the one whose state a partition shows, unless another member of this process has a worse `state`.
+pub(super) fn take_report(partition: &mut Partition, member: &str, state: State) -> bool {
+    let Some(sharing) = &mut partition.share else { return true };
     if sharing.reporter.as_deref() != Some(member) && rank(state) <= rank(partition.state) {
         return false;
     }

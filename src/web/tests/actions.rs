@@ -4,23 +4,28 @@ use super::*;
 use crate::testkit::{TestCluster, TestRecord};
 use crate::{ConsumerHandle, FailurePolicy, Outgoing, Record, Subscription};
 
-const ACT: (&str, &str) = ("authorization", "Bearer act");
+pub(super) const ACT: (&str, &str) = ("authorization", "Bearer act");
 const PLACE: &str = "topic=orders&partition=0";
 
 /// Starts a member of `group` that stops at each record.
-async fn stopping(cluster: &TestCluster, group: &str) -> ConsumerHandle {
+pub(super) async fn stopping(cluster: &TestCluster, group: &str) -> ConsumerHandle {
     let config = cluster.config(group).property("heartbeat.interval.ms", "100").build().unwrap();
     let orders = Subscription::topic("orders").on_failure(FailurePolicy::retry(0));
     let fail = async |_: Record| Err("no such <b>customer</b>");
     cluster.builder(config).subscription(orders.handle_async(fail)).start().await.unwrap()
 }
 
-async fn stopped_at(member: &ConsumerHandle, offset: i64) {
+pub(super) async fn stopped_at(member: &ConsumerHandle, offset: i64) {
     let is_stopped = async || member.status().await.unwrap().halted.iter().any(|it| it.offset == offset);
     troupe_cluster::until_async("the partition is stopped", is_stopped).await;
 }
 
-async fn send(server: Server, dashboard: &Dashboard, line: &str, headers: &[(&str, &str)]) -> (u16, Value) {
+pub(super) async fn send(
+    server: Server,
+    dashboard: &Dashboard,
+    line: &str,
+    headers: &[(&str, &str)],
+) -> (u16, Value) {
     let (method, path) = line.split_once(' ').unwrap();
     let request = test::TestRequest::default().method(method.parse().unwrap()).uri(&format!("/t/{path}"));
     let request = headers.iter().fold(request, |request, header| request.insert_header(*header));
@@ -68,7 +73,11 @@ async fn only_the_action_token_from_the_same_origin_acts_or_sees_a_record(server
     assert_eq!(member.status().await.unwrap().actions.len(), 0, "no request has reached the member");
     let own = [ACT, host, ("origin", "http://ops.test:8080")];
     assert_eq!(send(server, &dashboard, &preview, &own).await.1["value"]["text"], "secret");
-    assert_eq!(send(server, &dashboard, &skip, &own).await.0, 200);
+
+    // nginx's `Host $host` drops the port
+    let behind_nginx = |origin| [ACT, ("host", "ops.test"), ("origin", origin)];
+    assert_eq!(send(server, &dashboard, &skip, &behind_nginx("http://other.test:8080")).await.0, 403);
+    assert_eq!(send(server, &dashboard, &skip, &behind_nginx("http://ops.test:8080")).await.0, 200);
     assert!(dashboard.clone().with_token("act").is_err() && dashboard.with_actions(" read").is_err());
     member.shutdown().await;
 }
@@ -76,7 +85,8 @@ async fn only_the_action_token_from_the_same_origin_acts_or_sees_a_record(server
 async fn a_preview_is_bounded_text_and_each_refusal_says_what_to_do(server: Server) {
     let cluster = TestCluster::without_zookeeper(1).topic("orders", 1);
     let value = [b"<i>\xff\x00\n", "\u{202e}ü".as_bytes(), &[b'x'; 5_000]].concat();
-    cluster.produce("orders", TestRecord::value(value).key("k"));
+    let record = TestRecord::value(value).key("k").header("trace", "\u{202e}7");
+    cluster.produce("orders", (0..40).fold(record, |record, _| record.header("long", [b'x'; 300])));
     let (owner, other_group) = (stopping(&cluster, "g").await, stopping(&cluster, "h").await);
     stopped_at(&owner, 0).await;
     stopped_at(&other_group, 0).await;
@@ -92,6 +102,12 @@ async fn a_preview_is_bounded_text_and_each_refusal_says_what_to_do(server: Serv
     assert!(text.starts_with("<i>\\xff\\0\n\\u{202e}üxx") && text.len() < 2_100, "{text}");
     assert_eq!((&shown["value"]["bytes"], &shown["value"]["cut"]), (&5_011.into(), &true.into()));
     assert_eq!((&shown["key"]["text"], &shown["why"]), (&"k".into(), &"no such <b>customer</b>".into()));
+    assert_eq!(
+        (&shown["headers"][0]["key"]["text"], &shown["headers"][0]["value"]["text"]),
+        (&"trace".into(), &r"\u{202e}7".into())
+    );
+    assert_eq!((shown["headers"].as_array().unwrap().len(), &shown["header_count"]), (32, &41.into()));
+    assert_eq!(shown["headers"][1]["value"]["cut"], true);
 
     let owner_id = owner.status().await.unwrap().membership.unwrap().member_id.unwrap();
     for (dashboard, query, status, words) in [

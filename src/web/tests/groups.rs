@@ -71,3 +71,35 @@ async fn a_stopped_system_is_removed_from_a_running_group() {
     two.ended.store(true, Ordering::SeqCst);
     assert_eq!(last_event(body.as_mut()).await, "ended");
 }
+
+#[::core::prelude::v1::test]
+fn output_that_is_not_stored_is_blocked_in_each_kind_of_group() {
+    use crate::testkit::{TestCluster, run};
+    use crate::{Outgoing, Record, Subscription};
+
+    for coordination in ["kafka", "share"] {
+        run(async {
+            let cluster = TestCluster::without_zookeeper(1)
+                .property("troupe.coordination", coordination)
+                .topic("orders", 1);
+            let builder = cluster.builder(cluster.config("g").build().unwrap());
+            let output = builder.output();
+            let copy = async move |record: Record| output.emit(&record, Outgoing::to("missing").value("1"));
+            let member =
+                builder.subscription(Subscription::topic("orders").handle_async(copy)).start().await.unwrap();
+
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            cluster.produce("orders", "first");
+            tokio::time::sleep(Duration::from_secs(40)).await;
+
+            let app = app!(Server::ActixWeb, "", Dashboard::new([member]));
+            let groups = first_groups(get!(app, "/events").into_body()).await;
+            let partition = &groups["0"]["topics"]["orders"]["0"];
+            assert_eq!(
+                [&partition["state"], &partition["fault"]],
+                ["blocked", "output_unstored"],
+                "{coordination}"
+            );
+        });
+    }
+}

@@ -1,9 +1,11 @@
-//! Sends HTTP requests to token endpoints and schema registries, one per connection.
+//! Sends HTTP requests to token endpoints, schema registries and other members' dashboards, one per connection.
 //!
 //! Credentials go only to the configured URL and proxy: hyper's connection API follows no redirect and logs no header.
 
+pub(crate) mod dashboard;
 mod proxy;
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,7 +34,7 @@ pub(super) enum HttpError {
     Unavailable(String),
 }
 
-/// The limits of a request. Each timeout has the name of its property.
+/// The limits of a request. Each timeout has the name of its property, or else its value in words.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     pub(super) connect: (Duration, &'static str),
@@ -40,11 +42,14 @@ pub(super) struct Limits {
     pub(super) max_bytes: usize,
 }
 
+#[derive(Clone)]
 pub(super) struct HttpServer {
     pub(super) uri: Uri,
     authority: HeaderValue,
     host: String,
     port: u16,
+    /// Set if only this address of `host` is meant.
+    address: Option<IpAddr>,
     limits: Limits,
     proxy: Option<HttpProxy>,
     #[cfg(feature = "tls-pem")]
@@ -67,6 +72,7 @@ impl HttpServer {
             authority: authority.as_str().try_into().map_err(|_| invalid)?,
             host: authority.host().trim_matches(['[', ']']).to_owned(),
             port: authority.port_u16().or(default_port).ok_or(invalid)?,
+            address: None,
             limits,
             proxy: None,
             #[cfg(feature = "tls-pem")]
@@ -76,6 +82,7 @@ impl HttpServer {
     }
 
     /// Sends requests through a proxy, which is a URL or `env`.
+    #[cfg_attr(not(feature = "sasl"), expect(dead_code, reason = "dashboards are reached directly"))]
     pub(super) fn through(self, proxy: Option<&Secret>) -> Result<Self, String> {
         let Some(proxy) = proxy else { return Ok(self) };
         Ok(Self { proxy: HttpProxy::new(proxy.expose(), &self.uri)?, ..self })
@@ -114,7 +121,9 @@ impl HttpServer {
         if let Some(proxy) = &self.proxy {
             return proxy.connect(request).await;
         }
-        Routes::default().connect(&self.host, self.port).await.map_err(|error| Unavailable(error.to_string()))
+
+        let host = self.address.map_or_else(|| self.host.clone(), |address| address.to_string());
+        Routes::default().connect(&host, self.port).await.map_err(|error| Unavailable(error.to_string()))
     }
 
     async fn secure(

@@ -16,6 +16,7 @@ const EXPECTED: &str =
     "http://host:port or http://user:password@host:port, with percent escapes in the credentials";
 
 /// The proxy for one server.
+#[derive(Clone)]
 pub(super) struct HttpProxy {
     proxy: Intercept,
     server: Uri,

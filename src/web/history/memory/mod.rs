@@ -1,6 +1,6 @@
 //! The bounded history of one group. Reads no clock.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::{Value, json};
 
@@ -14,8 +14,6 @@ const TOTALS: usize = 900;
 const LAGS: usize = 300;
 /// Partitions whose lag is remembered.
 const PARTITIONS: usize = 2_000;
-/// How many former members keep their marks.
-const MARKS_KEPT: usize = 20;
 const REBALANCES: usize = 300;
 const ERRORS: usize = 200;
 /// Errors that one sample may add, so that a burst after a broker failure does not evict its cause.
@@ -34,11 +32,9 @@ pub(super) struct Memory {
     /// The counts of each member, and when they were taken.
     counted: BTreeMap<String, Counts>,
     counted_at: Option<i64>,
-    /// Includes former members, so that a member that rejoins keeps its letter and colour.
-    marks: BTreeMap<String, usize>,
     rebalances: BTreeMap<String, Rebalance>,
-    /// The members at the last read of the group.
-    members: BTreeSet<String>,
+    /// The members at the last read of the group, with their marks.
+    members: BTreeMap<String, usize>,
     read: Option<i64>,
     changes: BTreeMap<String, Change>,
     errors: BTreeMap<String, Problem>,
@@ -50,7 +46,6 @@ pub(super) struct Memory {
 impl Memory {
     /// Records a sample, unless the group has ended, and fills in the fields of `group` that depend on history.
     pub(super) fn note(&mut self, group: &mut Group, problems: Problems) {
-        self.mark(group);
         self.note_changes(group);
         if group.ended.is_none() {
             self.note_lags(group);
@@ -68,16 +63,12 @@ impl Memory {
         group.errors = self.errors.clone();
     }
 
-    /// Gives each member the first mark that is free.
-    fn mark(&mut self, group: &mut Group) {
-        if self.marks.len() > group.members.len() + MARKS_KEPT {
-            self.marks.retain(|id, _| group.members.contains_key(id));
-        }
-        for (id, member) in &mut group.members {
-            let marks = &mut self.marks;
-            let first = || (0..).find(|mark| !marks.values().any(|taken| taken == mark)).unwrap_or_default();
-            member.mark = marks.get(id).copied().unwrap_or_else(first);
-            marks.insert(id.clone(), member.mark);
+    /// Replaces the last sample's figures of other processes with those that their reports have given `group`.
+    pub(super) fn amend_last(&mut self, group: &Group) {
+        if let Some((at, totals)) = self.totals.back_mut()
+            && *at == group.at
+        {
+            *totals = group.totals;
         }
     }
 
@@ -86,15 +77,27 @@ impl Memory {
         if group.read.is_none() || group.read == self.read {
             return;
         }
-        let members: BTreeSet<_> = group.members.keys().cloned().collect();
+        let members = BTreeMap::from_iter(group.members.iter().map(|(id, member)| (id.clone(), member.mark)));
+
         if self.read.is_some() {
-            let since = |id: &String| group.members.get(id).and_then(|member| member.since);
-            let came = members.difference(&self.members).map(|id| (id, since(id).unwrap_or(group.at), true));
-            let went = self.members.difference(&members).map(|id| (id, group.at, false));
-            for (id, at, came) in came.chain(went) {
-                let mark = self.marks.get(id).copied().unwrap_or_default();
-                let change = Change { at, member: id.clone(), mark, came };
-                self.changes.insert(format!("{at:013} {id} {came}"), change);
+            let joined =
+                group.members.iter().filter(|(id, _)| !self.members.contains_key(*id)).map(|(id, member)| {
+                    Change {
+                        at: member.since.unwrap_or(group.at),
+                        member: id.clone(),
+                        mark: member.mark,
+                        came: true,
+                    }
+                });
+
+            // the group view can list a member of this process before that knows its own id
+            let is_renamed = |id: &String| group.members.values().any(|member| member.ids.contains(id));
+            let left = self.members.iter().filter(|(id, _)| !members.contains_key(*id) && !is_renamed(id));
+            let left =
+                left.map(|(id, mark)| Change { at: group.at, member: id.clone(), mark: *mark, came: false });
+
+            for change in joined.chain(left) {
+                self.changes.insert(format!("{:013} {} {}", change.at, change.member, change.came), change);
             }
             forget_first(&mut self.changes, REBALANCES);
         }
@@ -180,7 +183,7 @@ impl Memory {
     /// Records new errors, and closes those that are no longer current.
     fn note_errors(&mut self, at: i64, problems: Problems) {
         let (mut reported, mut room) = (BTreeMap::new(), ERRORS_AT_ONCE);
-        for (place, Reported { text, lasts }) in problems {
+        for (place, Reported { text, lasts, is_listed }) in problems {
             let is_known = self.reported.get(&place).is_some_and(|(before, _)| *before == text);
             let key = if is_known {
                 self.reported.remove(&place).and_then(|(_, key)| key)
@@ -190,6 +193,9 @@ impl Memory {
             } else {
                 None
             };
+            if let Some(error) = key.as_ref().and_then(|key| self.errors.get_mut(key)) {
+                error.listed = is_listed;
+            }
             if !lasts {
                 self.end_error(at, key.as_ref());
             }
@@ -205,7 +211,7 @@ impl Memory {
         self.noted += 1;
         let key = format!("{:010}", self.noted);
         let (member, place, text) = (member.clone(), place.clone(), text.to_owned());
-        self.errors.insert(key.clone(), Problem { at, until: None, member, place, text });
+        self.errors.insert(key.clone(), Problem { at, until: None, member, place, text, listed: false });
         key
     }
 

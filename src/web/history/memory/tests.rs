@@ -1,8 +1,8 @@
 use super::*;
-use crate::web::picture::{Member, Partition};
+use crate::web::picture::{Member, Partition, with_other_processes};
 
 fn reported(place: &str, text: &str, lasts: bool) -> ((String, String), Reported) {
-    (("a".to_owned(), place.to_owned()), Reported { text: text.to_owned(), lasts })
+    (("a".to_owned(), place.to_owned()), Reported { text: text.to_owned(), lasts, is_listed: false })
 }
 
 fn group(at: i64, lags: &[(i32, i64)], records: u64) -> Group {
@@ -117,21 +117,6 @@ fn rates_are_of_two_samples_and_never_below_zero() {
 }
 
 #[test]
-fn a_member_keeps_its_mark_and_a_new_one_takes_none_that_is_taken() {
-    let mut memory = Memory::default();
-    let mut marks = |ids: &[&str]| {
-        let members = ids.iter().map(|id| ((*id).to_owned(), Member::default())).collect();
-        let mut group = Group { members, ..Group::default() };
-        memory.note(&mut group, Problems::new());
-        group.members.values().map(|member| member.mark).collect::<Vec<_>>()
-    };
-    assert_eq!(marks(&["b", "c"]), [0, 1]);
-    assert_eq!(marks(&["a", "b", "c"]), [2, 0, 1]);
-    assert_eq!(marks(&["c"]), [1]);
-    assert_eq!(marks(&["a", "b", "c"]), [2, 0, 1]);
-}
-
-#[test]
 fn joins_and_departures_are_found_between_reads() {
     let mut memory = Memory::default();
     let mut note = |at: i64, read: i64, ids: &[&str]| {
@@ -145,6 +130,20 @@ fn joins_and_departures_are_found_between_reads() {
     // the group has not been read again
     assert_eq!(note(20, 1, &["a"]), []);
     assert_eq!(note(30, 2, &["a", "c"]), [(29, "c".to_owned(), true), (30, "b".to_owned(), false)]);
+}
+
+#[test]
+fn a_member_that_learns_its_id_at_the_coordinator_has_not_left() {
+    let mut memory = Memory::default();
+    let mut joining = Group { read: Some(1), ..group(10, &[], 0) };
+    joining.members.insert("client-7f3a".into(), Member::default());
+    memory.note(&mut joining, Problems::new());
+
+    let mut joined = Group { read: Some(2), ..group(20, &[], 0) };
+    joined.members.get_mut("a").unwrap().ids.push("client-7f3a".into());
+    memory.note(&mut joined, Problems::new());
+
+    assert_eq!(joined.changes, BTreeMap::new());
 }
 
 /// The group at `second`, with a member elsewhere that has committed `committed`, while 90 records arrive each second.
@@ -177,4 +176,45 @@ fn a_member_elsewhere_that_stops_committing_is_shown_as_falling_behind() {
     let shown = |turn: usize| (groups[turn].topics["t"][&0].trend, groups[turn].totals.records_elsewhere);
     assert_eq!([shown(10), shown(60)], [(Some(-70.0), Some(160.0)), (Some(90.0), Some(0.0))]);
     assert_eq!(shown(15).1, Some(0.0), "an owner that committed every 2 s has stopped after 10 s");
+}
+
+/// The second at which the page first flags a partition of another member, whose commit and log end at each second are given.
+fn first_standstill(retry_delay: i64, position: impl Fn(i64) -> (Option<i64>, i64)) -> Option<i64> {
+    let mut memory = Memory::default();
+
+    (0..900).step_by(2).find(|second| {
+        let (committed, end) = position(*second);
+        let lag = committed.map(|committed| end - committed);
+        let partition =
+            Partition { member: "b".into(), committed, end: Some(end), lag, ..Partition::default() };
+
+        let mut group = group(second * 1000, &[], 0);
+        group.read = Some(group.at);
+        group.topics.insert("t".into(), [(0, partition)].into());
+        group.retry_delays.insert("t".into(), retry_delay * 1000);
+        memory.note(&mut group, Problems::new());
+
+        let picture = with_other_processes([("0".into(), group)].into(), "here", None);
+        let state = serde_json::to_value(picture["0"].topics["t"][&0].state).unwrap();
+        assert!(state == "unknown" || state == "standstill", "{state}");
+        state == "standstill"
+    })
+}
+
+#[test]
+fn a_commit_that_stands_still_beside_lag_is_flagged_after_twice_its_usual_interval() {
+    let committing_every = |interval: i64| move |second: i64| (Some(second.min(300) / interval), 1_000);
+
+    assert_eq!(first_standstill(0, committing_every(2)), Some(308));
+    assert_eq!(first_standstill(0, committing_every(30)), Some(358));
+    assert_eq!(first_standstill(0, |_| (Some(5), 6)), Some(90), "no interval is known");
+    assert_eq!(first_standstill(0, |_| (None, 6)), Some(90), "the owner has stopped at its first record");
+}
+
+#[test]
+fn an_idle_or_slowly_committing_owner_and_a_retry_that_is_not_due_are_not_flagged() {
+    assert_eq!(first_standstill(0, |_| (Some(6), 6)), None);
+    assert_eq!(first_standstill(0, |_| (None, 0)), None);
+    assert_eq!(first_standstill(0, |second| (Some(second / 60), 1_000)), None);
+    assert_eq!(first_standstill(600, |_| (Some(5), 6)), Some(690));
 }
