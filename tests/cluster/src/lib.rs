@@ -99,7 +99,7 @@ pub use acls::Operation;
 pub use broker::Broker;
 pub use client::Client;
 pub use cluster::{Cluster, ClusterBuilder};
-pub use debian::debian_program;
+pub use debian::{debian_program, debian_unpacked};
 pub use ensemble::Ensemble;
 pub use error::ClusterError;
 pub use jars::{cache_root, jars};

@@ -131,6 +131,9 @@ async fn clear_the_records(service: &Service, browser: &Browser, base: &str, pag
     assert_eq!(browser.eval("return document.querySelectorAll('#held img, #held b').length").await, 0);
     browser.shoot(&format!("{name}-stopped")).await;
 
+    browser.until_text("nav", &["Actions"]).await;
+    browser.until_once("the total of <b>this order</b> is negative").await;
+
     service.is_repaired.store(true, SeqCst);
     click(browser, "[data-action=retry]").await;
     card(BAD[1]).await;

@@ -1,6 +1,6 @@
 //! A headless Chromium, driven by keyboard.
 //!
-//! The browser and its driver exit with the test process (`troupe_cluster::Process`) and connect only to 127.0.0.1.
+//! The browser and its driver exit with the test process (`troupe_cluster::Process`) and connect only to loopback.
 
 use std::fs;
 use std::net::TcpStream;
@@ -15,7 +15,8 @@ use troupe_cluster::{Process, debian_program, free_port, until_async};
 
 use crate::dashboard::server::Server;
 
-/// Disables the window, background activity and name resolution.
+/// Disables the window, background activity and name resolution. `ops.test` is loopback under a name that Chromium does not trust,
+/// so that it sends no `Sec-Fetch-Site`.
 const FLAGS: [&str; 12] = [
     "--headless",
     "--no-sandbox",
@@ -28,7 +29,7 @@ const FLAGS: [&str; 12] = [
     "--disable-dev-shm-usage",
     "--hide-scrollbars",
     "--window-size=1280,900",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--host-resolver-rules=MAP ops.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.*",
 ];
 
 pub struct Browser {
@@ -95,6 +96,15 @@ impl Browser {
             if parts.iter().all(|part| text.contains(part)) { Ok(text) } else { Err(text) }
         })
         .await
+    }
+
+    /// Waits until the page shows `words` exactly once.
+    pub async fn until_once(&self, words: &str) {
+        until_async(&format!("{words:?} once"), async || {
+            let text = self.text("body").await;
+            if text.matches(words).count() == 1 { Ok(()) } else { Err(text) }
+        })
+        .await;
     }
 
     /// Types into the focused element. Special keys use WebDriver's key codes.
@@ -166,7 +176,7 @@ impl Browser {
             if message["method"] == "Network.requestWillBeSent" {
                 let url = message["params"]["request"]["url"].as_str().unwrap_or_default();
                 let host = url::Url::parse(url).ok().and_then(|it| it.host_str().map(str::to_owned));
-                assert_eq!(host.as_deref(), Some("127.0.0.1"), "a request to {url}");
+                assert!(matches!(host.as_deref(), Some("127.0.0.1" | "ops.test")), "a request to {url}");
                 requests += 1;
             }
         }

@@ -4,6 +4,7 @@
 //! - [`served`]: path prefixes, proxies, and servers and systems that stop.
 //! - [`rebalance`]: a member joins a group on a real cluster.
 //! - [`actions`]: an operator clears bad records on a real cluster, in the page and by the log's command.
+//! - [`replicas`]: three processes behind nginx, with and without peers.
 //! - [`diagram`]: the diagram of the actors points to a slow handler, broker or ZooKeeper.
 //! - [`share`]: the page and the actions of a share group, on a real cluster.
 //! - [`tables`]: the page of a table, whose member has no group.
@@ -16,6 +17,7 @@ mod browser;
 mod diagram;
 mod fixture;
 mod rebalance;
+mod replicas;
 mod served;
 mod server;
 mod share;

@@ -82,7 +82,12 @@ async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() 
         )
         .await;
     browser.until_text("#member-table", &["orders (client <b>elsewhere</b> at 127.0.0.1)", "≤ 42"]).await;
-    browser.until_text("#attention", &["No problems"]).await;
+    browser
+        .until_text(
+            "#attention",
+            &["No fault in this process", "1 other member and of 1 partition is unknown"],
+        )
+        .await;
     browser.until_text("#attention-title", &["Status"]).await;
     browser.shoot("broker-group").await;
     assert_eq!(browser.eval("return document.querySelectorAll('#member-table tbody tr').length").await, 3);

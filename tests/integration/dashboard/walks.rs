@@ -56,6 +56,7 @@ fn ill(status: &mut StatusSnapshot, view: &mut GroupView) {
     let unowned = &mut view.partitions[20];
     (unowned.owner_thread, unowned.since_ms) = (None, None);
     unowned.owner_member.clear();
+    status.brokers[0].connected = false;
     status.brokers[0].last_error = "kafka1:9092: connection refused".into();
 }
 
@@ -160,7 +161,7 @@ async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first()
     assert!(said.contains(&format!("{} is about to lose its session: suspended", MEMBERS[0])), "{said}");
     assert!(said.contains("of its lease left"), "{said}");
     browser.until_text("#members tbody tr", &[MEMBERS[0], "suspended", "lease"]).await;
-    browser.until_text("#tiles", &["3 down", "31 of 32 owned", "1 stuck", "First fault"]).await;
+    browser.until_text("#tiles", &["3 down", "31 of 32 owned", "1 stuck", "Health of this process"]).await;
     browser.screen(800, 900, false).await;
     let cut = "return [...document.querySelectorAll('.tile p')].filter(it => it.scrollHeight > it.clientHeight + 2).length";
     let wrapped =

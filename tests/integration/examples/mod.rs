@@ -11,7 +11,7 @@ mod msk_iam;
 mod pipeline;
 mod postgres;
 mod printing;
-mod process;
+pub mod process;
 mod produce;
 mod totals;
 mod web;

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{FlockOperation, flock};
 use tempfile::NamedTempFile;
 
+use crate::cache_root;
 use crate::error::{ClusterError, tail};
 
 #[cfg(test)]
@@ -55,6 +56,36 @@ pub(crate) fn debian_file(
         installed?;
     }
     find().ok_or_else(|| ClusterError::Fetch { what: format!("install the Debian package {package}") })
+}
+
+/// Unpacks the Debian package `package` into the cache, and returns the folder that stands for `/`. Unlike an installation,
+/// this starts no service, and brings no dependencies.
+///
+/// # Errors
+/// [`ClusterError::Fetch`] if `apt-get` or `dpkg-deb` is missing or fails.
+pub fn debian_unpacked(package: &str) -> Result<PathBuf, ClusterError> {
+    let failed = || ClusterError::io(format!("unpack {package}"));
+    let packages = cache_root().join("debian");
+    fs::create_dir_all(&packages).map_err(failed())?;
+
+    let _turn = queue(&packages)?;
+    let unpacked = packages.join(package);
+    if unpacked.exists() {
+        return Ok(unpacked);
+    }
+
+    report(&format!("downloading {package} with apt-get"));
+    let installer = Installer::here();
+    if installer.can_install() {
+        installer.apt(&["update", "-q"])?;
+    }
+
+    let download = tempfile::tempdir_in(&packages).map_err(failed())?;
+    run(Command::new("apt-get").args(["download", package]).current_dir(&download))?;
+    run(Command::new("sh").args(["-c", "dpkg-deb --extract ./*.deb root"]).current_dir(&download))?;
+
+    fs::rename(download.path().join("root"), &unpacked).map_err(failed())?;
+    Ok(unpacked)
 }
 
 /// The environment of an installation, which tests replace.
