@@ -1,25 +1,37 @@
-//! The web dashboard, which shows the whole group as the member in this process sees it.
+//! The web dashboard, which shows the member in this process and asks the child process for its own.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
 use kafka_troupe::ConsumerHandle;
-use kafka_troupe::web::{Dashboard, router};
+use kafka_troupe::web::{Dashboard, Peers, router};
 use tokio::sync::oneshot;
 
 /// Serves the dashboard on a free port until the demo exits.
 pub struct DashboardServer {
     listener: TcpListener,
     address: SocketAddr,
+    /// The URL of the other member's dashboard.
+    peer: Option<String>,
     /// Dropping it ends the server.
     serving: oneshot::Sender<()>,
 }
 
 impl DashboardServer {
-    pub fn start(member: ConsumerHandle) -> io::Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
+    pub fn start(member: ConsumerHandle, peer: Option<String>) -> io::Result<Self> {
+        Self::on_port(0, member, peer)
+    }
+
+    pub fn of_child(member: ConsumerHandle, port: u16) -> io::Result<Self> {
+        Self::on_port(port, member, None)
+    }
+
+    fn on_port(port: u16, member: ConsumerHandle, peer: Option<String>) -> io::Result<Self> {
+        let listener = TcpListener::bind(("127.0.0.1", port))?;
         listener.set_nonblocking(true)?;
-        Ok(Self { address: listener.local_addr()?, serving: serve(&listener, member)?, listener })
+
+        let serving = serve(&listener, member, peer.as_deref())?;
+        Ok(Self { address: listener.local_addr()?, listener, peer, serving })
     }
 
     pub fn url(&self) -> String {
@@ -28,13 +40,22 @@ impl DashboardServer {
 
     /// Shows another member at the same address.
     pub fn follow(&mut self, member: ConsumerHandle) -> io::Result<()> {
-        self.serving = serve(&self.listener, member)?;
+        self.serving = serve(&self.listener, member, self.peer.as_deref())?;
         Ok(())
     }
 }
 
-fn serve(listener: &TcpListener, member: ConsumerHandle) -> io::Result<oneshot::Sender<()>> {
-    let routes: axum::Router = router("", &Dashboard::new([member]));
+fn serve(
+    listener: &TcpListener,
+    member: ConsumerHandle,
+    peer: Option<&str>,
+) -> io::Result<oneshot::Sender<()>> {
+    let mut dashboard = Dashboard::new([member]);
+    if let Some(peer) = peer {
+        dashboard = dashboard.with_peers(Peers::list([peer]))?;
+    }
+
+    let routes: axum::Router = router("", &dashboard);
     let server = axum::serve(tokio::net::TcpListener::from_std(listener.try_clone()?)?, routes);
     let (serving, ended) = oneshot::channel();
     actix::spawn(server.with_graceful_shutdown(async { ended.await.unwrap_or_default() }).into_future());

@@ -20,6 +20,7 @@ use tracing_subscriber::EnvFilter;
 use troupe_cluster::{ClusterError, Process};
 
 use crate::board::{Board, State};
+use crate::dashboard::DashboardServer;
 use crate::handled_log::{Entry, HandledLog, now_micros};
 
 pub const GROUP: &str = "demo";
@@ -45,6 +46,9 @@ pub struct MemberArgs {
     /// Folder for the logs
     #[arg(long)]
     pub folder: PathBuf,
+    /// Port of a child process's dashboard, which that of the demo asks
+    #[arg(long)]
+    pub dashboard_port: u16,
 }
 
 /// The handler, which appends each record to the log. If the write fails, the record is retried.
@@ -104,6 +108,8 @@ pub async fn watch(consumer: ConsumerHandle, name: String, board: Arc<Board>) {
 pub async fn serve(args: MemberArgs) -> Result<(), Box<dyn Error>> {
     log_to(&args.folder.join(format!("{}.log", args.name)))?;
     let consumer = join(&args, ConsumerSystem::builder).await?;
+    let _dashboard = DashboardServer::of_child(consumer.clone(), args.dashboard_port)?;
+
     let mut end = tokio::task::spawn_blocking(|| io::stdin().read(&mut [0]));
     loop {
         tokio::select! {
@@ -141,6 +147,7 @@ impl MemberProcess {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("member").args(["--name", &args.name, "--properties", &args.properties]);
         command.arg("--folder").arg(&args.folder);
+        command.args(["--dashboard-port", &args.dashboard_port.to_string()]);
         let errors = args.folder.join(format!("{}.stderr", args.name));
         let mut child = Process::with_log(command.stdin(Stdio::piped()).stdout(Stdio::piped()), &errors)?;
         board.add(&args.name, child.pid());

@@ -50,6 +50,8 @@ impl Coordination {
 pub struct Servers {
     pub coordination: Coordination,
     pub kind: Kind,
+    /// The port of the dashboard of a child process. Only one runs at a time.
+    peer_port: u16,
 }
 
 pub enum Kind {
@@ -84,7 +86,7 @@ impl Servers {
             }
             Err(error) => return Err(error.into()),
         };
-        let servers = Self { coordination, kind };
+        let servers = Self { coordination, kind, peer_port: troupe_cluster::free_port()? };
         std::fs::create_dir(servers.log_folder())?;
         Ok(servers)
     }
@@ -223,6 +225,11 @@ impl Servers {
         })
     }
 
+    /// The URL of the dashboard of whichever child process is running. `None` with in-memory servers, which have no such process.
+    pub fn peer_dashboard(&self) -> Option<String> {
+        matches!(self.kind, Kind::Real(_)).then(|| format!("http://127.0.0.1:{}", self.peer_port))
+    }
+
     fn arguments(&self, name: &str, coordination: Coordination) -> MemberArgs {
         let (zookeeper, brokers) = self.addresses();
         let timeout = coordination.session_timeout().as_millis();
@@ -237,11 +244,16 @@ impl Servers {
         if self.coordination != Coordination::Zookeeper {
             properties += &format!("bootstrap.servers={brokers}");
         }
-        MemberArgs { name: name.to_owned(), properties, folder: self.log_folder() }
+        MemberArgs {
+            name: name.to_owned(),
+            properties,
+            folder: self.log_folder(),
+            dashboard_port: self.peer_port,
+        }
     }
 }
 
-/// A member that serves no dashboard. Child processes cannot reach the in-memory servers.
+/// The second member. Child processes cannot reach the in-memory servers.
 pub enum Peer {
     Process(MemberProcess),
     InMemory { name: &'static str, consumer: ConsumerHandle, cluster: TestCluster },

@@ -53,7 +53,7 @@ impl<'a> Scenario<'a> {
         let live = Live::new(Arc::clone(&board), records);
         live.say("member a joins with 4 streams");
         let local = servers.start_member("a", coordination, &board).await?;
-        let dashboard = DashboardServer::start(local.clone())?;
+        let dashboard = DashboardServer::start(local.clone(), servers.peer_dashboard())?;
         live.say(&format!("the dashboard is at {}", dashboard.url()));
         let producing = servers.start_producer(records);
         let peers = Vec::new();
