@@ -18,7 +18,7 @@
 //! | Folder | Job |
 //! |---|---|
 //! | `start` | Builds the member, and waits for its first join. |
-//! | `control` | Serves the application and operators: commits, pauses, seeks, skips, new actors and the shutdown. |
+//! | `control` | Serves the application and operators: commits, pauses, seeks, skips and new actors. |
 //! | `recovery` | Replaces a claim, which each seek, skip, rejected output, abort and restart of a stream needs. |
 //! | `monitor` | Finds stuck handlers, stalled fetches, partitions without progress and missing topics. |
 //! | `status` | Collects the figures and the typed faults, from which health and the snapshot's reports are derived. |
@@ -39,6 +39,7 @@ mod monitor;
 mod recovery;
 #[cfg(feature = "share")]
 mod sharing;
+mod shutdown;
 mod start;
 mod status;
 
@@ -70,9 +71,9 @@ pub use control::offsets::Offsets;
 pub use control::pausing::{Pause, PauseError, PauseTopic, Resume, ResumeTopic};
 pub use control::replacing::ReplaceError;
 pub use control::seeking::Seek;
-pub use control::shutdown::Shutdown;
 pub use control::skipping::SkipError;
 pub use life::{ShutdownError, ShutdownOutcome};
+pub use shutdown::Shutdown;
 pub use start::builder::{Builder, StartError};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use status::Status as StatusDetails;

@@ -11,6 +11,5 @@ pub(super) mod offsets;
 pub(super) mod pausing;
 pub(super) mod replacing;
 pub(super) mod seeking;
-pub(super) mod shutdown;
 pub(super) mod skipping;
 mod terminated;
