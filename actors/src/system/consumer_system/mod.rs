@@ -24,6 +24,8 @@
 //! | `status` | Collects the figures and the typed faults, from which health and the snapshot's reports are derived. |
 //! | `catching_up` | Waits for the end of the logs, for jobs and tables. |
 //!
+//! `shutdown.rs` leaves the group. It is not in `control`, because released programs filter its log lines by its path.
+//!
 //! A member of a share group has the actors of `sharing` instead of those that claim, fetch, queue and commit partitions.
 //!
 //! The control thread runs this actor, the session, topic metadata, rebalance coordinator, committer, fetcher manager
