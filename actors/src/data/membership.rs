@@ -15,7 +15,7 @@ use crate::data::lease::{Lease, SessionEpoch};
 
 /// What a request must carry for the group coordinator to accept it from this member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct MemberIdentity {
     /// The unbroken membership to which the other fields belong.
     pub session: SessionEpoch,
     pub member_id: Arc<str>,
@@ -27,14 +27,14 @@ pub(crate) struct Identity {
     pub session_timeout: Duration,
 }
 
-/// The member's current [`Identity`], which the group session writes and the offset committer reads.
+/// The member's current [`MemberIdentity`], which the group session writes and the offset committer reads.
 ///
 /// It outlives both actors, so session epochs keep growing when the group session restarts.
 #[derive(Debug)]
 pub(crate) struct Membership {
     /// The lease that a bridge's group session renews. Under a grant, it limits the member's ZooKeeper lease.
     pub bridge_lease: Arc<Lease>,
-    identity: watch::Sender<Option<Identity>>,
+    identity: watch::Sender<Option<MemberIdentity>>,
     member_id: Mutex<Arc<str>>,
     granted_topics: Mutex<Option<BTreeSet<TopicId>>>,
     has_fallen_back: AtomicBool,
@@ -58,12 +58,12 @@ impl Default for Membership {
 
 impl Membership {
     /// Returns the current identity, or `None` while this process is not a member.
-    pub fn identity(&self) -> Option<Identity> {
+    pub fn identity(&self) -> Option<MemberIdentity> {
         self.identity.borrow().clone()
     }
 
     /// Returns a receiver that is notified of each change of the identity.
-    pub fn watch(&self) -> watch::Receiver<Option<Identity>> {
+    pub fn watch(&self) -> watch::Receiver<Option<MemberIdentity>> {
         self.identity.subscribe()
     }
 
@@ -74,7 +74,7 @@ impl Membership {
 
     /// Replaces the identity. Watchers are notified even if it is equal, because a completed rebalance is a reason to
     /// retry a commit.
-    pub fn publish(&self, identity: Identity) {
+    pub fn publish(&self, identity: MemberIdentity) {
         self.identity.send_replace(Some(identity));
     }
 

@@ -21,7 +21,7 @@ use crate::base::supervise::Slot;
 use crate::clients::brokers::{BrokerAddress, topic_denial};
 use crate::data::lease::SessionEpoch;
 use crate::services::topic_metadata::{
-    Changes, Follow, Outdated, Picture, Scope, TopicMetadata, Watch, read,
+    Changes, Follow, MetadataSnapshot, Outdated, Scope, TopicMetadata, Watch, read,
 };
 
 /// Distinguishes topics of the same name by the ZooKeeper transaction that recorded them, or by a counter without
@@ -69,7 +69,7 @@ pub(super) enum Source {
 /// One read of a [`Source`]. Reads from ZooKeeper set watches.
 pub(super) enum Reading {
     ZooKeeper(Znodes, SecurityProtocol),
-    Metadata(TopicIdStore, SessionEpoch, Arc<Picture>, Slot<TopicMetadata>),
+    Metadata(TopicIdStore, SessionEpoch, Arc<MetadataSnapshot>, Slot<TopicMetadata>),
 }
 
 impl Source {

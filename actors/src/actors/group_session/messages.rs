@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::error_code::ErrorCode;
 
 use crate::clients::brokers::BrokerAddress;
 use crate::data::lease::{BootInstant, SessionEpoch};
-use crate::data::membership::Identity;
+use crate::data::membership::MemberIdentity;
 
 /// Joins the group, or changes the subscription of a member. The session answers by repeating its current `Joined`,
 /// `Granted`, `Failing` and `Refused` events, so that a restarted rebalance coordinator learns them.
@@ -38,7 +38,7 @@ pub(crate) struct Holding(pub BTreeSet<TopicPartition>);
 #[rtype(result = "()")]
 pub(crate) struct CommitAnswered {
     /// The identity that the request carried.
-    pub identity: Identity,
+    pub identity: MemberIdentity,
     /// The `host:port` of the broker that responded. Only the broker that answers the heartbeats can renew the lease.
     pub coordinator: Arc<str>,
     /// A time before the request was sent.
@@ -77,7 +77,7 @@ pub(crate) enum MembershipState {
 #[derive(Debug, Clone, Default, MessageResponse)]
 pub(crate) struct MembershipStatus {
     pub state: MembershipState,
-    pub identity: Option<Identity>,
+    pub identity: Option<MemberIdentity>,
     /// The group coordinator, while it is known. In a session, the broker that last accepted a heartbeat.
     pub coordinator: Option<BrokerAddress>,
     /// The assignor that a classic group selected, or `group.remote.assignor` under KIP-848.

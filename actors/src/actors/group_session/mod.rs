@@ -34,7 +34,7 @@ use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Inbox};
 use crate::clients::brokers::{BrokerAddress, ClusterClient};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
-use crate::data::membership::{Identity, Membership};
+use crate::data::membership::{MemberIdentity, Membership};
 
 /// The arguments of [`GroupSession::new`].
 pub(crate) struct GroupSessionParts {
@@ -133,7 +133,7 @@ impl GroupSession {
                 self.emit(MembershipEvent::Joined { session });
             }
             Effect::Identified { member_id, generation, session_timeout } => {
-                self.parts.membership.publish(Identity {
+                self.parts.membership.publish(MemberIdentity {
                     session,
                     member_id,
                     instance_id: self.parts.config.group_instance_id.as_deref().map(Arc::from),

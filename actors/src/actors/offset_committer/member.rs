@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::actors::group_session::{DescribeMembership, GroupSession};
 use crate::base::supervise::Slot;
 use crate::clients::brokers::BrokerAddress;
-use crate::data::membership::{Identity, Membership};
+use crate::data::membership::{MemberIdentity, Membership};
 use crate::data::registry::OwnedPartition;
 
 /// The committer's link to a group that brokers coordinate.
@@ -36,8 +36,8 @@ impl GroupMember {
 /// The committer's role at one moment. An identity is `None` outside the broker group.
 pub(super) enum Role {
     Zookeeper,
-    Member(Option<Identity>),
-    Bridge(Option<Identity>),
+    Member(Option<MemberIdentity>),
+    Bridge(Option<MemberIdentity>),
 }
 
 impl Role {
@@ -49,7 +49,7 @@ impl Role {
         }
     }
 
-    pub(super) fn identity(&self) -> Option<&Identity> {
+    pub(super) fn identity(&self) -> Option<&MemberIdentity> {
         match self {
             Self::Zookeeper => None,
             Self::Member(identity) | Self::Bridge(identity) => identity.as_ref(),

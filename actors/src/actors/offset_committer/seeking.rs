@@ -7,7 +7,7 @@ use actix::prelude::*;
 
 use super::{CommitError, OffsetCommitter};
 use crate::base::tasks;
-use crate::data::registry::{Blocker, OwnedPartition, Unanswered};
+use crate::data::registry::{BlockingInput, OwnedPartition, Unanswered};
 
 /// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is enabled.
 ///
@@ -35,13 +35,13 @@ pub(crate) struct CommitStart(pub(crate) CommitSeek);
 /// A [`CommitSeek`] past a record that the application gives up. All earlier records must be settled.
 #[derive(Message)]
 #[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
-pub(crate) struct CommitSkip(pub(crate) Arc<OwnedPartition>, pub(crate) Blocker);
+pub(crate) struct CommitSkip(pub(crate) Arc<OwnedPartition>, pub(crate) BlockingInput);
 
 /// Why a claim moves.
 enum Move {
     Seek,
     Start,
-    Skip(Blocker),
+    Skip(BlockingInput),
 }
 
 type Sought = ResponseFuture<Result<Option<Arc<OwnedPartition>>, CommitError>>;

@@ -550,7 +550,7 @@ impl Backlog {
 
     /// Delivers the stopped records of a partition again. Unreadable ones must be released for that.
     pub(crate) fn retry(&self, key: &TopicPartition) {
-        self.registry.allowances.renew(key);
+        self.registry.give_up_counts.renew(key);
         self.change_troubles(key, |it| {
             let is_unreadable = it.is_unreadable();
             if is_unreadable {

@@ -13,7 +13,7 @@ use super::delivery::target::AnyTarget;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::data::record::{ErrorKind, HandlerError, Record};
-use crate::data::registry::{Allowances, OwnedPartition};
+use crate::data::registry::{GiveUpCounts, OwnedPartition};
 
 /// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
@@ -56,13 +56,13 @@ impl Handling {
     /// # Errors
     /// Describes the policy's limit if the records would exceed it. They are then not counted.
     pub(crate) fn count_given_up(&self, claim: &OwnedPartition, records: &[Record]) -> Result<(), String> {
-        claim.allowances.get().map_or(Ok(()), |it| self.allow(it, &claim.topic_partition, records))
+        claim.give_up_counts.get().map_or(Ok(()), |it| self.allow(it, &claim.topic_partition, records))
     }
 
     /// Like [`Self::count_given_up`], for records that were read from `partition` with or without a claim.
     pub(crate) fn allow(
         &self,
-        allowances: &Allowances,
+        give_up_counts: &GiveUpCounts,
         partition: &TopicPartition,
         records: &[Record],
     ) -> Result<(), String> {
@@ -74,7 +74,7 @@ impl Handling {
                 (TopicPartition::new(topic, partition), offset)
             }
         };
-        if allowances.take(partition, &Vec::from_iter(records.iter().map(origin)), limit) {
+        if give_up_counts.take(partition, &Vec::from_iter(records.iter().map(origin)), limit) {
             return Ok(());
         }
         Err(format!(

@@ -371,7 +371,7 @@ impl Handler<ChunkFailed> for StreamQueue {
         self.report.lock().status.last_error = Some(error.to_string());
         let known = self.report.lock().unreadable.failed(&partition, error, &self.parts.name, self.group());
         let Unreadable { error, since, attempts } = known;
-        partition.name(partition.blocker(error.offset..error.resume_at, &error.why, attempts));
+        partition.name(partition.blocking_input(error.offset..error.resume_at, &error.why, attempts));
         let halt = Halt { offset: Some(error.offset), since, attempts, ..Halt::now(&error.to_string()) };
         partition.gate.halt(HaltReason::Unreadable, halt);
         // the queued chunks lie past the error

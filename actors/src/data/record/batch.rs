@@ -53,12 +53,12 @@ use crate::data::registry::OwnedPartition;
 /// ```
 pub struct RecordBatch<T = ()> {
     partition: Arc<OwnedPartition>,
-    portion: Portion,
+    portion: BatchContents,
     decoder: Arc<dyn Decoder<Output = T>>,
 }
 
 /// The contents of a [`RecordBatch`], without the decoder.
-pub(crate) struct Portion {
+pub(crate) struct BatchContents {
     pub(crate) segments: Vec<Segment>,
     pub(crate) first: i64,
     pub(crate) next: i64,
@@ -67,7 +67,7 @@ pub(crate) struct Portion {
     pub(crate) is_undecoded: bool,
 }
 
-impl Portion {
+impl BatchContents {
     /// Marks the portion as one without a decoder, which keeps all its records.
     pub(crate) fn undecoded(self) -> Self {
         self.findings.settle();
@@ -86,7 +86,7 @@ pub(crate) struct Segment {
 impl<T: 'static> RecordBatch<T> {
     pub(crate) fn new(
         partition: Arc<OwnedPartition>,
-        portion: Portion,
+        portion: BatchContents,
         decoder: Arc<dyn Decoder<Output = T>>,
     ) -> Self {
         Self { partition, portion, decoder }
@@ -137,7 +137,7 @@ impl<T: 'static> RecordBatch<T> {
     }
 
     fn end(&self) -> End {
-        let Portion { next, records, findings, .. } = &self.portion;
+        let BatchContents { next, records, findings, .. } = &self.portion;
         if !findings.is_settled() {
             let mut errors = self.walk().map(|record| record.decode_with(&*self.decoder).err()).zip(0..);
             if let Some((error, decoded)) = errors.find_map(|(error, index)| Some((error?, index))) {
@@ -259,7 +259,7 @@ impl<T: 'static> IntoIterator for RecordBatch<T> {
     type IntoIter = IntoIter<T>;
 
     fn into_iter(self) -> IntoIter<T> {
-        let Self { portion: Portion { segments, findings, .. }, decoder, .. } = self;
+        let Self { portion: BatchContents { segments, findings, .. }, decoder, .. } = self;
         IntoIter { walk: Walk::new(segments.into_iter(), &findings), decoder }
     }
 }

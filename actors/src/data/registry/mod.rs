@@ -28,10 +28,10 @@ use credit::Usage;
 pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
-pub(crate) use partition::Allowances;
+pub(crate) use partition::GiveUpCounts;
 pub(crate) use partition::{
-    ActorStep, Binding, Blocker, DecoderWait, Delayed, DeliveryGate, LetterNote, ListenerAnswer,
-    ListenerStart, Outbox, Pass, Rejection, Retried, Unanswered,
+    ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, LetterNote, ListenerAnswer,
+    ListenerStart, Outbox, ReadEpoch, Rejection, Retried, Unanswered,
 };
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
@@ -52,7 +52,7 @@ pub struct TopicRegistry {
     paused: Pauses,
     pub(crate) skipped: Arc<SkippedByReset>,
     pub(crate) named: Arc<Named>,
-    pub(crate) allowances: Arc<Allowances>,
+    pub(crate) give_up_counts: Arc<GiveUpCounts>,
     /// Offsets of claims that have ended, in case the stored ones vanish.
     pub(crate) history: History,
     /// Records and bytes delivered under claims that have ended, so that counters never restart.
@@ -72,7 +72,7 @@ impl TopicRegistry {
         self.transactional_writer.get().into_iter().for_each(|writer| partition.transact(*writer));
         partition.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
         partition.named.get_or_init(|| Arc::clone(&self.named));
-        partition.allowances.get_or_init(|| Arc::clone(&self.allowances));
+        partition.give_up_counts.get_or_init(|| Arc::clone(&self.give_up_counts));
         let mut paused = self.paused.lock();
         paused.apply(&partition);
         if let Some(earlier) = self.partitions.insert(partition.topic_partition.clone(), partition) {

@@ -21,7 +21,7 @@ use crate::clients::brokers::{
 use crate::clients::zookeeper::ZooKeeperAsync;
 use crate::data::record::ReadOptions;
 use crate::services::admin::zookeeper::seeds::registered_brokers;
-use crate::services::topic_metadata::{KnownTopic, Picture};
+use crate::services::topic_metadata::{KnownTopic, MetadataSnapshot};
 
 /// A client for topics, log offsets, groups and committed offsets on Kafka brokers.
 ///
@@ -235,8 +235,8 @@ impl KafkaAdmin {
     }
 
     /// Fetches metadata for all topics.
-    pub(super) async fn picture(&self) -> Result<Picture, AttemptError> {
-        Ok(Picture::of(None, self.client.metadata(None).await?))
+    pub(super) async fn picture(&self) -> Result<MetadataSnapshot, AttemptError> {
+        Ok(MetadataSnapshot::of(None, self.client.metadata(None).await?))
     }
 
     /// Connects to the group's coordinator, or returns `None` if the group cannot have stored anything in Kafka. That
@@ -250,7 +250,7 @@ impl KafkaAdmin {
 
     /// Fetches metadata, retrying for a while if it lists no topics. A broker that has just started reports none, so a
     /// group would seem to have no offsets, and a copy could overwrite them.
-    async fn settled_picture(&self) -> Result<Picture, AttemptError> {
+    async fn settled_picture(&self) -> Result<MetadataSnapshot, AttemptError> {
         let until = Instant::now() + SETTLED.min(self.limit / 3);
         loop {
             let picture = self.picture().await?;

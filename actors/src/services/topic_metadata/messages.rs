@@ -9,7 +9,7 @@ use kafka_troupe_proto::kafka::metadata::TopicId;
 
 #[cfg(doc)]
 use super::TopicMetadata;
-use super::{Changes, Picture};
+use super::{Changes, MetadataSnapshot};
 use crate::base::supervise::ExitGuard;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::Topics;
@@ -20,7 +20,7 @@ pub(crate) type Scope = Option<Topics>;
 /// Like [`ReadTopics`], for a snapshot that covers at least these topics. If the polls do not cover them, they are
 /// requested once.
 #[derive(Message)]
-#[rtype(result = "Result<Arc<Picture>, String>")]
+#[rtype(result = "Result<Arc<MetadataSnapshot>, String>")]
 pub(crate) struct ReadScope(pub(crate) Scope);
 
 /// Sets the topics that the polls cover.
@@ -31,7 +31,7 @@ pub(crate) struct Follow(pub(crate) Scope);
 /// Requests all current topics and brokers. A snapshot older than one second is refreshed first, and is returned only
 /// if that fails or takes over a second. Fails if no broker has responded yet.
 #[derive(Message)]
-#[rtype(result = "Result<Arc<Picture>, String>")]
+#[rtype(result = "Result<Arc<MetadataSnapshot>, String>")]
 pub struct ReadTopics;
 
 /// Requests an early poll, because a topic may have been deleted or recreated. Such polls are at least

@@ -5,7 +5,7 @@
 //!
 //! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Follow`,
 //!   `ReadScope`, `Watch`.
-//! - *State*: the last snapshot ([`Picture`]) and its age, the topics to poll, and the readers that wait for a poll.
+//! - *State*: the last snapshot ([`MetadataSnapshot`]) and its age, the topics to poll, and the readers that wait for a poll.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
 //!   reports the first response as a change.
 //! - *Talks to*: brokers (Metadata, through the cluster client); the `RebalanceCoordinator` ([`Changes`]).
@@ -46,8 +46,9 @@ use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{BrokerAddress, Cluster, ClusterClient, Connection, Topics, denied_topics};
 pub use messages::*;
+pub(crate) use snapshot::MetadataSnapshot;
 use snapshot::covers;
-pub use snapshot::{Changes, KnownTopic, Picture};
+pub use snapshot::{Changes, KnownTopic, MetadataSnapshot as Picture};
 use sources::{Missing, Sources};
 
 /// A snapshot younger than this is served without a poll.
@@ -66,7 +67,7 @@ const NO_ANSWER: &str = "the brokers of bootstrap.servers have not answered yet"
 pub struct TopicMetadata {
     parts: TopicMetadataParts,
     /// The last snapshot and when it arrived.
-    known: Option<(Arc<Picture>, Instant)>,
+    known: Option<(Arc<MetadataSnapshot>, Instant)>,
     client: ClusterClient,
     sources: Sources,
     /// The topics that polls request.
@@ -131,7 +132,7 @@ impl TopicMetadata {
     }
 
     /// The last snapshot of all topics, if the next poll need only refresh its watched ones.
-    fn recent_listing(&self) -> Option<Arc<Picture>> {
+    fn recent_listing(&self) -> Option<Arc<MetadataSnapshot>> {
         let is_regular = self.waiting.is_empty() && !self.prompted && self.missing.is_none();
         let (known, _) = self.covering(&None).filter(|_| is_regular && self.scope.is_none())?;
         let others = known.topics.iter().filter(|(name, _)| !self.watched.contains(*name));
@@ -141,7 +142,7 @@ impl TopicMetadata {
     }
 
     /// The last snapshot and when it arrived, if it covers `scope`.
-    fn covering(&self, scope: &Scope) -> Option<&(Arc<Picture>, Instant)> {
+    fn covering(&self, scope: &Scope) -> Option<&(Arc<MetadataSnapshot>, Instant)> {
         self.known.as_ref().filter(|(picture, _)| picture.covers(scope))
     }
 
@@ -183,7 +184,7 @@ impl TopicMetadata {
     }
 
     /// Applies a response. Returns `false` instead if it shows a removal or recreation that is not yet confirmed.
-    fn answered(&mut self, address: ServerAddress, picture: Picture) -> bool {
+    fn answered(&mut self, address: ServerAddress, picture: MetadataSnapshot) -> bool {
         // a topic that has left the scope was not deleted
         if let Some((known, _)) = self.known.as_mut().filter(|(known, _)| known.scope != picture.scope) {
             Arc::make_mut(known).restrict(&picture.scope);
@@ -216,7 +217,7 @@ impl TopicMetadata {
     }
 
     /// Replaces the snapshot, and returns whether it has changed.
-    fn publish(&mut self, picture: Arc<Picture>) -> bool {
+    fn publish(&mut self, picture: Arc<MetadataSnapshot>) -> bool {
         let changes = picture.changes(self.known.as_ref().map(|(known, _)| known.as_ref()));
         let has_changed = !changes.is_empty();
         self.known = Some((picture, Instant::now()));
@@ -268,7 +269,7 @@ impl TopicMetadata {
         }));
     }
 
-    fn read(&self, scope: &Scope) -> Result<Arc<Picture>, String> {
+    fn read(&self, scope: &Scope) -> Result<Arc<MetadataSnapshot>, String> {
         match (self.covering(scope), &self.last_error) {
             (Some((picture, _)), _) => Ok(Arc::clone(picture)),
             (None, Some(why)) => Err(format!("{NO_METADATA}: {why}")),
@@ -278,7 +279,7 @@ impl TopicMetadata {
 }
 
 /// Requests a snapshot that covers `scope` from the actor.
-pub(crate) async fn read(actor: &Slot<TopicMetadata>, scope: Scope) -> Result<Arc<Picture>, String> {
+pub(crate) async fn read(actor: &Slot<TopicMetadata>, scope: Scope) -> Result<Arc<MetadataSnapshot>, String> {
     actor.send(ReadScope(scope)).await.map_err(|_| "the topic metadata actor is not running".to_owned())?
 }
 
@@ -290,11 +291,11 @@ pub(crate) fn is_outage(why: &str) -> bool {
 /// Requests a snapshot of `scope` from one broker, and checks the `watched` topics that it lacks for a denial.
 async fn ask(
     mut connection: Connection,
-    known: Option<&Picture>,
+    known: Option<&MetadataSnapshot>,
     scope: &Scope,
     watched: &Topics,
-) -> Result<Picture, ConnectionError> {
-    let mut picture = Picture::of(known, connection.metadata(scope.as_ref()).await?);
+) -> Result<MetadataSnapshot, ConnectionError> {
+    let mut picture = MetadataSnapshot::of(known, connection.metadata(scope.as_ref()).await?);
     picture.restrict(scope);
     let missing = watched.iter().filter(|name| picture.is_without(name)).cloned().collect_tree();
     picture.denied = denied_topics(&mut connection, missing).await?;
@@ -311,7 +312,7 @@ impl Actor for TopicMetadata {
     }
 }
 
-type Read = ResponseActFuture<TopicMetadata, Result<Arc<Picture>, String>>;
+type Read = ResponseActFuture<TopicMetadata, Result<Arc<MetadataSnapshot>, String>>;
 
 impl Handler<ReadTopics> for TopicMetadata {
     type Result = Read;

@@ -9,7 +9,7 @@ use kafka_troupe_proto::config::ServerAddress;
 use kafka_troupe_proto::kafka::metadata::TopicId;
 use tokio::time::Instant;
 
-use super::snapshot::Picture;
+use super::snapshot::MetadataSnapshot;
 use crate::clients::brokers::BrokerAddress;
 
 /// How long a single broker must keep omitting a topic or partition to confirm its removal. It may have just started.
@@ -45,7 +45,12 @@ impl Sources {
 
     /// Records an accepted response. Returns whether the next poll should go to another broker, because this one has
     /// had its turn or because its response `did_not_help` to explain a failure.
-    pub(super) fn answered(&mut self, address: ServerAddress, picture: &Picture, did_not_help: bool) -> bool {
+    pub(super) fn answered(
+        &mut self,
+        address: ServerAddress,
+        picture: &MetadataSnapshot,
+        did_not_help: bool,
+    ) -> bool {
         if self.outdated.iter().any(|(topic, id)| picture.id_of(topic) == Some(*id)) {
             self.avoided.insert(address.clone());
         } else {
@@ -67,7 +72,7 @@ impl Sources {
     }
 
     /// Marks a topic id as outdated, and avoids the broker that reported it.
-    pub(super) fn mark_outdated(&mut self, topic: Arc<str>, id: TopicId, known: Option<&Picture>) {
+    pub(super) fn mark_outdated(&mut self, topic: Arc<str>, id: TopicId, known: Option<&MetadataSnapshot>) {
         if known.is_some_and(|known| known.id_of(&topic) == Some(id)) {
             self.avoided.extend(self.usual.clone());
         }
@@ -104,11 +109,11 @@ mod tests {
     }
 
     /// Brokers 0 to 2; 0 is reached by its bootstrap name as well.
-    fn picture(id: u8) -> Picture {
+    fn picture(id: u8) -> MetadataSnapshot {
         let brokers =
             (0..3).map(|id| BrokerAddress { id, host: format!("broker-{id}"), port: 9092 }).collect();
         let topic = KnownTopic { id: Some(TopicId([id; 16])), ..KnownTopic::default() };
-        Picture { brokers, topics: [(Arc::from("a"), topic)].into(), ..Picture::default() }
+        MetadataSnapshot { brokers, topics: [(Arc::from("a"), topic)].into(), ..MetadataSnapshot::default() }
     }
 
     fn hosts(sources: &mut Sources, missing: Option<&Missing>) -> Vec<String> {

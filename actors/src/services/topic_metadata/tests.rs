@@ -56,7 +56,7 @@ fn after_first_poll(
     });
 }
 
-async fn read(metadata: &Addr<TopicMetadata>) -> Result<Arc<Picture>, String> {
+async fn read(metadata: &Addr<TopicMetadata>) -> Result<Arc<MetadataSnapshot>, String> {
     metadata.send(ReadTopics).await.expect("it runs")
 }
 

@@ -1,12 +1,12 @@
 //! Tracks whether a map has seen every record of its topic. No I/O.
 //!
-//! A map is right if it has read each partition in one [`Pass`] from the start of its log. Whatever moves a position, such
+//! A map is right if it has read each partition in one [`ReadEpoch`] from the start of its log. Whatever moves a position, such
 //! as a recreation, a truncation or retention, begins another pass, and so makes the map void.
 
 use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::data::lease::BootInstant;
-use crate::data::registry::Pass;
+use crate::data::registry::ReadEpoch;
 
 #[derive(Default)]
 pub(super) struct Coverage {
@@ -17,7 +17,7 @@ pub(super) struct Coverage {
 
 /// The latest pass of one partition.
 pub(super) struct Cursor {
-    pass: Pass,
+    pass: ReadEpoch,
     /// Whether the current map has all records of the pass so far.
     is_in_map: bool,
     next: i64,
@@ -40,7 +40,7 @@ impl Cursor {
 
 impl Coverage {
     /// Whether the map has read an earlier pass of the partition.
-    pub(super) fn is_broken_by(&self, partition: i32, pass: Pass) -> bool {
+    pub(super) fn is_broken_by(&self, partition: i32, pass: ReadEpoch) -> bool {
         self.cursors.get(&partition).is_some_and(|it| it.is_in_map && it.pass.number < pass.number)
     }
 
@@ -51,7 +51,7 @@ impl Coverage {
     }
 
     /// Takes a pass into the map if it is a new one, and returns whether it is.
-    pub(super) fn admit(&mut self, partition: i32, pass: Pass) -> bool {
+    pub(super) fn admit(&mut self, partition: i32, pass: ReadEpoch) -> bool {
         let is_new = self.cursors.get(&partition).is_none_or(|it| it.pass.number < pass.number);
         if is_new {
             self.cursors.insert(partition, Cursor { pass, is_in_map: true, next: pass.from, has_gap: false });
@@ -60,7 +60,7 @@ impl Coverage {
     }
 
     /// The cursor for records of this pass, unless the map must ignore them.
-    pub(super) fn cursor(&mut self, partition: i32, pass: Pass) -> Option<&mut Cursor> {
+    pub(super) fn cursor(&mut self, partition: i32, pass: ReadEpoch) -> Option<&mut Cursor> {
         let cursor =
             self.cursors.get_mut(&partition).filter(|it| it.is_in_map && it.pass.number == pass.number)?;
         self.behind_since.get_or_insert_with(BootInstant::now);

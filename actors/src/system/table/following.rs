@@ -160,7 +160,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Rounds<K, V> {
         let (mut rewinds, mut is_unsettled) = (Vec::new(), false);
         for (key, log) in goal.logs() {
             let Ok(log) = log else { continue };
-            let Some(pass) = log.claim.map(|claim| claim.pass()).filter(|pass| pass.from >= 0) else {
+            let Some(pass) = log.claim.map(|claim| claim.read_epoch()).filter(|pass| pass.from >= 0) else {
                 is_unsettled = true;
                 continue;
             };

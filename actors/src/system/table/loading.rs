@@ -14,7 +14,7 @@ use crate::data::lease::BootInstant;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, NotReady, with_causes};
 use crate::data::record::{HandlerResult, Record};
-use crate::data::registry::Pass;
+use crate::data::registry::ReadEpoch;
 
 /// A key with its value, which a tombstone lacks; `None` for a record without a key.
 pub(super) type Change<K, V> = Option<(K, Option<V>)>;
@@ -110,7 +110,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
     }
 
     /// Takes note of a partition's pass. Returns whether it is a new one.
-    pub(super) fn observe(&mut self, partition: i32, pass: Pass) -> bool {
+    pub(super) fn observe(&mut self, partition: i32, pass: ReadEpoch) -> bool {
         self.has_seen_topic = true;
 
         if self.coverage.is_broken_by(partition, pass) {
@@ -121,7 +121,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Load<K, V> {
 
     pub(super) fn apply(&mut self, batch: RecordBatch<Change<K, V>>) -> HandlerResult {
         let Some((claim, _)) = batch.source().filter(|_| !self.is_full) else { return Ok(()) };
-        let (partition, pass) = (batch.partition(), claim.pass());
+        let (partition, pass) = (batch.partition(), claim.read_epoch());
         self.observe(partition, pass);
         let Some(cursor) = self.coverage.cursor(partition, pass) else { return Ok(()) };
         let load_limit = self.settings.load_limit();

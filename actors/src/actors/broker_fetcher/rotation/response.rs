@@ -199,7 +199,7 @@ fn offer_skip(partition: &OwnedPartition, offsets: Range<i64>, why: &str) -> Str
         format!("to give up its records, use Skip in the dashboard, or seek to offset {}", offsets.end)
     };
 
-    partition.name(partition.blocker(offsets, why, 1));
+    partition.name(partition.blocking_input(offsets, why, 1));
     format!("{why}; {advice}")
 }
 

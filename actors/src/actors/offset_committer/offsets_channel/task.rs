@@ -20,7 +20,7 @@ use super::jobs::{Commit, Failure, Queue, Retry, RetryPolicy};
 use super::{Accepted, ChannelSettings, Command, OffsetsChannel, requests};
 use crate::actors::offset_committer::GroupMember;
 use crate::clients::brokers::{BrokerAddress, Cluster, OffsetAccess};
-use crate::data::membership::Identity;
+use crate::data::membership::MemberIdentity;
 
 /// The minimum time to connect, even past a drain deadline.
 pub(super) const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ pub(super) const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const KEEPS_OFFSETS: i16 = 5;
 
 /// The changes of the member's identity; `None` in a ZooKeeper group.
-type Identities = Option<watch::Receiver<Option<Identity>>>;
+type Identities = Option<watch::Receiver<Option<MemberIdentity>>>;
 
 pub(super) struct Task {
     inbox: UnboundedReceiver<Command>,

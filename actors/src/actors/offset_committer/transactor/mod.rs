@@ -7,7 +7,7 @@
 //!   every request and for a letter that later records wait for, the transactor makes a last cut of all claims and commits the positions of those cuts.
 //! - Every write of an offset is such a request: commits, resets, seeks and the lease's proofs. A plain commit that
 //!   landed before the commit marker would discard the transaction's offset.
-//! - A claim whose last cut did not commit is [void](OwnedPartition::is_void), and is [rewound](Rewind). That also
+//! - A claim whose last cut did not commit is [void](OwnedPartition::has_uncommitted_cut), and is [rewound](Rewind). That also
 //!   catches a copy of a claim that was made while the original's transaction was undecided.
 //! - A transaction that holds the cut of a lost or released claim is aborted. The generation would not fence it, because
 //!   the member may have rejoined.
@@ -157,7 +157,7 @@ impl Transactor {
                     shared.with(|ledger, open| self.advance(step, ledger, open));
                     // each outcome restarts the interval, so frequent commits would postpone its check for ever
                     if matches!(step, Step::Fence | Step::Resolve | Step::End) {
-                        self.rewind_void_claims();
+                        self.rewind_aborted_claims();
                     }
                     continue;
                 }
@@ -195,7 +195,7 @@ impl Transactor {
         let is_due = self.seal_at <= Instant::now();
         if is_due {
             self.seal_at = Instant::now() + self.setup.interval;
-            self.rewind_void_claims();
+            self.rewind_aborted_claims();
         }
         let is_requested = !self.waiting.is_empty() || self.with(|_, open| open.is_awaited);
         if (is_due || is_requested) && self.with(|_, open| open.machine.is_open()) {
@@ -267,15 +267,15 @@ impl Transactor {
         if had_begun {
             self.cause = Some(why);
         }
-        self.rewind_void_claims();
+        self.rewind_aborted_claims();
     }
 
-    fn rewind_void_claims(&self) {
+    fn rewind_aborted_claims(&self) {
         let mut void = self.with(|_, open| {
             let is_decided = |it: &OwnedPartition| !open.claims.contains_key(&it.topic_partition);
-            let mut claims = self.registry.matching(OwnedPartition::is_void);
+            let mut claims = self.registry.matching(OwnedPartition::has_uncommitted_cut);
             claims.extend(self.registry.unflushed());
-            claims.retain(|it| it.is_void() && is_decided(it));
+            claims.retain(|it| it.has_uncommitted_cut() && is_decided(it));
             claims
         });
         // a seek or a revocation that has closed the gate replaces or releases the claim itself

@@ -157,12 +157,13 @@ impl Open {
         limit: usize,
     ) -> Option<usize> {
         let key = &claim.topic_partition;
-        let continues = self.claims.get(key).map_or(!claim.is_void(), |it| Arc::ptr_eq(it, claim));
+        let continues =
+            self.claims.get(key).map_or(!claim.has_uncommitted_cut(), |it| Arc::ptr_eq(it, claim));
         if !self.machine.is_open() || !continues || claim.has_left_transactions() {
             return None;
         }
         let taken = claim.positions.report(|it| it.cut(limit));
-        if claim.is_void() {
+        if claim.has_uncommitted_cut() {
             self.claims.entry(key.clone()).or_insert_with(|| Arc::clone(claim));
             self.began.get_or_insert_with(Instant::now);
             self.is_awaited |= claim.positions.with(|outbox| outbox.awaits_commit());

@@ -119,10 +119,10 @@ impl Aftermath {
 
     /// Skips the record, or sends its letter to `topic`, unless that exceeds the policy's limit.
     fn give_up(&mut self, topic: Option<Arc<str>>) -> Step {
-        let (key, allowances) =
-            (&self.job.locked().lock.partition, &self.stream.member.parts.registry.allowances);
+        let (key, give_up_counts) =
+            (&self.job.locked().lock.partition, &self.stream.member.parts.registry.give_up_counts);
         if let Err(limit) =
-            self.stream.handling.allow(allowances, key, std::slice::from_ref(&self.job.record))
+            self.stream.handling.allow(give_up_counts, key, std::slice::from_ref(&self.job.record))
         {
             self.why = format!("{}; {limit}", self.why);
             return self.stop(Stop::Partition, Duration::MAX);

@@ -32,7 +32,11 @@ pub struct Failure {
 impl Failure {
     /// Remembers that the log or the status names this record.
     pub(crate) fn name(&self) {
-        self.partition.name(self.partition.blocker(self.offset..self.offset + 1, &self.why, self.attempts));
+        self.partition.name(self.partition.blocking_input(
+            self.offset..self.offset + 1,
+            &self.why,
+            self.attempts,
+        ));
     }
 
     pub(crate) fn advice<'a>(&'a self, group: &'a str) -> Advice<'a> {

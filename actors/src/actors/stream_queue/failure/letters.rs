@@ -7,7 +7,7 @@ use kafka_troupe_proto::letters::shortened;
 use kafka_troupe_proto::{LetterFormat, OutputProblem};
 
 use super::failing::GivenUp;
-use crate::actors::stream_queue::delivery::hold::Hold;
+use crate::actors::stream_queue::delivery::gate_guard::GateGuard;
 use crate::actors::stream_queue::queue::turn::Wait;
 use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
@@ -107,7 +107,7 @@ impl Letter {
     /// No commit can wait for this letter any more, so the partition and its drain do.
     fn write_alone(self, claim: Arc<OwnedPartition>, queue: &mailbox::Address<StreamQueue>) {
         let (wait, mut hold) =
-            (Wait::begin(&claim, queue), Hold::new(Arc::clone(&claim), claim.gate.round()));
+            (Wait::begin(&claim, queue), GateGuard::new(Arc::clone(&claim), claim.gate.round()));
         hold.open();
         claim.give_up(self.note.offset);
         tasks::spawn_local(async move {

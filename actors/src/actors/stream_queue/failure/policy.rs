@@ -1,4 +1,4 @@
-//! Executes the failure policy for every driver. A driver only continues as the [`Verdict`] says.
+//! Executes the failure policy for every driver. A driver only continues as the [`FailureOutcome`] says.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl<'a> Cause<'a> {
 }
 
 /// What has become of a failed record or batch.
-pub(crate) enum Verdict {
+pub(crate) enum FailureOutcome {
     RetryAfter(Duration),
     /// Each record is skipped or has its letter, and must be acknowledged.
     GivenUp,
@@ -102,14 +102,14 @@ impl Executor {
         cause: Cause<'_>,
         marks: &mut Marks,
         records: &mut dyn FnMut() -> Vec<Record>,
-    ) -> Verdict {
+    ) -> FailureOutcome {
         let has_lost_actor = cause.error().is_some_and(HandlerError::is::<Detached>);
         if has_lost_actor {
             failure.partition.credit.actor_lost();
         }
 
         match (self.resolve(&failure, cause, marks), &self.letters) {
-            (Decision::RetryAfter(delay), _) => Verdict::RetryAfter(delay),
+            (Decision::RetryAfter(delay), _) => FailureOutcome::RetryAfter(delay),
             (Decision::Skip, _) => {
                 let records = records();
                 if let Err(limit) = self.handling.count_given_up(&failure.partition, &records) {
@@ -119,7 +119,7 @@ impl Executor {
                     failure.partition.give_up(offset);
                     self.queue.do_send(Skipped(Failure { offset, ..failure.clone() }));
                 }
-                Verdict::GivenUp
+                FailureOutcome::GivenUp
             }
             (Decision::DeadLetter(topic), Some(letters)) => {
                 let (destination, records) = (Destination::new(&self.handling, letters, topic), records());
@@ -130,28 +130,28 @@ impl Executor {
                 }
                 let sent =
                     records.iter().try_for_each(|record| destination.send(record, &failure, &self.queue));
-                sent.map_or_else(|failure| self.stop_partition(failure), |()| Verdict::GivenUp)
+                sent.map_or_else(|failure| self.stop_partition(failure), |()| FailureOutcome::GivenUp)
             }
             (Decision::StopStream, _) if has_lost_actor => {
                 self.queue.do_send(ActorEnded(failure.partition));
-                Verdict::ActorEnded
+                FailureOutcome::ActorEnded
             }
             (Decision::StopStream, _) => {
                 self.queue.do_send(StreamFailed(failure.clone()));
-                Verdict::StreamStopped(failure)
+                FailureOutcome::StreamStopped(failure)
             }
             // Includes a dead letter without a writer: continuing would acknowledge a record that is stored nowhere.
             _ => self.stop_partition(failure),
         }
     }
 
-    fn stop_at_limit(&self, failure: Failure, limit: &str) -> Verdict {
+    fn stop_at_limit(&self, failure: Failure, limit: &str) -> FailureOutcome {
         self.stop_partition(Failure { why: format!("{}; {limit}", failure.why), ..failure })
     }
 
-    fn stop_partition(&self, failure: Failure) -> Verdict {
+    fn stop_partition(&self, failure: Failure) -> FailureOutcome {
         self.queue.do_send(PartitionFailed(failure.clone()));
-        Verdict::PartitionStopped(failure)
+        FailureOutcome::PartitionStopped(failure)
     }
 
     /// Makes the decision, and reports it in the log, the status and the metrics.

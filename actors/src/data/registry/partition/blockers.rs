@@ -18,7 +18,7 @@ const REMEMBERED: (usize, Duration) = (16, Duration::from_secs(600));
 
 /// A record that holds up its partition.
 #[derive(Clone, Debug)]
-pub(crate) struct Blocker {
+pub(crate) struct BlockingInput {
     /// The record's offset, or the offsets of an unreadable batch.
     pub(crate) offsets: Range<i64>,
     pub(crate) why: String,
@@ -27,7 +27,7 @@ pub(crate) struct Blocker {
     stage: Stage,
 }
 
-impl Blocker {
+impl BlockingInput {
     /// Whether a transaction has already committed the record, which is delivered only to rebuild an actor's state.
     pub(crate) fn is_replayed(&self) -> bool {
         self.stage == Stage::Replay
@@ -36,7 +36,7 @@ impl Blocker {
 
 /// A record whose output a topic has rejected.
 pub(crate) struct Rejection {
-    pub(crate) blocker: Blocker,
+    pub(crate) blocker: BlockingInput,
     pub(crate) topic: Arc<str>,
     pub(crate) problem: OutputProblem,
     /// The output is the record's dead letter or retry.
@@ -54,7 +54,7 @@ enum Stage {
 /// The records that a member has named lately. An abort or a rebalance can rewind a partition while an operator reads the
 /// report, and a seek past the named record must then still lose no other.
 #[derive(Default)]
-pub(crate) struct Named(Mutex<HashMap<TopicPartition, VecDeque<(Instant, Blocker)>>>);
+pub(crate) struct Named(Mutex<HashMap<TopicPartition, VecDeque<(Instant, BlockingInput)>>>);
 
 impl Named {
     pub(crate) fn forget(&self, partition: &TopicPartition) {
@@ -64,14 +64,14 @@ impl Named {
 
 impl OwnedPartition {
     /// Describes a record that cannot be read or handled.
-    pub(crate) fn blocker(&self, offsets: Range<i64>, why: &str, attempts: u32) -> Blocker {
+    pub(crate) fn blocking_input(&self, offsets: Range<i64>, why: &str, attempts: u32) -> BlockingInput {
         let stage = if self.is_replayed(offsets.start) { Stage::Replay } else { Stage::Delivery };
         let epoch = self.evidence.epoch_before(offsets.start + 1);
-        Blocker { offsets, why: why.to_owned(), attempts, epoch, stage }
+        BlockingInput { offsets, why: why.to_owned(), attempts, epoch, stage }
     }
 
     /// Remembers that the log or the status names a record.
-    pub(crate) fn name(&self, blocker: Blocker) {
+    pub(crate) fn name(&self, blocker: BlockingInput) {
         let Some(named) = self.named.get() else { return };
         let mut all = lock(&named.0);
         let named = all.entry(self.topic_partition.clone()).or_default();
@@ -92,32 +92,40 @@ impl OwnedPartition {
         error
     }
 
-    fn blocker_of(&self, report: &Retried) -> Blocker {
-        self.blocker(report.offset..report.offset + 1, &report.why, report.attempts)
+    fn blocking_input_of(&self, report: &Retried) -> BlockingInput {
+        self.blocking_input(report.offset..report.offset + 1, &report.why, report.attempts)
     }
 
-    fn refused_output(&self) -> Option<Blocker> {
-        Some(Blocker { stage: Stage::Output, ..self.blocker_of(&self.positions.with(|it| it.refused())?) })
+    fn refused_output(&self) -> Option<BlockingInput> {
+        Some(BlockingInput {
+            stage: Stage::Output,
+            ..self.blocking_input_of(&self.positions.with(|it| it.refused())?)
+        })
     }
 
     /// The unfinished records that the status names now, or that were named lately.
-    pub(crate) fn blockers(&self) -> impl Iterator<Item = Blocker> {
+    pub(crate) fn blocking_inputs(&self) -> impl Iterator<Item = BlockingInput> {
         let stop = self.halts().into_iter().filter(|(reason, _)| *reason == HaltReason::Failed);
-        let stop =
-            stop.filter_map(|(_, it)| it.offset.map(|at| self.blocker(at..at + 1, &it.why, it.attempts)));
+        let stop = stop
+            .filter_map(|(_, it)| it.offset.map(|at| self.blocking_input(at..at + 1, &it.why, it.attempts)));
         let retries =
             self.problems.first_retry(self.positions.acked()).into_iter().chain(self.problems.first_wait());
         let named = self.named.get().and_then(|it| lock(&it.0).get(&self.topic_partition).cloned());
         let named =
             named.into_iter().flatten().filter(|(at, _)| at.elapsed() < REMEMBERED.1).map(|(_, it)| it);
-        let all = self.refused_output().into_iter().chain(stop).chain(retries.map(|it| self.blocker_of(&it)));
+        let all = self
+            .refused_output()
+            .into_iter()
+            .chain(stop)
+            .chain(retries.map(|it| self.blocking_input_of(&it)));
         all.chain(named).filter(|blocker| self.is_held_up_by(blocker) && !self.credit.has_lost_actor())
     }
 
     /// The record at `offset`, if the application has received it and has not acknowledged it.
-    pub(crate) fn unacknowledged(&self, offset: i64) -> Option<Blocker> {
+    pub(crate) fn unacknowledged(&self, offset: i64) -> Option<BlockingInput> {
         let is_delivered = (0..self.positions.delivered()).contains(&offset);
-        let blocker = is_delivered.then(|| self.blocker(offset..offset + 1, "it was not acknowledged", 0))?;
+        let blocker =
+            is_delivered.then(|| self.blocking_input(offset..offset + 1, "it was not acknowledged", 0))?;
         self.is_unacknowledged(&blocker.offsets).then_some(blocker)
     }
 
@@ -126,7 +134,7 @@ impl OwnedPartition {
     }
 
     /// Whether the record has not passed the stage at which it failed.
-    pub(crate) fn is_held_up_by(&self, Blocker { offsets, stage, .. }: &Blocker) -> bool {
+    pub(crate) fn is_held_up_by(&self, BlockingInput { offsets, stage, .. }: &BlockingInput) -> bool {
         match stage {
             Stage::Delivery => self.is_unacknowledged(offsets),
             Stage::Replay => true,
@@ -139,13 +147,13 @@ impl OwnedPartition {
     }
 
     /// Whether the record is given up or replaced by a dead letter, and has no letter that its topic refuses.
-    pub(crate) fn has_given_up(&self, Blocker { offsets, .. }: &Blocker) -> bool {
+    pub(crate) fn has_given_up(&self, BlockingInput { offsets, .. }: &BlockingInput) -> bool {
         let is_replaced = self.positions.with(|it| it.replacements.contains_key(&offsets.start));
         (is_replaced || self.omits(offsets.start).is_some()) && !self.has_refused_output(offsets)
     }
 
     /// Whether all records before this one are settled, so that the offset after it can be committed now.
-    pub(crate) fn has_reached(&self, Blocker { offsets, .. }: &Blocker) -> bool {
+    pub(crate) fn has_reached(&self, BlockingInput { offsets, .. }: &BlockingInput) -> bool {
         // a gap in the log may precede an unreadable batch
         let unreadable = self.gate.halted_for(HaltReason::Unreadable).and_then(|it| it.offset);
         let start =
@@ -155,7 +163,7 @@ impl OwnedPartition {
     }
 
     /// Makes a new copy of a claim omit a record, and lifts the halts of failures.
-    pub(crate) fn omitting(self, Blocker { offsets, epoch, .. }: &Blocker) -> Self {
+    pub(crate) fn omitting(self, BlockingInput { offsets, epoch, .. }: &BlockingInput) -> Self {
         self.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
         let omission = Omission { next: offsets.end, epoch: *epoch, has_staged_letter: false };
         self.positions.with(|it| {
@@ -166,7 +174,11 @@ impl OwnedPartition {
     }
 
     /// Makes a new copy of a transactional claim commit a dead letter instead of delivering a record.
-    pub(crate) fn replacing(self, Blocker { offsets, .. }: &Blocker, letter: Replacement) -> Self {
+    pub(crate) fn replacing(
+        self,
+        BlockingInput { offsets, .. }: &BlockingInput,
+        letter: Replacement,
+    ) -> Self {
         self.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
         self.positions.with(|it| {
             it.forget_suspect();
@@ -188,7 +200,7 @@ impl OwnedPartition {
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         let failure = self.positions.with(|it| it.lasting_failure().cloned());
         let failure = failure.filter(|failure| failure.total_from.is_none() && !failure.is_given_up)?;
-        let mut blocker = Blocker { stage: Stage::Output, ..self.blocker_of(&failure.report) };
+        let mut blocker = BlockingInput { stage: Stage::Output, ..self.blocking_input_of(&failure.report) };
         if let Some(letter) = &failure.letter {
             blocker.why = format!("{}; {}", letter.reason(), blocker.why);
         }

@@ -31,7 +31,7 @@ struct Stored {
     /// The last commit sent to Kafka without a response. Later commits must not be lower.
     sent_to_kafka: i64,
     /// With transactions: the position up to which the claim's output is committed.
-    anchor: i64,
+    rewind_position: i64,
     committed_ms: Option<i64>,
     recalled: Option<Recalled>,
 }
@@ -79,7 +79,7 @@ impl Commits {
             version: position.version,
             kafka: position.in_kafka.unwrap_or(NO_OFFSET),
             sent_to_kafka: NO_OFFSET,
-            anchor: NO_OFFSET,
+            rewind_position: NO_OFFSET,
             committed_ms: None,
             recalled: None,
         };
@@ -142,12 +142,12 @@ impl Commits {
     }
 
     /// With transactions: the position up to which the claim's output is committed, and to which an abort rewinds.
-    pub(crate) fn anchor(&self) -> i64 {
-        self.stored().anchor
+    pub(crate) fn rewind_position(&self) -> i64 {
+        self.stored().rewind_position
     }
 
-    pub(crate) fn set_anchor(&self, position: i64) {
-        lock(&self.stored).anchor = position;
+    pub(crate) fn set_rewind_position(&self, position: i64) {
+        lock(&self.stored).rewind_position = position;
     }
 
     pub(crate) fn in_zookeeper(&self) -> i64 {

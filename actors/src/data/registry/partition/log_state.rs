@@ -17,19 +17,19 @@ pub(crate) struct LogState {
     last_epoch: AtomicI32,
     appeared: AtomicBool,
     times: Mutex<RecordTimes>,
-    pass: Mutex<Pass>,
+    pass: Mutex<ReadEpoch>,
 }
 
 /// One read of a log in order. A new claim, a seek and an offset reset each begin another; a skip does not.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pass {
+pub(crate) struct ReadEpoch {
     /// A later pass has a higher number.
     pub(crate) number: u64,
     /// The first offset, or [`NO_OFFSET`] while the claim has no position.
     pub(crate) from: i64,
 }
 
-impl Pass {
+impl ReadEpoch {
     pub(super) fn at(from: i64) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Self { number: NEXT.fetch_add(1, Relaxed), from }
@@ -51,7 +51,7 @@ impl LogEnd {
 }
 
 impl LogState {
-    pub(super) fn new(appeared: bool, pass: Pass) -> Self {
+    pub(super) fn new(appeared: bool, pass: ReadEpoch) -> Self {
         Self {
             end: Mutex::new(LogEnd { offset: NO_OFFSET, as_of: Instant::now(), last_fetch: None }),
             leader_epoch: NO_EPOCH.into(),
@@ -64,15 +64,15 @@ impl LogState {
 
     /// A copy without the end offset.
     pub(super) fn renewed(&self) -> Self {
-        let new = Self::new(self.has_appeared(), self.pass());
+        let new = Self::new(self.has_appeared(), self.read_epoch());
         Self { leader_epoch: self.leader_epoch().into(), last_epoch: self.last_epoch().into(), ..new }
     }
 
-    pub(super) fn pass(&self) -> Pass {
+    pub(super) fn read_epoch(&self) -> ReadEpoch {
         *lock(&self.pass)
     }
 
-    pub(super) fn set_pass(&self, pass: Pass) {
+    pub(super) fn set_read_epoch(&self, pass: ReadEpoch) {
         *lock(&self.pass) = pass;
     }
 

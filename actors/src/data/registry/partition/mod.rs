@@ -15,11 +15,11 @@
 //! No part refers to another. The methods in this file, `blockers.rs` and `transacting.rs` span several parts.
 
 mod actor;
-mod allowance;
 mod blockers;
 mod commits;
 mod evidence;
 mod gate;
+mod give_up_counts;
 mod halt;
 mod letter_waits;
 mod listener_start;
@@ -50,15 +50,15 @@ use kafka_troupe_proto::progress::Progress;
 use kafka_troupe_proto::zk::ConsumerThreadId;
 
 pub(crate) use actor::{ActorStep, PartitionActor};
-pub(crate) use allowance::Allowances;
-pub(crate) use blockers::{Blocker, Named, Rejection};
+pub(crate) use blockers::{BlockingInput, Named, Rejection};
 pub(crate) use commits::{Commits, Unanswered};
 pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
+pub(crate) use give_up_counts::GiveUpCounts;
 pub use halt::{Halt, HaltReason};
 pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
-pub(crate) use log_state::{LogState, Pass};
+pub(crate) use log_state::{LogState, ReadEpoch};
 pub(crate) use outbox::{Binding, LetterNote, Outbox};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
@@ -117,7 +117,7 @@ pub struct OwnedPartition {
     /// The member's memory of named records, set when the claim enters the registry.
     pub(super) named: OnceLock<Arc<Named>>,
     /// The member's count of the records that its policies have given up, set when the claim enters the registry.
-    pub(crate) allowances: OnceLock<Arc<Allowances>>,
+    pub(crate) give_up_counts: OnceLock<Arc<GiveUpCounts>>,
 }
 
 impl OwnedPartition {
@@ -136,7 +136,7 @@ impl OwnedPartition {
             queue: QueueLoad::default(),
             gate: DeliveryGate::new(lease, claim.epoch),
             positions: Positions::new(outbox),
-            log: LogState::new(claim.appeared, Pass::at(claim.position.offset.unwrap_or(NO_OFFSET))),
+            log: LogState::new(claim.appeared, ReadEpoch::at(claim.position.offset.unwrap_or(NO_OFFSET))),
             commits: Commits::new(&claim.position),
             evidence: CommitEvidence::default(),
             has_history: false,
@@ -148,7 +148,7 @@ impl OwnedPartition {
             tokens: AtomicUsize::new(0),
             transactional_writer: OnceLock::new(),
             named: OnceLock::new(),
-            allowances: OnceLock::new(),
+            give_up_counts: OnceLock::new(),
         }
     }
 
@@ -199,7 +199,7 @@ impl OwnedPartition {
         // In this order: a concurrent reset may then look outdated, but an outdated offset never looks current.
         let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
-        let committed = commits.anchor();
+        let committed = commits.rewind_position();
         let positions = Positions::new(self.positions.with(|it| it.renewed(committed)));
         Self {
             topic_partition: self.topic_partition.clone(),
@@ -217,7 +217,7 @@ impl OwnedPartition {
             tokens: AtomicUsize::new(0),
             transactional_writer: self.transactional_writer.clone(),
             named: self.named.clone(),
-            allowances: self.allowances.clone(),
+            give_up_counts: self.give_up_counts.clone(),
             ..*self
         }
     }
@@ -241,7 +241,7 @@ impl OwnedPartition {
         moved.actor.set_sought(was_sought.then_some(offset));
         if !self.commits.incarnation.is_outdated() {
             moved.positions.progress(|it| it.inherit(&given_up));
-            moved.log.set_pass(self.pass());
+            moved.log.set_read_epoch(self.read_epoch());
         }
         moved
     }
@@ -275,13 +275,13 @@ impl OwnedPartition {
 
     fn move_to(&self, incarnation: u64, offset: i64, keeps_failures: bool) {
         // first, so that nobody sees the new position in the old pass
-        self.log.set_pass(Pass::at(offset));
+        self.log.set_read_epoch(ReadEpoch::at(offset));
         self.commits.forget_above(offset);
         self.gate.next_round();
         self.positions.reset(offset, keeps_failures);
         self.actor.set_must_finish(false);
         if self.is_transactional() {
-            self.commits.set_anchor(offset);
+            self.commits.set_rewind_position(offset);
         }
         self.gate.forget_unreadable();
         if !keeps_failures {
@@ -318,8 +318,8 @@ impl OwnedPartition {
     }
 
     /// The read of the log that the positions belong to.
-    pub(crate) fn pass(&self) -> Pass {
-        self.log.pass()
+    pub(crate) fn read_epoch(&self) -> ReadEpoch {
+        self.log.read_epoch()
     }
 
     /// The offsets between the acknowledged position and the end of the log; `None` until both are known.
@@ -355,7 +355,7 @@ impl OwnedPartition {
 
     /// Lifts the halts of failures. Send `HaltsChanged` to the stream afterwards.
     pub(crate) fn retry(&self) {
-        self.allowances.get().into_iter().for_each(|it| it.renew(&self.topic_partition));
+        self.give_up_counts.get().into_iter().for_each(|it| it.renew(&self.topic_partition));
         if let Some(halt) = self.reported_stop() {
             // Ends the round, and with it the backoff.
             self.gate.halt(HaltReason::Failed, halt);

@@ -8,7 +8,7 @@ impl OwnedPartition {
     /// Makes a new claim's output and offsets part of the transactions of this writer.
     pub(in crate::data::registry) fn transact(&self, writer: u32) {
         self.transactional_writer.get_or_init(|| writer);
-        self.commits.set_anchor(self.positions.acked());
+        self.commits.set_rewind_position(self.positions.acked());
         self.positions.with(|it| it.progress.transact());
     }
 
@@ -45,7 +45,7 @@ impl OwnedPartition {
 
     /// Records that the transaction with the claim's last cut has committed.
     pub(crate) fn cut_committed(self: &Arc<Self>) {
-        self.commits.set_anchor(self.last_cut());
+        self.commits.set_rewind_position(self.last_cut());
 
         for letter in self.positions.report(Outbox::committed) {
             letter.log(self);
@@ -54,21 +54,21 @@ impl OwnedPartition {
 
     /// Whether the claim's last cut is not committed. Unless the open transaction holds that cut, the claim can never
     /// commit again.
-    pub(crate) fn is_void(&self) -> bool {
-        let committed = self.commits.anchor();
+    pub(crate) fn has_uncommitted_cut(&self) -> bool {
+        let committed = self.commits.rewind_position();
         self.positions.progress(|it| it.is_cut_since(committed))
     }
 
     /// Whether finished records of a transactional claim wait for a commit.
     #[doc(hidden)]
     pub fn is_uncommitted(&self) -> bool {
-        let committed = self.commits.anchor();
+        let committed = self.commits.rewind_position();
         self.positions.progress(|it| it.is_ahead_of(committed))
     }
 
     /// The position to which an abort rewinds; `None` without transactions, and while the claim has no position.
-    pub(crate) fn anchor(&self) -> Option<i64> {
-        Some(self.commits.anchor()).filter(|position| *position >= 0)
+    pub(crate) fn rewind_position(&self) -> Option<i64> {
+        Some(self.commits.rewind_position()).filter(|position| *position >= 0)
     }
 
     /// Keeps a transaction that still holds a cut of this released claim from sending its offset.

@@ -22,7 +22,7 @@ use crate::clients::zookeeper::ZkError;
 use crate::clients::zookeeper::port::Stat;
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::nodes::Nodes;
-use crate::services::topic_metadata::Picture;
+use crate::services::topic_metadata::MetadataSnapshot;
 
 /// What ZooKeeper holds about the cluster of one group.
 pub(crate) struct GroupCluster<'a> {
@@ -62,7 +62,7 @@ impl<'a> GroupCluster<'a> {
     /// Returns an error message if the brokers belong to another cluster. Only `topics` count as evidence against them.
     pub(crate) async fn refusal(
         &self,
-        picture: &Picture,
+        picture: &MetadataSnapshot,
         topics: &[Arc<str>],
         kafka: &KafkaAdmin,
     ) -> Result<Option<String>, ZkError> {
@@ -85,7 +85,7 @@ impl<'a> GroupCluster<'a> {
 
     async fn evidence(
         &self,
-        picture: &Picture,
+        picture: &MetadataSnapshot,
         topics: &[Arc<str>],
         kafka: &KafkaAdmin,
     ) -> Result<Option<String>, ZkError> {
@@ -133,7 +133,7 @@ impl<'a> GroupCluster<'a> {
     /// A partition whose leader does not answer is no evidence: it must not keep the others from being read.
     async fn offset_beyond_log(
         &self,
-        picture: &Picture,
+        picture: &MetadataSnapshot,
         topics: &[String],
         kafka: &KafkaAdmin,
     ) -> Result<Option<String>, ZkError> {
@@ -162,7 +162,7 @@ impl<'a> GroupCluster<'a> {
     }
 
     /// The topics whose ids the group has recorded, compared with `picture`.
-    pub(crate) async fn topics(&self, picture: &Picture) -> Result<Vec<RecordedTopic>, ZkError> {
+    pub(crate) async fn topics(&self, picture: &MetadataSnapshot) -> Result<Vec<RecordedTopic>, ZkError> {
         let names = self.nodes.children(&self.nodes.paths.topics()).await?;
         let read = self.read_all(names.iter().map(|name| self.nodes.paths.topic(name)).collect()).await?;
         let topics = names.into_iter().zip(read).filter_map(|(name, node)| {

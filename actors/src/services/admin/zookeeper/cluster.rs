@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{AdminError, ZooKeeperAdmin};
 use crate::services::admin::KafkaAdmin;
 use crate::services::admin::group::cluster::GroupCluster;
-use crate::services::topic_metadata::Picture;
+use crate::services::topic_metadata::MetadataSnapshot;
 
 /// The ids of the Kafka clusters between which a group is moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +75,6 @@ impl ZooKeeperAdmin {
     }
 }
 
-async fn picture(kafka: &KafkaAdmin) -> Result<Picture, AdminError> {
+async fn picture(kafka: &KafkaAdmin) -> Result<MetadataSnapshot, AdminError> {
     kafka.retry("the cluster id", || kafka.picture()).await
 }

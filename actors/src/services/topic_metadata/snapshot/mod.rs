@@ -14,7 +14,7 @@ use crate::clients::brokers::BrokerAddress;
 /// A snapshot of the cluster's topics and brokers, as reported by one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Picture {
+pub struct MetadataSnapshot {
     /// The live brokers, sorted by id. A snapshot built from a response has at least one.
     pub brokers: Vec<BrokerAddress>,
     /// The topics that exist.
@@ -59,7 +59,7 @@ impl Changes {
     }
 }
 
-impl Picture {
+impl MetadataSnapshot {
     /// Builds a snapshot from a response. A temporarily unavailable topic keeps its entry from `known`.
     ///
     /// # Errors

@@ -37,12 +37,12 @@ fn response(brokers: &[(i32, i32)], topics: &[Reported<'_>]) -> MetadataResponse
     MetadataResponse::decode(V12, out.freeze()).expect("it can be decoded")
 }
 
-fn picture(topics: &[Reported<'_>]) -> Picture {
-    Picture::next(None, response(&[(1, 9092)], topics)).expect("a picture")
+fn picture(topics: &[Reported<'_>]) -> MetadataSnapshot {
+    MetadataSnapshot::next(None, response(&[(1, 9092)], topics)).expect("a picture")
 }
 
-fn after(known: &Picture, topics: &[Reported<'_>]) -> Picture {
-    Picture::next(Some(known), response(&[(1, 9092)], topics)).expect("a picture")
+fn after(known: &MetadataSnapshot, topics: &[Reported<'_>]) -> MetadataSnapshot {
+    MetadataSnapshot::next(Some(known), response(&[(1, 9092)], topics)).expect("a picture")
 }
 
 fn partitions(changes: &Changes) -> Vec<&str> {
@@ -71,7 +71,8 @@ fn only_changes_are_reported() {
     let changes = more.changes(Some(&known));
     assert!(changes.topics && !changes.brokers);
     assert_eq!(partitions(&changes), ["c"]);
-    let moved = Picture::next(Some(&known), response(&[(1, 9093)], &[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]));
+    let moved =
+        MetadataSnapshot::next(Some(&known), response(&[(1, 9093)], &[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]));
     let changes = moved.expect("a picture").changes(Some(&known));
     assert!(changes.brokers && !changes.topics && changes.partitions.is_empty());
 }
@@ -110,8 +111,9 @@ fn an_unavailable_topic_keeps_its_partitions() {
 #[test]
 fn a_response_without_usable_brokers_is_rejected() {
     let known = picture(&[("a", 0, 1, &[0])]);
-    assert!(Picture::next(Some(&known), response(&[], &[])).is_err());
-    assert!(Picture::next(None, response(&[(1, 0), (2, -1), (3, 70000)], &[])).is_err());
-    let some = Picture::next(None, response(&[(2, 9092), (1, -1)], &[])).expect("one can be dialled");
+    assert!(MetadataSnapshot::next(Some(&known), response(&[], &[])).is_err());
+    assert!(MetadataSnapshot::next(None, response(&[(1, 0), (2, -1), (3, 70000)], &[])).is_err());
+    let some =
+        MetadataSnapshot::next(None, response(&[(2, 9092), (1, -1)], &[])).expect("one can be dialled");
     assert_eq!(some.brokers.iter().map(|broker| broker.id).collect::<Vec<_>>(), [2]);
 }

@@ -14,7 +14,7 @@ use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
 use crate::data::registry::BY_OPERATOR;
-use crate::data::registry::{Blocker, HaltReason, OwnedPartition};
+use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 use crate::system::consumer_system::recovery::{Fate, Outcome, Reason, Recovery};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
@@ -152,7 +152,7 @@ impl Handler<Inspect> for ConsumerSystem {
                 return Ok(total);
             }
 
-            let Blocker { offsets, why, attempts, .. } = blocker_at(&claim, offset)?;
+            let BlockingInput { offsets, why, attempts, .. } = blocking_input_at(&claim, offset)?;
             let record = match offsets.end == offset + 1 {
                 true => parts.read_again(&claim, offset).await,
                 false => Err(format!("the batch up to offset {} is unreadable", offsets.end - 1)),
@@ -261,7 +261,7 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
         }
         Action::Retry(offset) => refuse(format!("{partition} is not stopped at offset {offset}")),
         Action::Skip(offset, next) => {
-            let blocker = blocker_at(&claim, offset)?;
+            let blocker = blocking_input_at(&claim, offset)?;
             if blocker.offsets.end != next {
                 return Err(wrong_next(offset, blocker.offsets.end));
             }
@@ -288,7 +288,7 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
 
 /// Stores the letter before the record is given up. With transactions, both take effect in one.
 async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> Result<(), ActionError> {
-    let (blocker, unset) = (blocker_at(&claim, offset)?, Handling::default());
+    let (blocker, unset) = (blocking_input_at(&claim, offset)?, Handling::default());
     let handling = parts.handling_of(&claim).unwrap_or(&unset);
     let (Some(topic), Some(letters)) = (parts.operator_topic(&claim), parts.dead_letters(handling)) else {
         return Err(no_letter_topic());
@@ -324,7 +324,7 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
 async fn give_up(
     parts: &Parts,
     claim: Arc<OwnedPartition>,
-    record: Blocker,
+    record: BlockingInput,
     fate: Fate,
 ) -> Result<(), ActionError> {
     let offset = record.offsets.start;
@@ -374,12 +374,12 @@ fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingReco
 }
 
 /// The record that the status names, or else the first that a handler has not acknowledged.
-fn blocker_at(claim: &OwnedPartition, offset: i64) -> Result<Blocker, ActionError> {
+fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInput, ActionError> {
     if claim.credit.has_lost_actor() {
         return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
     }
 
-    let named = claim.blockers().find(|it| it.offsets.start == offset);
+    let named = claim.blocking_inputs().find(|it| it.offsets.start == offset);
     if named.is_none()
         && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
     {
@@ -394,7 +394,7 @@ fn blocker_at(claim: &OwnedPartition, offset: i64) -> Result<Blocker, ActionErro
 
 /// Whether a failure has stopped the partition at `offset`, or the policy's limit keeps its rejected output.
 fn is_stopped_at(claim: &OwnedPartition, offset: i64) -> bool {
-    let is_limited = claim.allowances.get().is_some_and(|it| it.has_refused(&claim.topic_partition));
+    let is_limited = claim.give_up_counts.get().is_some_and(|it| it.has_refused(&claim.topic_partition));
     let has_halt = claim.halts().into_iter().any(|(reason, halt)| {
         matches!(reason, HaltReason::Failed | HaltReason::Unreadable)
             && halt.offset.unwrap_or_else(|| claim.positions.acked()) == offset

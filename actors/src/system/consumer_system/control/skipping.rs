@@ -120,7 +120,7 @@ async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Resu
         return Err(SkipError::ActorEnded(partition));
     }
 
-    let named = claim.blockers().find(|blocker| blocker.offsets.start == offset);
+    let named = claim.blocking_inputs().find(|blocker| blocker.offsets.start == offset);
     if named.is_none()
         && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
     {

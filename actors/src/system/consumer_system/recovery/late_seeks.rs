@@ -58,6 +58,6 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
 /// The partition has started at its committed offset 200, and has delivered up to 300. A seek to 200 or 250 would only repeat
 /// records. One to 150 recovers some, and one to 350 avoids further repeats.
 fn has_read_from(claim: &OwnedPartition, offset: i64) -> bool {
-    let first = claim.pass().from;
+    let first = claim.read_epoch().from;
     first >= 0 && (first..=claim.positions.delivered()).contains(&offset)
 }

@@ -22,7 +22,7 @@ use kafka_troupe_proto::TopicPartition;
 use super::{Parts, SeekError};
 use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip};
 use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
-use crate::data::registry::{Blocker, HaltReason, OwnedPartition};
+use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 
 /// Why a claim is replaced.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub(super) enum Reason {
     /// Like `Seek`, unless the offset follows a record that holds up the partition. That record alone is then skipped.
     SeekOrSkip(i64),
     /// One record is not delivered again. All other unsettled records are.
-    GiveUp(Blocker, Fate),
+    GiveUp(BlockingInput, Fate),
     /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered again.
     Redelivery,
     /// A transaction was aborted, and has closed the claim. Its records are delivered again.
@@ -123,7 +123,7 @@ impl<'a> Recovery<'a> {
     fn turn_seek_into_skip(&mut self) {
         let Reason::SeekOrSkip(offset) = self.reason else { return };
 
-        if let Some(record) = self.claim.blockers().find(|record| record.offsets.end == offset) {
+        if let Some(record) = self.claim.blocking_inputs().find(|record| record.offsets.end == offset) {
             self.reason = Reason::GiveUp(record, Fate::Skipped);
         }
     }
@@ -264,7 +264,7 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    async fn give_up(&self, record: &Blocker, fate: &Fate) -> Option<Outcome> {
+    async fn give_up(&self, record: &BlockingInput, fate: &Fate) -> Option<Outcome> {
         let claim = &self.claim;
         if !claim.is_held_up_by(record) {
             return self.install(claim.renewed(), Outcome::NotBlocking);
@@ -289,7 +289,7 @@ impl<'a> Recovery<'a> {
 
     /// Commits the offset after the record, if all earlier records are settled. Returns whether the committer has done
     /// that, and has installed the copy.
-    async fn commit_past(&self, record: &Blocker) -> bool {
+    async fn commit_past(&self, record: &BlockingInput) -> bool {
         if !self.claim.has_reached(record) {
             return false;
         }
@@ -298,8 +298,8 @@ impl<'a> Recovery<'a> {
         matches!(self.parts.committer.send(skip).await, Ok(Ok(Some(_))))
     }
 
-    fn report_skip(&self, record: &Blocker) {
-        let Blocker { offsets, why, attempts, .. } = record.clone();
+    fn report_skip(&self, record: &BlockingInput) {
+        let BlockingInput { offsets, why, attempts, .. } = record.clone();
         let failure = Failure { partition: Arc::clone(&self.claim), offset: offsets.start, why, attempts };
         tracing::warn!(%failure, next = offsets.end, "the record is skipped by the application or an operator");
 

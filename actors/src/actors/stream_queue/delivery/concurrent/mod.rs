@@ -15,8 +15,8 @@ use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
 
 use super::factory::DriverParts;
+use super::gate_guard::FENCED_RETRY;
 use super::handler::{RecordCallee, RecordDriver};
-use super::hold::FENCED_RETRY;
 use super::in_flight::{Attempts, Awaited, Intake, Memory, OVERHEAD, Outcome, Part, Pending, Run, Size};
 use crate::actors::stream_queue::queue::holding_back::{lacks_room, room_for_output};
 use crate::actors::stream_queue::queue::turn::{OwnTurns, TURN};

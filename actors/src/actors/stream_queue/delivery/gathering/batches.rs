@@ -15,9 +15,9 @@ use super::backlog::{Backlog, Blocker};
 use super::piece::Piece;
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
-use crate::actors::stream_queue::delivery::hold::{Delay, while_fenced};
+use crate::actors::stream_queue::delivery::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::delivery::in_flight::{Awaited, Intake, Memory, Part, Run, Size};
-use crate::actors::stream_queue::failure::policy::{Cause, Marks, Verdict};
+use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome, Marks};
 use crate::base::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
 use crate::data::registry::Gate;
@@ -252,7 +252,7 @@ impl Batches {
         }
         let verdict =
             self.intake.policy.execute(failure, Cause::Error(error), &mut Marks::default(), &mut Vec::new);
-        if let Verdict::RetryAfter(delay) = verdict {
+        if let FailureOutcome::RetryAfter(delay) = verdict {
             self.delay = Some(Box::pin(sleep(delay)));
         }
         self.backlog.put_back(batch.into_iter());

@@ -13,7 +13,7 @@ use kafka_troupe_proto::group::Gather;
 use tokio::task::coop::has_budget_remaining;
 
 use super::factory::DriverParts;
-use super::hold::FENCED_RETRY;
+use super::gate_guard::FENCED_RETRY;
 use super::in_flight::{Awaited, Outcome, Pending};
 use crate::actors::stream_queue::queue::turn::OwnTurns;
 use crate::data::record::HandlerError;

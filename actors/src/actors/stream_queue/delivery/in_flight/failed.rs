@@ -8,7 +8,7 @@ use kafka_troupe_proto::health::ACTOR_ENDED;
 use super::{Awaited, Extent, Intake};
 use crate::actors::stream_queue::failure::ended_actor::halt_for_ended_actor;
 use crate::actors::stream_queue::failure::failing::stopped_with;
-use crate::actors::stream_queue::failure::policy::{Cause, Marks, Verdict};
+use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome, Marks};
 use crate::actors::stream_queue::queue::not_ready::until_ready;
 use crate::actors::stream_queue::{Ending, FailedWith, Failure, Mode, panic_error};
 use crate::data::record::decoder::DecodeError;
@@ -93,8 +93,8 @@ impl Intake {
         let is_current = self.claims.is_current(extent.origin);
         let mut records = || is_current.then(|| record.clone()).into_iter().collect();
         match self.policy.execute(failure, Cause::of(error), &mut attempts.marks, &mut records) {
-            Verdict::RetryAfter(delay) => return Some(Awaited::after(delay, claim, round)),
-            Verdict::GivenUp => {
+            FailureOutcome::RetryAfter(delay) => return Some(Awaited::after(delay, claim, round)),
+            FailureOutcome::GivenUp => {
                 self.finish(extent, record.size());
                 if is_current && matches!(self.handling.mode, Mode::Concurrent(_)) {
                     return Awaited::letter_of_key(claim, offset, round);
@@ -103,13 +103,13 @@ impl Intake {
                     return Some(Awaited::letter(claim));
                 }
             }
-            Verdict::PartitionStopped(failure) => halt(&failure),
+            FailureOutcome::PartitionStopped(failure) => halt(&failure),
             // the record will be redelivered under a new claim, so the stream continues
-            Verdict::StreamStopped(_) | Verdict::ActorEnded if claim.gate.is_closed() => {}
-            Verdict::ActorEnded => {
+            FailureOutcome::StreamStopped(_) | FailureOutcome::ActorEnded if claim.gate.is_closed() => {}
+            FailureOutcome::ActorEnded => {
                 self.claims.partitions().for_each(|partition| halt_for_ended_actor(partition, ACTOR_ENDED));
             }
-            Verdict::StreamStopped(failure) => {
+            FailureOutcome::StreamStopped(failure) => {
                 halt(&failure);
                 let others = self.claims.partitions().filter(|it| !Arc::ptr_eq(it, claim));
                 others.for_each(|it| it.gate.halt(HaltReason::Failed, Halt::now(&stopped_with(&failure))));

@@ -21,7 +21,7 @@ use std::task::{Context as Task, Poll, ready};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::factory::DriverParts;
-use super::hold::{Delay, while_fenced};
+use super::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::queue::scheduling::TurnEnded;
 use crate::actors::stream_queue::queue::turn::Wait;

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::{Loaded, PartitionClaim};
 use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
-use crate::actors::stream_queue::delivery::hold::{Hold, while_fenced};
+use crate::actors::stream_queue::delivery::gate_guard::{GateGuard, while_fenced};
 use crate::actors::stream_queue::delivery::sequential::hosted::{Hosted, StartActor};
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::panics::message_of;
@@ -60,7 +60,7 @@ async fn loaded(
     let handle = PartitionClaim::new(claim);
     let hold_if_slow = async {
         sleep(QUICK).await;
-        let mut hold = Hold::new(Arc::clone(claim), claim.gate.round());
+        let mut hold = GateGuard::new(Arc::clone(claim), claim.gate.round());
         hold.open();
         std::future::pending().await
     };

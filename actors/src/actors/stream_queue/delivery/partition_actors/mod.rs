@@ -191,7 +191,7 @@ impl Handler<Loaded> for StreamQueue {
         let acked = claim.positions.acked();
         let start = start.map(|offset| first_wanted(&claim, offset, acked)).filter(|offset| *offset != acked);
         // with transactions, only a claim without a position commits its start offset
-        place.is_seeking = start.is_some() && claim.anchor().is_none();
+        place.is_seeking = start.is_some() && claim.rewind_position().is_none();
         place.loading = None;
         let (is_seeking, delivered) = (place.is_seeking, self.delivered());
         self.report.lock().endings.made(delivered, None);

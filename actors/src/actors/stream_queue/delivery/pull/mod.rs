@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
-use super::hold::{Delay, while_fenced};
+use super::gate_guard::{Delay, while_fenced};
 use super::reader::{ChunkReader, Step};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::queue::scheduling::TurnEnded;
@@ -226,7 +226,7 @@ impl KafkaStream {
         if let Some(reader) = self.reader.take() {
             let partition = Arc::clone(reader.partition());
             // the application may seek before the queue has read its mailbox
-            partition.name(partition.blocker(error.offset..error.resume_at, &error.why, 1));
+            partition.name(partition.blocking_input(error.offset..error.resume_at, &error.why, 1));
             self.queue.do_send(ChunkFailed { partition, error: error.clone() });
         }
         error

@@ -1,6 +1,6 @@
 //! Parses a chunk on the consumer's thread, and delivers its records singly or in batches.
 
-mod portion;
+mod batch_contents;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,19 +10,19 @@ use kafka_troupe_proto::kafka::records::{
     RawRecord, RecordBatch, RecordBatches, RecordCursor, RecordsError, TransactionFilter,
 };
 
-use super::hold::Hold;
+use super::gate_guard::GateGuard;
 use crate::actors::stream_queue::queue::turn::Turn;
 use crate::actors::stream_queue::{FetchedChunk, ReadOptions};
 use crate::base::clock::Tick;
 use crate::data::record::{ConsumeError, Record, SharedBatch, why_unreadable};
 use crate::data::registry::{Gate, NO_OFFSET, OwnedPartition};
-use portion::PortionInHand;
+use batch_contents::PortionInHand;
 
 /// A cursor over one chunk, for one turn.
 pub(crate) struct ChunkReader {
     chunk: FetchedChunk,
     options: ReadOptions,
-    hold: Hold,
+    hold: GateGuard,
     turn: Turn,
     batches: RecordBatches,
     /// Set under `read_committed`.
@@ -78,7 +78,7 @@ impl ChunkReader {
         // includes control batches before `from`: if the filter missed an abort marker, it would drop records that the
         // same producer committed later
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
-        let hold = Hold::new(Arc::clone(&chunk.partition), chunk.round());
+        let hold = GateGuard::new(Arc::clone(&chunk.partition), chunk.round());
         let omitted = chunk.partition.next_omitted(from);
         Self {
             omitted,

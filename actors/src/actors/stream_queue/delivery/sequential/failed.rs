@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Driver, State};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
-use crate::actors::stream_queue::failure::policy::{Cause, Verdict};
+use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
 use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, HandlerError};
@@ -143,14 +143,16 @@ impl Driver {
             records
         };
         match self.policy.execute(failure, cause, &mut failed.marks, &mut records) {
-            Verdict::RetryAfter(delay) => self.retry_after(delay.saturating_sub(at.elapsed())),
-            Verdict::GivenUp => {
+            FailureOutcome::RetryAfter(delay) => self.retry_after(delay.saturating_sub(at.elapsed())),
+            FailureOutcome::GivenUp => {
                 self.failing = None;
                 self.resume_at(next);
                 self.tally.add_all(count);
             }
             // the queue halts the partition before it sees the next request
-            Verdict::PartitionStopped(_) | Verdict::StreamStopped(_) | Verdict::ActorEnded => {
+            FailureOutcome::PartitionStopped(_)
+            | FailureOutcome::StreamStopped(_)
+            | FailureOutcome::ActorEnded => {
                 self.failing = None;
                 self.ask();
             }

@@ -20,8 +20,8 @@ use tokio::sync::oneshot;
 
 use super::answer::{Answer, Later};
 use super::factory::DriverParts;
+use super::gate_guard::{Delay, while_fenced};
 use super::handler::{Call, Callee, RecordCallee, RecordDriver};
-use super::hold::{Delay, while_fenced};
 use super::reader::{ChunkReader, Step};
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::Executor;

@@ -109,7 +109,7 @@ struct Writes {
 
 fn settled(claim: &OwnedPartition) -> i64 {
     match claim.is_transactional() {
-        true => claim.anchor().unwrap_or(-1).min(claim.positions.acked()),
+        true => claim.rewind_position().unwrap_or(-1).min(claim.positions.acked()),
         false => claim.positions.settled(),
     }
 }

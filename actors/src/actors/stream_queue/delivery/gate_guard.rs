@@ -31,7 +31,7 @@ pub(crate) fn while_fenced(partition: &Arc<OwnedPartition>) -> Delay {
 /// One hold covers many records, because entering and leaving the gate are full memory barriers, which cost more than
 /// parsing a record. The gate is still checked before each record (INV-1). Closing the gate waits for the hold to end
 /// (`drained`, INV-2), so a stream releases it as soon as it finds the gate closed, and before it goes idle.
-pub(crate) struct Hold {
+pub(crate) struct GateGuard {
     partition: Arc<OwnedPartition>,
     /// The round of the chunk being read.
     round: Round,
@@ -39,7 +39,7 @@ pub(crate) struct Hold {
     checked: LeaseCheck,
 }
 
-impl Hold {
+impl GateGuard {
     pub(crate) fn new(partition: Arc<OwnedPartition>, round: Round) -> Self {
         Self { partition, round, held: false, checked: LeaseCheck::default() }
     }
@@ -86,7 +86,7 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for GateGuard {
     fn drop(&mut self) {
         self.release();
     }

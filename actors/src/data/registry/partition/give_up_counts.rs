@@ -15,7 +15,7 @@ const REMEMBERED: usize = 8;
 
 /// A member's count, which outlives its claims.
 #[derive(Default)]
-pub(crate) struct Allowances(Mutex<Counts>);
+pub(crate) struct GiveUpCounts(Mutex<Counts>);
 
 #[derive(Default)]
 struct Counts {
@@ -32,7 +32,7 @@ enum Limited {
     Resumed,
 }
 
-impl Allowances {
+impl GiveUpCounts {
     /// Counts the records of one delivery in `reader`, by their origins. Returns `false` and counts none of them if more
     /// than `most` would then lie within `of` consecutive offsets.
     pub(crate) fn take(
@@ -98,30 +98,30 @@ fn is_full(offsets: &VecDeque<i64>, offset: i64, most: usize, of: u64) -> bool {
 mod tests {
     use super::*;
 
-    fn take(allowances: &Allowances, offsets: &[i64]) -> bool {
+    fn take(give_up_counts: &GiveUpCounts, offsets: &[i64]) -> bool {
         let key = TopicPartition::new("orders", 0);
-        allowances.take(&key, &Vec::from_iter(offsets.iter().map(|it| (key.clone(), *it))), (2, 10))
+        give_up_counts.take(&key, &Vec::from_iter(offsets.iter().map(|it| (key.clone(), *it))), (2, 10))
     }
 
     #[test]
     fn the_limit_applies_to_any_consecutive_offsets_in_any_order() {
-        let allowances = Allowances::default();
+        let give_up_counts = GiveUpCounts::default();
         let steps =
             [(0, true), (5, true), (9, false), (5, true), (10, true), (24, true), (19, true), (15, false)];
         for (offset, is_allowed) in steps {
-            assert_eq!(take(&allowances, &[offset]), is_allowed, "offset {offset}");
+            assert_eq!(take(&give_up_counts, &[offset]), is_allowed, "offset {offset}");
         }
     }
 
     #[test]
     fn a_batch_counts_whole_or_not_at_all_and_a_resume_lets_one_pass() {
-        let (allowances, key) = (Allowances::default(), TopicPartition::new("orders", 0));
-        assert!(!take(&allowances, &[0, 1, 2]));
-        assert!(take(&allowances, &[3, 4]));
-        allowances.renew(&key);
-        assert!(!take(&allowances, &[5, 6, 7]), "only a refusal is renewed");
-        allowances.renew(&key);
-        assert!(take(&allowances, &[5, 6, 7]));
-        assert!(!take(&allowances, &[8]));
+        let (give_up_counts, key) = (GiveUpCounts::default(), TopicPartition::new("orders", 0));
+        assert!(!take(&give_up_counts, &[0, 1, 2]));
+        assert!(take(&give_up_counts, &[3, 4]));
+        give_up_counts.renew(&key);
+        assert!(!take(&give_up_counts, &[5, 6, 7]), "only a refusal is renewed");
+        give_up_counts.renew(&key);
+        assert!(take(&give_up_counts, &[5, 6, 7]));
+        assert!(!take(&give_up_counts, &[8]));
     }
 }

@@ -8,7 +8,7 @@ use kafka_troupe_proto::kafka::records::RecordCursor;
 
 use super::{ChunkReader, Step, next_unusual};
 use crate::data::record::SharedBatch;
-use crate::data::record::batch::{Portion, Segment};
+use crate::data::record::batch::{BatchContents, Segment};
 use crate::data::record::decoder::DecodeError;
 use crate::data::record::findings::{End, Findings};
 use crate::data::registry::{Gate, NO_OFFSET};
@@ -47,7 +47,7 @@ impl ChunkReader {
         &mut self,
         decompressor: &mut Decompressor,
         most: u32,
-        deliver: impl FnOnce(Portion) -> T,
+        deliver: impl FnOnce(BatchContents) -> T,
     ) -> Step<T> {
         if let Some(error) = self.unread.take() {
             return self.failed(&error);
@@ -77,7 +77,14 @@ impl ChunkReader {
             self.known = NO_OFFSET;
             return Step::FailedBefore;
         }
-        Step::Delivered(deliver(Portion { segments, first, next, records, findings, is_undecoded: false }))
+        Step::Delivered(deliver(BatchContents {
+            segments,
+            first,
+            next,
+            records,
+            findings,
+            is_undecoded: false,
+        }))
     }
 
     /// Gathers a portion that begins after, or ends before, any record that is given up. Returns `None` if the partition
