@@ -28,9 +28,9 @@ pub struct FetchedChunk {
     pub aborted: Vec<AbortedTransaction>,
     round: Round,
     /// The chunk has not reached its stream yet.
-    on_the_way: bool,
+    is_in_transit: bool,
     /// The chunk has had a turn that did not finish it.
-    returned: bool,
+    is_returned: bool,
     /// The stream has looked for records that must not be delivered.
     pub(crate) is_screened: bool,
     /// Counts the chunk as a waiting message, until the stream's queue takes it from its mailbox.
@@ -40,7 +40,7 @@ pub struct FetchedChunk {
 
 /// The credit that a chunk holds until its last copy is dropped.
 struct Charge {
-    partition: Arc<OwnedPartition>,
+    claim: Arc<OwnedPartition>,
     bytes: usize,
     /// The offsets of the chunk as it was fetched.
     offsets: Range<i64>,
@@ -50,51 +50,51 @@ struct Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        // update the queue first: the fetchers that `give_back` wakes read it
-        self.partition.queue.remove(self.bytes);
-        self.partition.credit.give_back(self.bytes);
+        // The queue is updated first, because the fetchers that `give_back` wakes read it.
+        self.claim.queue.remove(self.bytes);
+        self.claim.credit.give_back(self.bytes);
     }
 }
 
 impl FetchedChunk {
-    /// Whether the record at `offset` is given up. Moves `omitted` to the next offset at which to ask.
+    /// Whether the record at `offset` is given up. Moves `next_omitted` to the next offset at which to ask.
     #[cold]
-    pub(crate) fn omits(&self, offset: i64, omitted: &mut i64) -> bool {
-        *omitted = self.partition.next_omitted(offset + 1);
+    pub(crate) fn omits(&self, offset: i64, next_omitted: &mut i64) -> bool {
+        *next_omitted = self.partition.next_omitted(offset + 1);
         self.partition.omits(offset).is_some()
     }
 
     /// Creates a chunk and charges it to its stream's credit.
     pub fn new(
-        partition: Arc<OwnedPartition>,
+        claim: Arc<OwnedPartition>,
         fetch_offset: i64,
         next_offset: i64,
         records: Bytes,
         aborted: Vec<AbortedTransaction>,
     ) -> Self {
-        partition.credit.take(records.len());
-        partition.queue.add(records.len());
+        claim.credit.take(records.len());
+        claim.queue.add(records.len());
 
-        let in_mailbox = Some(partition.credit.queue_meter.enqueue(1));
-        let backlog = partition.credit.handler_meter.enqueue(distance(fetch_offset, next_offset));
+        let in_mailbox = Some(claim.credit.queue_meter.enqueue(1));
+        let backlog = claim.credit.handler_meter.enqueue(distance(fetch_offset, next_offset));
         let charge = Arc::new(Charge {
-            partition: Arc::clone(&partition),
+            claim: Arc::clone(&claim),
             bytes: records.len(),
             offsets: fetch_offset..next_offset,
             backlog: Mutex::new(backlog),
         });
 
-        partition.positions.chunk_sent();
-        let round = partition.gate.round();
+        claim.positions.chunk_sent();
+        let round = claim.gate.round();
         Self {
-            partition,
+            partition: claim,
             fetch_offset,
             next_offset,
             records,
             aborted,
             round,
-            on_the_way: true,
-            returned: false,
+            is_in_transit: true,
+            is_returned: false,
             is_screened: false,
             in_mailbox,
             charge,
@@ -107,8 +107,8 @@ impl FetchedChunk {
             partition: Arc::clone(&self.partition),
             records: self.records.clone(),
             aborted: self.aborted.clone(),
-            on_the_way: false,
-            returned: true,
+            is_in_transit: false,
+            is_returned: true,
             in_mailbox: None,
             charge: Arc::clone(&self.charge),
             ..*self
@@ -119,14 +119,18 @@ impl FetchedChunk {
     /// keeps the earlier bytes, because they may end transactions.
     pub(crate) fn split_off(&mut self, position: usize, offset: i64) -> Self {
         let mut rest = self.for_next_turn();
-        (rest.fetch_offset, rest.returned, self.next_offset) = (offset, false, offset);
+        rest.fetch_offset = offset;
+        rest.is_returned = false;
+
+        self.next_offset = offset;
         self.records.truncate(position);
         rest
     }
 
     /// Counts the chunk as a message that the stream's queue has taken from its mailbox.
     pub(crate) fn leave_mailbox(&mut self) {
-        if self.in_mailbox.take().is_some() {
+        if self.in_mailbox.is_some() {
+            self.in_mailbox = None;
             self.partition.credit.queue_meter.count_message();
         }
     }
@@ -140,7 +144,7 @@ impl FetchedChunk {
     }
 
     pub(crate) fn is_returned(&self) -> bool {
-        self.returned
+        self.is_returned
     }
 
     /// Marks the chunk as received and compares it with the fetched position, which advances if the chunk is next.
@@ -161,9 +165,13 @@ impl FetchedChunk {
         self.partition.gate.is_current(self.round)
     }
 
-    /// Marks the chunk as no longer in transit. Must be called after the position is updated.
+    /// Marks the chunk as no longer in transit.
+    ///
+    /// The fetched position must be updated first. Otherwise a reset could find neither a chunk in transit nor an
+    /// unhandled record, and proceed while this chunk is being queued.
     fn arrive(&mut self) {
-        if std::mem::take(&mut self.on_the_way) {
+        if self.is_in_transit {
+            self.is_in_transit = false;
             self.partition.positions.chunk_arrived();
         }
     }

@@ -12,6 +12,9 @@ use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Outlet;
 use crate::base::sync::lock;
 
+/// The share of a partition that does not compete with others for its stream's bytes.
+const UNLIMITED_SHARE: usize = usize::MAX;
+
 /// A stream that was full has room again; sent to the fetchers that found it full.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]
@@ -26,7 +29,7 @@ pub struct Credit {
     max_bytes: usize,
     chunks: AtomicUsize,
     bytes: AtomicUsize,
-    /// The bytes that one partition may queue; unlimited until partitions compete for `max_bytes`.
+    /// The bytes that one partition may queue; [`UNLIMITED_SHARE`] until partitions compete for `max_bytes`.
     share: AtomicUsize,
     /// How often the queued bytes have fallen below `max_bytes`.
     openings: AtomicUsize,
@@ -68,7 +71,7 @@ impl Credit {
             max_bytes,
             chunks: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
-            share: AtomicUsize::new(usize::MAX),
+            share: AtomicUsize::new(UNLIMITED_SHARE),
             openings: AtomicUsize::new(0),
             output_bytes: AtomicUsize::new(0),
             open_records: AtomicUsize::new(0),
@@ -102,13 +105,21 @@ impl Credit {
     #[inline]
     pub(super) fn charge(&self, charged: &mut Usage, usage: Usage) {
         let before = std::mem::replace(charged, usage);
+
+        // A decrease wraps around, so that adding it subtracts.
         if usage.output_bytes != before.output_bytes {
-            self.output_bytes.fetch_add(usage.output_bytes.wrapping_sub(before.output_bytes), Relaxed);
+            let change = usage.output_bytes.wrapping_sub(before.output_bytes);
+            self.output_bytes.fetch_add(change, Relaxed);
         }
+
         if usage.open_records != before.open_records {
-            let open =
-                self.open_records.fetch_add(usage.open_records.wrapping_sub(before.open_records), SeqCst);
-            if let Some(puller) = self.puller.get().filter(|it| open >= it.max_open) {
+            let change = usage.open_records.wrapping_sub(before.open_records);
+            let open_before = self.open_records.fetch_add(change, SeqCst);
+
+            // A pull may be waiting at the limit.
+            if let Some(puller) = self.puller.get()
+                && open_before >= puller.max_open
+            {
                 puller.waker.wake();
             }
         }
@@ -126,9 +137,8 @@ impl Credit {
     /// Whether this partition's queue is below its own limits, given the chunks that one fetch brings. The stream's
     /// bytes may still be used up.
     pub(crate) fn admits(&self, queue: &QueueLoad, chunks_per_fetch: usize) -> bool {
-        queue.chunks.load(SeqCst) < self.max_chunks.saturating_mul(chunks_per_fetch)
-            && queue.bytes() < self.share()
-            && !queue.is_waiting()
+        let max_chunks = self.max_chunks.saturating_mul(chunks_per_fetch);
+        queue.chunks.load(SeqCst) < max_chunks && queue.bytes() < self.share() && !queue.is_waiting()
     }
 
     /// Whether at least half of the stream's bytes are in use.
@@ -141,11 +151,11 @@ impl Credit {
         self.share.load(SeqCst)
     }
 
-    /// Lowers the share so that all partitions fit; returns whether it was higher. A partition may hold almost two
-    /// shares, and half of the bytes stay free for batches that exceed a share.
+    /// Lowers the share so that all partitions fit. Returns whether it was higher.
     pub(crate) fn share_among(&self, partitions: usize) -> bool {
         let share = self.share_of(partitions);
-        self.share.fetch_min(share, SeqCst) > share
+        let share_before = self.share.fetch_min(share, SeqCst);
+        share_before > share
     }
 
     /// Like [`share_among`](Self::share_among), but also raises the share.
@@ -153,14 +163,19 @@ impl Credit {
         self.share.store(self.share_of(partitions), SeqCst);
     }
 
+    /// The share at which this many partitions fit.
+    ///
+    /// The shares add up to a quarter of the bytes. A partition just below its share may fetch another, and so hold
+    /// almost two. The other half of the bytes stays free for batches that exceed a share.
     fn share_of(&self, partitions: usize) -> usize {
-        (self.max_bytes / 4 / partitions.max(1)).max(1)
+        let all_shares = self.max_bytes / 4;
+        (all_shares / partitions.max(1)).max(1)
     }
 
     /// Doubles the share because the consumer ran out of records, unless waiting partitions hold many of the bytes.
     pub(crate) fn widen_share(&self) {
         let share = self.share();
-        if share < usize::MAX && !self.is_half_full() {
+        if share < UNLIMITED_SHARE && !self.is_half_full() {
             self.share.store(share.saturating_mul(2), SeqCst);
             self.wake_fetchers();
         }
@@ -202,11 +217,13 @@ impl Credit {
         fetcher: Outlet<CreditGranted>,
         has_room: impl FnOnce() -> bool,
     ) -> bool {
+        // The room is checked under the lock. Room that appears after the check then finds the fetcher in the list.
         let mut waiting = lock(&self.waiting);
         if has_room() {
             return false;
         }
-        // remove stopped fetchers, and an earlier registration of this one
+
+        // This removes stopped fetchers, and an earlier registration of this one.
         waiting.retain(|other| other.connected() && *other != fetcher);
         waiting.push(fetcher);
         true
@@ -221,9 +238,12 @@ impl Credit {
     /// Returns the credit of a chunk that was handled or dropped.
     pub fn give_back(&self, bytes: usize) {
         self.chunks.fetch_sub(1, SeqCst);
-        let before = self.bytes.fetch_sub(bytes, SeqCst);
-        if before.saturating_sub(bytes) < self.max_bytes {
-            self.openings.fetch_add(usize::from(before >= self.max_bytes), SeqCst);
+        let bytes_before = self.bytes.fetch_sub(bytes, SeqCst);
+
+        let has_free_bytes = bytes_before.saturating_sub(bytes) < self.max_bytes;
+        if has_free_bytes {
+            let was_full = bytes_before >= self.max_bytes;
+            self.openings.fetch_add(usize::from(was_full), SeqCst);
             self.wake_fetchers();
         }
     }
@@ -241,7 +261,9 @@ impl Credit {
 pub(crate) struct QueueLoad {
     chunks: AtomicUsize,
     bytes: AtomicUsize,
+    /// The waits that have begun and not ended. See [`is_waiting`](Self::is_waiting).
     waits: AtomicUsize,
+    /// The calls of [`move_up`](Self::move_up).
     moves: AtomicUsize,
 }
 

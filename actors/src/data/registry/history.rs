@@ -15,8 +15,10 @@ use tokio::time::Instant;
 use super::{NO_OFFSET, NO_VERSION, OwnedPartition};
 use crate::base::sync::lock;
 
-/// How long a member that lost its claims leaves other members' partitions without an offset. The first to rejoin a
-/// wiped group is assigned everything, and its resets would take precedence over what the others remember.
+/// How long a member that has lost its claims leaves other members' partitions without an offset.
+///
+/// The group's offsets are wiped, and the first member to rejoin is assigned everything. If it reset a peer's partition
+/// at once, the stored result would take precedence over the offset that the peer remembers.
 const REJOIN_GRACE: Duration = Duration::from_secs(30);
 
 /// How many deleted topics are remembered. A filter can match any number of temporary topics.
@@ -49,16 +51,22 @@ pub(crate) struct Resume {
 
 /// The last claim of each partition that the member has owned, for as long as its topic exists.
 #[derive(Default)]
-pub(crate) struct History(Mutex<State>);
+pub(crate) struct History(Mutex<HistoryState>);
 
 #[derive(Default)]
-struct State {
+struct HistoryState {
     topics: OrderedMap<Arc<str>, TopicHistory>,
     /// The topics that have disappeared, oldest first.
-    deleted: VecDeque<(Arc<str>, Option<TopicIdentity>)>,
+    deleted: VecDeque<DeletedTopic>,
     /// A claim with a committed offset was lost, and no partition has been claimed since.
     is_rejoining: bool,
+    /// The end of the [`REJOIN_GRACE`], which begins with the first claim after a loss.
     grace_ends: Option<Instant>,
+}
+
+struct DeletedTopic {
+    name: Arc<str>,
+    identity: Option<TopicIdentity>,
 }
 
 #[derive(Default)]
@@ -73,29 +81,36 @@ struct TopicHistory {
 }
 
 impl History {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, HistoryState> {
         lock(&self.0)
     }
 
     /// Records which topics exist now. Offsets of deleted and recreated topics are never resumed.
     pub(crate) fn set_topics(&self, existing: impl Iterator<Item = (Arc<str>, Option<TopicIdentity>)>) {
-        let State { topics, deleted, .. } = &mut *self.state();
-        let mut before = std::mem::take(topics);
+        let mut state = self.state();
+        let mut before = std::mem::take(&mut state.topics);
+
         for (name, identity) in existing {
-            let mut topic = before.remove(&name).unwrap_or_else(|| {
-                let earlier = deleted.iter().position(|it| it.0 == name).and_then(|at| deleted.remove(at));
-                // a topic that returns with its identity was only hidden, by an ACL or by stale metadata
-                let is_recreated = earlier.is_some_and(|(_, was)| was.is_none() || was != identity);
-                TopicHistory { is_recreated, ..TopicHistory::default() }
-            });
-            if topic.identity.zip(identity).is_some_and(|(before, now)| before != now) {
+            let mut topic = match before.remove(&name) {
+                Some(topic) => topic,
+                None => state.topic_appeared(&name, identity),
+            };
+
+            if let Some(known) = topic.identity
+                && identity.is_some_and(|identity| identity != known)
+            {
                 topic.recreated();
             }
             topic.identity = identity.or(topic.identity);
-            topics.insert(name, topic);
+            state.topics.insert(name, topic);
         }
-        deleted.extend(before.into_iter().map(|(name, topic)| (name, topic.identity)));
-        deleted.drain(..deleted.len().saturating_sub(MOST_DELETED));
+
+        // The topics that are left no longer exist.
+        for (name, topic) in before {
+            state.deleted.push_back(DeletedTopic { name, identity: topic.identity });
+        }
+        let excess = state.deleted.len().saturating_sub(MOST_DELETED);
+        state.deleted.drain(..excess);
     }
 
     /// Records that a topic was recreated since the last call of [`set_topics`](Self::set_topics).
@@ -108,21 +123,24 @@ impl History {
     /// Remembers a claim that has ended. A claim that never had a position does not replace its predecessor.
     pub(super) fn remember(&self, claim: &OwnedPartition) {
         let key = &claim.topic_partition;
-        if let Some(topic) =
-            self.state().topics.get_mut(&key.topic).filter(|_| claim.positions.acked() != NO_OFFSET)
-        {
-            topic.claims.insert(key.partition, claim.renewed());
-            topic.lost.remove(&key.partition);
+        let mut state = self.state();
+        let Some(topic) = state.topics.get_mut(&key.topic) else { return };
+        if claim.positions.acked() == NO_OFFSET {
+            return;
         }
+
+        topic.claims.insert(key.partition, claim.renewed());
+        topic.lost.remove(&key.partition);
     }
 
     /// Records that a claim ended because its session or its owner node is gone.
     pub(crate) fn lost(&self, key: &TopicPartition) {
-        let State { topics, is_rejoining, .. } = &mut *self.state();
-        if let Some(topic) = topics.get_mut(&key.topic) {
-            topic.lost.insert(key.partition);
-            *is_rejoining |=
-                topic.claims.get(&key.partition).is_some_and(|it| it.commits.committed() != NO_OFFSET);
+        let mut state = self.state();
+        let Some(topic) = state.topics.get_mut(&key.topic) else { return };
+        topic.lost.insert(key.partition);
+
+        if topic.claims.get(&key.partition).is_some_and(has_committed) {
+            state.is_rejoining = true;
         }
     }
 
@@ -130,7 +148,9 @@ impl History {
     pub(crate) fn has_committed_beyond(&self, key: &TopicPartition, offset: i64) -> bool {
         let state = self.state();
         let earlier = state.topics.get(&key.topic).and_then(|topic| topic.claims.get(&key.partition));
-        earlier.is_some_and(|it| !it.commits.incarnation.is_outdated() && it.commits.committed() > offset)
+        let Some(earlier) = earlier else { return false };
+
+        !earlier.commits.incarnation.is_outdated() && earlier.commits.committed() > offset
     }
 
     /// Whether this member has seen the topic recreated, and has settled nothing in the partition since.
@@ -140,66 +160,110 @@ impl History {
 
     /// What is remembered for a new claim; none if the claim has a stored offset.
     pub(super) fn recall(&self, claim: &OwnedPartition) -> Option<Recalled> {
-        let State { topics, is_rejoining, grace_ends, .. } = &mut *self.state();
-        let (key, now) = (&claim.topic_partition, Instant::now());
-        if std::mem::take(is_rejoining) {
-            *grace_ends = Some(now + REJOIN_GRACE);
+        let mut state = self.state();
+        let key = &claim.topic_partition;
+        let now = Instant::now();
+
+        if state.is_rejoining {
+            state.is_rejoining = false;
+            state.grace_ends = Some(now + REJOIN_GRACE);
         }
-        let topic = topics.get(&key.topic).filter(|_| claim.positions.acked() == NO_OFFSET)?;
-        // a node that holds -1 has not vanished: somebody asked for `auto.offset.reset`
+
+        let topic = state.topics.get(&key.topic)?;
+        let has_stored_offset = claim.positions.acked() != NO_OFFSET;
+        if has_stored_offset {
+            return None;
+        }
+
+        // An offset node that holds -1 has not vanished: somebody has asked for `auto.offset.reset`.
         let has_no_node = claim.commits.offset_version() == NO_VERSION;
-        let was_anothers = !topic.lost.contains(&key.partition) && !claim.log.has_appeared();
-        let held_until = grace_ends.filter(|end| now < *end && has_no_node && was_anothers);
+        let was_a_peers = !topic.lost.contains(&key.partition) && !claim.log.has_appeared();
+        let held_until = match state.grace_ends {
+            Some(end) if now < end && has_no_node && was_a_peers => Some(end),
+            _ => None,
+        };
+
         let Some(earlier) = topic.claims.get(&key.partition) else {
-            if topic.is_recreated && held_until.is_none() {
-                return Some(Recalled::Recreated);
-            }
-            let was_committed = held_until.is_some()
-                || topic.claims.values().any(|other| other.commits.committed() != NO_OFFSET);
-            return was_committed.then_some(Recalled::Read { reached: NO_OFFSET, resume: None, held_until });
+            return topic.recall_never_owned(held_until);
         };
         if earlier.commits.incarnation.is_outdated() {
             return Some(Recalled::Recreated);
         }
-        let resume = topic.resume(earlier).filter(|_| has_no_node);
-        // without commits, nothing else keeps `auto.offset.reset` from the next claim of the new log
+
+        let resume = if has_no_node { topic.resume(earlier) } else { None };
+
+        // If nothing was committed in a recreated topic, only this keeps `auto.offset.reset` from deciding where the
+        // next claim of the new log starts.
         if has_no_node && resume.is_none() && held_until.is_none() && topic.is_new_log(key.partition) {
             return Some(Recalled::Recreated);
         }
-        Some(Recalled::Read {
-            reached: earlier.positions.acked().max(earlier.commits.committed()),
-            resume,
-            held_until,
-        })
+
+        Some(Recalled::Read { reached: reached_by(earlier), resume, held_until })
+    }
+}
+
+impl HistoryState {
+    /// Begins the history of a topic that did not exist before. It counts as recreated if one of its name was deleted.
+    fn topic_appeared(&mut self, name: &str, identity: Option<TopicIdentity>) -> TopicHistory {
+        let index = self.deleted.iter().position(|deleted| *deleted.name == *name);
+        let Some(index) = index else { return TopicHistory::default() };
+        let earlier_identity = self.deleted[index].identity;
+        self.deleted.remove(index);
+
+        // A topic that returns with its identity was only hidden, by an ACL or by stale metadata.
+        let was_only_hidden = earlier_identity.is_some() && earlier_identity == identity;
+        TopicHistory { is_recreated: !was_only_hidden, ..TopicHistory::default() }
     }
 }
 
 impl TopicHistory {
     fn recreated(&mut self) {
         self.is_recreated = true;
-        self.claims.values().for_each(OwnedPartition::topic_recreated);
+        for claim in self.claims.values() {
+            claim.topic_recreated();
+        }
     }
 
+    /// Whether the topic was recreated, and the member has made no progress in this partition of the new one.
     fn is_new_log(&self, partition: i32) -> bool {
-        let has_progress = |it: &OwnedPartition| {
-            !it.commits.incarnation.is_outdated() && it.positions.acked().max(it.commits.committed()) > 0
-        };
+        let has_progress =
+            |claim: &OwnedPartition| !claim.commits.incarnation.is_outdated() && reached_by(claim) > 0;
         self.is_recreated && !self.claims.get(&partition).is_some_and(has_progress)
     }
 
-    fn resume(&self, earlier: &OwnedPartition) -> Option<Resume> {
-        match (earlier.commits.committed(), earlier.commits.recalled()) {
-            // without automatic commits, an offset that was resumed is not stored again
-            (NO_OFFSET, Some(Recalled::Read { resume, .. })) => {
-                resume.map(|it| Resume { offset: it.offset.min(earlier.positions.acked()), ..it })
-            }
-            (NO_OFFSET, _) => None,
-            (offset, _) => {
-                let may_be_recreated = self.identity.is_none() && earlier.commits.in_zookeeper() == NO_OFFSET;
-                Some(Resume { offset, may_be_recreated })
-            }
+    /// What is remembered for a partition in which the member has never had a position.
+    fn recall_never_owned(&self, held_until: Option<Instant>) -> Option<Recalled> {
+        if self.is_recreated && held_until.is_none() {
+            return Some(Recalled::Recreated);
         }
+
+        let was_committed = held_until.is_some() || self.claims.values().any(has_committed);
+        was_committed.then_some(Recalled::Read { reached: NO_OFFSET, resume: None, held_until })
     }
+
+    /// Where the successor of the `earlier` claim resumes, if the member knows a committed offset.
+    fn resume(&self, earlier: &OwnedPartition) -> Option<Resume> {
+        let committed = earlier.commits.committed();
+        if committed != NO_OFFSET {
+            let may_be_recreated = self.identity.is_none() && earlier.commits.in_zookeeper() == NO_OFFSET;
+            return Some(Resume { offset: committed, may_be_recreated });
+        }
+
+        // Without automatic commits, an offset that was resumed is not stored again. It passes from claim to claim.
+        let Some(Recalled::Read { resume: Some(resumed), .. }) = earlier.commits.recalled() else {
+            return None;
+        };
+        Some(Resume { offset: resumed.offset.min(earlier.positions.acked()), ..resumed })
+    }
+}
+
+fn has_committed(claim: &OwnedPartition) -> bool {
+    claim.commits.committed() != NO_OFFSET
+}
+
+/// How far the member got under a claim.
+fn reached_by(claim: &OwnedPartition) -> i64 {
+    claim.positions.acked().max(claim.commits.committed())
 }
 
 #[cfg(test)]

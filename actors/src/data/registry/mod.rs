@@ -3,6 +3,12 @@
 //! The rebalance coordinator inserts a partition once its committed offset is read, and removes it when it is revoked
 //! or lost. An [`OwnedPartition`] belongs to one claim. A partition that returns gets a new one, so a late chunk or
 //! acknowledgement of the old claim has no effect.
+//!
+//! ```text
+//! ── insert ──▶ owned ── retire ──▶ retired ── settle ──▶ in its final commit
+//!                                      │                          │
+//!                                      └───────── forget ─────────┴──▶ lost: nothing more is committed
+//! ```
 
 mod chunk;
 mod claim;
@@ -36,7 +42,7 @@ pub(crate) use partition::{
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
 };
-use partition::{Named, SkippedByReset};
+use partition::{NamedInputs, SkippedByReset};
 pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
 pub(crate) use puller::{Habit, Puller};
@@ -44,19 +50,20 @@ pub(crate) use puller::{Habit, Puller};
 /// The partitions that one member owns.
 #[derive(Default)]
 pub struct TopicRegistry {
+    /// The current claims.
     partitions: DashMap<TopicPartition, Arc<OwnedPartition>>,
     /// Revoked claims whose final commit has not started.
     retired: DashMap<TopicPartition, Arc<OwnedPartition>>,
-    /// Revoked claims whose final commit has started.
-    flushed: DashMap<TopicPartition, Weak<OwnedPartition>>,
+    /// Revoked claims whose final commit has started. Each counts for as long as somebody else keeps it alive.
+    in_final_commit: DashMap<TopicPartition, Weak<OwnedPartition>>,
     paused: Pauses,
     pub(crate) skipped: Arc<SkippedByReset>,
-    pub(crate) named: Arc<Named>,
+    pub(crate) named: Arc<NamedInputs>,
     pub(crate) give_up_counts: Arc<GiveUpCounts>,
     /// Offsets of claims that have ended, in case the stored ones vanish.
     pub(crate) history: History,
     /// Records and bytes delivered under claims that have ended, so that counters never restart.
-    past: DashMap<TopicPartition, (u64, u64)>,
+    past_deliveries: DashMap<TopicPartition, Deliveries>,
     /// The number of partitions of each topic that the member has read, 0 if it does not exist.
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
     /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
@@ -65,34 +72,44 @@ pub struct TopicRegistry {
 
 impl TopicRegistry {
     /// Adds a partition, replacing any earlier claim. The partition starts paused if its topic is paused.
-    pub fn insert(&self, partition: Arc<OwnedPartition>) {
-        if let Some(recalled) = self.history.recall(&partition) {
-            partition.commits.set_recalled(recalled);
+    pub fn insert(&self, claim: Arc<OwnedPartition>) {
+        if let Some(recalled) = self.history.recall(&claim) {
+            claim.commits.set_recalled(recalled);
         }
-        self.transactional_writer.get().into_iter().for_each(|writer| partition.transact(*writer));
-        partition.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
-        partition.named.get_or_init(|| Arc::clone(&self.named));
-        partition.give_up_counts.get_or_init(|| Arc::clone(&self.give_up_counts));
+        if let Some(writer) = self.transactional_writer.get() {
+            claim.transact(*writer);
+        }
+
+        claim.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
+        claim.named.get_or_init(|| Arc::clone(&self.named));
+        claim.give_up_counts.get_or_init(|| Arc::clone(&self.give_up_counts));
+
+        // The lock is held until the claim is inserted. A pause in between would neither be applied nor find the claim.
         let mut paused = self.paused.lock();
-        paused.apply(&partition);
-        if let Some(earlier) = self.partitions.insert(partition.topic_partition.clone(), partition) {
-            self.remember(&earlier);
+        paused.apply(&claim);
+
+        let earlier = self.partitions.insert(claim.topic_partition.clone(), claim);
+        if let Some(earlier) = earlier {
+            self.keep_deliveries(&earlier);
             earlier.positions.with(Outbox::retire);
         }
     }
 
     /// Replaces `claim` with its [renewed](OwnedPartition::renewed) copy, or returns `false` if it is not current.
     pub fn renew(&self, claim: &Arc<OwnedPartition>, renewed: Arc<OwnedPartition>) -> bool {
+        // Without this lock, a pause could reach the old claim after its pauses have been copied.
         let _pausing = self.paused.lock();
         let Some(mut current) = self.partitions.get_mut(&claim.topic_partition) else { return false };
-        let is_current = Arc::ptr_eq(&current, claim);
-        if is_current {
-            self.remember(claim);
-            claim.positions.with(Outbox::retire);
-            renewed.succeed(claim);
-            *current = renewed;
+        if !Arc::ptr_eq(&current, claim) {
+            return false;
         }
-        is_current
+
+        self.keep_deliveries(claim);
+        claim.positions.with(Outbox::retire);
+
+        renewed.catch_up_with(claim);
+        *current = renewed;
+        true
     }
 
     /// The current claim of a partition.
@@ -106,33 +123,46 @@ impl TopicRegistry {
 
     /// Removes a revoked partition, which stays committable until [`settle`](Self::settle) or [`forget`](Self::forget).
     pub fn retire(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
-        let (_, partition) = self.partitions.remove(topic_partition)?;
-        self.paused.keep(&partition);
-        self.history.remember(&partition);
-        self.remember(&partition);
-        self.retired.insert(topic_partition.clone(), Arc::clone(&partition));
-        Some(partition)
+        let (_, claim) = self.partitions.remove(topic_partition)?;
+
+        self.paused.keep(&claim);
+        self.history.remember(&claim);
+        self.keep_deliveries(&claim);
+
+        self.retired.insert(topic_partition.clone(), Arc::clone(&claim));
+        Some(claim)
     }
 
     /// Begins the final commit of revoked claims, and returns those that were not lost meanwhile.
     pub fn settle(&self, retired: Vec<Arc<OwnedPartition>>) -> Vec<Arc<OwnedPartition>> {
-        let is_still = |claim: &Arc<OwnedPartition>| {
+        let mut to_commit = Vec::new();
+        for claim in retired {
             claim.positions.with(Outbox::retire);
-            self.flushed.insert(claim.topic_partition.clone(), Arc::downgrade(claim));
-            self.retired.remove_if(&claim.topic_partition, |_, retired| Arc::ptr_eq(retired, claim)).is_some()
-        };
-        retired.into_iter().filter(is_still).collect()
+
+            // The claim enters one map before it leaves the other, so that a concurrent `forget` always finds it.
+            let key = &claim.topic_partition;
+            self.in_final_commit.insert(key.clone(), Arc::downgrade(&claim));
+            let removed = self.retired.remove_if(key, |_, retired| Arc::ptr_eq(retired, &claim));
+
+            if removed.is_some() {
+                to_commit.push(claim);
+            }
+        }
+        to_commit
     }
 
     /// Ends all commits of a lost partition, including retries.
     pub fn forget(&self, topic_partition: &TopicPartition) {
         self.paused.forget(topic_partition, pausing::LOST);
-        let retired = self.retired.remove(topic_partition).map(|(_, partition)| partition);
-        let flushed = self.flushed.remove(topic_partition).and_then(|(_, partition)| partition.upgrade());
-        for partition in retired.iter().chain(&flushed) {
-            partition.gate.close();
-            partition.commits.supersede();
-            partition.positions.with(Outbox::retire);
+
+        let retired = self.retired.remove(topic_partition).map(|(_, claim)| claim);
+        let in_final_commit =
+            self.in_final_commit.remove(topic_partition).and_then(|(_, claim)| claim.upgrade());
+
+        for claim in retired.iter().chain(&in_final_commit) {
+            claim.gate.close();
+            claim.commits.supersede();
+            claim.positions.with(Outbox::retire);
         }
     }
 
@@ -143,59 +173,84 @@ impl TopicRegistry {
 
     /// Suspends the commits of an owned or revoked partition of a recreated topic until its offset is reset.
     pub fn topic_remade(&self, topic_partition: &TopicPartition) {
-        self.writers(topic_partition).for_each(|claim| claim.topic_recreated());
+        for claim in self.committing_claims(topic_partition) {
+            claim.topic_recreated();
+        }
     }
 
     /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers that topic.
     /// A recreation must be marked first.
     pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity, is_granted: bool) {
-        self.writers(topic_partition).for_each(|claim| claim.evidence.identify(topic, is_granted));
+        for claim in self.committing_claims(topic_partition) {
+            claim.evidence.identify(topic, is_granted);
+        }
     }
 
     /// The claims that may still commit a partition.
-    fn writers(&self, topic_partition: &TopicPartition) -> impl Iterator<Item = Arc<OwnedPartition>> {
-        let retired = self.retired.get(topic_partition).map(|entry| Arc::clone(&entry));
-        [self.get(topic_partition), retired, self.being_flushed(topic_partition)].into_iter().flatten()
+    fn committing_claims(
+        &self,
+        topic_partition: &TopicPartition,
+    ) -> impl Iterator<Item = Arc<OwnedPartition>> {
+        let retired = self.retired_claim(topic_partition);
+        let current = self.get(topic_partition);
+        let in_final_commit = self.claim_in_final_commit(topic_partition);
+
+        [current, retired, in_final_commit].into_iter().flatten()
+    }
+
+    /// The revoked claim whose final commit has not started.
+    fn retired_claim(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+        self.retired.get(topic_partition).map(|entry| Arc::clone(&entry))
     }
 
     /// The claim whose final commit is queued or being retried.
-    fn being_flushed(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
-        self.flushed.get(topic_partition).and_then(|partition| partition.upgrade())
+    fn claim_in_final_commit(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
+        self.in_final_commit.get(topic_partition).and_then(|claim| claim.upgrade())
     }
 
     /// Whether the partition is owned, or revoked with its final commit outstanding.
     pub fn may_be_written(&self, topic_partition: &TopicPartition) -> bool {
-        self.writers(topic_partition).next().is_some()
+        self.committing_claims(topic_partition).next().is_some()
     }
 
     /// The claim of a partition that is owned, or revoked and not yet settled.
     pub fn committable_one(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
-        let retired = || self.retired.get(topic_partition).map(|entry| Arc::clone(&entry));
-        self.get(topic_partition).or_else(retired)
+        self.get(topic_partition).or_else(|| self.retired_claim(topic_partition))
     }
 
     /// The revoked claims whose final commit is outstanding.
     pub fn unflushed(&self) -> Vec<Arc<OwnedPartition>> {
         let mut unflushed = in_order(&[&self.retired], |_| true);
-        unflushed.extend(self.flushed.iter().filter_map(|partition| partition.upgrade()));
+        unflushed.extend(self.in_final_commit.iter().filter_map(|claim| claim.upgrade()));
         unflushed
     }
 
-    fn remember(&self, partition: &OwnedPartition) {
-        let mut past = self.past.entry(partition.topic_partition.clone()).or_default();
-        *past = added(*past, partition.positions.counted());
+    /// Adds what an ending claim has delivered to the counters of its partition.
+    fn keep_deliveries(&self, claim: &OwnedPartition) {
+        let mut past = self.past_deliveries.entry(claim.topic_partition.clone()).or_default();
+        past.add(Deliveries::of(claim));
     }
 
     /// The records and bytes delivered since the member started.
     pub fn counted(&self) -> (u64, u64) {
-        let past = self.past.iter().map(|entry| *entry).fold((0, 0), added);
-        self.partitions.iter().map(|entry| entry.positions.counted()).fold(past, added)
+        let mut total = Deliveries::default();
+        for past in &self.past_deliveries {
+            total.add(*past);
+        }
+        for claim in &self.partitions {
+            total.add(Deliveries::of(&claim));
+        }
+
+        (total.records, total.bytes)
     }
 
     /// The records and bytes delivered from one partition, under all its claims.
-    pub fn counted_of(&self, partition: &OwnedPartition) -> (u64, u64) {
-        let past = self.past.get(&partition.topic_partition).map_or((0, 0), |past| *past);
-        added(past, partition.positions.counted())
+    pub fn counted_of(&self, claim: &OwnedPartition) -> (u64, u64) {
+        let mut total =
+            self.past_deliveries.get(&claim.topic_partition).map(|past| *past).unwrap_or_default();
+        total.add(Deliveries::of(claim));
+
+        (total.records, total.bytes)
     }
 
     /// All partitions owned now, in order.
@@ -214,18 +269,35 @@ impl TopicRegistry {
     }
 }
 
-fn added((records, bytes): (u64, u64), (more_records, more_bytes): (u64, u64)) -> (u64, u64) {
-    (records + more_records, bytes + more_bytes)
+/// How much has been delivered to handlers.
+#[derive(Clone, Copy, Default)]
+struct Deliveries {
+    records: u64,
+    bytes: u64,
 }
 
+impl Deliveries {
+    fn of(claim: &OwnedPartition) -> Self {
+        let (records, bytes) = claim.positions.counted();
+        Self { records, bytes }
+    }
+
+    fn add(&mut self, more: Self) {
+        self.records += more.records;
+        self.bytes += more.bytes;
+    }
+}
+
+/// The claims in `maps` that pass `test`, sorted by topic and partition.
 fn in_order(
     maps: &[&DashMap<TopicPartition, Arc<OwnedPartition>>],
     test: impl Fn(&OwnedPartition) -> bool,
 ) -> Vec<Arc<OwnedPartition>> {
     let entries = maps.iter().flat_map(|map| map.iter()).filter(|entry| test(entry));
-    let mut all: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
-    all.shared_sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
-    all
+    let mut claims: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
+
+    claims.shared_sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
+    claims
 }
 
 #[cfg(test)]

@@ -12,8 +12,9 @@ use crate::data::lease::SessionEpoch;
 
 /// The reason of a pause that an operator has begun. The application learns of a rebalance, but an operator must be warned.
 pub(crate) const BY_OPERATOR: &str = "paused by an operator";
-/// The causes for which a pause ends without a resume.
+/// Why the pause of a lost partition ends without a resume.
 pub(super) const LOST: &str = "the member has lost the partition or its session";
+/// Why the pause of a released partition ends without a resume.
 pub(super) const RELEASED: &str = "a rebalance has taken the partition from this member";
 
 /// Pauses that outlive a claim. The lock is held while claims are inserted, so that no claim misses a pause.
@@ -26,9 +27,16 @@ pub(super) struct Paused {
     topics: OrderedMap<Arc<str>, Halt>,
     /// Paused partitions that this member may reclaim without releasing them: for another thread, or after a restart of
     /// the rebalance coordinator.
-    kept: OrderedMap<TopicPartition, (SessionEpoch, Halt)>,
+    kept: OrderedMap<TopicPartition, KeptPause>,
     /// The partitions whose last pause by an operator has ended without a resume, each with the warning.
     ended: BTreeMap<TopicPartition, String>,
+}
+
+/// The pause of a revoked claim.
+struct KeptPause {
+    /// The session of that claim. Only a claim of the same session inherits the pause.
+    session: SessionEpoch,
+    halt: Halt,
 }
 
 impl Pauses {
@@ -37,9 +45,10 @@ impl Pauses {
     }
 
     /// Keeps the pause of a revoked claim for its successor.
-    pub(super) fn keep(&self, partition: &OwnedPartition) {
-        if let Some(halt) = partition.gate.halted_for(HaltReason::Paused) {
-            self.lock().kept.insert(partition.topic_partition.clone(), (partition.epoch, halt));
+    pub(super) fn keep(&self, claim: &OwnedPartition) {
+        if let Some(halt) = claim.gate.halted_for(HaltReason::Paused) {
+            let pause = KeptPause { session: claim.epoch, halt };
+            self.lock().kept.insert(claim.topic_partition.clone(), pause);
         }
     }
 
@@ -52,14 +61,16 @@ impl Pauses {
 impl Paused {
     /// Ends the pause that was kept for a partition, and warns if an operator has begun it.
     fn end(&mut self, partition: &TopicPartition, cause: &str) {
-        if self.kept.remove(partition).is_some_and(|(_, halt)| halt.why == BY_OPERATOR) {
-            let advice = "pause it again at its next owner";
-            tracing::warn!(%partition, why = cause, advice, "an operator's pause has ended");
-            self.ended.insert(
-                partition.clone(),
-                format!("an operator's pause has ended, because {cause}; {advice}"),
-            );
+        let Some(pause) = self.kept.remove(partition) else { return };
+        if pause.halt.why != BY_OPERATOR {
+            return;
         }
+
+        let advice = "pause it again at its next owner";
+        tracing::warn!(%partition, why = cause, advice, "an operator's pause has ended");
+
+        let warning = format!("an operator's pause has ended, because {cause}; {advice}");
+        self.ended.insert(partition.clone(), warning);
     }
 
     /// Pauses a new claim if necessary.
@@ -69,10 +80,11 @@ impl Paused {
         }
 
         let key = &claim.topic_partition;
-        if self.kept.get(key).is_some_and(|(epoch, _)| *epoch != claim.epoch) {
+        let is_of_other_session = self.kept.get(key).is_some_and(|pause| pause.session != claim.epoch);
+        if is_of_other_session {
             self.end(key, LOST);
-        } else if let Some((_, halt)) = self.kept.remove(key) {
-            claim.gate.halt(HaltReason::Paused, halt);
+        } else if let Some(pause) = self.kept.remove(key) {
+            claim.gate.halt(HaltReason::Paused, pause.halt);
         }
     }
 }
@@ -87,6 +99,7 @@ impl TopicRegistry {
     pub(crate) fn pause(&self, partition: &TopicPartition, why: &str) -> Option<Arc<OwnedPartition>> {
         let mut paused = self.paused.lock();
         let claim = self.get(partition)?;
+
         paused.ended.remove(partition);
         if !claim.gate.is_halted_as(HaltReason::Paused) {
             claim.gate.halt(HaltReason::Paused, Halt::now(why));
@@ -98,6 +111,7 @@ impl TopicRegistry {
     pub(crate) fn resume(&self, partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
         let mut paused = self.paused.lock();
         paused.kept.remove(partition);
+
         let claim = self.get(partition)?;
         claim.resume(HaltReason::Paused);
         Some(claim)
@@ -107,7 +121,10 @@ impl TopicRegistry {
     pub(crate) fn unpause(&self, partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
         let mut paused = self.paused.lock();
         paused.kept.remove(partition);
-        self.get(partition).inspect(|claim| claim.gate.lift(&[HaltReason::Paused]))
+
+        let claim = self.get(partition)?;
+        claim.gate.lift(&[HaltReason::Paused]);
+        Some(claim)
     }
 
     /// The current claim of a partition, unless that has started again since `start`.
@@ -136,8 +153,11 @@ impl TopicRegistry {
     pub(crate) fn pause_topic(&self, topic: &str) -> Vec<Arc<OwnedPartition>> {
         let mut paused = self.paused.lock();
         let halt = paused.topics.entry(topic.into()).or_insert_with(|| Halt::now("its topic is paused"));
+
         let claims = self.of_topic(topic);
-        claims.iter().for_each(|claim| claim.gate.halt(HaltReason::TopicPaused, halt.clone()));
+        for claim in &claims {
+            claim.gate.halt(HaltReason::TopicPaused, halt.clone());
+        }
         claims
     }
 
@@ -145,8 +165,11 @@ impl TopicRegistry {
     pub(crate) fn resume_topic(&self, topic: &str) -> Vec<Arc<OwnedPartition>> {
         let mut paused = self.paused.lock();
         paused.topics.remove(topic);
+
         let claims = self.of_topic(topic);
-        claims.iter().for_each(|claim| claim.resume(HaltReason::TopicPaused));
+        for claim in &claims {
+            claim.resume(HaltReason::TopicPaused);
+        }
         claims
     }
 

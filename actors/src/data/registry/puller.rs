@@ -18,18 +18,21 @@ use crate::base::sync::lock;
 /// How long a program may pull without any acknowledgement before it is warned.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
+/// The report on an open record whose stream delivers nothing more until that record is acknowledged.
 const AT_LIMIT: &str = "its stream waits for an acknowledgement; acknowledge sooner, or raise \
                         troupe.pull.max.open.records and troupe.output.max.bytes";
 
-/// How the application has acknowledged records so far.
+/// How the application has acknowledged records so far. A later variant overrules an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Habit {
+    /// The application has acknowledged nothing, and has not said that it will.
     #[default]
     Unknown,
     /// The stream has reached a limit without any acknowledgement, so each pull acknowledges.
     Pulls,
     /// The application calls `ack()` on the stream, or has subscribed with `pull_with_acks`.
     Acks,
+    /// The application has taken an `AckToken`.
     Tokens,
 }
 
@@ -71,8 +74,8 @@ impl Puller {
 
     /// Notes that the application acknowledges in this way.
     pub(crate) fn shows(&self, habit: Habit) {
-        let known = &mut self.state().habit;
-        *known = habit.max(*known);
+        let mut state = self.state();
+        state.habit = state.habit.max(habit);
     }
 
     /// Whether the application has acknowledged a record, or has said that it will.
@@ -83,12 +86,13 @@ impl Puller {
     /// Warns once if the application has `open` records for long, or many of them, and has never acknowledged one.
     pub(crate) fn warn_if_silent(&self, open: usize) {
         let mut state = self.state();
-        let is_due = |since: Instant| open > self.max_open / 10 || since.elapsed() >= WARN_AFTER;
-        if state.habit == Habit::Unknown
-            && !state.has_warned
-            && open > 0
-            && state.open_since.is_some_and(is_due)
-        {
+        if state.habit != Habit::Unknown || state.has_warned || open == 0 {
+            return;
+        }
+        let Some(open_since) = state.open_since else { return };
+
+        let has_many = open > self.max_open / 10;
+        if has_many || open_since.elapsed() >= WARN_AFTER {
             state.has_warned = true;
             tracing::warn!(
                 stream = self.stream,
@@ -102,25 +106,38 @@ impl Puller {
 impl OwnedPartition {
     /// Acknowledges the open records before `offset`.
     pub(crate) fn close_before(&self, offset: i64) {
-        if let Some(puller) = self.credit.puller.get() {
-            (puller.count)(self.positions.progress(|it| it.close(i64::MIN..offset, it.attempt())));
-        }
+        let Some(puller) = self.credit.puller.get() else { return };
+
+        let closed = self.positions.progress(|progress| progress.close(i64::MIN..offset, progress.attempt()));
+        (puller.count)(closed);
     }
 
     /// Lets the pulls of an application that has never acknowledged count, because the partition must move.
+    ///
+    /// The application has pulled the records 0 to 9. If it has asked for the next one, all ten are acknowledged.
+    /// Otherwise it may still be working on record 9, which stays open.
     pub(super) fn presume_acknowledged(&self) {
-        let Some(state) = self.credit.puller.get().map(Puller::state).filter(|it| it.habit < Habit::Acks)
-        else {
+        let Some(puller) = self.credit.puller.get() else { return };
+        let state = puller.state();
+        if state.habit >= Habit::Acks {
             return;
+        }
+
+        let last_open = self.positions.progress(|progress| progress.open_records().last().copied());
+        let end = match last_open {
+            Some(last_open) if state.busy_since.is_some() => last_open,
+            _ => i64::MAX,
         };
-        let last = self.positions.progress(|it| it.open_records().last().copied());
-        self.close_before(last.filter(|_| state.busy_since.is_some()).unwrap_or(i64::MAX));
+        self.close_before(end);
     }
 
     /// Whether the application is working on open records. A loop that waits for more records is not.
     pub(crate) fn expects_acknowledgement(&self) -> bool {
-        let is_busy = |it: &Puller| it.state().busy_since.is_some() || self.tokens.load(SeqCst) > 0;
-        self.credit.puller.get().is_some_and(is_busy) && self.positions.with(|it| it.first_open()).is_some()
+        let Some(puller) = self.credit.puller.get() else { return false };
+
+        let is_busy = puller.state().busy_since.is_some();
+        let may_acknowledge = is_busy || self.tokens.load(SeqCst) > 0;
+        may_acknowledge && self.positions.with(|outbox| outbox.first_open()).is_some()
     }
 
     /// Whether a record before `offset` is open while the application has tokens that may acknowledge it.
@@ -131,7 +148,7 @@ impl OwnedPartition {
 
     /// Whether a loop has pulled a record or batch and committed it, but has not pulled again. Nothing waits for that pull.
     pub(crate) fn holds_only_committed_records(&self) -> bool {
-        // in this order, a pull that is just returning a further record does not count
+        // In this order, a pull that is just returning a further record does not count.
         let acked = self.positions.acked();
         let delivered = self.positions.delivered();
 
@@ -141,17 +158,20 @@ impl OwnedPartition {
     /// The first open record, unless it waits for a loop to collect more records.
     pub(crate) fn overdue_acknowledgement(&self) -> Option<Retried> {
         let puller = self.credit.puller.get()?;
-        let (offset, since) = self.positions.with(|it| it.first_open())?;
+        let (offset, open_since) = self.positions.with(|outbox| outbox.first_open())?;
         let is_at_limit = self.credit.open_records() >= puller.max_open || self.positions.is_full();
         let PullerState { habit, busy_since, .. } = *puller.state();
-        let (since, why) = match (habit, busy_since) {
-            (Habit::Tokens, _) => (since, "the record is pulled, but its token has not acknowledged it"),
-            (_, Some(since)) => {
-                (since, "the application has neither acknowledged the record nor pulled another")
-            }
-            (Habit::Acks, None) if is_at_limit => (since, AT_LIMIT),
-            _ => return None,
-        };
-        Some(Retried::waiting(offset, since, why))
+
+        if habit == Habit::Tokens {
+            let why = "the record is pulled, but its token has not acknowledged it";
+            Some(Retried::waiting(offset, open_since, why))
+        } else if let Some(busy_since) = busy_since {
+            let why = "the application has neither acknowledged the record nor pulled another";
+            Some(Retried::waiting(offset, busy_since, why))
+        } else if habit == Habit::Acks && is_at_limit {
+            Some(Retried::waiting(offset, open_since, AT_LIMIT))
+        } else {
+            None
+        }
     }
 }

@@ -14,6 +14,12 @@ use crate::base::sync::lock;
 /// How long a limit lasts. If the brokers are still slow then, that costs another abort.
 const LIFETIME: Duration = Duration::from_secs(600);
 
+/// The value of both limits until a unit has outlasted its transaction.
+const UNLIMITED: usize = usize::MAX;
+/// A lowered limit is at most this fraction of the unit that has timed out.
+const MIN_DIVISOR: usize = 4;
+
+/// The largest unit that one stream forms.
 pub(crate) struct UnitLimit {
     records: AtomicUsize,
     bytes: AtomicUsize,
@@ -22,7 +28,7 @@ pub(crate) struct UnitLimit {
 
 impl Default for UnitLimit {
     fn default() -> Self {
-        Self { records: usize::MAX.into(), bytes: usize::MAX.into(), lowered_at: Mutex::default() }
+        Self { records: UNLIMITED.into(), bytes: UNLIMITED.into(), lowered_at: Mutex::default() }
     }
 }
 
@@ -39,15 +45,20 @@ impl UnitLimit {
         self.bytes.load(Relaxed)
     }
 
-    /// Applies the timeout of a unit of this many `inputs` and `bytes`, in whose transaction brokers have `stored` that much.
-    /// Returns `false` if units cannot be smaller.
+    /// Lowers the limits, because a unit of this many `inputs` and `bytes` has outlasted its transaction. Brokers have
+    /// `stored` so many bytes in that transaction. Returns `false` if units cannot be smaller.
     pub(crate) fn lower(&self, inputs: usize, bytes: usize, stored: usize) -> bool {
         let inputs = inputs.min(self.records());
         if inputs <= 1 {
             return false;
         }
-        // under a quota, much of what was stored is a burst that does not repeat
-        let divisor = (8 * bytes / stored.max(bytes / 8).max(1)).max(4);
+
+        // The aim is an eighth of what was stored, because under a quota much of that is a burst that does not repeat.
+        // If 40 MB of a unit of 80 MB were stored, the next units have 5 MB. Less than an eighth of the unit counts as
+        // an eighth, so one timeout divides the limits by about 64 at most.
+        let stored = stored.max(bytes / 8).max(1);
+        let divisor = (8 * bytes / stored).max(MIN_DIVISOR);
+
         self.records.store((inputs / divisor).max(1), Relaxed);
         self.bytes.fetch_min(bytes / divisor, Relaxed);
         *lock(&self.lowered_at) = Some(Instant::now());
@@ -56,9 +67,10 @@ impl UnitLimit {
 
     /// Lifts a limit that has reached its lifetime.
     pub(super) fn review(&self) {
-        if lock(&self.lowered_at).take_if(|at| at.elapsed() >= LIFETIME).is_some() {
-            self.records.store(usize::MAX, Relaxed);
-            self.bytes.store(usize::MAX, Relaxed);
+        let expired = lock(&self.lowered_at).take_if(|lowered_at| lowered_at.elapsed() >= LIFETIME);
+        if expired.is_some() {
+            self.records.store(UNLIMITED, Relaxed);
+            self.bytes.store(UNLIMITED, Relaxed);
         }
     }
 }

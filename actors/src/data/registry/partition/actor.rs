@@ -13,7 +13,10 @@ use crate::base::sync::lock;
 /// The `Addr` of an actor whose type only the application knows.
 pub(crate) type AnyAddress = Arc<dyn Any + Send + Sync>;
 
-/// Empty unless the subscription has one actor per partition.
+/// The value of [`PartitionActor::calling`] while no call is running.
+const NO_THREAD: usize = 0;
+
+/// The state of the application's actor under one claim. Empty unless the subscription has one actor per partition.
 #[derive(Default)]
 pub(crate) struct PartitionActor {
     address: Mutex<Option<AnyAddress>>,
@@ -21,21 +24,29 @@ pub(crate) struct PartitionActor {
     instances: AtomicUsize,
     /// The actor may hold results that it has not stored.
     is_unflushed: AtomicBool,
-    failure: Mutex<Option<(ActorStep, Retried)>>,
+    failure: Mutex<Option<FailedStep>>,
     /// The step that is in progress.
     running: Mutex<Option<ActorStep>>,
-    start: Mutex<Start>,
+    start: Mutex<StartFacts>,
     /// A seek or an offset reset waits for the deferred records.
     must_finish: AtomicBool,
-    /// The thread that is running a call of the actor, or 0.
+    /// The thread that is running a call of the actor, or [`NO_THREAD`].
     calling: AtomicUsize,
     /// Notified when the actor has started, handled records or ended.
     pub(crate) changed: Notify,
 }
 
+/// The last step that has failed and has not succeeded since.
+#[derive(Clone)]
+struct FailedStep {
+    step: ActorStep,
+    /// The failed attempts. Its `offset` was the position to commit at the last of them.
+    report: Retried,
+}
+
 /// What decides where an actor starts, apart from its factory.
 #[derive(Clone, Copy, Default)]
-struct Start {
+struct StartFacts {
     /// The target of the application's seek.
     sought: Option<i64>,
     /// A factory has answered under this claim, and has not replaced it.
@@ -46,7 +57,7 @@ struct Start {
     flushed_in: Option<u64>,
 }
 
-/// A number that no other running thread has.
+/// A number that no other running thread has: the address of a thread-local variable.
 #[inline]
 fn this_thread() -> usize {
     thread_local!(static PLACE: u8 = const { 0 });
@@ -63,8 +74,9 @@ pub(crate) enum ActorStep {
 impl PartitionActor {
     /// A copy without the running actor.
     pub(super) fn renewed(&self) -> Self {
-        let start = Start { has_loaded: false, ..*lock(&self.start) };
-        Self { failure: lock(&self.failure).clone().into(), start: start.into(), ..Self::default() }
+        let start = StartFacts { has_loaded: false, ..*lock(&self.start) };
+        let failure = lock(&self.failure).clone();
+        Self { failure: Mutex::new(failure), start: Mutex::new(start), ..Self::default() }
     }
 
     pub(super) fn has_loaded(&self) -> bool {
@@ -101,9 +113,11 @@ impl PartitionActor {
 
     /// Sets whether all that this thread does for the partition belongs to the actor's running call.
     pub(crate) fn set_calling(&self, is_calling: bool) {
-        self.calling.store(if is_calling { this_thread() } else { 0 }, Relaxed);
+        let thread = if is_calling { this_thread() } else { NO_THREAD };
+        self.calling.store(thread, Relaxed);
     }
 
+    /// Whether this thread acts within the actor's running call, or apart from it.
     #[inline]
     pub(crate) fn caller(&self) -> Caller {
         if self.calling.load(Relaxed) == this_thread() { Caller::Call } else { Caller::Other }
@@ -113,9 +127,12 @@ impl PartitionActor {
         lock(&self.start).sought = offset;
     }
 
-    /// Whether the application has sought `settled`. Until that position moves, the actor's store knows only an older one.
-    pub(crate) fn is_sought(&self, settled: i64) -> bool {
-        lock(&self.start).sought == Some(settled)
+    /// Whether the claim's `position` is still the target of the application's seek.
+    ///
+    /// The application seeks to 40, while the actor's store has the offset 100. Until the position moves, that store
+    /// knows nothing of the seek, and so its offset must not decide where the next actor starts.
+    pub(crate) fn is_sought(&self, position: i64) -> bool {
+        lock(&self.start).sought == Some(position)
     }
 
     /// The address of the running actor. Its state includes every record before the acknowledged position.
@@ -124,7 +141,10 @@ impl PartitionActor {
     }
 
     pub(crate) fn set_address(&self, address: Option<AnyAddress>) {
-        self.instances.fetch_add(address.is_some().into(), Relaxed);
+        if address.is_some() {
+            self.instances.fetch_add(1, Relaxed);
+        }
+
         *lock(&self.address) = address;
         self.changed.notify_waiters();
     }
@@ -152,18 +172,20 @@ impl PartitionActor {
 
     /// Records that a step failed while `offset` was the position to commit.
     pub(crate) fn failed(&self, step: ActorStep, offset: i64, why: String) {
-        let retried = Retried::after(self.failure(offset), offset, why);
-        *lock(&self.failure) = Some((step, retried));
+        let earlier = self.failure(offset);
+        let report = Retried::after(earlier, offset, why);
+        *lock(&self.failure) = Some(FailedStep { step, report });
     }
 
     pub(crate) fn succeeded(&self, step: ActorStep) {
-        lock(&self.failure).take_if(|(failed, _)| *failed == step);
+        lock(&self.failure).take_if(|failed| failed.step == step);
     }
 
     /// The step that keeps failing. A failed flush no longer counts once receipts have moved `settled` past it.
     pub(super) fn failure(&self, settled: i64) -> Option<Retried> {
         let mut failure = lock(&self.failure);
-        failure.take_if(|(step, retried)| *step == ActorStep::Flush && retried.offset < settled);
-        failure.as_ref().map(|(_, retried)| retried.clone())
+        failure.take_if(|failed| failed.step == ActorStep::Flush && failed.report.offset < settled);
+
+        failure.as_ref().map(|failed| failed.report.clone())
     }
 }

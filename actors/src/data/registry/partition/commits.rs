@@ -8,22 +8,27 @@ use crate::base::clock;
 use crate::base::sync::lock;
 use crate::data::registry::{Position, Recalled};
 
+/// A claim's knowledge of its committed offsets.
 pub(crate) struct Commits {
     pub(crate) incarnation: Incarnation,
     /// Shared with renewed copies of the claim, so that they learn the outcome of commits in flight.
-    stored: Arc<Mutex<Stored>>,
-    /// A write with an unknown outcome, and the incarnation that it was for.
-    unanswered: Mutex<Option<(u64, Unanswered)>>,
+    stored: Arc<Mutex<StoredOffsets>>,
+    unanswered: Mutex<Option<UnansweredWrite>>,
+    /// The claim commits nothing more. This is never cleared.
     superseded: AtomicBool,
+    /// Held while an offset reset is stored and applied.
     resetting: tokio::sync::Mutex<()>,
 }
 
-/// What each store held when this member last read or wrote it.
+/// What each store held when this member last read or wrote it. An offset that is not known is [`NO_OFFSET`].
 #[derive(Clone, Copy)]
-struct Stored {
+struct StoredOffsets {
     zookeeper: i64,
+    /// The version of the offset node in ZooKeeper.
     version: i32,
     /// The offset node is ahead of the position at which the claim started, and has not been overwritten yet.
+    ///
+    /// Its offset does not count, so `zookeeper` is [`NO_OFFSET`] meanwhile.
     is_zookeeper_overruled: bool,
     kafka: i64,
     /// Kafka has accepted a write under this claim.
@@ -32,48 +37,80 @@ struct Stored {
     sent_to_kafka: i64,
     /// With transactions: the position up to which the claim's output is committed.
     rewind_position: i64,
+    /// When a commit last succeeded, in epoch milliseconds.
     committed_ms: Option<i64>,
+    /// What the member remembered when it found no stored offset.
     recalled: Option<Recalled>,
 }
 
 /// A write of the committed offset whose outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unanswered {
-    /// An offset reset. If it was stored it is kept, because resetting again could skip records.
+    /// An offset reset from `instead_of` to `made`. If it was stored it is kept, because resetting again could skip
+    /// records: the end of the log was 100 at the first attempt, and is 130 at the second.
     Reset { instead_of: i64, made: i64 },
-    /// A seek that was reported as failed. If it was stored it is overwritten.
+    /// A seek to this offset that was reported as failed. If it was stored it is overwritten.
     Seek(i64),
 }
 
-/// Counts the recreations of a topic since the claim. Bit 0 is set while the positions belong to a deleted topic; it
-/// is cleared after the positions are written, and must be read before them.
+/// An [`Unanswered`] write, which counts only in the incarnation of the topic that it was for.
+#[derive(Clone, Copy)]
+struct UnansweredWrite {
+    incarnation: u64,
+    write: Unanswered,
+}
+
+/// Counts the recreations of a topic since the claim, and knows whether the positions belong to a deleted topic.
+///
+/// The claim is at 500 when its topic is recreated. A commit of 500 would make the next owner skip records of the new
+/// log, so the positions are outdated until a reset has moved them. The reset writes the positions, and then clears the
+/// flag. A reader must therefore read the flag before the positions.
 pub(crate) struct Incarnation(AtomicU64);
 
 impl Incarnation {
+    /// Bit 0 of the word: the positions belong to a deleted topic.
+    const OUTDATED: u64 = 1;
+    /// The other bits count the recreations.
+    const NUMBER_SHIFT: u32 = 1;
+
     pub(crate) fn number(&self) -> u64 {
-        self.0.load(Acquire) >> 1
+        self.0.load(Acquire) >> Self::NUMBER_SHIFT
     }
 
     /// Whether the positions belong to a deleted topic of the same name, and so must not be committed.
     pub(crate) fn is_outdated(&self) -> bool {
-        self.0.load(Acquire) & 1 == 1
+        self.0.load(Acquire) & Self::OUTDATED != 0
     }
 
+    /// Counts a recreation, and marks the positions as outdated.
     pub(super) fn advance(&self) {
-        let _ = self.0.fetch_update(AcqRel, Acquire, |word| Some((word + 2) | 1));
+        let one_recreation = 1 << Self::NUMBER_SHIFT;
+        let _ = self.0.fetch_update(AcqRel, Acquire, |word| Some((word + one_recreation) | Self::OUTDATED));
     }
 
     /// Marks the positions as current, unless the topic was recreated again after incarnation `number`.
     pub(super) fn confirm(&self, number: u64) {
-        let _ = self.0.compare_exchange((number << 1) | 1, number << 1, AcqRel, Acquire);
+        let current = number << Self::NUMBER_SHIFT;
+        let _ = self.0.compare_exchange(current | Self::OUTDATED, current, AcqRel, Acquire);
+    }
+
+    fn first(is_outdated: bool) -> Self {
+        let word = if is_outdated { Self::OUTDATED } else { 0 };
+        Self(AtomicU64::new(word))
+    }
+
+    fn copy(&self) -> Self {
+        Self(AtomicU64::new(self.0.load(Acquire)))
     }
 }
 
 impl Commits {
     pub(super) fn new(position: &Position) -> Self {
         let is_zookeeper_overruled = position.in_kafka.is_some() && position.in_zookeeper > position.offset;
-        let stored = Stored {
-            zookeeper: position.in_zookeeper.filter(|_| !is_zookeeper_overruled).unwrap_or(NO_OFFSET),
+        let in_zookeeper = if is_zookeeper_overruled { None } else { position.in_zookeeper };
+
+        let stored = StoredOffsets {
+            zookeeper: in_zookeeper.unwrap_or(NO_OFFSET),
             is_zookeeper_overruled,
             is_kafka_written: false,
             version: position.version,
@@ -83,33 +120,41 @@ impl Commits {
             committed_ms: None,
             recalled: None,
         };
-        Self::sharing(Arc::new(stored.into()), position.earlier_topic.into())
+        Self::sharing(Arc::new(Mutex::new(stored)), Incarnation::first(position.earlier_topic))
     }
 
-    fn sharing(stored: Arc<Mutex<Stored>>, incarnation: u64) -> Self {
-        let (unanswered, superseded, resetting) = Default::default();
-        Self { incarnation: Incarnation(incarnation.into()), stored, unanswered, superseded, resetting }
+    fn sharing(stored: Arc<Mutex<StoredOffsets>>, incarnation: Incarnation) -> Self {
+        Self {
+            incarnation,
+            stored,
+            unanswered: Mutex::default(),
+            superseded: AtomicBool::new(false),
+            resetting: tokio::sync::Mutex::default(),
+        }
     }
 
+    /// A copy that shares the stored offsets with this one, and is not superseded.
     pub(super) fn renewed(&self) -> Self {
-        let renewed = Self::sharing(Arc::clone(&self.stored), self.incarnation.0.load(Acquire));
+        let renewed = Self::sharing(Arc::clone(&self.stored), self.incarnation.copy());
         renewed.set_unanswered(renewed.incarnation.number(), self.unanswered());
         renewed
     }
 
     /// Separates a renewed copy from the writes of its original.
     pub(super) fn detach(&mut self) {
-        self.stored = Arc::new(self.stored().into());
+        self.stored = Arc::new(Mutex::new(self.stored()));
         self.unanswered = Mutex::default();
     }
 
-    fn stored(&self) -> Stored {
+    fn stored(&self) -> StoredOffsets {
         *lock(&self.stored)
     }
 
     /// Lets the next commit overwrite stored offsets above `offset`.
+    ///
+    /// A commit never lowers a stored offset. After a reset from 100 to 40, a commit of 50 would otherwise store 100.
     pub(super) fn forget_above(&self, offset: i64) {
-        let Stored { zookeeper, kafka, sent_to_kafka, .. } = &mut *lock(&self.stored);
+        let StoredOffsets { zookeeper, kafka, sent_to_kafka, .. } = &mut *lock(&self.stored);
         for stored in [zookeeper, kafka, sent_to_kafka] {
             if offset < *stored {
                 *stored = NO_OFFSET;
@@ -125,7 +170,9 @@ impl Commits {
 
     /// What the member remembered when it found no stored offset; `None` once the topic has been recreated.
     pub(crate) fn recalled(&self) -> Option<Recalled> {
-        self.stored().recalled.filter(|_| self.incarnation.number() == 0)
+        let recalled = self.stored().recalled?;
+        let is_same_topic = self.incarnation.number() == 0;
+        is_same_topic.then_some(recalled)
     }
 
     pub(in crate::data::registry) fn set_recalled(&self, recalled: Recalled) {
@@ -161,7 +208,9 @@ impl Commits {
 
     pub(crate) fn set_in_zookeeper(&self, offset: i64, version: i32) {
         self.written(|stored| {
-            (stored.zookeeper, stored.version, stored.is_zookeeper_overruled) = (offset, version, false);
+            stored.zookeeper = offset;
+            stored.version = version;
+            stored.is_zookeeper_overruled = false;
         });
     }
 
@@ -172,9 +221,12 @@ impl Commits {
 
     /// Whether there is a stored position that this claim could write to Kafka and has not.
     pub(crate) fn is_kafka_behind(&self) -> bool {
-        let Stored { zookeeper, kafka, is_kafka_written, .. } = self.stored();
+        let StoredOffsets { zookeeper, kafka, is_kafka_written, .. } = self.stored();
         let is_resetting = matches!(self.unanswered(), Some(Unanswered::Reset { .. }));
-        (kafka < zookeeper || (kafka >= 0 && !is_kafka_written)) && self.may_commit() && !is_resetting
+
+        let is_behind_zookeeper = kafka < zookeeper;
+        let is_from_earlier_claim = kafka >= 0 && !is_kafka_written;
+        (is_behind_zookeeper || is_from_earlier_claim) && self.may_commit() && !is_resetting
     }
 
     pub(crate) fn in_kafka(&self) -> i64 {
@@ -183,37 +235,47 @@ impl Commits {
 
     pub(crate) fn set_in_kafka(&self, offset: i64) {
         self.written(|stored| {
-            (stored.kafka, stored.sent_to_kafka, stored.is_kafka_written) = (offset, NO_OFFSET, true);
+            stored.kafka = offset;
+            stored.sent_to_kafka = NO_OFFSET;
+            stored.is_kafka_written = true;
         });
     }
 
     /// Records a write, which has overwritten any unanswered seek.
-    fn written(&self, update: impl FnOnce(&mut Stored)) {
+    fn written(&self, update: impl FnOnce(&mut StoredOffsets)) {
         update(&mut lock(&self.stored));
+
         if let Some(Unanswered::Seek(_)) = self.unanswered() {
             self.set_unanswered(self.incarnation.number(), None);
         }
     }
 
     /// What a commit of `offset` writes to Kafka: never less than what is stored or may be stored.
+    ///
+    /// Kafka accepts a lower offset. If a commit of 120 has had no response, a commit of 110 could undo it, and so
+    /// writes 120 too.
     pub(crate) fn raised_for_kafka(&self, offset: i64) -> i64 {
         let stored = self.stored();
         offset.max(stored.zookeeper).max(stored.kafka).max(stored.sent_to_kafka)
     }
 
+    /// Records a commit before it is sent, because Kafka may store it even if no response arrives.
     pub(crate) fn sending_to_kafka(&self, offset: i64) {
         lock(&self.stored).sent_to_kafka = offset;
     }
 
     /// The write with an unknown outcome in the current incarnation of the topic.
     pub(crate) fn unanswered(&self) -> Option<Unanswered> {
-        let (incarnation, write) = (*lock(&self.unanswered))?;
-        (incarnation == self.incarnation.number()).then_some(write)
+        let unanswered = *lock(&self.unanswered);
+        let UnansweredWrite { incarnation, write } = unanswered?;
+
+        let is_current = incarnation == self.incarnation.number();
+        is_current.then_some(write)
     }
 
     /// Records a write before it is sent, or `None` once its outcome is known.
     pub(crate) fn set_unanswered(&self, incarnation: u64, write: Option<Unanswered>) {
-        *lock(&self.unanswered) = write.map(|write| (incarnation, write));
+        *lock(&self.unanswered) = write.map(|write| UnansweredWrite { incarnation, write });
     }
 
     /// The target of an earlier reset from `offset` that may have been stored.
@@ -224,10 +286,15 @@ impl Commits {
         }
     }
 
-    /// Whether an unconfirmed reset has left `offset` behind for a lower position. The log may have other records up to
-    /// `offset` by now, so committing it could make the next owner skip them.
+    /// Whether an unanswered reset has left `offset` behind for a lower position.
+    ///
+    /// The log is truncated to 80, and the reset from 100 to 80 gets no response. The offsets 80 to 99 may hold other
+    /// records by now, so a commit of 100 could make the next owner skip them.
     pub(crate) fn is_above_reset(&self, offset: i64) -> bool {
-        matches!(self.unanswered(), Some(Unanswered::Reset { instead_of, made }) if made < offset && offset <= instead_of)
+        match self.unanswered() {
+            Some(Unanswered::Reset { instead_of, made }) => made < offset && offset <= instead_of,
+            Some(Unanswered::Seek(_)) | None => false,
+        }
     }
 
     /// Ends the claim's commits, after a seek or the loss of the partition.

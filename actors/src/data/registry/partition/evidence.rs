@@ -7,11 +7,12 @@ use kafka_troupe_proto::kafka::records::LeaderEpochs;
 
 use crate::base::sync::lock;
 
+/// The stamp and the leader epochs that accompany a claim's commits.
 #[derive(Default)]
-pub(crate) struct CommitEvidence(Mutex<State>);
+pub(crate) struct CommitEvidence(Mutex<Evidence>);
 
 #[derive(Clone, Default)]
-struct State {
+struct Evidence {
     stamp: Option<Stamp>,
     /// The stamp names a later topic than the one that the positions belong to.
     names_successor: bool,
@@ -20,8 +21,15 @@ struct State {
     epochs: LeaderEpochs,
     /// The epoch of the start may be that of another cluster.
     may_be_copied: bool,
-    /// The target of the reset in progress, and its leader epoch.
-    reset: Option<(i64, i32)>,
+    /// The reset in progress, if its leader epoch is known.
+    reset: Option<AnnouncedReset>,
+}
+
+#[derive(Clone, Copy)]
+struct AnnouncedReset {
+    target: i64,
+    /// No record before the target has a later leader epoch.
+    epoch: i32,
 }
 
 impl CommitEvidence {
@@ -30,18 +38,24 @@ impl CommitEvidence {
     }
 
     pub(super) fn start(&self, stamp: Stamp, epochs: LeaderEpochs, may_be_copied: bool) {
-        *lock(&self.0) = State { stamp: Some(stamp), epochs, may_be_copied, ..State::default() };
+        *lock(&self.0) = Evidence { stamp: Some(stamp), epochs, may_be_copied, ..Evidence::default() };
     }
 
     pub(super) fn start_epochs(&self, epochs: LeaderEpochs) {
         lock(&self.0).epochs = epochs;
     }
 
-    /// Forgets the epoch of the start if it may be that of another cluster, and no record has confirmed it.
+    /// Forgets the epoch of the start if it may be that of another cluster, and no record has confirmed it. Returns
+    /// whether it has forgotten one.
     pub(crate) fn forget_copied_epoch(&self) -> bool {
-        let state = &mut *lock(&self.0);
-        let Some(offset) = state.epochs.start().filter(|_| state.may_be_copied) else { return false };
-        (state.epochs, state.may_be_copied) = (LeaderEpochs::at(offset, None), false);
+        let mut evidence = lock(&self.0);
+        if !evidence.may_be_copied {
+            return false;
+        }
+        let Some(offset) = evidence.epochs.start() else { return false };
+
+        evidence.epochs = LeaderEpochs::at(offset, None);
+        evidence.may_be_copied = false;
         true
     }
 
@@ -49,19 +63,30 @@ impl CommitEvidence {
         lock(&self.0).stamp
     }
 
-    /// Forgets the epochs, which a recreated topic counts from 0. All its partitions are younger than the group.
+    /// Records that the topic was recreated.
     pub(super) fn recreated(&self) {
-        let state = &mut *lock(&self.0);
-        state.stamp = state.stamp.map(|stamp| Stamp { partitions: 0, ..stamp });
-        (state.epochs, state.reset) = Default::default();
+        let mut evidence = lock(&self.0);
+
+        // All partitions of the new topic are younger than the group.
+        if let Some(stamp) = &mut evidence.stamp {
+            stamp.partitions = 0;
+        }
+
+        // The new topic counts its epochs from 0.
+        evidence.epochs = LeaderEpochs::default();
+        evidence.reset = None;
     }
 
+    /// Names `topic` in the stamp, and records whether the member's grant covers it. Does nothing without a stamp.
     pub(in crate::data::registry) fn identify(&self, topic: TopicIdentity, is_granted: bool) {
-        let State { stamp: Some(stamp), names_successor, lacks_grant, .. } = &mut *lock(&self.0) else {
-            return;
-        };
-        *lacks_grant = !is_granted;
-        *names_successor |= stamp.topic.replace(topic).is_some_and(|before| before != topic);
+        let mut evidence = lock(&self.0);
+        let Some(stamp) = &mut evidence.stamp else { return };
+
+        let named_before = stamp.topic.replace(topic);
+        if named_before.is_some_and(|before| before != topic) {
+            evidence.names_successor = true;
+        }
+        evidence.lacks_grant = !is_granted;
     }
 
     /// Whether the claim extends to the current topic of its name. Under KIP-848, a recreated topic needs a new claim.
@@ -69,7 +94,8 @@ impl CommitEvidence {
         !lock(&self.0).lacks_grant
     }
 
-    /// Whether the topic's identity has changed since the last reset. Unlike its absence, that proves a recreation.
+    /// Whether the topic's identity has changed since the last reset. That proves a recreation, which the mere absence
+    /// of a topic does not.
     pub(crate) fn names_successor(&self) -> bool {
         lock(&self.0).names_successor
     }
@@ -91,20 +117,24 @@ impl CommitEvidence {
 
     /// Announces a reset to `offset`. No record before that offset has a later epoch than `epoch`.
     pub(crate) fn resetting(&self, offset: i64, epoch: Option<i32>) {
-        lock(&self.0).reset = epoch.map(|epoch| (offset, epoch));
+        lock(&self.0).reset = epoch.map(|epoch| AnnouncedReset { target: offset, epoch });
     }
 
     /// The epoch of the announced reset, if `offset` is its target.
     pub(crate) fn epoch_of_reset(&self, offset: i64) -> Option<i32> {
-        lock(&self.0).reset.filter(|(to, _)| *to == offset).map(|(_, epoch)| epoch)
+        let reset = lock(&self.0).reset?;
+        (reset.target == offset).then_some(reset.epoch)
     }
 
     /// Applies a reset or a seek, and returns its epoch.
     pub(super) fn reset(&self, offset: i64) -> Option<i32> {
         let epoch = self.epoch_of_reset(offset);
-        let state = &mut *lock(&self.0);
-        (state.epochs, state.reset, state.names_successor) = (LeaderEpochs::at(offset, epoch), None, false);
-        state.may_be_copied = false;
+
+        let mut evidence = lock(&self.0);
+        evidence.epochs = LeaderEpochs::at(offset, epoch);
+        evidence.reset = None;
+        evidence.names_successor = false;
+        evidence.may_be_copied = false;
         epoch
     }
 }

@@ -21,11 +21,20 @@ use super::sync::{Mutex, lock};
 use super::{Halt, HaltReason};
 use crate::data::lease::{Lease, LeaseCheck, SessionEpoch};
 
+// The gate's word, from the lowest bit:
+//
+//   0 CLOSED | 1 STALE | 2 to 7 halt reasons | 8 HELD | 9 BUFFERED | 10 DRAINING | 11 to 63 round
+
+/// The claim has ended. This flag is never cleared.
 const CLOSED: u64 = 1;
 /// The partition was halted, and chunks from before may still be queued.
 const STALE: u64 = 1 << 1;
-/// The flags that shut the gate: the two above and one per [`HaltReason`].
+/// The bit of the first [`HaltReason`]. The others follow in the order of their declaration.
+const FIRST_HALT_BIT: u64 = 2;
+/// The flags that shut the gate: [`CLOSED`], [`STALE`] and one per [`HaltReason`].
 const SHUT: u64 = 0xff;
+/// The flags that keep a shut gate from reopening: [`CLOSED`] and one per [`HaltReason`].
+const STAYS_SHUT: u64 = SHUT & !STALE;
 /// A handler holds a record.
 const HELD: u64 = 1 << 8;
 /// The stream has buffered records of this claim, which it finishes during a drain.
@@ -38,8 +47,12 @@ const ONE_ROUND: u64 = 1 << 11;
 /// The halts that belong to a partition, whatever its position is.
 const PAUSES: [HaltReason; 3] = [HaltReason::Paused, HaltReason::TopicPaused, HaltReason::Starting];
 
-fn flags(reasons: &[HaltReason]) -> u64 {
-    reasons.iter().fold(0, |flags, reason| flags | 1 << (2 + *reason as u64))
+fn halt_flags(reasons: &[HaltReason]) -> u64 {
+    let mut bits = 0;
+    for reason in reasons {
+        bits |= 1 << (FIRST_HALT_BIT + *reason as u64);
+    }
+    bits
 }
 
 /// Whether a record may be delivered now.
@@ -62,8 +75,11 @@ pub struct Round(u64);
 /// Enforces INV-1 and INV-2: records are delivered only between [`enter`](Self::enter) and [`leave`](Self::leave).
 pub(crate) struct DeliveryGate {
     lease: Arc<Lease>,
+    /// The session in which the partition was claimed. The lease of a later session does not open the gate.
     membership: SessionEpoch,
+    /// The flags and the round. A [`Round`] has no flag set, so one comparison checks both.
     word: AtomicU64,
+    /// The details of each halt in `word`. An unreadable record also stays here while it is retried.
     halts: Mutex<BTreeMap<HaltReason, Halt>>,
     /// Notified when the gate shuts, and when the stream leaves a shut gate.
     changed: Notify,
@@ -78,8 +94,10 @@ impl DeliveryGate {
     pub(super) fn renewed(&self) -> Self {
         let mut halts = lock(&self.halts).clone();
         halts.remove(&HaltReason::Unreadable);
-        let kept = self.word() & (flags(&PAUSES) | flags(&[HaltReason::Failed]));
+
+        let kept = self.word() & (halt_flags(&PAUSES) | halt_flags(&[HaltReason::Failed]));
         let word = if kept == 0 { 0 } else { kept | STALE };
+
         Self { word: word.into(), halts: halts.into(), ..Self::new(Arc::clone(&self.lease), self.membership) }
     }
 
@@ -91,7 +109,11 @@ impl DeliveryGate {
 
     /// Begins delivering a chunk of `round`. After [`Gate::Open`] the caller must [`leave`](Self::leave).
     pub(crate) fn enter(&self, round: Round) -> Gate {
+        // The flag is set before the check. A concurrent drain then either sees the flag and waits, or has closed the
+        // gate before the check. In the other order, a drain could end between both steps, and a record would be
+        // delivered after the final commit.
         self.word.fetch_or(HELD, SeqCst);
+
         let gate = self.check(round);
         if gate != Gate::Open {
             self.leave();
@@ -103,12 +125,18 @@ impl DeliveryGate {
     /// a drain. After [`Gate::Open`] the caller must [`leave`](Self::leave).
     pub(crate) fn enter_to_finish(&self) -> Gate {
         self.word.fetch_or(HELD, SeqCst);
-        let gate = match () {
-            () if self.has_ended() => Gate::Closed,
-            () if self.is_leased() => return Gate::Open,
-            () => Gate::Fenced,
+
+        let gate = if self.has_ended() {
+            Gate::Closed
+        } else if self.is_leased() {
+            Gate::Open
+        } else {
+            Gate::Fenced
         };
-        self.leave();
+
+        if gate != Gate::Open {
+            self.leave();
+        }
         gate
     }
 
@@ -135,6 +163,7 @@ impl DeliveryGate {
         if word != round.0 {
             return if word & CLOSED == 0 { Gate::Halted } else { Gate::Closed };
         }
+
         #[cfg(feature = "chaos")]
         let is_leased = || is_leased() || crate::data::lease::LEASES_DISABLED.load(SeqCst);
         if is_leased() { Gate::Open } else { Gate::Fenced }
@@ -142,7 +171,8 @@ impl DeliveryGate {
 
     /// Records that the handler has finished the delivered records.
     pub(crate) fn leave(&self) {
-        if self.word.fetch_and(!HELD, SeqCst) & SHUT != 0 {
+        let before = self.word.fetch_and(!HELD, SeqCst);
+        if before & SHUT != 0 {
             self.changed.notify_waiters();
         }
     }
@@ -182,14 +212,18 @@ impl DeliveryGate {
 
     /// Ends delivery permanently, and any drain.
     pub(crate) fn close(&self) {
-        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| Some(word & !DRAINING | CLOSED));
+        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| Some((word & !DRAINING) | CLOSED));
         self.changed.notify_waiters();
     }
 
     /// Ends delivery permanently, but lets the stream finish its buffered records until [`close`](Self::close).
     pub(crate) fn begin_drain(&self) {
-        let drain = |word: u64| (word & CLOSED == 0).then_some(word | CLOSED | DRAINING);
-        if self.word.fetch_update(SeqCst, SeqCst, drain).is_ok() {
+        let update = self.word.fetch_update(SeqCst, SeqCst, |word| {
+            let is_closed = word & CLOSED != 0;
+            if is_closed { None } else { Some(word | CLOSED | DRAINING) }
+        });
+
+        if update.is_ok() {
             self.changed.notify_waiters();
         }
     }
@@ -213,14 +247,18 @@ impl DeliveryGate {
         self.until(|| self.has_ended()).await;
     }
 
-    /// Tells a drain whether it must also wait for buffered records. Set it while holding the gate, or check afterwards
-    /// that the gate is not closed.
+    /// Tells a drain whether it must also wait for buffered records.
+    ///
+    /// Set it between [`enter`](Self::enter) and [`leave`](Self::leave), or check afterwards that the gate is not
+    /// closed. Otherwise a drain may already have ended without those records.
     pub(crate) fn set_buffered(&self, is_buffered: bool) {
-        let word = match is_buffered {
-            true => self.word.fetch_or(BUFFERED, SeqCst),
-            false => self.word.fetch_and(!BUFFERED, SeqCst),
+        let before = if is_buffered {
+            self.word.fetch_or(BUFFERED, SeqCst)
+        } else {
+            self.word.fetch_and(!BUFFERED, SeqCst)
         };
-        if word & CLOSED != 0 {
+
+        if before & CLOSED != 0 {
             self.changed.notify_waiters();
         }
     }
@@ -237,7 +275,10 @@ impl DeliveryGate {
 
     pub(super) fn is_drained(&self) -> bool {
         let word = self.word.load(SeqCst);
-        word & HELD == 0 && word & (BUFFERED | DRAINING) != BUFFERED | DRAINING
+        let is_held = word & HELD != 0;
+        let awaits_buffered = word & BUFFERED != 0 && word & DRAINING != 0;
+
+        !is_held && !awaits_buffered
     }
 
     /// Waits until no handler holds a record. May never return unless the gate is halted or closed.
@@ -250,11 +291,13 @@ impl DeliveryGate {
         self.until(|| !self.is_current(round)).await;
     }
 
-    async fn until(&self, holds: impl Fn() -> bool) {
+    async fn until(&self, condition: impl Fn() -> bool) {
         loop {
+            // This is enabled before the check, so that a change between the check and the wait is not missed.
             let mut notified = std::pin::pin!(self.changed.notified());
             notified.as_mut().enable();
-            if holds() {
+
+            if condition() {
                 return;
             }
             notified.await;
@@ -273,7 +316,9 @@ impl DeliveryGate {
     }
 
     /// Discards queued chunks before an offset reset. Returns `false` while the stream may still move the positions.
-    /// This is needed even if every record is acknowledged: an idle reader has yet to acknowledge the end of its chunk.
+    ///
+    /// This is needed even if every record is acknowledged, because an idle reader has yet to acknowledge the end of its
+    /// chunk. If that end is 100 and a reset moves to 40, the late acknowledgement would skip the records 40 to 99.
     pub(crate) fn end_round(&self) -> bool {
         self.next_round();
         !self.is_held()
@@ -281,23 +326,31 @@ impl DeliveryGate {
 
     /// Starts the next round. A shut gate starts its next round when it reopens.
     pub(super) fn next_round(&self) {
-        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| (word & SHUT == 0).then_some(word + ONE_ROUND));
+        let _ = self.word.fetch_update(SeqCst, SeqCst, |word| {
+            let is_shut = word & SHUT != 0;
+            if is_shut { None } else { Some(word + ONE_ROUND) }
+        });
     }
 
     /// Calls `rewind` and then opens the next round, or returns `false` if the gate must stay shut.
+    ///
+    /// If another thread changes the gate meanwhile, `rewind` may be called again.
     pub(super) fn reopen(&self, rewind: impl Fn()) -> bool {
-        let next = |word: u64| {
-            (word & (SHUT & !STALE) == 0).then(|| {
-                rewind();
-                (word & !SHUT) + ONE_ROUND
-            })
-        };
-        self.word.fetch_update(SeqCst, SeqCst, next).is_ok()
+        let update = self.word.fetch_update(SeqCst, SeqCst, |word| {
+            if word & STAYS_SHUT != 0 {
+                return None;
+            }
+
+            // A fetcher that finds the gate open must also find the rewound position.
+            rewind();
+            Some((word & !SHUT) + ONE_ROUND)
+        });
+        update.is_ok()
     }
 
     /// Whether the gate is not closed and has no reason to halt.
     pub(crate) fn may_open(&self) -> bool {
-        self.word() & (SHUT & !STALE) == 0
+        self.word() & STAYS_SHUT == 0
     }
 
     /// Whether fetching and delivery are suspended.
@@ -306,13 +359,13 @@ impl DeliveryGate {
     }
 
     pub(crate) fn is_halted_as(&self, reason: HaltReason) -> bool {
-        self.word() & flags(&[reason]) != 0
+        self.word() & halt_flags(&[reason]) != 0
     }
 
     /// Suspends delivery. A record that a handler holds is still acknowledged.
     pub(crate) fn halt(&self, reason: HaltReason, halt: Halt) {
         let mut halts = lock(&self.halts);
-        self.word.fetch_or(flags(&[reason]) | STALE, SeqCst);
+        self.word.fetch_or(halt_flags(&[reason]) | STALE, SeqCst);
         halts.insert(reason, halt);
         self.changed.notify_waiters();
     }
@@ -320,13 +373,13 @@ impl DeliveryGate {
     /// Removes reasons to halt. The gate stays shut until the stream reopens it.
     pub(crate) fn lift(&self, reasons: &[HaltReason]) {
         let mut halts = lock(&self.halts);
-        self.word.fetch_and(!flags(reasons), SeqCst);
+        self.word.fetch_and(!halt_flags(reasons), SeqCst);
         halts.retain(|reason, _| !reasons.contains(reason));
     }
 
     /// Allows another attempt at an unreadable record, which stays in the status until it is read.
     pub(crate) fn retry_unreadable(&self) {
-        self.word.fetch_and(!flags(&[HaltReason::Unreadable]), SeqCst);
+        self.word.fetch_and(!halt_flags(&[HaltReason::Unreadable]), SeqCst);
     }
 
     /// Removes an unreadable record from the status, unless it still halts the partition.
@@ -344,10 +397,11 @@ impl DeliveryGate {
     /// The current halts, including an unreadable record that `delivered` has not passed.
     pub(super) fn halts(&self, delivered: i64) -> Vec<(HaltReason, Halt)> {
         let mut halts = lock(&self.halts);
-        let is_read = |halt: &Halt| halt.offset.is_some_and(|offset| offset < delivered);
         halts.retain(|reason, halt| {
-            self.is_halted_as(*reason) || (*reason == HaltReason::Unreadable && !is_read(halt))
+            let is_read = halt.offset.is_some_and(|offset| offset < delivered);
+            self.is_halted_as(*reason) || (*reason == HaltReason::Unreadable && !is_read)
         });
+
         halts.iter().map(|(reason, halt)| (*reason, halt.clone())).collect()
     }
 

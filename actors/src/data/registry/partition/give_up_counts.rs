@@ -10,8 +10,9 @@ use kafka_troupe_proto::collections::OrderedMap;
 
 use crate::base::sync::lock;
 
-/// How many times its limit a partition remembers, because retry topics give up older offsets beside the current ones.
-const REMEMBERED: usize = 8;
+/// A partition remembers this many times as many offsets as its limit allows. It needs more than the limit, because
+/// retry topics give up older offsets beside the current ones.
+const REMEMBERED_PER_LIMIT: usize = 8;
 
 /// A member's count, which outlives its claims.
 #[derive(Default)]
@@ -22,10 +23,10 @@ struct Counts {
     /// The latest offsets that were given up, by the partition in which their records were first consumed.
     given_up: OrderedMap<TopicPartition, VecDeque<i64>>,
     /// The partitions that have met a limit since they last gave up a record.
-    limited: OrderedMap<TopicPartition, Limited>,
+    limited: OrderedMap<TopicPartition, LimitState>,
 }
 
-enum Limited {
+enum LimitState {
     /// The count of this origin has reached the limit.
     Refused(TopicPartition),
     /// The next delivery may be given up, even if it is a batch that alone exceeds the limit.
@@ -33,33 +34,49 @@ enum Limited {
 }
 
 impl GiveUpCounts {
-    /// Counts the records of one delivery in `reader`, by their origins. Returns `false` and counts none of them if more
-    /// than `most` would then lie within `of` consecutive offsets.
+    /// Counts the records of one delivery in the partition `reader`, each by the partition and offset of its origin.
+    ///
+    /// The `limit` is at most so many records of so many consecutive offsets. Returns `false` and counts none of the
+    /// records if they would exceed it.
     pub(crate) fn take(
         &self,
         reader: &TopicPartition,
         origins: &[(TopicPartition, i64)],
-        (most, of): (u32, u32),
+        limit: (u32, u32),
     ) -> bool {
+        let (most, span) = limit;
         let Counts { given_up, limited } = &mut *lock(&self.0);
-        let is_resumed = matches!(limited.remove(reader), Some(Limited::Resumed));
+
+        let earlier_state = limited.remove(reader);
+        let is_resumed = matches!(earlier_state, Some(LimitState::Resumed));
+
         let mut counted = Vec::new();
         for (origin, offset) in origins {
             let offsets = given_up.entry(origin.clone()).or_default();
             if offsets.contains(offset) {
                 continue;
             }
-            if !is_resumed && is_full(offsets, *offset, most as usize, of.into()) {
-                limited.insert(reader.clone(), Limited::Refused(origin.clone()));
-                counted.into_iter().for_each(|origin| _ = given_up.get_mut(origin).map(VecDeque::pop_back));
+
+            if !is_resumed && is_full(offsets, *offset, most as usize, span.into()) {
+                limited.insert(reader.clone(), LimitState::Refused(origin.clone()));
+
+                // A delivery counts whole or not at all.
+                for origin in counted {
+                    if let Some(offsets) = given_up.get_mut(origin) {
+                        offsets.pop_back();
+                    }
+                }
                 return false;
             }
+
             offsets.push_back(*offset);
             counted.push(origin);
         }
+
         for origin in counted {
             if let Some(offsets) = given_up.get_mut(origin) {
-                offsets.drain(..offsets.len().saturating_sub(most as usize * REMEMBERED));
+                let excess = offsets.len().saturating_sub(most as usize * REMEMBERED_PER_LIMIT);
+                offsets.drain(..excess);
             }
         }
         true
@@ -67,30 +84,35 @@ impl GiveUpCounts {
 
     /// Whether the limit has refused the partition's last delivery.
     pub(crate) fn has_refused(&self, reader: &TopicPartition) -> bool {
-        matches!(lock(&self.0).limited.get(reader), Some(Limited::Refused(_)))
+        matches!(lock(&self.0).limited.get(reader), Some(LimitState::Refused(_)))
     }
 
     /// Begins the count again, if it has stopped this partition.
     pub(crate) fn renew(&self, reader: &TopicPartition) {
         let Counts { given_up, limited } = &mut *lock(&self.0);
-        if let Some(Limited::Refused(origin)) = limited.get(reader) {
+        if let Some(LimitState::Refused(origin)) = limited.get(reader) {
             given_up.remove(origin);
-            limited.insert(reader.clone(), Limited::Resumed);
+            limited.insert(reader.clone(), LimitState::Resumed);
         }
     }
 }
 
-/// Whether any `of` consecutive offsets that include `offset` already have `most` of `offsets`.
-fn is_full(offsets: &VecDeque<i64>, offset: i64, most: usize, of: u64) -> bool {
-    let mut near = Vec::from_iter(offsets.iter().copied().filter(|it| it.abs_diff(offset) < of));
+/// Whether any `span` consecutive offsets that include `offset` already have `most` of the `given_up` ones.
+///
+/// With at most 2 of 10, and with 0 and 5 given up, there is no room for 9. There is room for 10.
+fn is_full(given_up: &VecDeque<i64>, offset: i64, most: usize, span: u64) -> bool {
+    let mut near = Vec::from_iter(given_up.iter().copied().filter(|other| other.abs_diff(offset) < span));
     if near.len() < most {
         return false;
     }
+
     near.push(offset);
     near.sort_unstable();
-    near.windows(most + 1).any(|run| {
-        let (first, last) = (run[0], run[most]);
-        (first..=last).contains(&offset) && first.abs_diff(last) < of
+
+    near.windows(most + 1).any(|window| {
+        let first = window[0];
+        let last = window[most];
+        (first..=last).contains(&offset) && first.abs_diff(last) < span
     })
 }
 

@@ -43,11 +43,13 @@ impl LetterWaits {
         self.in_flight.remove(&input);
     }
 
+    /// Ends the waits for all inputs before `offset`.
     pub(super) fn end_before(&mut self, offset: i64) {
         self.of_partition = self.of_partition.split_off(&offset);
         self.in_flight = self.in_flight.split_off(&offset);
     }
 
+    /// Whether the later records of this input's key still wait for its letter.
     pub(crate) fn holds_key(&self, input: i64) -> bool {
         self.in_flight.contains(&input)
     }
@@ -60,6 +62,7 @@ impl LetterWaits {
 
     /// The first input that any record may wait for.
     pub(super) fn first(&self) -> Option<i64> {
-        self.barrier().into_iter().chain(self.in_flight.first().copied()).min()
+        let of_key = self.in_flight.first().copied();
+        self.barrier().into_iter().chain(of_key).min()
     }
 }

@@ -1,7 +1,8 @@
 //! What the rebalance listener has said about where a partition starts.
 //!
-//! A partition is claimed even if the listener is late, so that a valid committed offset can be used. An offset reset is
-//! different: it could pass the records before the offset that the listener is still loading, and so it waits.
+//! A partition is claimed even if the listener is late, so that a valid committed offset can be used. An offset reset
+//! must wait, because it could pass records that the listener wants. The listener is still loading the offset 40 from a
+//! database, and nothing is committed. A reset to the log's end at 100 would pass the records 40 to 99.
 
 use std::sync::Mutex;
 
@@ -74,7 +75,10 @@ impl ListenerStart {
 
     /// Whether the partition has moved from its stored position, or from having none, to `position`.
     fn has_moved_to(&self, position: i64) -> bool {
-        self.position.map_or(position >= 0, |stored| stored != position)
+        match self.position {
+            Some(stored) => stored != position,
+            None => position >= 0,
+        }
     }
 
     /// Makes an offset reset from `old` to `new` wait for the listener, if it must. Returns the reason.

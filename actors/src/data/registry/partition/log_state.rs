@@ -11,19 +11,20 @@ use super::{NO_EPOCH, NO_OFFSET};
 use crate::base::clock;
 use crate::base::sync::lock;
 
+/// The end offset, the leader epochs and the timestamps of a claim's log.
 pub(crate) struct LogState {
     end: Mutex<LogEnd>,
     leader_epoch: AtomicI32,
     last_epoch: AtomicI32,
     appeared: AtomicBool,
     times: Mutex<RecordTimes>,
-    pass: Mutex<ReadEpoch>,
+    read_epoch: Mutex<ReadEpoch>,
 }
 
 /// One read of a log in order. A new claim, a seek and an offset reset each begin another; a skip does not.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadEpoch {
-    /// A later pass has a higher number.
+    /// A later read has a higher number.
     pub(crate) number: u64,
     /// The first offset, or [`NO_OFFSET`] while the claim has no position.
     pub(crate) from: i64,
@@ -32,7 +33,9 @@ pub(crate) struct ReadEpoch {
 impl ReadEpoch {
     pub(super) fn at(from: i64) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        Self { number: NEXT.fetch_add(1, Relaxed), from }
+
+        let number = NEXT.fetch_add(1, Relaxed);
+        Self { number, from }
     }
 }
 
@@ -51,14 +54,15 @@ impl LogEnd {
 }
 
 impl LogState {
-    pub(super) fn new(appeared: bool, pass: ReadEpoch) -> Self {
+    pub(super) fn new(appeared: bool, read_epoch: ReadEpoch) -> Self {
+        let end = LogEnd { offset: NO_OFFSET, as_of: Instant::now(), last_fetch: None };
         Self {
-            end: Mutex::new(LogEnd { offset: NO_OFFSET, as_of: Instant::now(), last_fetch: None }),
+            end: Mutex::new(end),
             leader_epoch: NO_EPOCH.into(),
             last_epoch: NO_EPOCH.into(),
             appeared: appeared.into(),
             times: Mutex::default(),
-            pass: pass.into(),
+            read_epoch: read_epoch.into(),
         }
     }
 
@@ -69,11 +73,11 @@ impl LogState {
     }
 
     pub(super) fn read_epoch(&self) -> ReadEpoch {
-        *lock(&self.pass)
+        *lock(&self.read_epoch)
     }
 
-    pub(super) fn set_read_epoch(&self, pass: ReadEpoch) {
-        *lock(&self.pass) = pass;
+    pub(super) fn set_read_epoch(&self, read_epoch: ReadEpoch) {
+        *lock(&self.read_epoch) = read_epoch;
     }
 
     /// Forgets the epochs, which a recreated topic counts from 0.
@@ -121,7 +125,8 @@ impl LogState {
     pub(crate) fn confirm_high_watermark(&self, now: Instant) {
         let mut end = lock(&self.end);
         if end.offset != NO_OFFSET {
-            (end.as_of, end.last_fetch) = (now, Some(now));
+            end.as_of = now;
+            end.last_fetch = Some(now);
         }
     }
 
@@ -129,7 +134,8 @@ impl LogState {
     pub(crate) fn refresh_high_watermark(&self, offset: i64, sent: Instant) {
         let mut end = lock(&self.end);
         if end.as_of < sent {
-            (end.offset, end.as_of) = (offset, sent);
+            end.offset = offset;
+            end.as_of = sent;
         }
     }
 
@@ -146,8 +152,13 @@ impl LogState {
 
     /// The age of the record at `acked`, or zero at the end of the log; `None` if that is unknown.
     pub(crate) fn time_lag(&self, acked: i64) -> Option<Duration> {
-        let end = Some(self.high_watermark()).filter(|end| *end != NO_OFFSET && acked != NO_OFFSET)?;
-        lock(&self.times).age(acked, end, clock::millis(clock::now())).map(Duration::from_millis)
+        let end = self.high_watermark();
+        if end == NO_OFFSET || acked == NO_OFFSET {
+            return None;
+        }
+
+        let age_ms = lock(&self.times).age(acked, end, clock::millis(clock::now()))?;
+        Some(Duration::from_millis(age_ms))
     }
 
     /// When a fetch of the partition last succeeded, with or without records.

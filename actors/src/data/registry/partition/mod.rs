@@ -12,10 +12,10 @@
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
 //!
-//! No part refers to another. The methods in this file, `blockers.rs` and `transacting.rs` span several parts.
+//! No part refers to another. The methods in this file, `blocking_inputs.rs` and `transacting.rs` span several parts.
 
 mod actor;
-mod blockers;
+mod blocking_inputs;
 mod commits;
 mod evidence;
 mod gate;
@@ -48,9 +48,10 @@ use kafka_troupe_proto::group::{Generation, SessionNumber};
 use kafka_troupe_proto::kafka::records::LeaderEpochs;
 use kafka_troupe_proto::progress::Progress;
 use kafka_troupe_proto::zk::ConsumerThreadId;
+use tokio::time::Instant;
 
 pub(crate) use actor::{ActorStep, PartitionActor};
-pub(crate) use blockers::{BlockingInput, Named, Rejection};
+pub(crate) use blocking_inputs::{BlockingInput, NamedInputs, Rejection};
 pub(crate) use commits::{Commits, Unanswered};
 pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
@@ -114,17 +115,27 @@ pub struct OwnedPartition {
     pub(crate) tokens: AtomicUsize,
     /// With `troupe.exactly.once`, identifies the writer whose transactions the claim takes part in.
     pub(crate) transactional_writer: OnceLock<u32>,
-    /// The member's memory of named records, set when the claim enters the registry.
-    pub(super) named: OnceLock<Arc<Named>>,
+    /// The records that the member has lately named as holding up a partition. Set when the claim enters the registry.
+    pub(super) named: OnceLock<Arc<NamedInputs>>,
     /// The member's count of the records that its policies have given up, set when the claim enters the registry.
     pub(crate) give_up_counts: OnceLock<Arc<GiveUpCounts>>,
+}
+
+/// What a reset does with the retries and the given-up records from before it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OldFailures {
+    /// Each offset still holds the same record.
+    Keep,
+    /// The same offsets may hold other records, or the application wants them delivered again.
+    Forget,
 }
 
 impl OwnedPartition {
     /// Creates a newly claimed partition at its committed offset.
     pub fn new(claim: Claim, credit: Arc<Credit>, lease: Arc<Lease>) -> Self {
-        let outbox =
-            Outbox::new(Progress::at(claim.position.offset.unwrap_or(NO_OFFSET)), Arc::clone(&credit));
+        let offset = claim.position.offset.unwrap_or(NO_OFFSET);
+        let outbox = Outbox::new(Progress::at(offset), Arc::clone(&credit));
+
         Self {
             topic_partition: claim.topic_partition,
             generation: claim.generation,
@@ -136,7 +147,7 @@ impl OwnedPartition {
             queue: QueueLoad::default(),
             gate: DeliveryGate::new(lease, claim.epoch),
             positions: Positions::new(outbox),
-            log: LogState::new(claim.appeared, ReadEpoch::at(claim.position.offset.unwrap_or(NO_OFFSET))),
+            log: LogState::new(claim.appeared, ReadEpoch::at(offset)),
             commits: Commits::new(&claim.position),
             evidence: CommitEvidence::default(),
             has_history: false,
@@ -152,17 +163,19 @@ impl OwnedPartition {
         }
     }
 
-    /// Takes over the evidence of the claim's start. Under a later leader than that of the stored epoch, the position is
-    /// validated before the first fetch.
+    /// Takes over the stamp and the leader epoch that were stored with the claim's first offset.
+    ///
+    /// If the partition has a later leader than that of the stored epoch, the position is validated before the first
+    /// fetch.
     pub(crate) fn starting_as(self, start: &Start) -> Self {
-        let (epoch, until) = start.epoch.unzip();
-        self.evidence.start(
-            start.stamp,
-            LeaderEpochs::at(until.unwrap_or(NO_OFFSET), epoch),
-            start.may_be_copied,
-        );
-        self.log.set_leader_epoch(epoch.unwrap_or(NO_EPOCH));
-        self.log.set_last_epoch(epoch.unwrap_or(NO_EPOCH));
+        let (epoch, epoch_end) = start.epoch.unzip();
+        let epochs = LeaderEpochs::at(epoch_end.unwrap_or(NO_OFFSET), epoch);
+        self.evidence.start(start.stamp, epochs, start.may_be_copied);
+
+        let epoch = epoch.unwrap_or(NO_EPOCH);
+        self.log.set_leader_epoch(epoch);
+        self.log.set_last_epoch(epoch);
+
         Self {
             has_history: start.origin != Origin::NewGroup,
             follows_recreation: start.origin == Origin::Recreated,
@@ -170,24 +183,36 @@ impl OwnedPartition {
         }
     }
 
-    /// Raises an offset that was read after this claim's last commit, with no other owner in between. A lower one comes
-    /// from a former group coordinator that is cut off.
+    /// Raises an offset that was just read from Kafka to this claim's last commit. The partition must have had no other
+    /// owner since that commit.
+    ///
+    /// This claim has committed 200, and the read returns 150. That answer comes from a former group coordinator that
+    /// is cut off. A start at 150 would repeat 50 records.
     pub(crate) fn correct_stale(&self, read: &mut InKafka) {
         let committed = self.commits.in_kafka();
         let is_same_topic =
             self.commits.may_commit() && Stamp::parse(&read.metadata) == self.evidence.stamp();
-        if is_same_topic && read.offset.is_some_and(|offset| offset < committed) {
-            (read.offset, read.epoch) = (Some(committed), self.evidence.epoch_before(committed));
+        let is_lower = read.offset.is_some_and(|offset| offset < committed);
+
+        if is_same_topic && is_lower {
+            read.offset = Some(committed);
+            read.epoch = self.evidence.epoch_before(committed);
         }
     }
 
-    /// Records that a fetch at `offset` has found no records. A position without an epoch takes that of the leader, which
-    /// has just accepted it, so that a later truncation is detected.
+    /// Records that a fetch at `offset` has found no records.
+    ///
+    /// A position without an epoch takes the epoch of the leader, which has just accepted that position. Without an
+    /// epoch, a later truncation of the log would not be detected.
     pub(crate) fn found_log_end(&self, offset: i64) {
         let epoch = self.log.leader_epoch();
-        let lacks_epoch =
-            || self.log.last_epoch() == NO_EPOCH || self.evidence.epoch_start().is_some_and(|it| it < offset);
-        if epoch != NO_EPOCH && lacks_epoch() {
+        if epoch == NO_EPOCH {
+            return;
+        }
+
+        let lacks_epoch = self.log.last_epoch() == NO_EPOCH
+            || self.evidence.epoch_start().is_some_and(|known_until| known_until < offset);
+        if lacks_epoch {
             self.evidence.start_epochs(LeaderEpochs::at(offset, Some(epoch)));
             self.log.set_last_epoch(epoch);
         }
@@ -196,11 +221,15 @@ impl OwnedPartition {
     /// Copies the claim at its settled position, for a restarted stream; with transactions, at its committed position.
     /// Close the original first.
     pub fn renewed(&self) -> Self {
-        // In this order: a concurrent reset may then look outdated, but an outdated offset never looks current.
+        // The positions are copied last. A concurrent reset writes the positions first, and then marks them as those
+        // of the current topic. In this order the copy may take a new position for an outdated one, which is safe. In
+        // the other order it could take offset 500 of a deleted topic for a current one, and commit it.
         let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
-        let committed = commits.rewind_position();
-        let positions = Positions::new(self.positions.with(|it| it.renewed(committed)));
+        let rewind_position = commits.rewind_position();
+        let outbox = self.positions.with(|outbox| outbox.renewed(rewind_position));
+        let positions = Positions::new(outbox);
+
         Self {
             topic_partition: self.topic_partition.clone(),
             thread: self.thread.clone(),
@@ -228,54 +257,72 @@ impl OwnedPartition {
         sought.is_sought = true;
         sought.actor.set_sought(Some(offset));
         sought.commits.detach();
-        sought.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
+        sought.lift_failure_halts();
+
         sought.reset(offset);
         sought
     }
 
-    /// Like [`sought`](Self::sought), for a start offset or a skip. Unlike the application's seek, these keep the records
-    /// given up, and do not overrule the next actor's start offset.
+    /// Copies the claim at a start offset, or at the offset after a skipped record.
+    ///
+    /// Unlike the application's seek in [`sought`](Self::sought), this keeps the records that are given up, and does
+    /// not overrule the start offset of the next actor.
     pub(crate) fn moved(&self, offset: i64) -> Self {
-        let (moved, given_up) = (self.sought(offset), self.positions.progress(|it| it.given_up().clone()));
+        let moved = self.sought(offset);
+        let given_up = self.positions.progress(|progress| progress.given_up().clone());
+
+        // The copy counts as sought only if the original is still at the target of a seek.
         let was_sought = self.actor.is_sought(self.positions.finished());
         moved.actor.set_sought(was_sought.then_some(offset));
+
+        // In a recreated topic, the same offsets hold other records.
         if !self.commits.incarnation.is_outdated() {
-            moved.positions.progress(|it| it.inherit(&given_up));
+            moved.positions.progress(|progress| progress.inherit(&given_up));
             moved.log.set_read_epoch(self.read_epoch());
         }
         moved
     }
 
     /// Takes over what happened to `original` since this copy was [renewed](Self::renewed) from it.
-    pub(super) fn succeed(&self, original: &Self) {
+    pub(super) fn catch_up_with(&self, original: &Self) {
         if self.commits.incarnation.number() != original.commits.incarnation.number() {
             self.topic_recreated();
         }
+
         if let Some(topic) = original.evidence.stamp().and_then(|stamp| stamp.topic) {
             self.evidence.identify(topic, original.evidence.is_granted());
         }
+
         if let Some(write) = original.commits.unanswered() {
             self.commits.set_unanswered(self.commits.incarnation.number(), Some(write));
         }
+
         self.gate.copy_pauses(&original.gate);
     }
 
     /// Moves all positions, for `auto.offset.reset`, a truncated log or a seek. Nothing else lowers a committed offset.
     pub fn reset(&self, offset: i64) {
-        self.move_to(self.commits.incarnation.number(), offset, false);
+        self.move_to(self.commits.incarnation.number(), offset, OldFailures::Forget);
     }
 
     /// Resets to an offset in the given incarnation of the topic. A later incarnation still needs its own reset.
     pub(crate) fn reset_in(&self, incarnation: u64, offset: i64) {
-        // An actor that starts before the log's start is reset after each panic, and its records must still meet the policy.
+        // A reset that moves forward in the same topic keeps the failures. The log starts at 100, each new actor asks
+        // for 0, and record 105 makes the actor panic. Every panic then leads to a reset from 0 to 100. If that cleared
+        // the attempts at 105, the record would never reach the limit of its failure policy.
         let is_after_retention =
             !self.commits.incarnation.is_outdated() && (0..offset).contains(&self.positions.fetched());
-        self.move_to(incarnation, offset, is_after_retention);
+        let failures = if is_after_retention { OldFailures::Keep } else { OldFailures::Forget };
+
+        self.move_to(incarnation, offset, failures);
     }
 
-    fn move_to(&self, incarnation: u64, offset: i64, keeps_failures: bool) {
-        // first, so that nobody sees the new position in the old pass
+    fn move_to(&self, incarnation: u64, offset: i64, failures: OldFailures) {
+        let keeps_failures = failures == OldFailures::Keep;
+
+        // This comes first, so that nobody sees the new position in the old read epoch.
         self.log.set_read_epoch(ReadEpoch::at(offset));
+
         self.commits.forget_above(offset);
         self.gate.next_round();
         self.positions.reset(offset, keeps_failures);
@@ -283,11 +330,16 @@ impl OwnedPartition {
         if self.is_transactional() {
             self.commits.set_rewind_position(offset);
         }
+
         self.gate.forget_unreadable();
         if !keeps_failures {
             self.problems.clear_retries();
         }
-        self.log.set_last_epoch(self.evidence.reset(offset).unwrap_or(NO_EPOCH));
+
+        let leader_epoch = self.evidence.reset(offset);
+        self.log.set_last_epoch(leader_epoch.unwrap_or(NO_EPOCH));
+
+        // This comes last, because it allows commits again. They must not find a position of the deleted topic.
         self.commits.incarnation.confirm(incarnation);
     }
 
@@ -298,15 +350,22 @@ impl OwnedPartition {
         self.commits.incarnation.advance();
     }
 
-    /// Whether an offset that the application has stored may be one of a deleted topic of the same name. Until an actor has
-    /// flushed records of the new log, no such offset may skip any.
+    /// Whether an offset that the application has stored may belong to a deleted topic of the same name.
+    ///
+    /// The application has stored 500, and the topic is recreated. A start at 500 would skip the records 0 to 499 of
+    /// the new log. So until an actor has flushed records of the new log, no stored offset may skip any record.
     pub(crate) fn may_be_of_old_log(&self, offset: i64) -> bool {
         let incarnation = &self.commits.incarnation;
         let is_recreated = self.follows_recreation
             || incarnation.number() > 0
             || self.commits.recalled() == Some(Recalled::Recreated);
-        let is_unproven = is_recreated && self.actor.flushed_in() != Some(incarnation.number());
-        offset > 0 && (incarnation.is_outdated() || (is_unproven && offset > self.positions.finished()))
+        let awaits_first_flush = is_recreated && self.actor.flushed_in() != Some(incarnation.number());
+
+        // Offset 0 skips nothing in any log.
+        if offset <= 0 {
+            return false;
+        }
+        incarnation.is_outdated() || (awaits_first_flush && offset > self.positions.finished())
     }
 
     /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may
@@ -324,8 +383,13 @@ impl OwnedPartition {
 
     /// The offsets between the acknowledged position and the end of the log; `None` until both are known.
     pub fn lag(&self) -> Option<i64> {
-        let (end, acked) = (self.log.high_watermark(), self.positions.handled());
-        (end != NO_OFFSET && acked != NO_OFFSET).then(|| (end - acked).max(0))
+        let end = self.log.high_watermark();
+        let handled = self.positions.handled();
+        if end == NO_OFFSET || handled == NO_OFFSET {
+            return None;
+        }
+
+        Some((end - handled).max(0))
     }
 
     /// Whether the partition waits for the application's `on_assigned`.
@@ -336,8 +400,10 @@ impl OwnedPartition {
     /// Why the partition is halted, and since when.
     pub fn halts(&self) -> Vec<(HaltReason, Halt)> {
         let mut halts = self.gate.halts(self.positions.delivered());
-        if halts.iter().all(|(reason, _)| *reason != HaltReason::Failed) {
-            halts.extend(self.reported_stop().map(|halt| (HaltReason::Failed, halt)));
+
+        let has_failed = halts.iter().any(|(reason, _)| *reason == HaltReason::Failed);
+        if !has_failed && let Some(halt) = self.reported_stop() {
+            halts.push((HaltReason::Failed, halt));
         }
         halts
     }
@@ -355,25 +421,39 @@ impl OwnedPartition {
 
     /// Lifts the halts of failures. Send `HaltsChanged` to the stream afterwards.
     pub(crate) fn retry(&self) {
-        self.give_up_counts.get().into_iter().for_each(|it| it.renew(&self.topic_partition));
+        if let Some(counts) = self.give_up_counts.get() {
+            counts.renew(&self.topic_partition);
+        }
+
         if let Some(halt) = self.reported_stop() {
-            // Ends the round, and with it the backoff.
+            // The gate is still open. A brief halt ends the round, and with it the record's backoff.
             self.gate.halt(HaltReason::Failed, halt);
             self.problems.restart_retries();
         }
+
+        self.lift_failure_halts();
+    }
+
+    fn lift_failure_halts(&self) {
         self.gate.lift(&[HaltReason::Failed, HaltReason::Unreadable]);
     }
 
     /// The first record that is being retried, unless the partition is halted.
     pub fn retried(&self) -> Option<Retried> {
-        let is_running = |_: &Retried| !self.gate.is_halted() && self.reported_stop().is_none();
-        self.actor_failure().or_else(|| self.problems.first_retry(self.positions.acked()).filter(is_running))
+        if let Some(failure) = self.actor_failure() {
+            return Some(failure);
+        }
+
+        let retry = self.problems.first_retry(self.positions.acked())?;
+        let is_running = !self.gate.is_halted() && self.reported_stop().is_none();
+        is_running.then_some(retry)
     }
 
     /// Whether the first unacknowledged record is being retried.
     pub(crate) fn waits_for_retry(&self) -> bool {
         let acked = self.positions.acked();
-        self.problems.first_retry(acked).is_some_and(|it| it.offset == acked) && !self.gate.is_halted()
+        let is_retried = self.problems.first_retry(acked).is_some_and(|retry| retry.offset == acked);
+        is_retried && !self.gate.is_halted()
     }
 
     /// Why the partition's actor does not load or flush.
@@ -381,8 +461,11 @@ impl OwnedPartition {
         self.actor.failure(self.positions.settled())
     }
 
-    /// The offset that a commit stores. Once the gate is closed, it includes no progress until the partition's actor has
-    /// flushed.
+    /// The offset that a commit stores.
+    ///
+    /// Once the gate is closed, this includes no progress until the partition's actor has made its final flush. Offset
+    /// 100 is committed, and the actor has handled the records before 150 when the partition is revoked. If its flush
+    /// fails, the final commit stays at 100, and the next owner repeats the records whose results may be lost.
     pub(crate) fn committable(&self) -> i64 {
         let settled = self.positions.settled();
         if self.gate.is_closed() && self.actor.is_unflushed() {
@@ -400,30 +483,40 @@ impl OwnedPartition {
 
     /// Why the next flush must finish the deferred records, if it must.
     pub(crate) fn forces_flush(&self) -> Option<&'static str> {
-        let is_tied = self.positions.progress(|it| it.is_tied());
-        match () {
-            () if self.actor.must_finish() => Some("a seek or an offset reset waits for them"),
-            () if self.commits.incarnation.is_outdated() => Some("their topic is deleted"),
-            () if self.gate.is_closed() => None,
-            () if self.positions.is_out_of_room() => {
-                Some("their output has reached troupe.output.max.bytes, or what fits a transaction")
-            }
-            () if self.positions.letter_needs_flush() => {
-                Some("a later record's letter waits for them, because of troupe.dead.letters.wait=true")
-            }
-            () => is_tied.then_some("their output may be the result of acknowledged records"),
+        let has_commit_barrier = self.positions.progress(|progress| progress.is_tied());
+
+        if self.actor.must_finish() {
+            Some("a seek or an offset reset waits for them")
+        } else if self.commits.incarnation.is_outdated() {
+            Some("their topic is deleted")
+        } else if self.gate.is_closed() {
+            // The remaining reasons only make way for later records, and a closed gate delivers none.
+            None
+        } else if self.positions.is_out_of_room() {
+            Some("their output has reached troupe.output.max.bytes, or what fits a transaction")
+        } else if self.positions.letter_needs_flush() {
+            Some("a later record's letter waits for them, because of troupe.dead.letters.wait=true")
+        } else if has_commit_barrier {
+            Some("their output may be the result of acknowledged records")
+        } else {
+            None
         }
     }
 
-    /// Applies a successful flush of the partition's actor.
+    /// Applies a successful flush of the partition's actor. It finishes the deferred records, unless it `keeps_open`.
     pub(crate) fn flushed(&self, keeps_open: bool) {
-        self.positions.progress(|it| it.flushed(keeps_open));
+        self.positions.progress(|progress| progress.flushed(keeps_open));
         self.actor.succeeded(ActorStep::Flush);
-        if !keeps_open {
-            self.actor.set_must_finish(false);
-            if !self.commits.incarnation.is_outdated() && self.positions.finished() > 0 {
-                self.actor.set_flushed_in(self.commits.incarnation.number());
-            }
+        if keeps_open {
+            return;
+        }
+
+        self.actor.set_must_finish(false);
+
+        // From here on, an offset that the actor has stored is one of the current log. See `may_be_of_old_log`.
+        let incarnation = &self.commits.incarnation;
+        if !incarnation.is_outdated() && self.positions.finished() > 0 {
+            self.actor.set_flushed_in(incarnation.number());
         }
     }
 
@@ -436,16 +529,21 @@ impl OwnedPartition {
     /// The time until the next record of a retry topic is due, if that record waits.
     #[doc(hidden)]
     pub fn due_in(&self) -> Option<Duration> {
-        self.problems.delayed()?.until.checked_duration_since(tokio::time::Instant::now())
+        let delayed = self.problems.delayed()?;
+        delayed.until.checked_duration_since(Instant::now())
     }
 
     /// Waits up to `limit` until the output that is released now is stored, or will not be.
     pub(crate) async fn output_flushed(&self, limit: Duration) {
-        let end = self.positions.progress(|it| it.released().numbers().end);
-        let is_over = |it: &mut Outbox| it.progress.released().numbers().start >= end || it.is_blocked();
+        let released_end = self.positions.progress(|progress| progress.released().numbers().end);
+        let is_stored_or_blocked = |outbox: &mut Outbox| {
+            let first_unstored = outbox.progress.released().numbers().start;
+            first_unstored >= released_end || outbox.is_blocked()
+        };
+
         tokio::select! {
             biased;
-            () = self.positions.until(|it| it.with(is_over)) => {}
+            () = self.positions.until(|positions| positions.with(is_stored_or_blocked)) => {}
             _ = tokio::time::timeout(limit, self.gate.drain_ended()) => {}
         }
     }
@@ -462,7 +560,7 @@ impl OwnedPartition {
     }
 
     async fn wind_up(&self, limit: Duration, expects_acknowledgement: &(dyn Fn() -> bool + Sync)) -> bool {
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let is_drained = self.handed_back(limit).await;
 
         while expects_acknowledgement() && self.gate.is_draining() && began.elapsed() < limit {
@@ -479,14 +577,16 @@ impl OwnedPartition {
             return self.gate.drained(limit).await;
         }
 
-        let began = tokio::time::Instant::now();
+        // A loop that pulls may commit its last record without pulling again. It then never leaves the gate.
+        let began = Instant::now();
         loop {
             // The wait comes first, so that a pull that has just passed the gate has acknowledged its previous record.
             let left = limit.saturating_sub(began.elapsed());
-            if self.gate.drained(left.min(ACKNOWLEDGEMENT_POLL)).await || self.holds_only_committed_records()
-            {
+            let is_drained = self.gate.drained(left.min(ACKNOWLEDGEMENT_POLL)).await;
+            if is_drained || self.holds_only_committed_records() {
                 return true;
             }
+
             if began.elapsed() >= limit {
                 return false;
             }
@@ -495,10 +595,9 @@ impl OwnedPartition {
 
     /// The dead letter that the partition's commit waits for, with the offset of its record. A halted partition has none.
     pub fn unwritten_letters(&self) -> Vec<(i64, UnwrittenLetter)> {
-        self.positions
-            .with(|it| it.unwritten_letter())
-            .filter(|_| !self.gate.is_halted())
-            .into_iter()
-            .collect()
+        match self.positions.with(|outbox| outbox.unwritten_letter()) {
+            Some(letter) if !self.gate.is_halted() => vec![letter],
+            _ => Vec::new(),
+        }
     }
 }

@@ -1,6 +1,9 @@
 //! A claim's output as the writer and the status see it: who writes it, what it costs, and why it is not stored.
 //!
 //! [`Progress`] decides what is written. This file adds what needs a clock or another actor.
+//!
+//! An *input* is the offset of a consumed record. A *number* identifies an output record, in the order of release. A
+//! *letter* is a dead letter or a retry: the output of an input that was given up.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -19,9 +22,11 @@ use crate::base::retry::backoff;
 use crate::data::registry::{Credit, Usage};
 
 /// The linger ends once a claim has released this much, which the writer can still read from the processor's cache.
-const ENOUGH: usize = 512 << 10;
-/// The first and the longest time for which a record that has aborted a transaction is kept out of the next ones.
-const SUSPECT_WAITS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+const LINGER_MAX_BYTES: usize = 512 << 10;
+/// How long a record that has aborted a transaction is kept out of the next ones. Each further abort doubles this.
+const FIRST_ABORT_BACKOFF: Duration = Duration::from_secs(2);
+/// The longest time for which a record that has aborted a transaction is kept out of the next ones.
+const MAX_ABORT_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The report on output that is late without a failure of its own.
 const NO_RESPONSE: &str = "its output is not stored: no response yet";
@@ -73,28 +78,41 @@ pub(crate) struct Outbox {
     discarded_totals: Option<i64>,
     /// The partition's output leaves no room for more, or cannot be stored.
     is_out_of_room: bool,
-    /// By input. Unlike a staged letter, these outlive aborts.
+    /// The dead letters that replace inputs with rejected output, by input. Unlike a staged letter, these outlive aborts.
     pub(super) replacements: OrderedMap<i64, Replacement>,
     credit: Arc<Credit>,
     /// What is charged to the stream; `None` once the claim has ended.
     charged: Option<Usage>,
-    /// The memory of the untaken records when the writer was last considered.
+    /// The memory of the untaken records at the last [`publish`](Self::publish). While this is 0, the next `publish`
+    /// announces any untaken record to the writer.
     announced: usize,
-    /// The number of the first unstored record, and since when it has been the first.
-    waiting: Option<(u64, Instant)>,
-    /// The first open record, and since when it has been the first.
-    first_open: Option<(i64, Instant)>,
-    failure: Option<Box<Failure>>,
-    suspect: Option<Box<Suspect>>,
+    /// The number of the first unstored record.
+    first_unstored: Option<Oldest<u64>>,
+    /// The offset of the first open record.
+    first_open: Option<Oldest<i64>>,
+    failure: Option<Box<OutputFailure>>,
+    abort_cause: Option<Box<AbortCause>>,
 }
 
-/// The earliest record that has failed and is not stored yet.
+/// The first of some waiting records, and since when it has been the first.
+#[derive(Clone, Copy)]
+struct Oldest<T> {
+    record: T,
+    since: Instant,
+}
+
+/// The earliest output record that has failed and is not stored yet.
+///
+/// While a cut withholds records because of an [`AbortCause`], a copy of that cause's failure stands in for them. Its
+/// `number` is then that of the first withheld record, which need not be the one that has failed.
 #[derive(Clone)]
-pub(super) struct Failure {
+pub(super) struct OutputFailure {
     number: u64,
     pub(super) topic: Arc<str>,
     pub(super) problem: OutputProblem,
+    /// The failed attempts. Its `offset` is the record's input.
     pub(super) report: Retried,
+    /// Set if the record is a letter.
     pub(super) letter: Option<Arc<dyn LetterNote>>,
     /// Set if the record is a total: the position at which it holds the commit, which is that of its first input.
     pub(super) total_from: Option<i64>,
@@ -102,10 +120,16 @@ pub(super) struct Failure {
     pub(super) is_given_up: bool,
 }
 
-impl Failure {
+impl OutputFailure {
     /// Whether the record is a total that an operator can give up.
     fn is_discardable(&self) -> bool {
         self.total_from.is_some() && can_be_dropped(&self.problem)
+    }
+
+    /// Whether the record is a total that is given up, and only waits for the writer to drop it.
+    #[inline]
+    fn is_discarded_total(&self) -> bool {
+        self.is_given_up && self.is_discardable()
     }
 
     /// The report for health, which names a total by its first input.
@@ -122,12 +146,17 @@ fn can_be_dropped(problem: &OutputProblem) -> bool {
 }
 
 /// A record that could not be stored, and so has aborted the transaction of all partitions.
+///
+/// A topic rejects the output of input 7. The abort rewinds the partition, and the handler emits that output again. If
+/// each transaction took it, each would abort, and no partition could commit. Cuts therefore stop before input 7 for a
+/// while.
 #[derive(Clone)]
-struct Suspect {
-    failure: Failure,
+struct AbortCause {
+    failure: OutputFailure,
+    /// How many transactions the partition's output has aborted.
     aborts: u32,
     /// Until then, cuts stop before the record's input.
-    until: Instant,
+    withheld_until: Instant,
 }
 
 impl Outbox {
@@ -145,17 +174,17 @@ impl Outbox {
             credit,
             charged: Some(Usage::default()),
             announced: 0,
-            waiting: None,
+            first_unstored: None,
             first_open: None,
             failure: None,
-            suspect: None,
+            abort_cause: None,
         }
     }
 
     /// See [`Progress::renewed`].
     pub(super) fn renewed(&self, committed: i64) -> Self {
         let mut renewed = Self::new(self.progress.renewed(committed), Arc::clone(&self.credit));
-        renewed.suspect.clone_from(&self.suspect);
+        renewed.abort_cause.clone_from(&self.abort_cause);
         renewed.replacements.clone_from(&self.replacements);
         renewed.discarded_totals = self.discarded_totals;
         renewed
@@ -163,46 +192,54 @@ impl Outbox {
 
     /// Forgets what applied only to the records before an offset reset or a seek.
     pub(super) fn position_reset(&mut self) {
-        self.forget_suspect();
+        self.forget_abort_cause();
         self.letter_waits = LetterWaits::default();
         self.discarded_totals = None;
     }
 
-    /// Returns `false` if the output is bound to another collector.
+    /// Binds the output to a collector, unless it has one. Returns `false` if it is bound to another collector.
     #[inline]
-    pub(crate) fn bind(&mut self, collector: u32, binding: impl FnOnce() -> Binding) -> bool {
+    pub(crate) fn bind(&mut self, collector: u32, new_binding: impl FnOnce() -> Binding) -> bool {
         if self.output_binding.is_none() {
-            self.output_binding = Some(self.binding_to(collector).cloned().unwrap_or_else(binding));
+            let existing = self.binding_to(collector).cloned();
+            self.output_binding = Some(existing.unwrap_or_else(new_binding));
         }
-        self.output_binding.as_ref().is_some_and(|it| it.collector == collector)
+
+        self.output_binding.as_ref().is_some_and(|binding| binding.collector == collector)
     }
 
     /// Binds the letters to a collector, unless they have one.
-    pub(crate) fn bind_letters(&mut self, collector: u32, binding: impl FnOnce() -> Binding) {
-        if self.letter_binding.is_none() {
-            self.letter_binding = Some(self.binding_to(collector).cloned().unwrap_or_else(binding));
-            // the new writer has missed the announcements so far
-            self.announced = 0;
+    pub(crate) fn bind_letters(&mut self, collector: u32, new_binding: impl FnOnce() -> Binding) {
+        if self.letter_binding.is_some() {
+            return;
         }
+
+        let existing = self.binding_to(collector).cloned();
+        self.letter_binding = Some(existing.unwrap_or_else(new_binding));
+
+        // The new writer has missed the announcements so far.
+        self.announced = 0;
     }
 
-    /// The distinct bindings.
+    /// The binding of the output, and that of the letters if it is another.
     fn bindings(&self) -> impl Iterator<Item = &Binding> {
         let output = self.output_binding.as_ref();
-        let letters = self
-            .letter_binding
-            .iter()
-            .filter(move |it| output.is_none_or(|output| output.sender != it.sender));
+        let is_distinct = |letters: &&Binding| output.is_none_or(|output| output.sender != letters.sender);
+        let letters = self.letter_binding.as_ref().filter(is_distinct);
+
         output.into_iter().chain(letters)
     }
 
     fn binding_to(&self, collector: u32) -> Option<&Binding> {
-        self.bindings().find(|it| it.collector == collector)
+        self.bindings().find(|binding| binding.collector == collector)
     }
 
+    /// Asks the writers to take the released records. They never linger while later records wait for a letter.
     fn announce(&self, may_linger: bool) {
         let may_linger = may_linger && self.letter_waits.first().is_none();
-        self.bindings().for_each(|binding| (binding.announce)(may_linger));
+        for binding in self.bindings() {
+            (binding.announce)(may_linger);
+        }
     }
 
     /// See [`Progress::stage_letter`]. Later records wait for a letter that `is_awaited`. Returns `false` if the letter is
@@ -215,16 +252,23 @@ impl Outbox {
         note: Arc<dyn LetterNote>,
         is_awaited: bool,
     ) -> bool {
-        let is_staged = self.progress.stage_letter(input, epoch, letter).is_ok();
-        if is_staged && input >= self.progress.replayed() {
-            self.letters.insert(input, note);
-            if is_awaited {
-                self.letter_waits.begin(input);
-                // ends the linger of earlier output
-                self.announced = 0;
-            }
+        let staged = self.progress.stage_letter(input, epoch, letter);
+        if staged.is_err() {
+            return false;
         }
-        is_staged
+
+        // A replay drops its output, so this letter will never be stored.
+        if input < self.progress.replayed() {
+            return true;
+        }
+
+        self.letters.insert(input, note);
+        if is_awaited {
+            self.letter_waits.begin(input);
+            // Another announcement ends the linger of earlier output.
+            self.announced = 0;
+        }
+        true
     }
 
     #[inline]
@@ -248,18 +292,20 @@ impl Outbox {
         let Some(input) = self.letter_waits.barrier() else { return false };
 
         let may_flush = self.letter_waits.may_force_flush && self.credit.has_partition_actors;
-        let is_behind_deferred = (self.progress.finished()..self.progress.acked()).contains(&input);
+        let deferred = self.progress.finished()..self.progress.acked();
+        let is_behind_deferred = deferred.contains(&input);
         may_flush && self.is_transactional() && is_behind_deferred
     }
 
     /// Without transactions: the first input whose letter is not stored, and that other records wait for.
     pub(crate) fn first_awaited_unstored_letter(&self) -> Option<i64> {
-        self.letter_waits.first().filter(|_| !self.is_transactional())
+        if self.is_transactional() { None } else { self.letter_waits.first() }
     }
 
     /// Whether the last cut has a letter whose commit later records wait for.
     pub(crate) fn awaits_commit(&self) -> bool {
-        self.letter_waits.first().zip(self.progress.last_cut()).is_some_and(|(input, cut)| input < cut)
+        let Some(input) = self.letter_waits.first() else { return false };
+        self.progress.last_cut().is_some_and(|cut| input < cut)
     }
 
     /// Whether the partition had to stop for its output at the last step, apart from any wait for a letter.
@@ -268,36 +314,49 @@ impl Outbox {
     }
 
     /// Reports the machine's last step to the stream's budget and to the writer. Returns whether the partition must
-    /// deliver nothing for now. Staged output counts for that only if it can leave without another delivery.
+    /// deliver nothing for now.
+    ///
+    /// `has_calls` says that a delivered record is not acknowledged yet.
     #[inline]
     pub(super) fn publish(&mut self, has_calls: bool) -> bool {
-        let (progress, credit) = (&self.progress, &self.credit);
-        let (released, open, staged) =
-            (progress.released(), progress.open_records(), progress.staged_memory());
+        let progress = &self.progress;
+        let credit = &self.credit;
+        let released = progress.released();
+        let open = progress.open_records();
+        let staged_bytes = progress.staged_memory();
+
         if let Some(charged) = &mut self.charged {
-            credit.charge(
-                charged,
-                Usage { output_bytes: released.memory() + staged, open_records: open.len() },
-            );
+            let usage = Usage { output_bytes: released.memory() + staged_bytes, open_records: open.len() };
+            credit.charge(charged, usage);
         }
-        restart_if_changed(&mut self.first_open, open.first().copied());
+        update_oldest(&mut self.first_open, open.first().copied());
+
+        // A claim without a writer has no output.
         let Some(binding) = self.output_binding.as_ref().or(self.letter_binding.as_ref()) else {
             return false;
         };
-        restart_if_changed(&mut self.waiting, released.numbers().next());
+        update_oldest(&mut self.first_unstored, released.numbers().next());
+
+        // The writer is told of the first untaken record, and once more when it should stop lingering.
         let untaken = released.untaken_memory();
-        let before = std::mem::replace(&mut self.announced, untaken);
-        if (before == 0 && untaken > 0) || (before < ENOUGH && untaken >= ENOUGH) {
-            self.announce(untaken < ENOUGH);
+        let untaken_before = std::mem::replace(&mut self.announced, untaken);
+        let has_first_record = untaken_before == 0 && untaken > 0;
+        let ends_linger = untaken_before < LINGER_MAX_BYTES && untaken >= LINGER_MAX_BYTES;
+        if has_first_record || ends_linger {
+            self.announce(untaken < LINGER_MAX_BYTES);
         }
-        let counts_staged = staged > 0 && (has_calls || progress.finished() < progress.acked());
-        let own = released.memory() + if counts_staged { staged } else { 0 };
-        // a partition may use as much as its stream has left, so partitions whose output is stuck leave room for others
-        self.is_out_of_room = own > binding.max_bytes.saturating_sub(credit.output_bytes())
-            || self
-                .lasting_failure()
-                .is_some_and(|failure| !(failure.is_given_up && failure.is_discardable()))
-            || (counts_staged && credit.has_partition_actors && staged > credit.unit_limit.bytes());
+
+        // Staged output counts only if it can leave without another delivery, because a call is running or a record
+        // is unfinished. Otherwise the partition would wait for room that only its next record can make.
+        let counts_staged = staged_bytes > 0 && (has_calls || progress.finished() < progress.acked());
+        let own_bytes = if counts_staged { released.memory() + staged_bytes } else { released.memory() };
+
+        // A partition may use as much as its stream has left, so partitions whose output is stuck leave room for
+        // others. Of 16 MiB, the first stuck partition stops at about 8, and the second at about 4.
+        let left_in_stream = binding.max_bytes.saturating_sub(credit.output_bytes());
+        self.is_out_of_room = own_bytes > left_in_stream
+            || self.lasting_failure().is_some_and(|failure| !failure.is_discarded_total())
+            || (counts_staged && credit.has_partition_actors && staged_bytes > credit.unit_limit.bytes());
 
         self.is_out_of_room || self.awaits_letter()
     }
@@ -309,45 +368,81 @@ impl Outbox {
         }
     }
 
-    /// Hands the released records to a collector, with their sender. If two collectors share the outbox, they take turns.
+    /// Hands the released records to a collector, with their sender.
+    ///
+    /// If output and letters have different collectors, each takes the records up to the other's next one, and then
+    /// calls the other.
     pub(crate) fn take(&mut self, collector: u32) -> Option<(u64, Taken)> {
         let sender = self.binding_to(collector)?.sender;
-        let Some(other) = self.bindings().find(|it| it.collector != collector).cloned() else {
-            return Some((sender, self.progress.take(None)));
+
+        let other = self.bindings().find(|binding| binding.collector != collector).cloned();
+        let Some(other) = other else {
+            let taken = self.progress.take(None);
+            return Some((sender, taken));
         };
-        let other_has_letters = self.letter_binding.as_ref().is_some_and(|it| it.sender == other.sender);
-        let end = self.progress.released().next_untaken(other_has_letters);
-        let taken = self.progress.take(end);
-        if end.is_some() && !taken.numbers.is_empty() {
+
+        let other_has_letters =
+            self.letter_binding.as_ref().is_some_and(|letters| letters.sender == other.sender);
+        let next_of_other = self.progress.released().next_untaken(other_has_letters);
+        let taken = self.progress.take(next_of_other);
+
+        if next_of_other.is_some() && !taken.numbers.is_empty() {
             (other.announce)(false);
         }
         Some((sender, taken))
     }
 
     /// Makes a cut with the fewest records that reach `bytes`. Returns them with their sender, if there is one.
+    ///
+    /// The cut stops before a record that has lately aborted a transaction.
     pub(crate) fn cut(&mut self, bytes: usize) -> Option<(u64, Taken)> {
         let released = self.progress.released();
-        let suspect = self.suspect.as_ref().filter(|it| Instant::now() < it.until).map(|it| &it.failure);
-        let withheld = suspect.and_then(|it| released.group_of(it.report.offset));
-        let end = withheld.into_iter().chain(released.group_after(bytes)).min();
-        if let Some((failure, number)) = suspect.zip(withheld) {
-            self.waiting = self.waiting.map(|(first, _)| (first, failure.report.began));
-            self.failure = Some(Box::new(Failure { number, is_given_up: false, ..failure.clone() }));
+        let abort_cause = self.abort_cause.as_ref().filter(|cause| Instant::now() < cause.withheld_until);
+        let first_withheld = abort_cause.and_then(|cause| released.group_of(cause.failure.report.offset));
+        let first_beyond_size = released.group_after(bytes);
+        let end = first_withheld.into_iter().chain(first_beyond_size).min();
+
+        // The writer does not get withheld records, and so reports no failure. The earlier one stands in for them.
+        if let Some(cause) = abort_cause
+            && let Some(number) = first_withheld
+        {
+            if let Some(first_unstored) = &mut self.first_unstored {
+                first_unstored.since = cause.failure.report.began;
+            }
+            let stand_in = OutputFailure { number, is_given_up: false, ..cause.failure.clone() };
+            self.failure = Some(Box::new(stand_in));
         }
+
+        // A claim without a writer needs its cut too, because that moves its offset.
         let taken = self.progress.take(end);
-        Some((self.bindings().next()?.sender, taken))
+        let binding = self.bindings().next()?;
+        Some((binding.sender, taken))
     }
 
     /// Notes that the records with these numbers are stored, and returns the letters among them.
     pub(crate) fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<Arc<dyn LetterNote>> {
-        let numbers = numbers.inspect(|number| _ = self.failure.take_if(|it| it.number == *number));
-        let inputs = self.progress.stored(numbers);
-        let letters: Vec<_> = inputs.iter().filter_map(|input| self.letters.remove(input)).collect();
+        // The numbers can be read only once, so the failure of a stored record is cleared while the machine reads them.
+        let numbers = numbers.inspect(|number| {
+            if self.failure.as_ref().is_some_and(|failure| failure.number == *number) {
+                self.failure = None;
+            }
+        });
+        let letter_inputs = self.progress.stored(numbers);
+
+        let mut letters = Vec::new();
+        for input in &letter_inputs {
+            if let Some(letter) = self.letters.remove(input) {
+                letters.push(letter);
+            }
+        }
 
         if self.is_transactional() {
+            // An abort can still undo these letters, so later records wait until the commit.
             self.uncommitted_letters.extend(letters.iter().cloned());
         } else {
-            inputs.into_iter().for_each(|input| self.letter_waits.end(input));
+            for input in letter_inputs {
+                self.letter_waits.end(input);
+            }
         }
         letters
     }
@@ -360,37 +455,52 @@ impl Outbox {
         problem: &OutputProblem,
     ) -> Option<String> {
         let letter = self.letter(number).cloned();
-        let error = letter.as_ref().map(|it| it.error(problem));
-        // a failure that stands for withheld records gives way to the record that has really failed
-        let is_first = |it: &Failure| number <= it.number || self.input_of(it) != Some(it.report.offset);
-        if self.failure.as_deref().is_none_or(is_first)
-            && let Some(input) = self.progress.released().input_of(number)
+        let letter_error = letter.as_ref().map(|letter| letter.error(problem));
+
+        // Only the earliest failure is kept. One that stands in for withheld records gives way to a real one.
+        if let Some(known) = self.failure.as_deref()
+            && known.number < number
+            && self.is_of_reported_input(known)
         {
-            let earlier = self.failure.take().filter(|it| it.report.offset == input);
-            let total_from = self.total_from(number);
-
-            let is_given_up = match total_from {
-                Some(_) => self.discards(number, problem),
-                None => earlier.as_ref().is_some_and(|it| it.is_given_up && it.number == number),
-            };
-            if is_given_up && total_from.is_some() {
-                self.announce(false);
-            }
-
-            let what = if total_from.is_some() { "a total of its records " } else { "" };
-            let usual =
-                || format!("its output is not stored: cannot write {what}to topic {topic}: {problem}");
-            let report =
-                Retried::after(earlier.map(|it| it.report), input, error.clone().unwrap_or_else(usual));
-
-            let topic = Arc::clone(topic);
-            let problem = problem.clone();
-            let failure = Failure { number, topic, problem, report, letter, total_from, is_given_up };
-            self.failure = Some(Box::new(failure));
+            return letter_error;
         }
-        error
+        let Some(input) = self.progress.released().input_of(number) else { return letter_error };
+
+        let earlier = self.failure.take().filter(|earlier| earlier.report.offset == input);
+        let total_from = self.total_from(number);
+        let is_total = total_from.is_some();
+
+        let is_given_up = if is_total {
+            self.discards(number, problem)
+        } else {
+            earlier.as_ref().is_some_and(|earlier| earlier.is_given_up && earlier.number == number)
+        };
+        if is_given_up && is_total {
+            self.announce(false);
+        }
+
+        let why = match &letter_error {
+            Some(error) => error.clone(),
+            None => {
+                let what = if is_total { "a total of its records " } else { "" };
+                format!("its output is not stored: cannot write {what}to topic {topic}: {problem}")
+            }
+        };
+        let report = Retried::after(earlier.map(|earlier| earlier.report), input, why);
+
+        self.failure = Some(Box::new(OutputFailure {
+            number,
+            topic: Arc::clone(topic),
+            problem: problem.clone(),
+            report,
+            letter,
+            total_from,
+            is_given_up,
+        }));
+        letter_error
     }
 
+    /// The position at which the record with this number holds the commit, if that record is a total.
     fn total_from(&self, number: u64) -> Option<i64> {
         if self.progress.is_total(number) { self.progress.released().position_of(number) } else { None }
     }
@@ -403,9 +513,11 @@ impl Outbox {
         by_operator || self.credit.failure_policy.remedy(Unstored::Total, problem) == Remedy::DiscardOutput
     }
 
-    /// The failure of a total that has aborted a transaction. The actor may need a whole window to emit that total again.
-    fn aborted_total(&self) -> Option<&Failure> {
-        let failure = &self.suspect.as_ref()?.failure;
+    /// The failure of a total that has aborted a transaction, until a cut has passed its input.
+    ///
+    /// The actor may need a whole window to emit that total again. An operator must be able to discard it meanwhile.
+    fn aborted_total(&self) -> Option<&OutputFailure> {
+        let failure = &self.abort_cause.as_ref()?.failure;
         let is_ahead = self.progress.last_cut().is_some_and(|cut| cut <= failure.report.offset);
 
         (failure.is_discardable() && is_ahead).then_some(failure)
@@ -414,7 +526,9 @@ impl Outbox {
     /// The report on a total that holds up the partition until its topic changes, or an operator discards it.
     pub(crate) fn rejected_total(&self) -> Option<Retried> {
         let failure = self.failure.as_deref().or_else(|| self.aborted_total())?;
-        (failure.is_discardable() && !failure.is_given_up).then(|| failure.shown())
+
+        let awaits_operator = failure.is_discardable() && !failure.is_given_up;
+        awaits_operator.then(|| failure.shown())
     }
 
     /// Gives up the [rejected total](Self::rejected_total) at `offset`, and any other of its window that is rejected.
@@ -425,69 +539,92 @@ impl Outbox {
         }
 
         self.discarded_totals = Some(offset);
-        self.forget_suspect();
+        self.forget_abort_cause();
 
-        // a failure that stands for withheld records says nothing about the record with its number
+        // A failure that stands in for withheld records says nothing about the record with its number. The writer
+        // must not drop that record.
         self.failure.take_if(|failure| !self.progress.released().is_taken(failure.number));
         if let Some(failure) = &mut self.failure {
             failure.is_given_up = true;
         }
+
         self.announce(false);
         true
     }
 
+    /// The note of the record with this number, if that record is a letter.
     fn letter(&self, number: u64) -> Option<&Arc<dyn LetterNote>> {
-        self.letters.get(self.progress.released().letters().get(&number)?)
+        let input = self.progress.released().letters().get(&number)?;
+        self.letters.get(input)
     }
 
-    fn input_of(&self, failure: &Failure) -> Option<i64> {
-        self.progress.released().input_of(failure.number)
+    /// Whether the record with the failure's number belongs to the input that the failure reports. That may be false
+    /// for a failure that stands in for withheld records.
+    fn is_of_reported_input(&self, failure: &OutputFailure) -> bool {
+        self.progress.released().input_of(failure.number) == Some(failure.report.offset)
     }
 
     /// Notes an abort. If a record of this outbox has caused it, that record waits, so that other partitions can commit.
     pub(crate) fn aborted(&mut self) {
-        let taken = self.failure.as_deref().filter(|it| self.progress.released().is_taken(it.number));
-        let Some(failure) = taken.filter(|failure| !failure.is_given_up).cloned() else { return };
-        // the input may differ each time, because a redelivery forms other batches
-        let aborts = self.suspect.as_ref().map_or(0, |it| it.aborts) + 1;
-        let until = Instant::now() + backoff(SUSPECT_WAITS.0, aborts, SUSPECT_WAITS.1);
-        self.suspect = Some(Box::new(Suspect { failure, aborts, until }));
+        let Some(failure) = self.failure.as_deref() else { return };
+        let was_in_transaction = self.progress.released().is_taken(failure.number);
+        if !was_in_transaction || failure.is_given_up {
+            return;
+        }
+
+        // The count continues even if another input has failed, because a redelivery forms other batches.
+        let earlier_aborts = self.abort_cause.as_ref().map_or(0, |cause| cause.aborts);
+        let aborts = earlier_aborts + 1;
+        let withheld_until = Instant::now() + backoff(FIRST_ABORT_BACKOFF, aborts, MAX_ABORT_BACKOFF);
+
+        self.abort_cause = Some(Box::new(AbortCause { failure: failure.clone(), aborts, withheld_until }));
     }
 
     /// Notes that the transaction with the last cut has committed, and returns its letters.
     pub(super) fn committed(&mut self) -> Vec<Arc<dyn LetterNote>> {
         self.progress.committed();
         self.credit.unit_limit.review();
+
         let position = self.progress.last_cut().unwrap_or(i64::MIN);
-        self.suspect.take_if(|it| it.failure.report.offset < position && it.until <= Instant::now());
+        if let Some(cause) = &self.abort_cause
+            && cause.failure.report.offset < position
+            && cause.withheld_until <= Instant::now()
+        {
+            self.forget_abort_cause();
+        }
         self.replacements.retain(|input, _| *input >= position);
         self.letter_waits.end_before(position);
 
         std::mem::take(&mut self.uncommitted_letters)
     }
 
-    pub(super) fn forget_suspect(&mut self) {
-        self.suspect = None;
+    pub(super) fn forget_abort_cause(&mut self) {
+        self.abort_cause = None;
     }
 
+    /// The failure, if it persists until an operator intervenes.
     #[inline]
-    pub(super) fn lasting_failure(&self) -> Option<&Failure> {
-        self.failure.as_deref().filter(|it| it.problem.is_lasting())
+    pub(super) fn lasting_failure(&self) -> Option<&OutputFailure> {
+        self.failure.as_deref().filter(|failure| failure.problem.is_lasting())
     }
 
     /// The report on an input whose output cannot be stored until an operator intervenes, or whose letter health names.
     pub(super) fn refused(&self) -> Option<Retried> {
-        let of_letter = || self.report().filter(|(_, is_failing)| *is_failing && self.reports_letter());
-        match self.lasting_failure() {
-            Some(failure) if failure.total_from.is_some() => None,
-            Some(failure) => Some(failure.report.clone()),
-            None => Some(of_letter()?.0),
+        if let Some(failure) = self.lasting_failure() {
+            // No single input answers for a total.
+            let is_total = failure.total_from.is_some();
+            return if is_total { None } else { Some(failure.report.clone()) };
         }
+
+        let (report, is_failing) = self.report()?;
+        (is_failing && self.reports_letter()).then_some(report)
     }
 
     /// Makes the writer drop the rejected record of this input.
     pub(super) fn drop_rejected(&mut self, input: i64) {
-        if let Some(failure) = self.failure.as_mut().filter(|it| it.report.offset == input) {
+        if let Some(failure) = &mut self.failure
+            && failure.report.offset == input
+        {
             failure.is_given_up = true;
             self.announce(false);
         }
@@ -495,20 +632,25 @@ impl Outbox {
 
     /// The rejected record that this collector must drop.
     pub(crate) fn given_up_output(&self, collector: u32) -> Option<Ticket> {
-        let number = self.failure.as_ref().filter(|it| it.is_given_up)?.number;
-        Some(Ticket { sender: self.binding_to(collector)?.sender, number })
+        let failure = self.failure.as_ref().filter(|failure| failure.is_given_up)?;
+        let binding = self.binding_to(collector)?;
+        Some(Ticket { sender: binding.sender, number: failure.number })
     }
 
     /// The report on the record of [`given_up_output`](Self::given_up_output), if that is a total.
     pub(crate) fn discarded_total(&self) -> Option<Retried> {
         let failure = self.failure.as_deref()?;
-        (failure.is_given_up && failure.is_discardable()).then(|| failure.shown())
+        failure.is_discarded_total().then(|| failure.shown())
     }
 
     /// Whether the record that [`report`](Self::report) describes is a letter.
     pub(crate) fn reports_letter(&self) -> bool {
-        let first = || self.letter(self.progress.released().numbers().start).is_some();
-        self.failure.as_ref().map_or_else(first, |it| it.letter.is_some())
+        if let Some(failure) = &self.failure {
+            return failure.letter.is_some();
+        }
+
+        let first_unstored = self.progress.released().numbers().start;
+        self.letter(first_unstored).is_some()
     }
 
     /// The letter that has failed, or else the first that is not stored, with its input.
@@ -516,17 +658,16 @@ impl Outbox {
         let failure = self.failure.as_deref();
         let (input, note) = match failure {
             Some(failure) => (failure.report.offset, failure.letter.as_ref()?),
-            None => self
-                .progress
-                .released()
-                .letters()
-                .values()
-                .find_map(|it| Some((*it, self.letters.get(it)?)))?,
+            None => {
+                let mut inputs = self.progress.released().letters().values();
+                inputs.find_map(|input| Some((*input, self.letters.get(input)?)))?
+            }
         };
+
         let letter = UnwrittenLetter {
             topic: Arc::clone(note.topic()),
             since: note.since(),
-            why: failure.map(|it| it.report.why.clone()),
+            why: failure.map(|failure| failure.report.why.clone()),
             is_lasting: self.lasting_failure().is_some(),
         };
         Some((input, letter))
@@ -534,32 +675,37 @@ impl Outbox {
 
     /// Whether the commit stays where it is until an operator intervenes.
     pub(crate) fn is_blocked(&self) -> bool {
-        let first = self.progress.released().numbers().start;
-        self.lasting_failure().is_some_and(|failure| failure.number == first)
-            && self.discarded_total().is_none()
+        let Some(failure) = self.lasting_failure() else { return false };
+
+        let first_unstored = self.progress.released().numbers().start;
+        failure.number == first_unstored && !failure.is_discarded_total()
     }
 
     /// The report on output that cannot be stored until an operator intervenes, also after it has aborted a transaction.
     pub(crate) fn lasting_report(&self) -> Option<Retried> {
-        let failure = self.failure.as_deref().or_else(|| Some(&self.suspect.as_ref()?.failure))?;
-        (failure.problem.is_lasting() && !failure.is_given_up).then(|| failure.shown())
+        let failure = match self.failure.as_deref() {
+            Some(failure) => failure,
+            None => &self.abort_cause.as_ref()?.failure,
+        };
+
+        let awaits_operator = failure.problem.is_lasting() && !failure.is_given_up;
+        awaits_operator.then(|| failure.shown())
     }
 
     /// Whether the first unstored record is itself the reason why it is not stored, and cannot be discarded alone.
     pub(crate) fn is_input_rejected(&self) -> bool {
-        let is_its_own = |failure: &Failure| {
-            failure.problem.is_of_record()
-                && !failure.is_discardable()
-                && self.input_of(failure) == Some(failure.report.offset)
-        };
-        self.is_blocked() && self.lasting_failure().is_some_and(is_its_own)
+        let Some(failure) = self.lasting_failure() else { return false };
+
+        self.is_blocked()
+            && failure.problem.is_of_record()
+            && !failure.is_discardable()
+            && self.is_of_reported_input(failure)
     }
 
     /// Whether the reported problem lies in the output of one input, and not in its topic or the brokers.
     pub(crate) fn blames_record(&self) -> bool {
-        self.failure
-            .as_ref()
-            .is_some_and(|failure| failure.problem.is_of_record() && failure.total_from.is_none())
+        let Some(failure) = &self.failure else { return false };
+        failure.problem.is_of_record() && failure.total_from.is_none()
     }
 
     /// Whether an attempt to store a record has failed. If not, late output has only had no response.
@@ -573,19 +719,24 @@ impl Outbox {
             return Some((total, true));
         }
 
-        let (first, since) = self.waiting?;
+        let Oldest { record: number, since } = self.first_unstored?;
         let is_late = since.elapsed() >= GRACE;
+
         if let Some(failure) = self.failure.as_deref() {
-            let needs_operator = failure.problem.is_lasting() && self.discarded_total().is_none();
+            let needs_operator = failure.problem.is_lasting() && !failure.is_discarded_total();
             return Some((failure.shown(), needs_operator || is_late));
         }
-        let input = self.progress.released().input_of(first).filter(|_| is_late)?;
+
+        if !is_late {
+            return None;
+        }
+        let input = self.progress.released().input_of(number)?;
         Some((Retried::waiting(input, since, NO_RESPONSE), true))
     }
 
     /// The first open record, and since when it has been the first.
     pub(crate) fn first_open(&self) -> Option<(i64, Instant)> {
-        self.first_open
+        self.first_open.map(|oldest| (oldest.record, oldest.since))
     }
 }
 
@@ -595,9 +746,11 @@ impl Drop for Outbox {
     }
 }
 
+/// Notes which record is the first now. The time starts again only if that is another one.
 #[inline]
-fn restart_if_changed<T: Copy + PartialEq>(timed: &mut Option<(T, Instant)>, value: Option<T>) {
-    if timed.map(|(known, _)| known) != value {
-        *timed = value.map(|value| (value, Instant::now()));
+fn update_oldest<T: Copy + PartialEq>(oldest: &mut Option<Oldest<T>>, first: Option<T>) {
+    let known = oldest.map(|oldest| oldest.record);
+    if known != first {
+        *oldest = first.map(|record| Oldest { record, since: Instant::now() });
     }
 }

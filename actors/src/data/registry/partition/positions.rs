@@ -3,8 +3,11 @@
 //! Only the stream advances the positions, and a reset waits until nothing is unhandled. The per-record updates
 //! therefore need only a load and a store.
 //!
-//! All that decides a commit is in [`Progress`], behind one lock. Whoever takes that lock first tells the machine the
-//! acknowledged position and the deferrals, so the machine is right even if those have bypassed it.
+//! All that decides a commit is in the state machine [`Progress`], behind one lock. Most acknowledgements and deferrals
+//! only write an atomic, and bypass the machine. Whoever takes the lock therefore begins by reporting those to it.
+//!
+//! A handler acknowledges the records 0 to 999 without the lock, so the machine is still at 0. The offset committer
+//! then takes the lock, advances the machine to 1000, and only then asks it what may be committed.
 
 use std::ops::Range;
 
@@ -14,6 +17,9 @@ use tokio::sync::Notify;
 use super::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
 use super::sync::{Mutex, lock};
 use super::{NO_OFFSET, Outbox};
+
+/// The value of [`Positions::letter_barrier`] while no letter is awaited. No offset lies behind it.
+const NO_LETTER_BARRIER: i64 = i64::MAX;
 
 /// How a chunk relates to the chunks queued before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +33,11 @@ pub enum Joint {
 }
 
 /// Consecutive records of one attempt, each of which its own call has deferred. Only the first needs the lock.
+///
+/// An actor defers the records 10, 11 and 12. Record 10 goes to the machine and begins a run. The other two only move
+/// `end`, so `unreported..end` is `11..13` until somebody takes the lock.
 struct DeferredRun {
+    /// The [`Attempt`] that has received the records.
     attempt: AtomicU64,
     /// The offset after the run. Only the calls of the partition's actor write it.
     end: AtomicI64,
@@ -36,7 +46,7 @@ struct DeferredRun {
 }
 
 impl DeferredRun {
-    /// Adds a record without the lock, if it is the next one.
+    /// Adds a record without the lock. Returns `false` instead if the record does not continue the run.
     #[inline]
     fn extend(&self, offset: i64, attempt: Attempt) -> bool {
         let is_next = offset == self.end.load(Relaxed) && attempt.0 == self.attempt.load(Relaxed);
@@ -53,10 +63,13 @@ impl DeferredRun {
         self.end.store(offset + 1, Release);
     }
 
-    /// Runs the steps that the calls would have run under the lock.
+    /// Tells the machine of the unreported records, by the steps that their calls would have run under the lock.
     #[inline]
     fn report(&self, progress: &mut Progress) {
-        for offset in self.unreported.load(Relaxed)..self.end.load(Acquire) {
+        let first = self.unreported.load(Relaxed);
+        let end = self.end.load(Acquire);
+
+        for offset in first..end {
             progress.advance(offset);
             progress.defer(offset, Attempt(self.attempt.load(Relaxed)));
             self.unreported.store(offset + 1, Relaxed);
@@ -65,25 +78,34 @@ impl DeferredRun {
 }
 
 /// The positions of a claim, each of them [`NO_OFFSET`] until the partition has one.
+///
+/// Each is the offset after the last record that has reached its stage, and `acked <= delivered <= fetched` (INV-4).
 pub(crate) struct Positions {
     fetched: AtomicI64,
     delivered: AtomicI64,
     acked: AtomicI64,
     deferred: DeferredRun,
     outbox: Mutex<Outbox>,
-    // copies of the machine's answers, which spare each record the lock
+
+    // These four are copies of the outbox's answers. They are written under the lock, and spare each record that lock.
+    /// See [`Progress::awaits_ack`].
     awaits_ack: AtomicBool,
+    /// The result of the last [`Outbox::publish`].
     is_full: AtomicBool,
+    /// See [`Progress::attempt`].
     attempt: AtomicU64,
-    /// The first input whose letter all later records wait for, or `i64::MAX`.
+    /// The first input whose letter all later records wait for, or [`NO_LETTER_BARRIER`].
     letter_barrier: AtomicI64,
+
     /// Notified when the writer has reported, and when the outbox has room again.
     changed: Notify,
     resets: AtomicU64,
     jumps: AtomicU64,
     /// Chunks in the stream's mailbox, which `fetched` does not include.
     in_transit: AtomicUsize,
+    /// The records delivered under this claim.
     records: AtomicU64,
+    /// The bytes delivered under this claim.
     bytes: AtomicU64,
 }
 
@@ -99,7 +121,7 @@ impl Positions {
             awaits_ack: false.into(),
             is_full: false.into(),
             attempt: 0.into(),
-            letter_barrier: i64::MAX.into(),
+            letter_barrier: NO_LETTER_BARRIER.into(),
             changed: Notify::new(),
             resets: 0.into(),
             jumps: 0.into(),
@@ -114,23 +136,33 @@ impl Positions {
     pub(crate) fn with<T>(&self, step: impl FnOnce(&mut Outbox) -> T) -> T {
         let mut outbox = lock(&self.outbox);
         self.catch_up(&mut outbox.progress);
+
         let result = step(&mut outbox);
+
         self.publish(&mut outbox);
         result
     }
 
+    /// Tells the machine of the deferrals and acknowledgements that have bypassed it.
     fn catch_up(&self, progress: &mut Progress) {
-        // read first, because a call defers its record before that is acknowledged
+        // A call defers its record before that is acknowledged, so the acknowledged position must be read first.
+        // Otherwise the stream could defer and acknowledge record 7 between the two reads. The machine would advance
+        // to 8 without knowing of the deferral, and a commit would pass a record whose result is not stored.
         let acked = self.acked();
         self.deferred.report(progress);
         progress.advance(acked);
     }
 
+    /// Updates the copies of the outbox's answers, and wakes those who wait for room.
     fn publish(&self, outbox: &mut Outbox) {
-        let is_full = outbox.publish(outbox.progress.acked() < self.delivered());
+        let has_calls = outbox.progress.acked() < self.delivered();
+        let is_full = outbox.publish(has_calls);
+
         self.awaits_ack.store(outbox.progress.awaits_ack(), Release);
         self.attempt.store(outbox.progress.attempt().0, Release);
-        self.letter_barrier.store(outbox.letter_waits.barrier().unwrap_or(i64::MAX), Release);
+        let letter_barrier = outbox.letter_waits.barrier().unwrap_or(NO_LETTER_BARRIER);
+        self.letter_barrier.store(letter_barrier, Release);
+
         if self.is_full() != is_full {
             self.is_full.store(is_full, Release);
             self.changed.notify_waiters();
@@ -150,11 +182,12 @@ impl Positions {
         result
     }
 
-    /// Waits until `holds` is true, which is checked whenever the writer reports or the outbox gains room.
-    pub(crate) async fn until(&self, holds: impl Fn(&Self) -> bool) {
+    /// Waits until `condition` is true. It is checked whenever the writer reports or the outbox gains room.
+    pub(crate) async fn until(&self, condition: impl Fn(&Self) -> bool) {
         loop {
+            // This is created before the check, so that a change between the check and the wait is not missed.
             let changed = self.changed.notified();
-            if holds(self) {
+            if condition(self) {
                 return;
             }
             changed.await;
@@ -169,18 +202,22 @@ impl Positions {
         }
     }
 
-    /// See [`Progress::reset`]. If each offset `keeps_its_record`, what is known of those records stays valid.
+    /// Moves all positions to `offset`; see [`Progress::reset`].
+    ///
+    /// If each offset `keeps_its_record`, the records that are given up or replaced by a dead letter stay so.
     pub(super) fn reset(&self, offset: i64, keeps_its_record: bool) {
         self.with(|outbox| {
             outbox.position_reset();
             let given_up = outbox.progress.given_up().clone();
             outbox.progress.reset(offset);
+
             if keeps_its_record {
                 outbox.progress.inherit(&given_up);
             } else {
                 outbox.replacements.clear();
                 self.resets.fetch_add(1, AcqRel);
             }
+
             self.follow(&outbox.progress);
         });
     }
@@ -188,12 +225,13 @@ impl Positions {
     /// See [`Progress::replay`]. Returns `false` instead if the acknowledged position is no longer `from`.
     pub(super) fn replay(&self, from: i64, offset: i64) -> bool {
         self.progress(|progress| {
-            let is_current = progress.acked() == from;
-            if is_current {
-                progress.replay(offset);
-                self.follow(progress);
+            if progress.acked() != from {
+                return false;
             }
-            is_current
+
+            progress.replay(offset);
+            self.follow(progress);
+            true
         })
     }
 
@@ -233,22 +271,25 @@ impl Positions {
 
     /// Like [`acked`](Self::acked), but a pulled record counts only once the application has acknowledged it.
     pub(crate) fn handled(&self) -> i64 {
-        self.progress(|it| it.open_records().first().copied().unwrap_or(it.acked()))
+        self.progress(|progress| match progress.open_records().first() {
+            Some(first_open) => *first_open,
+            None => progress.acked(),
+        })
     }
 
     /// See [`Progress::finished`].
     pub(crate) fn finished(&self) -> i64 {
-        self.progress(|it| it.finished())
+        self.progress(|progress| progress.finished())
     }
 
     /// See [`Progress::settled`].
     pub(crate) fn settled(&self) -> i64 {
-        self.progress(|it| it.settled())
+        self.progress(|progress| progress.settled())
     }
 
     /// The position that no commit may pass, if any released output is not stored.
     pub(crate) fn held_by_output(&self) -> Option<i64> {
-        self.progress(|it| it.released().holds())
+        self.progress(|progress| progress.released().holds())
     }
 
     /// See [`Progress::attempt`].
@@ -288,20 +329,28 @@ impl Positions {
     /// See [`Progress::defer`].
     #[inline]
     pub(crate) fn defer(&self, offset: i64, attempt: Attempt, caller: Caller) {
+        // Usually the running call defers its own record, and no output or receipt waits for that call to end.
         let is_usual = caller == Caller::Call && offset == self.acked() && !self.awaits_ack.load(Acquire);
-        if !(is_usual && self.deferred.extend(offset, attempt)) {
-            self.defer_with_lock(offset, attempt, caller);
+        if is_usual {
+            let is_added = self.deferred.extend(offset, attempt);
+            if is_added {
+                return;
+            }
         }
+
+        self.defer_with_lock(offset, attempt, caller);
     }
 
     fn defer_with_lock(&self, offset: i64, attempt: Attempt, caller: Caller) {
         let mut outbox = lock(&self.outbox);
         self.catch_up(&mut outbox.progress);
+
         outbox.progress.defer(offset, attempt);
         if caller == Caller::Call {
             self.deferred.restart(offset, attempt);
         }
-        // without staged output there is nothing to publish
+
+        // Without staged output there is nothing to publish.
         if self.awaits_ack.load(Acquire) {
             self.publish(&mut outbox);
         }
@@ -311,27 +360,36 @@ impl Positions {
     #[inline]
     pub(crate) fn succeed(&self, inputs: Range<i64>) {
         if self.awaits_ack.load(Acquire) {
-            self.progress(|it| it.succeed(inputs));
+            self.progress(|progress| progress.succeed(inputs));
         }
     }
 
     /// Ends the attempts at all records that are delivered and not acknowledged.
     pub(crate) fn fail_delivered(&self) {
-        self.progress(|it| it.fail(it.acked()..self.delivered()));
+        self.progress(|progress| {
+            let unacknowledged = progress.acked()..self.delivered();
+            progress.fail(unacknowledged);
+        });
     }
 
-    /// Advances the fetched position over the chunk `from..to` if the chunk continues it. Chunks can overlap or leave
-    /// a gap, because one may be in transit while a fetcher restarts or the stream rewinds.
+    /// Advances the fetched position over the chunk `from..to` if the chunk continues it.
+    ///
+    /// Chunks can overlap or leave a gap, because one may be in transit while a fetcher restarts or the stream rewinds.
+    /// The chunk `200..300` is in transit when the stream rewinds to 150. To accept it would skip 150 to 199.
     pub(crate) fn advance_fetched(&self, from: i64, to: i64) -> Joint {
-        let at = self.fetched();
-        if from > at {
+        let fetched = self.fetched();
+        if from > fetched {
             return Joint::Gap;
         }
-        // A concurrent reset wins.
-        if to <= at || self.fetched.compare_exchange(at, to, AcqRel, Acquire).is_err() {
+        if to <= fetched {
             return Joint::Repeated;
         }
-        Joint::Next
+
+        match self.fetched.compare_exchange(fetched, to, AcqRel, Acquire) {
+            Ok(_) => Joint::Next,
+            // A concurrent reset has moved the position, and wins.
+            Err(_) => Joint::Repeated,
+        }
     }
 
     /// Records that the record before `next` is being delivered.
@@ -345,21 +403,29 @@ impl Positions {
     pub(crate) fn ack(&self, next: i64) {
         debug_assert!(next <= self.delivered(), "INV-4: offset {next} acked past delivered");
         raise(&self.acked, next);
+
+        // Staged output or a receipt may wait for this acknowledgement, so the machine must learn of it now.
         if self.awaits_ack.load(Acquire) {
             self.refresh();
         }
     }
 
-    /// Like [`ack`](Self::ack), for records that were handled independently. A transaction may end between their outputs.
+    /// Like [`ack`](Self::ack), for records that were handled independently of each other.
+    ///
+    /// No cut can divide the output that one acknowledgement releases. The records 5 to 9 run concurrently and emit, and
+    /// 5 finishes last. A move from 5 to 10 would force the output of all five into one transaction. This moves in
+    /// steps, so that a transaction may end between their outputs.
     #[inline]
     pub(crate) fn ack_each(&self, next: i64) {
-        while self.acked() + 1 < next
-            && self.awaits_ack.load(Acquire)
-            && let Some(input) = self.progress(|it| it.first_overtaken())
-            && (self.acked()..next).contains(&input)
-        {
-            self.ack(input + 1);
+        while self.acked() + 1 < next && self.awaits_ack.load(Acquire) {
+            let Some(overtaken) = self.progress(|progress| progress.first_overtaken()) else { break };
+            if !(self.acked()..next).contains(&overtaken) {
+                break;
+            }
+
+            self.ack(overtaken + 1);
         }
+
         self.ack(next);
     }
 
@@ -368,6 +434,7 @@ impl Positions {
         self.progress(|progress| {
             let acked = progress.acked();
             progress.fail(acked..self.delivered());
+
             self.fetched.store(acked, Release);
             self.delivered.store(acked, Release);
             acked
@@ -376,7 +443,8 @@ impl Positions {
 
     /// Moves the fetched position back to the delivered one. Records in flight are not affected.
     pub(crate) fn forget_undelivered(&self) {
-        let _setting = lock(&self.outbox);
+        // A reset sets the positions under this lock, so it cannot come between the load and the store.
+        let _outbox = lock(&self.outbox);
         self.fetched.store(self.delivered(), Release);
     }
 
@@ -409,6 +477,7 @@ impl Positions {
     /// Counts delivered records.
     #[inline]
     pub(crate) fn count_all(&self, records: u64, bytes: u64) {
+        // Only the stream counts, so a load and a store suffice.
         self.records.store(self.records.load(Relaxed) + records, Relaxed);
         self.bytes.store(self.bytes.load(Relaxed) + bytes, Relaxed);
     }
@@ -419,6 +488,7 @@ impl Positions {
     }
 }
 
+/// Moves a position forward to `next`, and never back. The position must have no concurrent writer.
 #[inline]
 fn raise(position: &AtomicI64, next: i64) {
     if position.load(Relaxed) < next {

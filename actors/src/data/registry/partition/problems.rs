@@ -12,27 +12,44 @@ use super::{Halt, OwnedPartition};
 use crate::base::clock;
 use crate::base::sync::lock;
 
+/// The failed fetches and the waiting records of one claim.
 #[derive(Default)]
 pub(crate) struct Problems {
     /// Spares successful fetches the lock of `fetch_failure`.
     has_fetch_failure: AtomicBool,
     /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for long.
-    fetch_failure: Mutex<Option<(SystemTime, String)>>,
+    fetch_failure: Mutex<Option<FetchFailure>>,
     /// The last failure of a fetch persists until an operator intervenes.
     is_fetch_failure_lasting: AtomicBool,
     /// The offset of the last batch that was too large to be fetched.
     oversized_batch: Mutex<Option<i64>>,
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
     skip_counted_to: Mutex<Option<i64>>,
+    /// The failed records, by offset. A success removes nothing, so those before the acknowledged position are stale.
     retries: Mutex<BTreeMap<i64, Retried>>,
     delayed: Mutex<Option<Delayed>>,
-    /// The records whose decoder is not ready, with the causes.
-    waits: Mutex<BTreeMap<i64, (Retried, Cause)>>,
+    /// The records whose decoder is not ready, by offset.
+    decoder_waits: Mutex<BTreeMap<i64, WaitingRecord>>,
     /// The member's counters, set when the claim enters the registry.
     pub(in crate::data::registry) skipped: OnceLock<Arc<SkippedByReset>>,
 }
 
-type Cause = Arc<dyn Display + Send + Sync>;
+/// Fetches that have failed in a row.
+#[derive(Clone)]
+struct FetchFailure {
+    /// When the first of them failed.
+    since: SystemTime,
+    /// The error of the last.
+    why: String,
+}
+
+/// A record whose decoder is not ready.
+#[derive(Clone)]
+struct WaitingRecord {
+    report: Retried,
+    /// Formatted for each status, so that it can show the latest cause of the wait.
+    why: Arc<dyn Display + Send + Sync>,
+}
 
 /// A failed record that will be retried.
 #[derive(Clone, Debug)]
@@ -58,14 +75,35 @@ impl Retried {
     /// A record that has waited since `began`, without an attempt.
     pub(in crate::data::registry) fn waiting(offset: i64, began: Instant, why: &str) -> Self {
         let since = clock::now() - began.elapsed();
-        Self { attempts: 0, since, began, ..Self::after(None, offset, why.to_owned()) }
+        Self { attempts: 0, since, began, ..Self::first(offset, why.to_owned()) }
     }
 
     /// The failure of a step that is repeated like a record, after the `earlier` failures.
     pub(super) fn after(earlier: Option<Self>, offset: i64, why: String) -> Self {
-        let earlier = earlier.map(|it| (it.attempts.saturating_add(1), it.since, it.began));
-        let (attempts, since, began) = earlier.unwrap_or_else(|| (1, clock::now(), Instant::now()));
-        Self { offset, attempts, since, began, why, is_resumed: false, stopped: None }
+        match earlier {
+            Some(earlier) => Self {
+                offset,
+                attempts: earlier.attempts.saturating_add(1),
+                why,
+                is_resumed: false,
+                stopped: None,
+                ..earlier
+            },
+            None => Self::first(offset, why),
+        }
+    }
+
+    /// A record whose first attempt has just failed.
+    fn first(offset: i64, why: String) -> Self {
+        Self {
+            offset,
+            attempts: 1,
+            since: clock::now(),
+            began: Instant::now(),
+            why,
+            is_resumed: false,
+            stopped: None,
+        }
     }
 }
 
@@ -112,18 +150,24 @@ impl Problems {
 
     /// Counts a reset that skips `records` on its way to `offset`. Returns how many of them an earlier attempt has not
     /// counted, or `None` if that attempt went as far.
+    ///
+    /// A reset from 0 to 100 is counted, but cannot be stored. If the next attempt goes to 130, it adds only 30 records.
     pub(crate) fn note_skip(&self, offset: i64, records: i64) -> Option<i64> {
-        let counted = &mut *lock(&self.skip_counted_to);
-        if counted.is_some_and(|to| to >= offset) {
-            return None;
-        }
-        let earlier = counted.replace(offset);
-        let records = earlier.map_or(records, |to| records.min(offset - to));
-        if let Some(skipped) = self.skipped.get().filter(|_| records > 0) {
+        let mut counted_to = lock(&self.skip_counted_to);
+        let uncounted = match *counted_to {
+            Some(earlier) if earlier >= offset => return None,
+            Some(earlier) => records.min(offset - earlier),
+            None => records,
+        };
+        *counted_to = Some(offset);
+
+        if let Some(skipped) = self.skipped.get()
+            && uncounted > 0
+        {
             skipped.resets.fetch_add(1, Relaxed);
-            skipped.records.fetch_add(records.unsigned_abs(), Relaxed);
+            skipped.records.fetch_add(uncounted.unsigned_abs(), Relaxed);
         }
-        Some(records)
+        Some(uncounted)
     }
 
     /// Ends the attempts of a reset.
@@ -133,13 +177,18 @@ impl Problems {
 
     /// Since when fetches have failed or found no leader, and the last error.
     pub(crate) fn fetch_failure(&self) -> Option<(SystemTime, String)> {
-        lock(&self.fetch_failure).clone()
+        let FetchFailure { since, why } = lock(&self.fetch_failure).clone()?;
+        Some((since, why))
     }
 
     pub(crate) fn set_fetch_failure(&self, why: &str) {
         let mut failure = lock(&self.fetch_failure);
-        let since = failure.as_ref().map_or_else(clock::now, |(since, _)| *since);
-        *failure = Some((since, why.to_owned()));
+        let since = match &*failure {
+            Some(earlier) => earlier.since,
+            None => clock::now(),
+        };
+        *failure = Some(FetchFailure { since, why: why.to_owned() });
+
         self.has_fetch_failure.store(true, Relaxed);
         self.is_fetch_failure_lasting.store(false, Relaxed);
     }
@@ -173,22 +222,28 @@ impl Problems {
         }
     }
 
-    /// The attempts at a record, if a resume has followed the last of them. It is zero if they exceed `before`, because
-    /// the driver has then restarted its count.
-    pub(crate) fn attempts_before_resume(&self, offset: i64, before: u32) -> u32 {
+    /// The attempts at a record, if a resume has followed the last of them; otherwise zero.
+    ///
+    /// `driver_attempts` is the driver's own count. If that is lower, the driver has restarted its count, and the result
+    /// is zero too.
+    pub(crate) fn attempts_before_resume(&self, offset: i64, driver_attempts: u32) -> u32 {
         let retries = lock(&self.retries);
-        retries.get(&offset).filter(|it| it.is_resumed && it.attempts <= before).map_or(0, |it| it.attempts)
+        match retries.get(&offset) {
+            Some(retry) if retry.is_resumed && retry.attempts <= driver_attempts => retry.attempts,
+            _ => 0,
+        }
     }
 
+    /// Records a failed attempt. The time of the record's first failure is kept, and so is a reported stop.
     pub(crate) fn set_retry(&self, offset: i64, attempts: u32, why: &str) {
         let mut retries = lock(&self.retries);
-        let first = || (Instant::now(), clock::now(), None);
-        let (began, since, stopped) =
-            retries.get(&offset).map_or_else(first, |it| (it.began, it.since, it.stopped));
-        retries.insert(
-            offset,
-            Retried { offset, attempts, since, began, why: why.to_owned(), is_resumed: false, stopped },
-        );
+        let why = why.to_owned();
+
+        let retry = match retries.get(&offset) {
+            Some(earlier) => Retried { offset, attempts, why, is_resumed: false, ..*earlier },
+            None => Retried { attempts, ..Retried::first(offset, why) },
+        };
+        retries.insert(offset, retry);
     }
 
     /// Reports the partition as stopped for as long as this record is retried.
@@ -200,12 +255,14 @@ impl Problems {
 
     /// The first record at or after `acked` that reports its partition as stopped.
     pub(crate) fn reported_stop(&self, acked: i64) -> Option<Halt> {
-        lock(&self.retries).range(acked..).find_map(|(_, it)| {
+        let retries = lock(&self.retries);
+        retries.range(acked..).find_map(|(_, retry)| {
+            let since = retry.stopped?;
             Some(Halt {
-                offset: Some(it.offset),
-                since: it.stopped?,
-                why: it.why.clone(),
-                attempts: it.attempts,
+                offset: Some(retry.offset),
+                since,
+                why: retry.why.clone(),
+                attempts: retry.attempts,
                 awaits_actor: false,
             })
         })
@@ -213,8 +270,11 @@ impl Problems {
 
     /// Ends the reported stops, and gives the records all their retries again.
     pub(super) fn restart_retries(&self) {
-        for it in lock(&self.retries).values_mut() {
-            (it.is_resumed, it.stopped, it.began, it.since) = (true, None, Instant::now(), clock::now());
+        for retry in lock(&self.retries).values_mut() {
+            retry.is_resumed = true;
+            retry.stopped = None;
+            retry.began = Instant::now();
+            retry.since = clock::now();
         }
     }
 
@@ -250,28 +310,33 @@ impl Problems {
 
     /// The first record whose decoder is not ready. It has no attempts.
     pub(crate) fn first_wait(&self) -> Option<Retried> {
-        let (wait, why) = lock(&self.waits).values().next().cloned()?;
-        Some(Retried { attempts: 0, why: why.to_string(), ..wait })
+        let WaitingRecord { report, why } = lock(&self.decoder_waits).values().next().cloned()?;
+        Some(Retried { attempts: 0, why: why.to_string(), ..report })
     }
 }
 
 /// Shows in the status that a record waits for its decoder, until it is dropped.
-pub(crate) struct DecoderWait<'p>(&'p Problems, i64);
+pub(crate) struct DecoderWait<'p> {
+    problems: &'p Problems,
+    offset: i64,
+}
 
 impl<'p> DecoderWait<'p> {
     pub(crate) fn begin(
-        partition: &'p OwnedPartition,
+        claim: &'p OwnedPartition,
         offset: i64,
         why: impl Display + Send + Sync + 'static,
     ) -> Self {
-        let wait = Retried::after(None, offset, String::new());
-        lock(&partition.problems.waits).insert(offset, (wait, Arc::new(why)));
-        Self(&partition.problems, offset)
+        let problems = &claim.problems;
+        let record = WaitingRecord { report: Retried::first(offset, String::new()), why: Arc::new(why) };
+        lock(&problems.decoder_waits).insert(offset, record);
+
+        Self { problems, offset }
     }
 }
 
 impl Drop for DecoderWait<'_> {
     fn drop(&mut self) {
-        lock(&self.0.waits).remove(&self.1);
+        lock(&self.problems.decoder_waits).remove(&self.offset);
     }
 }

@@ -9,7 +9,7 @@ impl OwnedPartition {
     pub(in crate::data::registry) fn transact(&self, writer: u32) {
         self.transactional_writer.get_or_init(|| writer);
         self.commits.set_rewind_position(self.positions.acked());
-        self.positions.with(|it| it.progress.transact());
+        self.positions.with(|outbox| outbox.progress.transact());
     }
 
     #[inline]
@@ -20,19 +20,28 @@ impl OwnedPartition {
     /// Moves delivery from `from` to `offset`, but not past a record that is not finished. What finished records emit
     /// again is dropped. Returns `false` if the claim has moved meanwhile, or its stream is reading it.
     pub(crate) fn replay(&self, from: i64, offset: i64) -> bool {
-        self.gate.end_round() && self.positions.replay(from, offset)
+        let is_idle = self.gate.end_round();
+        if !is_idle {
+            return false;
+        }
+
+        self.positions.replay(from, offset)
     }
 
     /// Whether the record at `offset` is delivered only to rebuild the state of the partition's actor.
     pub(crate) fn is_replayed(&self, offset: i64) -> bool {
-        self.is_transactional() && offset < self.positions.progress(|it| it.replayed())
+        self.is_transactional() && offset < self.positions.progress(|progress| progress.replayed())
     }
 
-    /// Whether `on_assigned` or the factory of the partition's actor may still choose the claim's first position. For an actor,
-    /// records before a position that a reset had committed would count as a replay.
+    /// Whether `on_assigned` or the factory of the partition's actor may still choose the claim's first position.
+    ///
+    /// An offset reset must wait for that choice. Suppose that it committed 100, and the factory then chose 40. The
+    /// records 40 to 99 would count as a replay, and their output would be dropped although it was never written.
     pub(crate) fn awaits_start_offset(&self) -> bool {
         let is_loading = self.credit.has_partition_actors && !self.actor.has_loaded();
-        (self.is_starting() || (is_loading && self.is_transactional()))
+        let may_choose = self.is_starting() || (is_loading && self.is_transactional());
+
+        may_choose
             && self.positions.acked() == NO_OFFSET
             && self.commits.committed() == NO_OFFSET
             && self.commits.unanswered_reset(NO_OFFSET).is_none()
@@ -40,35 +49,39 @@ impl OwnedPartition {
 
     /// The offset that the open transaction commits.
     pub(crate) fn last_cut(&self) -> i64 {
-        self.positions.progress(|it| it.last_cut()).unwrap_or(NO_OFFSET)
+        self.positions.progress(|progress| progress.last_cut()).unwrap_or(NO_OFFSET)
     }
 
     /// Records that the transaction with the claim's last cut has committed.
     pub(crate) fn cut_committed(self: &Arc<Self>) {
         self.commits.set_rewind_position(self.last_cut());
 
-        for letter in self.positions.report(Outbox::committed) {
+        let letters = self.positions.report(Outbox::committed);
+        for letter in letters {
             letter.log(self);
         }
     }
 
-    /// Whether the claim's last cut is not committed. Unless the open transaction holds that cut, the claim can never
-    /// commit again.
+    /// Whether the claim's last cut is not committed.
+    ///
+    /// Unless the open transaction holds that cut, the claim can never commit again. Offset 100 is committed, and the
+    /// transaction with the cut at 150 aborts. The output of 100 to 149 is gone, and a later commit of 160 would pass it.
     pub(crate) fn has_uncommitted_cut(&self) -> bool {
         let committed = self.commits.rewind_position();
-        self.positions.progress(|it| it.is_cut_since(committed))
+        self.positions.progress(|progress| progress.is_cut_since(committed))
     }
 
     /// Whether finished records of a transactional claim wait for a commit.
     #[doc(hidden)]
     pub fn is_uncommitted(&self) -> bool {
         let committed = self.commits.rewind_position();
-        self.positions.progress(|it| it.is_ahead_of(committed))
+        self.positions.progress(|progress| progress.is_ahead_of(committed))
     }
 
     /// The position to which an abort rewinds; `None` without transactions, and while the claim has no position.
     pub(crate) fn rewind_position(&self) -> Option<i64> {
-        Some(self.commits.rewind_position()).filter(|position| *position >= 0)
+        let position = self.commits.rewind_position();
+        (position >= 0).then_some(position)
     }
 
     /// Keeps a transaction that still holds a cut of this released claim from sending its offset.

@@ -1,0 +1,320 @@
+//! The records that logs and health name as holding up a partition, and how a claim gives one of them up.
+
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_troupe_proto::progress::Omission;
+use kafka_troupe_proto::{OutputProblem, TopicPartition};
+use tokio::time::Instant;
+
+use super::outbox::Replacement;
+use super::{HaltReason, OwnedPartition, Retried};
+use crate::base::sync::lock;
+
+/// How many named records of a partition are remembered.
+const MOST_REMEMBERED: usize = 16;
+/// How long a named record is remembered.
+const REMEMBERED_FOR: Duration = Duration::from_secs(600);
+
+/// A record that holds up its partition.
+#[derive(Clone, Debug)]
+pub(crate) struct BlockingInput {
+    /// The record's offset, or the offsets of an unreadable batch.
+    pub(crate) offsets: Range<i64>,
+    pub(crate) why: String,
+    pub(crate) attempts: u32,
+    /// The record's leader epoch. After a truncation, another record can have the same offset.
+    epoch: Option<i32>,
+    stage: FailedStage,
+}
+
+impl BlockingInput {
+    /// Whether a transaction has already committed the record, which is delivered only to rebuild an actor's state.
+    pub(crate) fn is_replayed(&self) -> bool {
+        self.stage == FailedStage::Replay
+    }
+}
+
+/// A record whose output a topic has rejected.
+pub(crate) struct Rejection {
+    pub(crate) blocker: BlockingInput,
+    pub(crate) topic: Arc<str>,
+    pub(crate) problem: OutputProblem,
+    /// The output is the record's dead letter or retry.
+    pub(crate) is_letter: bool,
+}
+
+/// Where a record has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FailedStage {
+    /// The record could not be read or handled.
+    Delivery,
+    /// The record is already committed, and has failed while it rebuilt an actor's state.
+    Replay,
+    /// The record's output could not be stored.
+    Output,
+}
+
+/// The records that a member has named lately in its log or its status, for each partition with the latest first.
+///
+/// The status names record 57, and an operator seeks to 58. Meanwhile an abort or a rebalance has rewound the partition
+/// to 40. The member must still recognise that the seek is meant to skip 57, or it would lose the records 40 to 56 too.
+#[derive(Default)]
+pub(crate) struct NamedInputs(Mutex<HashMap<TopicPartition, VecDeque<NamedInput>>>);
+
+#[derive(Clone)]
+struct NamedInput {
+    named_at: Instant,
+    input: BlockingInput,
+}
+
+impl NamedInput {
+    fn is_recent(&self) -> bool {
+        self.named_at.elapsed() < REMEMBERED_FOR
+    }
+}
+
+impl NamedInputs {
+    pub(crate) fn forget(&self, partition: &TopicPartition) {
+        lock(&self.0).remove(partition);
+    }
+
+    fn remember(&self, partition: &TopicPartition, input: BlockingInput) {
+        let mut partitions = lock(&self.0);
+        let named = partitions.entry(partition.clone()).or_default();
+
+        named.retain(|earlier| earlier.input.offsets != input.offsets && earlier.is_recent());
+        named.truncate(MOST_REMEMBERED - 1);
+        named.push_front(NamedInput { named_at: Instant::now(), input });
+    }
+
+    /// The named records of a partition, of which some may no longer be recent.
+    fn of(&self, partition: &TopicPartition) -> VecDeque<NamedInput> {
+        lock(&self.0).get(partition).cloned().unwrap_or_default()
+    }
+}
+
+impl OwnedPartition {
+    /// Describes a record that cannot be read or handled.
+    pub(crate) fn blocking_input(&self, offsets: Range<i64>, why: &str, attempts: u32) -> BlockingInput {
+        let stage = if self.is_replayed(offsets.start) { FailedStage::Replay } else { FailedStage::Delivery };
+        let epoch = self.leader_epoch_of(offsets.start);
+        BlockingInput { offsets, why: why.to_owned(), attempts, epoch, stage }
+    }
+
+    /// The leader epoch of the record at `offset`, if it is known.
+    fn leader_epoch_of(&self, offset: i64) -> Option<i32> {
+        self.evidence.epoch_before(offset + 1)
+    }
+
+    /// Remembers that the log or the status names a record.
+    pub(crate) fn name(&self, input: BlockingInput) {
+        if let Some(named) = self.named.get() {
+            named.remember(&self.topic_partition, input);
+        }
+    }
+
+    /// Notes a failed attempt at the output record with this number. Returns the error of a letter.
+    pub(crate) fn output_failed(
+        &self,
+        number: u64,
+        topic: &Arc<str>,
+        problem: &OutputProblem,
+    ) -> Option<String> {
+        let letter_error = self.positions.report(|outbox| outbox.failed(number, topic, problem));
+
+        if let Some(input) = self.refused_output() {
+            self.name(input);
+        }
+        letter_error
+    }
+
+    fn blocking_input_of(&self, report: &Retried) -> BlockingInput {
+        self.blocking_input(report.offset..report.offset + 1, &report.why, report.attempts)
+    }
+
+    /// Describes an input whose output has failed.
+    fn blocking_output_of(&self, report: &Retried) -> BlockingInput {
+        BlockingInput { stage: FailedStage::Output, ..self.blocking_input_of(report) }
+    }
+
+    /// The input whose output cannot be stored until an operator intervenes, or whose letter health names.
+    fn refused_output(&self) -> Option<BlockingInput> {
+        let report = self.positions.with(|outbox| outbox.refused())?;
+        Some(self.blocking_output_of(&report))
+    }
+
+    /// The unfinished records that the status names now, or that were named lately.
+    pub(crate) fn blocking_inputs(&self) -> impl Iterator<Item = BlockingInput> {
+        let stopped = self.halts().into_iter().filter_map(|(reason, halt)| {
+            if reason != HaltReason::Failed {
+                return None;
+            }
+            let offset = halt.offset?;
+            Some(self.blocking_input(offset..offset + 1, &halt.why, halt.attempts))
+        });
+
+        let retry = self.problems.first_retry(self.positions.acked());
+        let decoder_wait = self.problems.first_wait();
+        let waiting = retry.into_iter().chain(decoder_wait).map(|report| self.blocking_input_of(&report));
+
+        let named = match self.named.get() {
+            Some(named) => named.of(&self.topic_partition),
+            None => VecDeque::new(),
+        };
+        let named_lately = named.into_iter().filter(NamedInput::is_recent).map(|named| named.input);
+
+        // If the application's actor has ended, no record is at fault.
+        let candidates = self.refused_output().into_iter().chain(stopped).chain(waiting).chain(named_lately);
+        candidates.filter(|input| self.is_held_up_by(input) && !self.credit.has_lost_actor())
+    }
+
+    /// The record at `offset`, if the application has received it and has not acknowledged it.
+    pub(crate) fn unacknowledged(&self, offset: i64) -> Option<BlockingInput> {
+        let is_delivered = (0..self.positions.delivered()).contains(&offset);
+        if !is_delivered {
+            return None;
+        }
+
+        let input = self.blocking_input(offset..offset + 1, "it was not acknowledged", 0);
+        self.is_unacknowledged(&input.offsets).then_some(input)
+    }
+
+    fn is_unacknowledged(&self, offsets: &Range<i64>) -> bool {
+        self.positions.progress(|progress| {
+            progress.acked() < offsets.end || progress.open_records().contains(&offsets.start)
+        })
+    }
+
+    /// Whether the record has not passed the stage at which it failed.
+    pub(crate) fn is_held_up_by(&self, input: &BlockingInput) -> bool {
+        let offsets = &input.offsets;
+        match input.stage {
+            FailedStage::Delivery => self.is_unacknowledged(offsets),
+            FailedStage::Replay => true,
+            FailedStage::Output => self.positions.settled() < offsets.end || self.has_refused_output(offsets),
+        }
+    }
+
+    fn has_refused_output(&self, offsets: &Range<i64>) -> bool {
+        self.refused_output().is_some_and(|refused| refused.offsets == *offsets)
+    }
+
+    /// Whether the record is given up or replaced by a dead letter, and has no letter that its topic refuses.
+    pub(crate) fn has_given_up(&self, input: &BlockingInput) -> bool {
+        let offset = input.offsets.start;
+        let is_replaced = self.positions.with(|outbox| outbox.replacements.contains_key(&offset));
+        let is_given_up = is_replaced || self.omits(offset).is_some();
+
+        is_given_up && !self.has_refused_output(&input.offsets)
+    }
+
+    /// Whether all records before this one are settled, so that the offset after it can be committed now.
+    pub(crate) fn has_reached(&self, input: &BlockingInput) -> bool {
+        let offsets = &input.offsets;
+
+        // A gap in the log may precede an unreadable batch. If the last record is 9 and the batch starts at 20, the
+        // partition stays at 10, and has reached the batch all the same.
+        let unreadable = self.gate.halted_for(HaltReason::Unreadable).and_then(|halt| halt.offset);
+        let start = if unreadable == Some(offsets.start) {
+            self.positions.delivered().min(offsets.start)
+        } else {
+            offsets.start
+        };
+
+        // The commit must not lower the committed offset.
+        if self.commits.committed() > offsets.end {
+            return false;
+        }
+        self.positions.progress(|progress| progress.is_next(&(start..offsets.end)))
+    }
+
+    /// Makes a new copy of a claim omit a record, and lifts the halts of failures.
+    pub(crate) fn omitting(self, input: &BlockingInput) -> Self {
+        self.lift_failure_halts();
+
+        let omission = Omission { next: input.offsets.end, epoch: input.epoch, has_staged_letter: false };
+        self.positions.with(|outbox| {
+            outbox.forget_abort_cause();
+            outbox.progress.give_up(input.offsets.start, omission);
+        });
+        self
+    }
+
+    /// Makes a new copy of a transactional claim commit a dead letter instead of delivering a record.
+    pub(crate) fn replacing(self, input: &BlockingInput, letter: Replacement) -> Self {
+        self.lift_failure_halts();
+
+        self.positions.with(|outbox| {
+            outbox.forget_abort_cause();
+            outbox.replacements.insert(input.offsets.start, letter);
+        });
+        self
+    }
+
+    /// Stages the letters of [`replacing`](Self::replacing) for the records at these offsets, before they are read.
+    pub(crate) fn stage_replacements(self: &Arc<Self>, offsets: Range<i64>) {
+        // These are copied, because staging a letter takes the outbox's lock again.
+        let replacements = self.positions.with(|outbox| outbox.replacements.clone());
+
+        for (offset, stage_letter) in replacements {
+            if offsets.contains(&offset) && self.omits(offset).is_none() {
+                stage_letter(self);
+            }
+        }
+    }
+
+    /// The first record whose own output is rejected, unless the failure policy has settled that.
+    pub(crate) fn rejection(&self) -> Option<Rejection> {
+        let failure = self.positions.with(|outbox| outbox.lasting_failure().cloned())?;
+        let is_total = failure.total_from.is_some();
+        if is_total || failure.is_given_up {
+            return None;
+        }
+
+        let mut input = self.blocking_output_of(&failure.report);
+        if let Some(letter) = &failure.letter {
+            input.why = format!("{}; {}", letter.reason(), input.why);
+        }
+
+        let is_letter = failure.letter.is_some();
+        Some(Rejection { blocker: input, topic: failure.topic, problem: failure.problem, is_letter })
+    }
+
+    /// Gives up the record at `offset`, and lets commits pass its rejected output.
+    pub(crate) fn drop_rejected_output(&self, offset: i64) {
+        self.give_up(offset);
+        self.positions.with(|outbox| outbox.drop_rejected(offset));
+    }
+
+    /// Keeps a fetched record from being delivered. Returns `false` if it is already given up.
+    pub(crate) fn exclude(&self, offset: i64) -> bool {
+        let is_new = self.omits(offset).is_none();
+
+        let epoch = self.leader_epoch_of(offset);
+        self.positions.progress(|progress| progress.exclude(offset, epoch));
+        is_new
+    }
+
+    /// Keeps a record that the failure policy has settled from being delivered again.
+    pub(crate) fn give_up(&self, offset: i64) {
+        let epoch = self.leader_epoch_of(offset);
+        let omission = Omission { next: offset + 1, epoch, has_staged_letter: false };
+        self.positions.progress(|progress| progress.give_up(offset, omission));
+    }
+
+    /// The offset after the record at `offset`, if that record is given up.
+    pub(crate) fn omits(&self, offset: i64) -> Option<i64> {
+        let epoch = self.leader_epoch_of(offset);
+        self.positions.progress(|progress| progress.omits(offset, epoch))
+    }
+
+    /// The first offset from `offset` on whose record may be given up. Without one it is `i64::MAX`, which no record
+    /// reaches.
+    pub(crate) fn next_omitted(&self, offset: i64) -> i64 {
+        let next = self.positions.progress(|progress| progress.given_up().first_from(offset));
+        next.unwrap_or(i64::MAX)
+    }
+}
