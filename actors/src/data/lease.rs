@@ -13,6 +13,7 @@
 //! * Time is measured with a clock that advances while the machine sleeps (`base::platform`).
 //! * A bridge member has two memberships. The broker group's lease then *limits* the ZooKeeper lease: writers publish
 //!   the earlier of both deadlines, so a check still reads only one.
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,6 +27,9 @@ use crate::base::sync::lock;
 /// Whether this process delivers without a lease. Only a failed lease check reads it.
 #[cfg(feature = "chaos")]
 pub(crate) static LEASES_DISABLED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+
+/// The deadline of a closed lease, which lies before any time of the lease's clock.
+const CLOSED: u64 = 0;
 
 /// The local sequence number of a session, an uninterrupted period of group membership. 0 means no session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,7 +62,7 @@ impl std::ops::Add<Duration> for BootInstant {
 /// The cached result of the last [`Lease::is_still_live_in`] call, which makes per-record checks cheap.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LeaseCheck {
-    /// The deadline at the last check, or 0 if that check failed.
+    /// The deadline at the last check, or [`CLOSED`] if that check failed.
     deadline: u64,
     /// The coarse time of that check.
     tick: Tick,
@@ -78,7 +82,7 @@ impl LeaseCheck {
 /// reopen a closed session.
 #[derive(Debug, Default)]
 pub struct Lease {
-    /// Nanoseconds of the lease's clock; 0 is closed.
+    /// Nanoseconds of the lease's clock, or [`CLOSED`]. This is the earlier of the lease's own deadline and its limit.
     deadline: AtomicU64,
     /// The session to which the deadline applies.
     holder: AtomicU64,
@@ -86,18 +90,38 @@ pub struct Lease {
     renewed: Notify,
 }
 
+/// What only those who change the lease need. Its lock orders their changes.
 #[derive(Debug, Default)]
 struct Writer {
     /// Sessions up to and including this one are closed permanently.
     closed: SessionEpoch,
-    /// When the deadline was last cut back, and for which session.
-    shortened: Option<(SessionEpoch, BootInstant)>,
+    shortened: Option<Shortening>,
     /// The deadline without the limit.
     own: u64,
-    /// The session and deadline of the lease that limits this one.
-    limit: Option<(SessionEpoch, u64)>,
-    /// The lease that this one limits, and the only session of this one that counts for it.
-    limited: Option<(Arc<Lease>, SessionEpoch)>,
+    limit: Option<Limit>,
+    limited: Option<LimitedLease>,
+}
+
+/// When the deadline was last cut back. The order puts a later session after any time of an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Shortening {
+    session: SessionEpoch,
+    at: BootInstant,
+}
+
+/// The session and the deadline of the lease that limits this one.
+#[derive(Debug, Clone, Copy)]
+struct Limit {
+    session: SessionEpoch,
+    deadline: u64,
+}
+
+/// The lease that this one limits.
+#[derive(Debug)]
+struct LimitedLease {
+    lease: Arc<Lease>,
+    /// The only session of the limiting lease that counts. In any other, `lease` is not live.
+    session: SessionEpoch,
 }
 
 impl Lease {
@@ -109,7 +133,7 @@ impl Lease {
     /// Whether a record may be delivered or a commit sent now.
     pub fn is_live(&self) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
-        deadline != 0 && BootInstant::now().0 < deadline
+        deadline != CLOSED && BootInstant::now().0 < deadline
     }
 
     /// Whether `session` holds the lease now. A claim of an earlier session is not covered by the next one's lease.
@@ -129,14 +153,16 @@ impl Lease {
     pub fn is_still_live_in(&self, session: SessionEpoch, last: &mut LeaseCheck) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
         let tick = clock::tick();
-        if deadline == 0 || deadline != last.deadline || tick != last.tick {
-            // the tick was read first, so the next check detects a pause between the two clock reads
+
+        if deadline == CLOSED || deadline != last.deadline || tick != last.tick {
+            // The tick was read first, so the next check detects a pause between the two clock reads.
             if !self.is_live_in(session) {
                 *last = LeaseCheck::default();
                 return false;
             }
             *last = LeaseCheck { deadline, tick };
         }
+
         self.holder.load(Ordering::Acquire) == session.0
     }
 
@@ -144,7 +170,7 @@ impl Lease {
     #[inline(always)]
     pub(crate) fn is_unchanged(&self, session: SessionEpoch, last: &LeaseCheck) -> bool {
         let deadline = self.deadline.load(Ordering::Acquire);
-        deadline != 0
+        deadline != CLOSED
             && deadline == last.deadline
             && self.holder.load(Ordering::Acquire) == session.0
             && clock::tick() == last.tick
@@ -168,12 +194,14 @@ impl Lease {
         if session <= writer.closed || session.0 < holder {
             return false;
         }
+
         if session.0 > holder {
-            // the old deadline must not be read together with the new holder
-            self.deadline.store(0, Ordering::Release);
+            // The lease is closed first, so that no check reads the old deadline together with the new holder.
+            self.deadline.store(CLOSED, Ordering::Release);
             self.holder.store(session.0, Ordering::Release);
-            writer.own = 0;
+            writer.own = CLOSED;
         }
+
         writer.own = writer.own.max(until.0);
         self.publish(&writer);
         true
@@ -188,17 +216,19 @@ impl Lease {
     pub(crate) fn shorten(&self, session: SessionEpoch, left: Duration) {
         let mut writer = lock(&self.writer);
         let now = BootInstant::now();
-        writer.shortened = writer.shortened.max(Some((session, now)));
+        writer.shortened = writer.shortened.max(Some(Shortening { session, at: now }));
+
         if self.holder.load(Ordering::Acquire) == session.0 {
-            writer.own = writer.own.min((now + left).0);
+            let until = now + left;
+            writer.own = writer.own.min(until.0);
             self.publish(&writer);
         }
     }
 
     /// When [`shorten`](Self::shorten) was last called for `session`.
     pub(crate) fn shortened_at(&self, session: SessionEpoch) -> Option<BootInstant> {
-        let writer = lock(&self.writer);
-        writer.shortened.filter(|(of, _)| *of == session).map(|(_, at)| at)
+        let shortened = lock(&self.writer).shortened?;
+        (shortened.session == session).then_some(shortened.at)
     }
 
     /// Permanently closes `session` and all earlier ones: delivery stops at the next check. A newer session is not
@@ -206,8 +236,9 @@ impl Lease {
     pub fn close(&self, session: SessionEpoch) {
         let mut writer = lock(&self.writer);
         writer.closed = writer.closed.max(session);
+
         if self.holder.load(Ordering::Acquire) <= session.0 {
-            writer.own = 0;
+            writer.own = CLOSED;
             self.publish(&writer);
         }
     }
@@ -215,7 +246,8 @@ impl Lease {
     /// Makes `other` live only while this lease is live in `session`, until the next call. `None` lifts the limit.
     pub(crate) fn limit(&self, other: &Arc<Self>, session: Option<SessionEpoch>) {
         let mut writer = lock(&self.writer);
-        writer.limited = session.map(|session| (Arc::clone(other), session));
+        writer.limited = session.map(|session| LimitedLease { lease: Arc::clone(other), session });
+
         match session {
             Some(_) => self.publish(&writer),
             None => other.set_limit(None),
@@ -224,26 +256,35 @@ impl Lease {
 
     /// The session of the lease that limits this one. For a bridge, it is the broker session whose grant it follows.
     pub(crate) fn limited_by(&self) -> Option<SessionEpoch> {
-        lock(&self.writer).limit.map(|(session, _)| session)
+        lock(&self.writer).limit.map(|limit| limit.session)
     }
 
     fn own_deadline_in(&self, writer: &Writer, session: SessionEpoch) -> u64 {
-        if self.holder.load(Ordering::Acquire) == session.0 { writer.own } else { 0 }
+        if self.holder.load(Ordering::Acquire) == session.0 { writer.own } else { CLOSED }
     }
 
-    fn set_limit(&self, limit: Option<(SessionEpoch, u64)>) {
+    fn set_limit(&self, limit: Option<Limit>) {
         let mut writer = lock(&self.writer);
         writer.limit = limit;
         self.publish(&writer);
     }
 
+    /// Makes the writer's state visible to checks, and passes it on to the lease that this one limits.
     fn publish(&self, writer: &Writer) {
-        let deadline = writer.limit.map_or(writer.own, |(_, limit)| limit.min(writer.own));
-        if self.deadline.swap(deadline, Ordering::AcqRel) < deadline {
+        let deadline = match writer.limit {
+            Some(limit) => limit.deadline.min(writer.own),
+            None => writer.own,
+        };
+
+        let deadline_before = self.deadline.swap(deadline, Ordering::AcqRel);
+        if deadline_before < deadline {
             self.renewed.notify_waiters();
         }
-        if let Some((other, session)) = &writer.limited {
-            other.set_limit(Some((*session, self.own_deadline_in(writer, *session))));
+
+        if let Some(limited) = &writer.limited {
+            let session = limited.session;
+            let limit = Limit { session, deadline: self.own_deadline_in(writer, session) };
+            limited.lease.set_limit(Some(limit));
         }
     }
 }

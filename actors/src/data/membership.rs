@@ -35,8 +35,11 @@ pub(crate) struct Membership {
     /// The lease that a bridge's group session renews. Under a grant, it limits the member's ZooKeeper lease.
     pub bridge_lease: Arc<Lease>,
     identity: watch::Sender<Option<MemberIdentity>>,
+    /// The member id of the previous group session, or an empty one.
     member_id: Mutex<Arc<str>>,
+    /// The topics of the latest grant, if it names them by id.
     granted_topics: Mutex<Option<BTreeSet<TopicId>>>,
+    /// The group has refused the default assignor.
     has_fallen_back: AtomicBool,
     sessions: AtomicU64,
     losses: AtomicU64,
@@ -69,7 +72,8 @@ impl Membership {
 
     /// Returns the epoch of a new session.
     pub fn next_session(&self) -> SessionEpoch {
-        SessionEpoch(self.sessions.fetch_add(1, Ordering::Relaxed) + 1)
+        let earlier_sessions = self.sessions.fetch_add(1, Ordering::Relaxed);
+        SessionEpoch(earlier_sessions + 1)
     }
 
     /// Replaces the identity. Watchers are notified even if it is equal, because a completed rebalance is a reason to
@@ -80,7 +84,10 @@ impl Membership {
 
     /// Removes the identity, unless it belongs to a session after `session`.
     pub fn clear(&self, session: SessionEpoch) {
-        self.identity.send_if_modified(|current| current.take_if(|it| it.session <= session).is_some());
+        self.identity.send_if_modified(|current| {
+            let removed = current.take_if(|identity| identity.session <= session);
+            removed.is_some()
+        });
     }
 
     /// Stores the member id of a group session that is ending, for its successor.
@@ -111,9 +118,10 @@ impl Membership {
 
     /// The assignors that the member offers now, and those that it can still fall back to.
     pub fn assignors<'a>(&self, config: &'a ConsumerConfig) -> (&'a [Assignor], &'a [Assignor]) {
-        match self.has_fallen_back.load(Ordering::Relaxed) {
-            true => (config.fallback_assignors(), &[]),
-            false => (&config.assignors, config.fallback_assignors()),
+        if self.has_fallen_back.load(Ordering::Relaxed) {
+            (config.fallback_assignors(), &[])
+        } else {
+            (&config.assignors, config.fallback_assignors())
         }
     }
 

@@ -52,23 +52,27 @@ use crate::data::registry::OwnedPartition;
 /// }
 /// ```
 pub struct RecordBatch<T = ()> {
-    partition: Arc<OwnedPartition>,
-    portion: BatchContents,
+    claim: Arc<OwnedPartition>,
+    contents: BatchContents,
     decoder: Arc<dyn Decoder<Output = T>>,
 }
 
 /// The contents of a [`RecordBatch`], without the decoder.
 pub(crate) struct BatchContents {
     pub(crate) segments: Vec<Segment>,
+    /// The offset at which the batch starts.
     pub(crate) first: i64,
+    /// The offset after the batch, unless `findings` ends it earlier.
     pub(crate) next: i64,
+    /// The number of records, unless `findings` ends the batch earlier.
     pub(crate) records: u32,
     pub(crate) findings: Arc<Findings>,
+    /// The subscription has no decoder.
     pub(crate) is_undecoded: bool,
 }
 
 impl BatchContents {
-    /// Marks the portion as one without a decoder, which keeps all its records.
+    /// Marks the batch as one without a decoder, which keeps all its records.
     pub(crate) fn undecoded(self) -> Self {
         self.findings.settle();
         Self { is_undecoded: true, ..self }
@@ -79,47 +83,53 @@ impl BatchContents {
 #[derive(Clone)]
 pub(crate) struct Segment {
     pub(crate) batch: Arc<SharedBatch>,
+    /// Points at the segment's first record.
     pub(crate) cursor: RecordCursor,
+    /// How many records to read from `cursor`.
     pub(crate) records: u32,
 }
 
 impl<T: 'static> RecordBatch<T> {
     pub(crate) fn new(
-        partition: Arc<OwnedPartition>,
-        portion: BatchContents,
+        claim: Arc<OwnedPartition>,
+        contents: BatchContents,
         decoder: Arc<dyn Decoder<Output = T>>,
     ) -> Self {
-        Self { partition, portion, decoder }
+        Self { claim, contents, decoder }
     }
 
-    /// Fails if the decoder is not ready for the first record. If that record is invalid, the batch ends after it, because
-    /// it could otherwise not end before a later record for which the decoder is not ready.
+    /// Decodes the first record in advance, and fails if the decoder is not ready for it.
+    ///
+    /// If that record is invalid, the batch ends after it. A batch that begins with an error otherwise keeps all its
+    /// records, and so could not end before a later record for which the decoder is not ready.
     pub(crate) fn when_ready(mut self) -> Result<Self, DecodeError> {
-        match self.walk().next().and_then(|record| record.decode_with(&*self.decoder).err()) {
-            Some(error) if error.not_ready().is_some() => return Err(error),
-            Some(error) => {
-                self.portion.segments.truncate(1);
-                self.portion.segments.iter_mut().for_each(|segment| segment.records = 1);
-                self.portion.findings.keep_one(error.offset);
-            }
-            None => {}
+        let Some(first) = self.reader().next() else { return Ok(self) };
+        let Err(error) = first.decode_with(&*self.decoder) else { return Ok(self) };
+        if error.not_ready().is_some() {
+            return Err(error);
         }
+
+        self.contents.segments.truncate(1);
+        if let Some(segment) = self.contents.segments.first_mut() {
+            segment.records = 1;
+        }
+        self.contents.findings.keep_one(error.offset);
         Ok(self)
     }
 
     /// The claim under which the batch was read, and the attempt that has received it.
     pub(crate) fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
-        self.portion.segments.first()?.batch.from.source()
+        self.contents.segments.first()?.batch.from.source()
     }
 
     /// The topic's name.
     pub fn topic(&self) -> &str {
-        &self.partition.topic_partition.topic
+        &self.claim.topic_partition.topic
     }
 
     /// The partition's number.
     pub fn partition(&self) -> i32 {
-        self.partition.topic_partition.partition
+        self.claim.topic_partition.partition
     }
 
     /// The number of records in the batch, which is never 0.
@@ -133,27 +143,33 @@ impl<T: 'static> RecordBatch<T> {
 
     /// The number of records before the decoder has seen them.
     pub(crate) fn max_len(&self) -> u32 {
-        self.portion.records
+        self.contents.records
     }
 
+    /// Where the batch ends. If nobody has decided that yet, this decodes the records up to the first error.
     fn end(&self) -> End {
-        let BatchContents { next, records, findings, .. } = &self.portion;
+        let BatchContents { next, records, findings, .. } = &self.contents;
+
         if !findings.is_settled() {
-            let mut errors = self.walk().map(|record| record.decode_with(&*self.decoder).err()).zip(0..);
-            if let Some((error, decoded)) = errors.find_map(|(error, index)| Some((error?, index))) {
-                findings.ends_before(&error, decoded);
+            for (record, decoded_before) in self.reader().zip(0..) {
+                if let Err(error) = record.decode_with(&*self.decoder) {
+                    findings.ends_before(&error, decoded_before);
+                    break;
+                }
             }
         }
-        findings.settle().unwrap_or(End { next: *next, records: *records })
+
+        let early_end = findings.settle();
+        early_end.unwrap_or(End { next: *next, records: *records })
     }
 
-    fn walk(&self) -> Walk<Cloned<slice::Iter<'_, Segment>>> {
-        Walk::new(self.portion.segments.iter().cloned(), &self.portion.findings)
+    fn reader(&self) -> SegmentReader<Cloned<slice::Iter<'_, Segment>>> {
+        SegmentReader::new(self.contents.segments.iter().cloned(), &self.contents.findings)
     }
 
     /// The offset at which the batch starts. The first record's offset is higher if the log has a gap there.
     pub fn first_offset(&self) -> i64 {
-        self.portion.first
+        self.contents.first
     }
 
     /// The offset after the batch, which becomes the position to commit once the batch is acknowledged. Like
@@ -164,13 +180,13 @@ impl<T: 'static> RecordBatch<T> {
 
     /// Whether another member may be handling these records; see [`Record::is_fenced`].
     pub fn is_fenced(&self) -> bool {
-        self.partition.gate.is_fenced()
+        self.claim.gate.is_fenced()
     }
 
     /// Iterates over the records in order and decodes each. Only a batch that begins with an undecodable record yields
     /// errors, one for each such record. Every call decodes the records again.
     pub fn iter(&self) -> Iter<'_, T> {
-        Iter { walk: self.walk(), decoder: &*self.decoder }
+        Iter { reader: self.reader(), decoder: &*self.decoder }
     }
 
     /// Calls `each` for every record in order, and stops at the first error from `each` or the decoder. The error names
@@ -194,11 +210,15 @@ impl<T: 'static> RecordBatch<T> {
     /// # Errors
     /// Returns the first error from `each` or the decoder, with the location of its record.
     pub fn try_for_each(&self, mut each: impl FnMut(&Record<T>) -> HandlerResult) -> HandlerResult {
-        let (findings, mut decoded) = (&*self.portion.findings, 0);
-        // the records of a producer batch pass on one reference to it, which saves two atomic operations each
-        for Segment { batch, cursor, records } in &self.portion.segments {
-            let (mut batch, mut cursor) = (Arc::clone(batch), cursor.clone());
-            for _ in 0..*records {
+        let findings = &*self.contents.findings;
+        let mut decoded = 0;
+
+        for segment in &self.contents.segments {
+            // Each record hands this one reference on to the next, which saves two atomic operations per record.
+            let mut batch = Arc::clone(&segment.batch);
+            let mut cursor = segment.cursor.clone();
+
+            for _ in 0..segment.records {
                 let raw = match cursor.next_usual() {
                     Some(raw) => raw,
                     None => match next_unusual(&mut cursor, &findings.fault) {
@@ -207,29 +227,42 @@ impl<T: 'static> RecordBatch<T> {
                         Err(Unreadable) => return Ok(()),
                     },
                 };
-                let mut unit = self.portion.is_undecoded.then_some(());
-                let value = match (&mut unit as &mut dyn Any).downcast_mut().and_then(Option::take) {
+
+                // Without a decoder, `T` is `()`. The downcast then yields that value without a dynamic call.
+                let mut unit = self.contents.is_undecoded.then_some(());
+                let unit_as_output = (&mut unit as &mut dyn Any).downcast_mut::<Option<T>>();
+                let value = match unit_as_output.and_then(Option::take) {
                     Some(unit) => unit,
                     None => {
                         let plain = Record::new(batch, raw);
-                        let value = self.decoder.decode(&plain).map_err(|it| DecodeError::new(&plain, &*it));
+                        let value =
+                            self.decoder.decode(&plain).map_err(|why| DecodeError::new(&plain, &*why));
                         batch = plain.batch;
+
                         match value {
                             Ok(value) => value,
-                            Err(error) if findings.ends_before(&error, decoded) => return Ok(()),
                             Err(error) => {
+                                let is_next_batch = findings.ends_before(&error, decoded);
+                                if is_next_batch {
+                                    return Ok(());
+                                }
+
                                 findings.set_stopped_at(Some(error.clone()));
                                 return Err(error.into());
                             }
                         }
                     }
                 };
-                // built from its fields, because a copy of freshly written memory stalls the processor
+
+                // This is built from its fields, because a copy of freshly written memory stalls the processor.
                 let record = Record { batch, raw, decoded: value };
                 each(&record).map_err(|error| error.at_record(&record))?;
-                (batch, decoded) = (record.batch, decoded + 1);
+
+                batch = record.batch;
+                decoded += 1;
             }
         }
+
         findings.settle();
         Ok(())
     }
@@ -238,8 +271,9 @@ impl<T: 'static> RecordBatch<T> {
 impl RecordBatch {
     /// Iterates over the records of a batch that has no decoder, so the items need no `Result`.
     pub fn records(&self) -> impl Iterator<Item = Record> + use<'_> {
-        let end = self.portion.findings.settle();
-        self.walk().take(end.map_or(usize::MAX, |end| end.records as usize))
+        let early_end = self.contents.findings.settle();
+        let limit = early_end.map_or(usize::MAX, |end| end.records as usize);
+        self.reader().take(limit)
     }
 }
 
@@ -249,7 +283,8 @@ impl<T: 'static> actix::Message for RecordBatch<T> {
 
 impl<T: 'static> fmt::Debug for RecordBatch<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (first, next) = (self.first_offset(), self.next_offset());
+        let first = self.first_offset();
+        let next = self.next_offset();
         write!(f, "RecordBatch({}-{}@{first}..{next})", self.topic(), self.partition())
     }
 }
@@ -259,8 +294,8 @@ impl<T: 'static> IntoIterator for RecordBatch<T> {
     type IntoIter = IntoIter<T>;
 
     fn into_iter(self) -> IntoIter<T> {
-        let Self { portion: BatchContents { segments, findings, .. }, decoder, .. } = self;
-        IntoIter { walk: Walk::new(segments.into_iter(), &findings), decoder }
+        let Self { contents: BatchContents { segments, findings, .. }, decoder, .. } = self;
+        IntoIter { reader: SegmentReader::new(segments.into_iter(), &findings), decoder }
     }
 }
 
@@ -275,7 +310,7 @@ impl<'a, T: 'static> IntoIterator for &'a RecordBatch<T> {
 
 /// A borrowing iterator over decoded records. Created by [`RecordBatch::iter`].
 pub struct Iter<'a, T> {
-    walk: Walk<Cloned<slice::Iter<'a, Segment>>>,
+    reader: SegmentReader<Cloned<slice::Iter<'a, Segment>>>,
     decoder: &'a dyn Decoder<Output = T>,
 }
 
@@ -284,13 +319,13 @@ impl<T: 'static> Iterator for Iter<'_, T> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.walk.next_decoded(self.decoder)
+        self.reader.next_decoded(self.decoder)
     }
 }
 
 /// An owning iterator over decoded records. Created by [`RecordBatch::into_iter`].
 pub struct IntoIter<T> {
-    walk: Walk<vec::IntoIter<Segment>>,
+    reader: SegmentReader<vec::IntoIter<Segment>>,
     decoder: Arc<dyn Decoder<Output = T>>,
 }
 
@@ -299,12 +334,12 @@ impl<T: 'static> Iterator for IntoIter<T> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.walk.next_decoded(&*self.decoder)
+        self.reader.next_decoded(&*self.decoder)
     }
 }
 
 /// Iterates over segments. Stops at an unreadable record, and reports it to the stream through `findings`.
-struct Walk<I> {
+struct SegmentReader<I> {
     segments: I,
     current: Option<Segment>,
     findings: Arc<Findings>,
@@ -314,7 +349,7 @@ struct Walk<I> {
     is_at_error: bool,
 }
 
-impl<I: Iterator<Item = Segment>> Walk<I> {
+impl<I: Iterator<Item = Segment>> SegmentReader<I> {
     fn new(mut segments: I, findings: &Arc<Findings>) -> Self {
         let current = segments.next();
         Self { segments, current, findings: Arc::clone(findings), decoded: 0, is_at_error: false }
@@ -325,13 +360,17 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
         &mut self,
         decoder: &dyn Decoder<Output = T>,
     ) -> Option<Result<Record<T>, DecodeError>> {
-        if std::mem::take(&mut self.is_at_error) {
+        // The handler asks for more, so it has not left its loop at the last error.
+        if self.is_at_error {
+            self.is_at_error = false;
             self.findings.set_stopped_at(None);
         }
+
         let Some(record) = self.next() else {
             self.findings.settle();
             return None;
         };
+
         match record.decode_with(decoder) {
             Ok(record) => {
                 self.decoded += 1;
@@ -341,20 +380,25 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
         }
     }
 
-    /// Returns the error to yield, or ends the walk if the record belongs to the next batch.
+    /// Returns the error to yield, or ends the iteration if the record belongs to the next batch.
     #[cold]
     fn undecodable(&mut self, error: DecodeError) -> Option<DecodeError> {
         let is_next_batch = self.findings.ends_before(&error, self.decoded);
         if is_next_batch || error.not_ready().is_some() {
-            self.segments.by_ref().for_each(drop);
+            self.drop_later_segments();
             self.current = None;
         }
         if is_next_batch {
             return None;
         }
+
         self.is_at_error = true;
         self.findings.set_stopped_at(Some(error.clone()));
         Some(error)
+    }
+
+    fn drop_later_segments(&mut self) {
+        self.segments.by_ref().for_each(drop);
     }
 
     /// The next record of the current segment.
@@ -362,15 +406,24 @@ impl<I: Iterator<Item = Segment>> Walk<I> {
     fn raw(&mut self) -> Option<RawRecord> {
         let segment = self.current.as_mut()?;
         segment.records = segment.records.checked_sub(1)?;
-        segment.cursor.next_usual().or_else(|| self.unusual())
+
+        match segment.cursor.next_usual() {
+            Some(raw) => Some(raw),
+            None => self.unusual(),
+        }
     }
 
+    /// The next record of the current segment by the slow path. An unreadable record ends the iteration.
     #[inline(never)]
     fn unusual(&mut self) -> Option<RawRecord> {
-        next_unusual(&mut self.current.as_mut()?.cursor, &self.findings.fault).unwrap_or_else(|Unreadable| {
-            self.segments.by_ref().for_each(drop);
-            None
-        })
+        let segment = self.current.as_mut()?;
+        match next_unusual(&mut segment.cursor, &self.findings.fault) {
+            Ok(raw) => raw,
+            Err(Unreadable) => {
+                self.drop_later_segments();
+                None
+            }
+        }
     }
 }
 
@@ -383,13 +436,17 @@ fn next_unusual(
     cursor: &mut RecordCursor,
     fault: &OnceLock<RecordsError>,
 ) -> Result<Option<RawRecord>, Unreadable> {
-    cursor.next().transpose().map_err(|error| {
-        let _ = fault.set(error);
-        Unreadable
-    })
+    match cursor.next().transpose() {
+        Ok(raw) => Ok(raw),
+        Err(error) => {
+            // Only the first error is kept.
+            let _ = fault.set(error);
+            Err(Unreadable)
+        }
+    }
 }
 
-impl<I: Iterator<Item = Segment>> Iterator for Walk<I> {
+impl<I: Iterator<Item = Segment>> Iterator for SegmentReader<I> {
     type Item = Record;
 
     #[inline]
@@ -400,7 +457,9 @@ impl<I: Iterator<Item = Segment>> Iterator for Walk<I> {
             {
                 return Some(Record::new(Arc::clone(&segment.batch), raw));
             }
-            self.current = Some(self.segments.next()?);
+
+            let next_segment = self.segments.next()?;
+            self.current = Some(next_segment);
         }
     }
 }

@@ -67,28 +67,43 @@ impl HandlerError {
     /// }
     /// ```
     pub fn at<T>(record: &Record<T>, error: impl Into<Self>) -> Self {
-        let (topic, partition) = (record.topic().to_owned(), record.partition());
-        Self(Box::new(At { topic, partition, offset: record.offset(), error: error.into().0 }))
+        Self(Box::new(At {
+            topic: record.topic().to_owned(),
+            partition: record.partition(),
+            offset: record.offset(),
+            error: error.into().0,
+        }))
     }
 
-    /// Attributes the error to `record`, unless it already names a record. The record's own decode error is attributed
-    /// too, because by itself it confirms no earlier record.
+    /// Attributes the error to `record`, unless it already names a record.
+    ///
+    /// The record's own decode error is attributed too, because by itself it acknowledges no earlier record.
     pub(crate) fn at_record<T>(self, record: &Record<T>) -> Self {
-        let own = (record.topic(), record.partition(), record.offset());
-        let is_named = self.named().is_some() || self.place().is_some_and(|place| place != own);
-        if is_named { self } else { Self::at(record, self.0) }
+        if self.named().is_some() {
+            return self;
+        }
+
+        let own_place = (record.topic(), record.partition(), record.offset());
+        let is_of_other_record = self.place().is_some_and(|place| place != own_place);
+        if is_of_other_record { self } else { Self::at(record, self.0) }
     }
 
     /// The offset of the partition's record that was named with [`at`](Self::at).
     pub(crate) fn named_offset(&self, key: &TopicPartition) -> Option<i64> {
         let at = self.named()?;
-        (*at.topic == *key.topic && at.partition == key.partition).then_some(at.offset)
+        let is_of_partition = *at.topic == *key.topic && at.partition == key.partition;
+        is_of_partition.then_some(at.offset)
     }
 
     /// The offset of the partition's record that this error reports as undecodable, however that report is wrapped.
     pub(crate) fn undecodable_offset(&self, key: &TopicPartition) -> Option<i64> {
-        let named = self.named_offset(key).filter(|_| self.decode_error().is_some());
-        named.or_else(|| DecodeError::offset_in(self.source_of(), key))
+        if let Some(offset) = self.named_offset(key)
+            && self.decode_error().is_some()
+        {
+            return Some(offset);
+        }
+
+        DecodeError::offset_in(self.underlying(), key)
     }
 
     /// Returns the topic, partition and offset of the failed record, if the error names one.
@@ -96,13 +111,14 @@ impl HandlerError {
         if let Some(At { topic, partition, offset, .. }) = self.named() {
             return Some((topic, *partition, *offset));
         }
+
         let DecodeError { topic, partition, offset, .. } = self.decode_error()?;
         Some((topic, *partition, *offset))
     }
 
     /// Returns the underlying [`DecodeError`], if decoding caused this error.
     pub fn decode_error(&self) -> Option<&DecodeError> {
-        self.source_of().downcast_ref()
+        self.underlying().downcast_ref()
     }
 
     /// Converts this to a type that implements `Error`, which `?` can then convert to `anyhow::Error` or to a boxed error
@@ -132,20 +148,22 @@ impl HandlerError {
 
     /// Whether the underlying error is an `E`.
     pub(crate) fn is<E: Error + 'static>(&self) -> bool {
-        self.source_of().is::<E>()
+        self.underlying().is::<E>()
     }
 
+    /// The underlying error, if it is an `E`.
     pub(crate) fn find<E: Error + 'static>(&self) -> Option<&E> {
-        self.source_of().downcast_ref()
+        self.underlying().downcast_ref()
     }
 
+    /// The outermost record that was named with [`at`](Self::at), even if other errors wrap that name.
     fn named(&self) -> Option<&At> {
         let wrapped = MarkedError::attributed(&*self.0).flat_map(layers_of);
         self.layers().chain(wrapped).find_map(|layer| layer.downcast_ref())
     }
 
     /// The underlying error, without the record's location and the mark.
-    fn source_of(&self) -> &(dyn Error + Send + Sync + 'static) {
+    fn underlying(&self) -> &(dyn Error + Send + Sync + 'static) {
         self.layers().last().unwrap_or(&*self.0)
     }
 

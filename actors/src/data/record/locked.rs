@@ -20,6 +20,9 @@ use crate::base::sync::lock;
 /// The most consecutive offsets that share one [`Locked`].
 pub(crate) const SPAN: usize = 256;
 
+/// The deadline of a lock that has ended.
+const ENDED: u64 = 0;
+
 /// The handlers are done with these offsets of a lock.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
@@ -29,11 +32,12 @@ pub(crate) struct Finished(pub(crate) LockId, pub(crate) Range<i64>, pub(crate) 
 pub(crate) struct Lock {
     pub(crate) id: LockId,
     pub(crate) partition: TopicPartition,
+    /// How often the records have been delivered to any member, from 1.
     pub(crate) delivery: u16,
     /// The broker may give up the records after this delivery.
     pub(crate) is_last: bool,
     pub(crate) risk: Risk,
-    /// The deadline on the lease's clock, or 0 once the lock has ended.
+    /// The deadline on the lease's clock, or [`ENDED`].
     pub(crate) until: AtomicU64,
     pub(crate) fetcher: Inbox<Finished>,
 }
@@ -56,7 +60,7 @@ impl Lock {
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.until.load(Relaxed) == 0
+        self.until.load(Relaxed) == ENDED
     }
 
     pub(crate) fn set_deadline(&self, until: Duration) {
@@ -75,6 +79,7 @@ pub(crate) type Staged = Box<dyn Any + Send>;
 /// Where the bytes of locked records are.
 #[derive(Clone, Copy, Default)]
 pub(crate) enum Memory {
+    /// In a copy, which holds only those records.
     #[default]
     Copied,
     /// In their response, which each record keeps alive.
@@ -87,10 +92,24 @@ pub(crate) struct Locked {
     calls: Mutex<Calls>,
 }
 
+/// The state of the calls with the records of one [`Locked`].
 struct Calls {
-    /// By offset modulo [`SPAN`].
+    /// Whether each record's call has ended, at the index that [`slot`] gives.
     has_ended: [bool; SPAN],
-    staged: Vec<(i64, Staged)>,
+    /// The output of the running calls, in the order of emission.
+    staged: Vec<StagedOutput>,
+}
+
+struct StagedOutput {
+    /// The offset of the record whose call has emitted this.
+    input: i64,
+    output: Staged,
+}
+
+/// The index of a record in [`Calls::has_ended`]. No two offsets within one [`SPAN`] share it.
+#[inline(always)]
+fn slot(offset: i64) -> usize {
+    offset as usize % SPAN
 }
 
 impl Locked {
@@ -101,35 +120,40 @@ impl Locked {
         lock: &Arc<Lock>,
         memory: Memory,
     ) -> Arc<SharedBatch> {
-        let (bytes, mut batch) = (RawRecord::cut_all(records, &batch.payload), batch.clone());
+        let bytes = RawRecord::cut_all(records, &batch.payload);
+        let mut batch = batch.clone();
         batch.payload = match memory {
             Memory::Copied => Bytes::copy_from_slice(bytes),
             Memory::InPlace => batch.payload.slice_ref(bytes),
         };
+
         let calls = Mutex::new(Calls { has_ended: [false; SPAN], staged: Vec::new() });
-        Arc::new(SharedBatch {
-            batch,
-            from: ReadFrom::Lock(Box::new(Self { lock: Arc::clone(lock), calls })),
-        })
+        let locked = Box::new(Self { lock: Arc::clone(lock), calls });
+        Arc::new(SharedBatch { batch, from: ReadFrom::Lock(locked) })
     }
 
     /// Keeps output until the call with the record at `offset` ends. Returns `false` if that call has ended.
     pub(crate) fn stage(&self, offset: i64, output: Staged) -> bool {
         let mut calls = lock(&self.calls);
-        let is_running = !calls.has_ended[offset as usize % SPAN];
-        calls.staged.extend(is_running.then_some((offset, output)));
-        is_running
+        if calls.has_ended[slot(offset)] {
+            return false;
+        }
+
+        calls.staged.push(StagedOutput { input: offset, output });
+        true
     }
 
     /// Ends the call with the record at `offset`, and returns its output.
     #[inline(always)]
     pub(crate) fn end_call(&self, offset: i64) -> Vec<Staged> {
         let mut calls = lock(&self.calls);
-        calls.has_ended[offset as usize % SPAN] = true;
+        calls.has_ended[slot(offset)] = true;
         if calls.staged.is_empty() {
             return Vec::new();
         }
-        calls.staged.extract_if(.., |(input, _)| *input == offset).map(|(_, output)| output).collect()
+
+        let of_call = calls.staged.extract_if(.., |staged| staged.input == offset);
+        of_call.map(|staged| staged.output).collect()
     }
 }
 
@@ -142,6 +166,7 @@ impl<T> Record<T> {
     /// A copy of a locked record for its next attempt.
     pub(crate) fn for_next_attempt(&self, lock: &Arc<Lock>) -> Record {
         let mut raw = [self.raw];
-        Record::new(Locked::batch(&self.batch.batch, &mut raw, lock, Memory::Copied), raw[0])
+        let batch = Locked::batch(&self.batch.batch, &mut raw, lock, Memory::Copied);
+        Record::new(batch, raw[0])
     }
 }

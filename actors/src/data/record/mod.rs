@@ -56,8 +56,10 @@ impl SharedBatch {
         claim: &Arc<OwnedPartition>,
     ) -> Arc<Self> {
         let mut batch = batch.clone();
-        batch.payload = Bytes::copy_from_slice(RawRecord::cut_all(records, &batch.payload));
-        Arc::new(Self { batch, from: Arc::clone(claim).into() })
+        let bytes = RawRecord::cut_all(records, &batch.payload);
+        batch.payload = Bytes::copy_from_slice(bytes);
+
+        Arc::new(Self { batch, from: ReadFrom::from(Arc::clone(claim)) })
     }
 }
 
@@ -109,7 +111,8 @@ impl Record {
     /// A copy for a new attempt, which has memory of its own instead of keeping its fetch response alive.
     pub(crate) fn copied(&self, claim: &Arc<OwnedPartition>) -> Self {
         let mut raw = [self.raw];
-        Self::new(SharedBatch::copied(&self.batch.batch, &mut raw, claim), raw[0])
+        let batch = SharedBatch::copied(&self.batch.batch, &mut raw, claim);
+        Self::new(batch, raw[0])
     }
 
     /// The bytes of the key and the value.
@@ -236,7 +239,8 @@ impl<T> Record<T> {
     /// The value of the last header called `name`, like Java's `lastHeader`. Returns `None` if there is none, or if its
     /// value is null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
-        self.headers().filter(|header| header.key == name.as_bytes()).last()?.value
+        let last = self.headers().filter(|header| header.key == name.as_bytes()).last()?;
+        last.value
     }
 
     /// Where the record was first consumed, if it has come through a retry topic or has the headers of a Spring dead
@@ -264,6 +268,7 @@ impl<T> Record<T> {
         if let Some(locked) = self.locked() {
             return !locked.lock.is_open();
         }
+
         self.claim().is_some_and(|claim| claim.gate.is_fenced())
     }
 }

@@ -8,6 +8,9 @@ use crate::data::record::Record;
 
 type DecodeResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
+/// The length of the usual prefix: a zero byte and a 32-bit schema id. Errors quote this many bytes of a value.
+const PREFIX_LEN: usize = 5;
+
 /// Decodes values in the wire format of the Confluent Schema Registry. `Json::framed` and [`Protobuf::framed`] create
 /// it. The schema id may be in the value's prefix or in the header `__value_schema_id`. The decoder never contacts the
 /// registry: your type is the schema, and the handler can check the id.
@@ -40,7 +43,7 @@ impl<T: serde::de::DeserializeOwned + 'static> Decoder for Framed<super::Json<T>
     type Output = WithSchema<T>;
 
     fn decode(&self, record: &Record) -> DecodeResult<Self::Output> {
-        let (id, _, payload) = unframe(record)?;
+        let Unframed { id, payload, .. } = unframe(record)?;
         let value = serde_json::from_slice(payload).map_err(|error| format!("{id}: {error}"))?;
         Ok(WithSchema::new(id, Vec::new(), value))
     }
@@ -50,32 +53,46 @@ impl<M: prost::Message + Default + 'static> Decoder for Framed<Protobuf<M>> {
     type Output = WithSchema<M>;
 
     fn decode(&self, record: &Record) -> DecodeResult<Self::Output> {
-        let (id, mut header, mut payload) = unframe(record)?;
-        let invalid = || format!("{id}: invalid message indexes; is it a Protobuf schema?");
-        let message_indexes = message_indexes(header.as_mut().unwrap_or(&mut payload)).ok_or_else(invalid)?;
+        let Unframed { id, mut header_rest, mut payload } = unframe(record)?;
+
+        // The indexes follow the schema id, in the header or in the value.
+        let after_id = header_rest.as_mut().unwrap_or(&mut payload);
+        let Some(message_indexes) = message_indexes(after_id) else {
+            return Err(format!("{id}: invalid message indexes; is it a Protobuf schema?").into());
+        };
+
         let value = M::decode(payload).map_err(|error| format!("{id}: {error}"))?;
         Ok(WithSchema::new(id, message_indexes, value))
     }
 }
 
-/// A schema id, the rest of its header if it is in one, and the rest of the value.
-type Unframed<'r> = (SchemaId, Option<&'r [u8]>, &'r [u8]);
+/// A record's value, separated from its schema id.
+struct Unframed<'r> {
+    id: SchemaId,
+    /// What follows the id in its header, if it is in one.
+    header_rest: Option<&'r [u8]>,
+    /// The value without any prefix.
+    payload: &'r [u8],
+}
 
-/// Neither JSON nor Protobuf can start like a prefix, so a prefix overrides a header, which may have been copied from
-/// another record.
+/// Finds the schema id in the value's prefix, or else in the header.
+///
+/// A prefix overrides a header, which may have been copied from another record. That is safe, because neither JSON nor
+/// Protobuf can start like a prefix.
 fn unframe(record: &Record) -> Result<Unframed<'_>, String> {
-    let mut value = value(record)?;
-    if let Some(id) = SchemaId::take(&mut value) {
-        return Ok((id, None, value));
+    let mut payload = value(record)?;
+    if let Some(id) = SchemaId::take(&mut payload) {
+        return Ok(Unframed { id, header_rest: None, payload });
     }
-    let (id, header) = SchemaId::in_header(record, VALUE_HEADER)?.ok_or_else(|| {
-        format!(
+
+    let Some((id, header_rest)) = SchemaId::in_header(record, VALUE_HEADER)? else {
+        return Err(format!(
             "the value starts with {:02x?}, not with a zero byte and a schema id: if the producer uses no schema \
              registry, decode without `.framed()`",
-            &value[..value.len().min(5)]
-        )
-    })?;
-    Ok((id, Some(header), value))
+            &payload[..payload.len().min(PREFIX_LEN)]
+        ));
+    };
+    Ok(Unframed { id, header_rest: Some(header_rest), payload })
 }
 
 /// JSON without the schema id that may precede it, for the console consumer.
@@ -87,20 +104,26 @@ pub fn json_payload(mut bytes: &[u8]) -> &[u8] {
 /// A Protobuf message without the schema id and the indexes that may precede it, for the console consumer.
 pub fn protobuf_payload(bytes: &[u8]) -> &[u8] {
     let mut rest = bytes;
-    let is_framed = SchemaId::take(&mut rest).is_some() && message_indexes(&mut rest).is_some();
-    if is_framed { rest } else { bytes }
+    let Some(_id) = SchemaId::take(&mut rest) else { return bytes };
+    let Some(_indexes) = message_indexes(&mut rest) else { return bytes };
+    rest
 }
 
 /// Reads a count and that many indexes, all zigzag varints. A count of 0 is short for `[0]`.
 fn message_indexes(payload: &mut &[u8]) -> Option<Vec<u32>> {
-    let mut next = || {
-        let zigzag = u32::try_from(prost::decode_length_delimiter(&mut *payload).ok()?).ok()?;
-        (zigzag & 1 == 0).then_some(zigzag >> 1)
-    };
-    match next()? {
+    match take_varint(payload)? {
         0 => Some(vec![0]),
-        count => (0..count).map(|_| next()).collect(),
+        count => (0..count).map(|_| take_varint(payload)).collect(),
     }
+}
+
+/// Removes a zigzag varint from the start of `payload`. Returns `None` if it is malformed or negative.
+fn take_varint(payload: &mut &[u8]) -> Option<u32> {
+    let varint = prost::decode_length_delimiter(payload).ok()?;
+    let zigzag = u32::try_from(varint).ok()?;
+
+    let is_negative = zigzag & 1 == 1;
+    if is_negative { None } else { Some(zigzag >> 1) }
 }
 
 /// Adds advice to the error of a plain decoder if the value looks framed. Neither JSON nor Protobuf can start with a
@@ -111,7 +134,8 @@ pub(super) fn explained(
     error: impl Error + Send + Sync + 'static,
 ) -> Box<dyn Error + Send + Sync> {
     let Some(id) = SchemaId::take(&mut &*value) else { return error.into() };
-    let start = &value[..5];
+
+    let start = &value[..PREFIX_LEN];
     format!(
         "{error}; the value starts with {start:02x?}, like the framing of a schema registry ({id}): \
          add `.framed()` to the decoder"

@@ -106,7 +106,9 @@ impl<A: Decoder, B: Decoder> Decoder for (A, B) {
     type Output = (A::Output, B::Output);
 
     fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>> {
-        Ok((self.0.decode(record)?, self.1.decode(record)?))
+        let first = self.0.decode(record)?;
+        let second = self.1.decode(record)?;
+        Ok((first, second))
     }
 
     fn may_wait(&self) -> bool {
@@ -136,8 +138,9 @@ impl<D: Decoder> Decoder for AsValue<D> {
 
     fn decode(&self, record: &Record) -> Result<Self::Output, Box<dyn Error + Send + Sync>> {
         match self.0.decode(record) {
+            Ok(decoded) => Ok(Ok(decoded)),
             Err(error) if NotReady::of(&*error).is_some() => Err(error),
-            decoded => Ok(decoded.map_err(|error| DecodeError::new(record, &*error))),
+            Err(error) => Ok(Err(DecodeError::new(record, &*error))),
         }
     }
 
@@ -171,16 +174,27 @@ impl DecodeError {
 
     #[cold]
     pub(crate) fn new<T>(record: &Record<T>, why: &dyn Error) -> Self {
-        let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
-        Self { topic, partition, offset, why: with_causes(why), not_ready: NotReady::of(why) }
+        Self {
+            topic: record.topic().to_owned(),
+            partition: record.partition(),
+            offset: record.offset(),
+            why: with_causes(why),
+            not_ready: NotReady::of(why),
+        }
     }
 
     /// The offset of the partition's record whose decode error is the root cause of `error`. It is read from the
     /// message, because a boxed `anyhow::Error` and many other wrappers do not reveal the type that they hold.
     pub(crate) fn offset_in(error: &dyn Error, key: &TopicPartition) -> Option<i64> {
-        let root = causes(error).last().map_or_else(|| error.to_string(), ToString::to_string);
+        let message = match causes(error).last() {
+            Some(root_cause) => root_cause.to_string(),
+            None => error.to_string(),
+        };
+
         let start = format!("cannot decode the value of {}-{} at offset ", key.topic, key.partition);
-        root.split_once(&start)?.1.split_once(':')?.0.parse().ok()
+        let (_, rest) = message.split_once(&start)?;
+        let (offset, _) = rest.split_once(':')?;
+        offset.parse().ok()
     }
 }
 
@@ -189,13 +203,15 @@ pub(crate) fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     for cause in causes(error) {
         let cause = cause.to_string();
-        if !text.ends_with(&cause) && !text.contains(&format!("{cause}: ")) {
+        let is_quoted = text.ends_with(&cause) || text.contains(&format!("{cause}: "));
+        if !is_quoted {
             text = format!("{text}: {cause}");
         }
     }
     text
 }
 
+/// The sources of an error, from the outside, without the error itself.
 pub(super) fn causes(error: &dyn Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
     /// An error may name itself as its source.
     const MOST_CAUSES: usize = 32;

@@ -43,12 +43,14 @@ impl NotReady {
     /// # Errors
     /// Returns the reason if waiting longer would not help.
     pub async fn wait(&self) -> Result<(), String> {
-        self.0.0.event.clone().await
+        let Cause(awaited) = &self.0;
+        awaited.event.clone().await
     }
 
     /// Finds a `NotReady` in an error or its causes.
     pub(crate) fn of(error: &dyn Error) -> Option<Self> {
-        causes(error).find_map(|cause| cause.downcast_ref::<Cause>()).cloned().map(Self)
+        let cause = causes(error).find_map(|cause| cause.downcast_ref::<Cause>())?;
+        Some(Self(cause.clone()))
     }
 }
 

@@ -8,6 +8,11 @@ use crate::data::record::Record;
 pub(crate) const KEY_HEADER: &str = "__key_schema_id";
 pub(crate) const VALUE_HEADER: &str = "__value_schema_id";
 
+/// The first byte of a 32-bit id.
+const NUMBER_MAGIC: u8 = 0;
+/// The first byte of a GUID.
+const GUID_MAGIC: u8 = 1;
+
 /// How a record names its schema in a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SchemaId {
@@ -16,18 +21,23 @@ pub(crate) enum SchemaId {
 }
 
 impl SchemaId {
-    /// Removes an id with its first byte from the start of `bytes`.
+    /// Removes an id with its first byte from the start of `bytes`. Without a whole id, `bytes` stays as it is.
     #[inline]
     pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
-        let (id, rest) = match bytes.split_first()? {
-            (0, rest) => {
-                rest.split_first_chunk().map(|(id, rest)| (Self::Number(u32::from_be_bytes(*id)), rest))?
+        let (magic, after_magic) = bytes.split_first()?;
+        match *magic {
+            NUMBER_MAGIC => {
+                let (number, rest) = after_magic.split_first_chunk()?;
+                *bytes = rest;
+                Some(Self::Number(u32::from_be_bytes(*number)))
             }
-            (1, rest) => rest.split_first_chunk().map(|(guid, rest)| (Self::Guid(*guid), rest))?,
-            _ => return None,
-        };
-        *bytes = rest;
-        Some(id)
+            GUID_MAGIC => {
+                let (guid, rest) = after_magic.split_first_chunk()?;
+                *bytes = rest;
+                Some(Self::Guid(*guid))
+            }
+            _ => None,
+        }
     }
 
     /// Reads the id in the last header called `name`, as Confluent's Java deserializers do. Also returns the rest of that
@@ -36,9 +46,11 @@ impl SchemaId {
     pub(crate) fn in_header<'r>(record: &'r Record, name: &str) -> Result<Option<(Self, &'r [u8])>, String> {
         let header = record.headers().filter(|header| header.key == name.as_bytes()).last();
         let Some(mut bytes) = header.and_then(|header| header.value) else { return Ok(None) };
-        let id =
-            Self::take(&mut bytes).ok_or_else(|| format!("the header {name} holds no schema id or GUID"))?;
-        Ok(Some((id, bytes)))
+
+        match Self::take(&mut bytes) {
+            Some(id) => Ok(Some((id, bytes))),
+            None => Err(format!("the header {name} holds no schema id or GUID")),
+        }
     }
 
     /// The id and the GUID, one of which is set.
@@ -55,7 +67,8 @@ impl SchemaId {
             Self::Number(id) => id.to_string(),
             Self::Guid(guid) => {
                 let hex = format!("{:032x}", u128::from_be_bytes(guid));
-                [0..8, 8..12, 12..16, 16..20, 20..32].map(|at| &hex[at]).join("-")
+                let groups = [0..8, 8..12, 12..16, 16..20, 20..32].map(|digits| &hex[digits]);
+                groups.join("-")
             }
         }
     }
@@ -71,9 +84,15 @@ impl fmt::Display for SchemaId {
 /// The schema id of a record's key or value, for the console consumer. As in the decoders, a header overrides the prefix
 /// only for Avro, whose data can start like one.
 pub fn schema_id_of(record: &Record, is_key: bool, is_avro: bool) -> Option<String> {
-    let (bytes, header) = if is_key { (record.key(), KEY_HEADER) } else { (record.value(), VALUE_HEADER) };
-    let in_prefix = SchemaId::take(&mut bytes?);
-    let in_header = SchemaId::in_header(record, header).ok().flatten().map(|(id, _)| id);
+    let mut bytes = if is_key { record.key()? } else { record.value()? };
+    let in_prefix = SchemaId::take(&mut bytes);
+
+    let header = if is_key { KEY_HEADER } else { VALUE_HEADER };
+    let in_header = match SchemaId::in_header(record, header) {
+        Ok(Some((id, _))) => Some(id),
+        Ok(None) | Err(_) => None,
+    };
+
     let id = if is_avro { in_header.or(in_prefix) } else { in_prefix.or(in_header) };
     id.map(SchemaId::text)
 }
