@@ -15,7 +15,7 @@ use crate::data::registry::Credit;
 pub struct Budget {
     /// `num.consumer.fetchers`.
     fetchers: usize,
-    /// Reserved bytes by stream. Unused with a single fetcher.
+    /// Reserved bytes by [`stream_key`]. Unused with a single fetcher.
     asked: Mutex<BTreeMap<usize, usize>>,
 }
 
@@ -23,8 +23,14 @@ pub struct Budget {
 pub(super) struct Reservation {
     pub(super) bytes: usize,
     budget: Arc<Budget>,
-    /// The bytes per stream. Holding the `Arc` prevents reuse of the address that serves as the stream's key.
-    parts: Vec<(Arc<Credit>, usize)>,
+    parts: Vec<ReservedPart>,
+}
+
+/// The bytes of a reservation that belong to one stream.
+struct ReservedPart {
+    /// Holding the `Arc` prevents reuse of the address that serves as the stream's key.
+    stream: Arc<Credit>,
+    bytes: usize,
 }
 
 impl Budget {
@@ -38,22 +44,30 @@ impl Budget {
     }
 
     /// Reserves up to `most` bytes of these streams. The minimum is one byte, which still fetches one whole batch.
-    pub(super) fn ask(self: &Arc<Self>, streams: Vec<Arc<Credit>>, most: usize) -> Reservation {
-        let (budget, mut parts, mut bytes) = (Arc::clone(self), Vec::new(), 0_usize);
+    pub(super) fn reserve(self: &Arc<Self>, streams: Vec<Arc<Credit>>, most: usize) -> Reservation {
+        let budget = Arc::clone(self);
         if self.fetchers <= 1 {
-            bytes = streams.iter().map(|stream| stream.free_bytes()).fold(0, usize::saturating_add).min(most);
-            return Reservation { bytes: bytes.max(1), budget, parts };
+            let free = streams.iter().map(|stream| stream.free_bytes()).fold(0, usize::saturating_add);
+            return Reservation { bytes: free.min(most).max(1), budget, parts: Vec::new() };
         }
+
+        let mut parts = Vec::new();
+        let mut total = 0_usize;
         let mut asked = self.asked();
         for stream in streams {
-            let (free, of_all) = (stream.free_bytes(), asked.entry(place(&stream)).or_default());
-            let part = (free / self.fetchers).min(free.saturating_sub(*of_all)).min(most - bytes);
-            *of_all += part;
-            bytes += part;
-            parts.push((stream, part));
+            let free = stream.free_bytes();
+            let reserved_by_all = asked.entry(stream_key(&stream)).or_default();
+            let even_share = free / self.fetchers;
+            let unreserved = free.saturating_sub(*reserved_by_all);
+            let bytes = even_share.min(unreserved).min(most - total);
+
+            *reserved_by_all += bytes;
+            total += bytes;
+            parts.push(ReservedPart { stream, bytes });
         }
         drop(asked);
-        Reservation { bytes: bytes.max(1), budget, parts }
+
+        Reservation { bytes: total.max(1), budget, parts }
     }
 }
 
@@ -69,17 +83,19 @@ impl Drop for Reservation {
         if self.parts.is_empty() {
             return;
         }
+
         let mut asked = self.budget.asked();
-        for (stream, part) in &self.parts {
-            if let Some(of_all) = asked.get_mut(&place(stream)) {
-                *of_all -= part;
+        for part in &self.parts {
+            if let Some(reserved_by_all) = asked.get_mut(&stream_key(&part.stream)) {
+                *reserved_by_all -= part.bytes;
             }
         }
-        asked.retain(|_, of_all| *of_all > 0);
+        asked.retain(|_, reserved_by_all| *reserved_by_all > 0);
     }
 }
 
-fn place(stream: &Arc<Credit>) -> usize {
+/// Identifies a stream by the address of its credit.
+fn stream_key(stream: &Arc<Credit>) -> usize {
     Arc::as_ptr(stream).addr()
 }
 
@@ -92,7 +108,7 @@ mod tests {
     }
 
     fn ask(budget: &Arc<Budget>, stream: &Arc<Credit>) -> Reservation {
-        budget.ask(vec![Arc::clone(stream)], 1_000)
+        budget.reserve(vec![Arc::clone(stream)], 1_000)
     }
 
     #[test]
@@ -116,8 +132,8 @@ mod tests {
     fn a_single_fetcher_requests_all_free_bytes() {
         let (budget, streams) = (Arc::new(Budget::new(1)), [stream(900), stream(300)]);
         let all = || streams.to_vec();
-        let first = budget.ask(all(), 5_000);
-        let bytes = [first.bytes, budget.ask(all(), 5_000).bytes, budget.ask(all(), 700).bytes];
+        let first = budget.reserve(all(), 5_000);
+        let bytes = [first.bytes, budget.reserve(all(), 5_000).bytes, budget.reserve(all(), 700).bytes];
         assert_eq!(bytes, [1_200, 1_200, 700]);
         assert!(budget.asked().is_empty());
     }

@@ -37,6 +37,7 @@ impl Response {
     pub(super) fn take_part(&mut self) -> Vec<(TopicPartition, FetchedPartition)> {
         self.bytes += self.part.iter().map(|(_, partition)| partition.records.len()).sum::<usize>();
         self.is_empty &= self.bytes == 0 && self.part.iter().all(|(_, partition)| partition.error.is_ok());
+
         if self.reader.is_complete() {
             self.span.record("bytes", self.bytes);
         }
@@ -45,8 +46,14 @@ impl Response {
 
     /// Reads the next part.
     pub(super) async fn read_on(mut self: Box<Self>) -> Result<Box<Self>, ConnectionError> {
-        let part = self.connection.read_fetched(&mut self.reader).await;
-        self.part = part.inspect_err(|error| fetch_span::failed(&self.span, error))?;
+        match self.connection.read_fetched(&mut self.reader).await {
+            Ok(part) => self.part = part,
+            Err(error) => {
+                fetch_span::failed(&self.span, &error);
+                return Err(error);
+            }
+        }
+
         fetch_span::received(&self.span, &self.part);
         Ok(self)
     }
@@ -76,13 +83,14 @@ pub(super) async fn dial(
     if let Err(error) = &connection {
         fetch_span::failed(&Span::current(), error);
     }
+
     let connection = connection?;
     connection.version_of::<FetchRequest>()?;
     Ok(connection)
 }
 
 /// Whether the broker supports a size limit for the whole response (Fetch 3 and later).
-pub(super) fn limits_whole(connection: &BrokerConnection) -> bool {
+pub(super) fn has_total_limit(connection: &BrokerConnection) -> bool {
     connection.version_of::<FetchRequest>().is_ok_and(|version| version >= 3)
 }
 
@@ -95,11 +103,21 @@ pub(super) async fn fetch(
 ) -> Result<Box<Response>, ConnectionError> {
     let sent = Instant::now();
     let reader = connection.begin_fetch(&request, chunk_bytes).instrument(span.clone()).await;
-    let reader = reader.inspect_err(|error| fetch_span::failed(&span, error))?;
-    let asked_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    let (latency, part) = (sent.elapsed(), Vec::new());
-    let response =
-        Response { connection, reader, part, asked_wait, sent, latency, bytes: 0, is_empty: true, span };
+    if let Err(error) = &reader {
+        fetch_span::failed(&span, error);
+    }
+
+    let response = Response {
+        connection,
+        reader: reader?,
+        part: Vec::new(),
+        asked_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
+        sent,
+        latency: sent.elapsed(),
+        bytes: 0,
+        is_empty: true,
+        span,
+    };
     Box::new(response).read_on().await
 }
 

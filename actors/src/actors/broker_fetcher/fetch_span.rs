@@ -39,8 +39,13 @@ pub(super) fn failed(span: &Span, error: &ConnectionError) {
 
 /// Emits a trace event for each partition in a part of a response.
 pub(super) fn received(span: &Span, part: &[(TopicPartition, FetchedPartition)]) {
-    if !span.is_disabled() {
-        span.in_scope(|| part.iter().for_each(|(key, partition)| trace_partition(key, partition)));
+    if span.is_disabled() {
+        return;
+    }
+
+    let _entered = span.enter();
+    for (key, fetched) in part {
+        trace_partition(key, fetched);
     }
 }
 

@@ -6,9 +6,9 @@
 //! records are decoded later, on the handler's thread.
 //!
 //! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
-//! - *State*: for each of two connections (`Pipe`),
-//!   the partitions (`rotation`), the fetch session (`session`), the idle connection, reserved bytes
-//!   (`budget.rs`), a response that waits for room (`receiving.rs`), a longer wait for tiered storage (`slow_reads.rs`), and counters.
+//! - *State*: for each of two connections (`FetchConnection`), the partitions (`rotation`), the fetch session
+//!   (`session`), the idle socket, reserved bytes (`budget.rs`), a response that waits for room (`receiving.rs`), a longer
+//!   wait for tiered storage (`slow_reads.rs`), and counters.
 //! - *Supervision*: a failed partition returns to the manager, as do all partitions when a request fails. The manager
 //!   backs off, finds the leader and assigns them again. A panic reaches the manager as `ChildExited`.
 //! - *Talks to*: the broker; the streams ([`FetchedChunk`](crate::stream_queue::FetchedChunk)); the
@@ -34,6 +34,7 @@ mod budget;
 mod fetch;
 mod fetch_span;
 mod messages;
+mod partition_result;
 mod receiving;
 mod rotation;
 mod session;
@@ -42,7 +43,6 @@ mod slow_reads;
 mod stats;
 #[cfg(test)]
 pub(crate) mod test_claims;
-mod verdict;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,11 +61,11 @@ use crate::clients::brokers::{BURST, BrokerAddress};
 use crate::data::registry::{Credit, CreditGranted};
 pub use budget::Budget;
 use budget::Reservation;
-use fetch::{dial, fetch, limits_whole};
+use fetch::{dial, fetch, has_total_limit};
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
 pub use messages::*;
-use receiving::Hold;
-use rotation::{Plan, Rotation, Support, Wanted};
+use receiving::RoomWait;
+use rotation::{Plan, PlannedFetch, Rotation, Support};
 use session::FetchSession;
 pub use settings::FetchSettings;
 use slow_reads::SlowReads;
@@ -85,36 +85,36 @@ pub struct BrokerFetcher {
     guard: ExitGuard,
     /// Shared with the manager, which keeps the counters across restarts.
     stats: Arc<FetcherStats>,
-    /// [`MAIN`] and [`SECOND`].
-    pipes: [Pipe; 2],
-    /// Whether the second pipe may be used. After one failure it is not: the broker may limit connections.
+    /// At the slots [`MAIN`] and [`SECOND`].
+    connections: [FetchConnection; 2],
+    /// Whether the second connection may be used. After one failure it is not: the broker may limit connections.
     may_share: bool,
     /// Requests omit `client.rack` until this time.
     rackless_until: Option<Instant>,
 }
 
-/// The pipe that gets every new partition.
+/// The slot of the connection that gets every new partition.
 const MAIN: usize = 0;
-/// The pipe that reads a part of a distant broker's backlog. It is usually empty and disconnected.
+/// The slot of the connection that reads a part of a distant broker's backlog. It is usually empty and disconnected.
 const SECOND: usize = 1;
 
 /// One connection with its partitions and its request in flight.
 #[derive(Default)]
-struct Pipe {
+struct FetchConnection {
     rotation: Rotation,
     session: FetchSession,
     slow_reads: SlowReads,
-    /// The idle connection; `None` while disconnected or while a request is in flight.
-    connection: Option<BrokerConnection>,
+    /// `None` while disconnected, or while a request in flight has it.
+    socket: Option<BrokerConnection>,
     /// The shortest time to the first byte of a response on this connection.
     round_trip: Duration,
-    /// Whether the pipe is connecting, awaiting a response, or pausing after one.
+    /// Whether the connection is being opened, awaits a response, or pauses after one.
     busy: bool,
     /// The bytes reserved for the request in flight.
-    asked: Option<Reservation>,
+    reservation: Option<Reservation>,
     /// The bytes of its response that are queued even if their stream is full.
     accepted_bytes: usize,
-    hold: Hold,
+    room_wait: RoomWait,
     /// Whether the connection has been idle since the last response, so that the broker may have closed it.
     was_idle: bool,
 }
@@ -159,113 +159,143 @@ impl BrokerFetcher {
         stats: Arc<FetcherStats>,
         budget: Arc<Budget>,
     ) -> Self {
-        let pipes =
-            [MAIN, SECOND].map(|_| Pipe { rotation: Rotation::new(Arc::clone(&budget)), ..Pipe::default() });
+        let connections = [MAIN, SECOND].map(|_| FetchConnection {
+            rotation: Rotation::new(Arc::clone(&budget)),
+            ..FetchConnection::default()
+        });
         let may_share = settings.adaptive_connection;
-        Self { broker, index, settings, manager, guard, stats, pipes, may_share, rackless_until: None }
+
+        Self { broker, index, settings, manager, guard, stats, connections, may_share, rackless_until: None }
     }
 
     fn count_partitions(&self) {
-        self.stats.set_partitions(self.pipes.iter().map(|pipe| pipe.rotation.len()).sum());
+        self.stats.set_partitions(self.connections.iter().map(|connection| connection.rotation.len()).sum());
     }
 
-    /// Sends the next request of each pipe, unless one is in flight or no stream has room.
+    /// Sends the next request of each connection, unless one is in flight or no stream has room.
     fn fetch_next(&mut self, ctx: &mut Context<Self>) {
         self.count_partitions();
-        self.fetch_in(MAIN, ctx);
-        match &mut self.pipes[SECOND] {
-            second if second.rotation.len() == 0 => second.connection = None,
-            _ => self.fetch_in(SECOND, ctx),
+        self.fetch_on(MAIN, ctx);
+
+        let second = &mut self.connections[SECOND];
+        if second.rotation.len() == 0 {
+            second.socket = None;
+        } else {
+            self.fetch_on(SECOND, ctx);
         }
     }
 
-    fn fetch_in(&mut self, at: usize, ctx: &mut Context<Self>) {
-        let pipe = &mut self.pipes[at];
-        if pipe.busy {
+    fn fetch_on(&mut self, slot: usize, ctx: &mut Context<Self>) {
+        let connection = &mut self.connections[slot];
+        if connection.busy {
             return;
         }
-        let support = match &pipe.connection {
-            Some(_) if pipe.session.is_open() => Support::Session,
-            Some(connection) if !limits_whole(connection) => Support::PartitionLimits,
+
+        let support = match &connection.socket {
+            Some(_) if connection.session.is_open() => Support::Session,
+            Some(socket) if !has_total_limit(socket) => Support::PartitionLimits,
             _ => Support::TotalLimit,
         };
-        match pipe.rotation.plan(&self.settings, support) {
-            Plan::Idle => pipe.was_idle = true,
+
+        match connection.rotation.plan(&self.settings, support) {
+            Plan::Idle => connection.was_idle = true,
             Plan::Full(credits) => {
-                pipe.was_idle = true;
-                self.wait_for_room(at, &credits, ctx);
+                connection.was_idle = true;
+                self.wait_for_room(slot, &credits, ctx);
             }
-            Plan::Ask(wanted) => {
-                pipe.busy = true;
-                match pipe.connection.take() {
-                    Some(connection) => {
-                        let request = self.request(at, wanted);
-                        let span = fetch_span::fetching(&self.broker, self.index, &request);
-                        let asked = self.count_request(at, &request);
-                        let call = fetch(connection, request, self.settings.chunk_bytes(), span);
-                        ctx.spawn(call.into_actor(self).map(move |response, fetcher, ctx| {
-                            drop(asked);
-                            fetcher.answered(at, response, ctx);
-                        }));
-                    }
-                    // plan again after connecting, because the plan depends on the Fetch version
-                    None => self.dial(at, ctx),
+            Plan::Ask(planned) => {
+                connection.busy = true;
+                match connection.socket.take() {
+                    Some(socket) => self.send(slot, socket, planned, ctx),
+                    // Plan again after connecting, because the plan depends on the Fetch version.
+                    None => self.dial(slot, ctx),
                 }
             }
         }
     }
 
+    fn send(
+        &mut self,
+        slot: usize,
+        socket: BrokerConnection,
+        planned: PlannedFetch,
+        ctx: &mut Context<Self>,
+    ) {
+        let request = self.request(slot, planned);
+        let span = fetch_span::fetching(&self.broker, self.index, &request);
+        let awaited = self.count_request(slot, &request);
+
+        let call = fetch(socket, request, self.settings.chunk_bytes(), span);
+        ctx.spawn(call.into_actor(self).map(move |response, fetcher, ctx| {
+            drop(awaited);
+            fetcher.answered(slot, response, ctx);
+        }));
+    }
+
     /// Counts the time until the response begins. The broker may hold a request for which it has too few records.
-    fn count_request(&self, at: usize, request: &FetchRequest) -> Stay {
-        let may_be_held = request.min_bytes > 1 || !self.pipes[at].rotation.awaits_records();
+    fn count_request(&self, slot: usize, request: &FetchRequest) -> Stay {
+        let may_be_held = request.min_bytes > 1 || !self.connections[slot].rotation.awaits_records();
         let hold_ms = if may_be_held { request.max_wait_ms.unsigned_abs() } else { 0 };
 
         ActorMeter::current().begin_long_poll(Duration::from_millis(hold_ms.into()))
     }
 
-    fn dial(&mut self, at: usize, ctx: &mut Context<Self>) {
+    fn dial(&mut self, slot: usize, ctx: &mut Context<Self>) {
         let span = fetch_span::dialling(&self.broker, self.index);
         let dialling = dial(self.broker.clone(), self.settings.connect.clone()).instrument(span);
-        let asked = ActorMeter::current().begin_request();
+        let awaited = ActorMeter::current().begin_request();
+
         ctx.spawn(dialling.into_actor(self).map(move |dialled, act, ctx| {
-            drop(asked);
-            let pipe = &mut act.pipes[at];
-            pipe.busy = false;
+            drop(awaited);
+            let connection = &mut act.connections[slot];
+            connection.busy = false;
+
             match dialled {
-                Ok(connection) => {
-                    (pipe.connection, pipe.was_idle, pipe.round_trip) =
-                        (Some(connection), false, Duration::MAX);
-                    pipe.session.renew();
+                Ok(socket) => {
+                    connection.socket = Some(socket);
+                    connection.was_idle = false;
+                    connection.round_trip = Duration::MAX;
+                    connection.session.renew();
                     act.fetch_next(ctx);
                 }
-                Err(error) => act.abandon(at, &error.to_string(), ctx),
+                Err(error) => act.abandon(slot, &error.to_string(), ctx),
             }
         }));
     }
 
-    fn request(&mut self, at: usize, wanted: Wanted) -> FetchRequest {
-        let (rack, pipe) = (self.rack(), &mut self.pipes[at]);
-        let asked = pipe.session.ask(&wanted.partitions, &wanted.left_out);
-        pipe.accepted_bytes = match at {
+    /// Builds the request for a plan, and notes it in the connection and its session.
+    fn request(&mut self, slot: usize, planned: PlannedFetch) -> FetchRequest {
+        let rack = self.rack();
+        let connection = &mut self.connections[slot];
+        let in_session = connection.session.ask(&planned.partitions, &planned.left_out);
+
+        let has_grown = planned.max_bytes > planned.reservation.bytes;
+        connection.accepted_bytes = match slot {
             SECOND => 0,
-            _ if wanted.max_bytes > wanted.asked.bytes => wanted.asked.bytes,
+            _ if has_grown => planned.reservation.bytes,
             _ => usize::MAX,
         };
-        pipe.asked = Some(wanted.asked);
-        let (wait, min_bytes) = match pipe.slow_reads.wait {
-            // records that are ready must not wait that long for `fetch.min.bytes`
-            Some(longer) if pipe.rotation.awaits_records() => (longer.max(wanted.wait), 1),
-            _ => (wanted.wait, self.settings.min_bytes),
-        };
+        connection.reservation = Some(planned.reservation);
+
+        let mut wait = planned.wait;
+        let mut min_bytes = self.settings.min_bytes;
+        if let Some(longer) = connection.slow_reads.wait
+            && connection.rotation.awaits_records()
+        {
+            wait = longer.max(wait);
+            // Records that are ready must not wait that long for `fetch.min.bytes`.
+            min_bytes = 1;
+        }
+
         FetchRequest {
             max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes,
-            max_bytes: i32::try_from(wanted.max_bytes).unwrap_or(i32::MAX),
+            max_bytes: i32::try_from(planned.max_bytes).unwrap_or(i32::MAX),
             read_committed: self.settings.read_committed(),
-            session_id: asked.session_id,
-            session_epoch: asked.session_epoch,
-            topics: asked.topics,
-            forgotten: asked.forgotten,
+            session_id: in_session.session_id,
+            session_epoch: in_session.session_epoch,
+            topics: in_session.topics,
+            forgotten: in_session.forgotten,
             rack,
         }
     }
@@ -275,21 +305,28 @@ impl BrokerFetcher {
         if sends_rack { Arc::clone(&self.settings.rack) } else { Arc::from("") }
     }
 
-    fn wait_for_room(&self, at: usize, credits: &[Arc<Credit>], ctx: &mut Context<Self>) {
-        let has_room_by_now = |credit: &Arc<Credit>| {
-            !credit.notify_unless(Address::of(ctx).outlet(), || {
-                self.pipes[at].rotation.has_room_in(credit, &self.settings)
-            })
-        };
-        if credits.iter().any(has_room_by_now) {
-            ctx.notify(CreditGranted);
+    /// Asks the full streams for a [`CreditGranted`].
+    fn wait_for_room(&self, slot: usize, credits: &[Arc<Credit>], ctx: &mut Context<Self>) {
+        for credit in credits {
+            let has_room = || self.connections[slot].rotation.has_room_in(credit, &self.settings);
+            let will_notify = credit.notify_unless(Address::of(ctx).outlet(), has_room);
+
+            // The stream's thread has made room since the plan, and will send no message for that.
+            if !will_notify {
+                ctx.notify(CreditGranted);
+                return;
+            }
         }
     }
 
-    /// Returns the partitions of a pipe whose connection has failed.
-    fn abandon(&mut self, at: usize, why: &str, ctx: &mut Context<Self>) {
-        let failed = self.pipes[at].rotation.fail_all(Disposition::FindLeader, why);
-        if self.settings.cluster.is_news(self.broker.id, why, BURST) & self.stats.failed(why) {
+    /// Returns the partitions of a connection that has failed to the manager.
+    fn abandon(&mut self, slot: usize, why: &str, ctx: &mut Context<Self>) {
+        let failed = self.connections[slot].rotation.fail_all(Disposition::FindLeader, why);
+
+        // Both calls record the failure, so neither may be skipped.
+        let is_news_to_cluster = self.settings.cluster.is_news(self.broker.id, why, BURST);
+        let is_news_to_fetcher = self.stats.failed(why);
+        if is_news_to_cluster && is_news_to_fetcher {
             tracing::warn!(
                 broker = self.broker.id,
                 fetcher = self.index,
@@ -298,9 +335,12 @@ impl BrokerFetcher {
                 "fetch failed"
             );
         }
-        self.may_share &= at == MAIN;
+
+        if slot != MAIN {
+            self.may_share = false;
+        }
         self.give_back(failed, None);
-        self.resume_after(at, Duration::ZERO, ctx);
+        self.resume_after(slot, Duration::ZERO, ctx);
     }
 
     fn give_back(&self, partitions: Vec<FailedPartition>, rest: Option<Duration>) {
@@ -324,12 +364,13 @@ impl Handler<AddPartitions> for BrokerFetcher {
     type Result = ();
 
     fn handle(&mut self, added: AddPartitions, ctx: &mut Context<Self>) {
-        let [main, second] = &mut self.pipes;
+        let [main, second] = &mut self.connections;
         for assigned in added.partitions {
             second.rotation.remove(&assigned.partition.topic_partition);
             main.session.renew_if_knows(&assigned.partition.topic_partition);
             main.rotation.add(assigned, added.follows);
         }
+
         self.fetch_next(ctx);
     }
 }
@@ -347,8 +388,11 @@ impl Handler<RemovePartitions> for BrokerFetcher {
 
     fn handle(&mut self, RemovePartitions(partitions): RemovePartitions, _: &mut Context<Self>) {
         for partition in &partitions {
-            self.pipes.iter_mut().for_each(|pipe| drop(pipe.rotation.remove(partition)));
+            for connection in &mut self.connections {
+                connection.rotation.remove(partition);
+            }
         }
+
         self.count_partitions();
     }
 }
@@ -367,7 +411,7 @@ impl Handler<Stop> for BrokerFetcher {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
-        // here and not in `stopped`, which actix calls after a panic as well
+        // This is not done in `stopped`, which actix calls after a panic as well.
         self.guard.dismiss();
         ctx.stop();
     }

@@ -57,8 +57,9 @@ pub struct FetchSettings {
 
 impl From<&ConsumerConfig> for FetchSettings {
     fn from(config: &ConsumerConfig) -> Self {
-        // the protocol uses signed lengths
+        // The protocol uses signed lengths.
         let bytes = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
+
         Self {
             connect: ConnectOptions::from(config),
             cluster: Arc::default(),

@@ -17,7 +17,9 @@ const REST: Duration = Duration::from_secs(60);
 pub(super) struct SlowReads {
     /// The shortest wait for fetches of records that are known to exist.
     pub(super) wait: Option<Duration>,
+    /// Whether the last response was a miss.
     has_missed: bool,
+    /// The wait is not lengthened again before this time.
     rests_until: Option<Instant>,
 }
 
@@ -25,14 +27,22 @@ impl SlowReads {
     /// Notes a response. `missed`: the wait ran out, and a partition below its log's end got nothing. From the second
     /// miss in a row the wait doubles, up to `longest`; the new wait is returned.
     pub(super) fn answered(&mut self, missed: bool, waited: Duration, longest: Duration) -> Option<Duration> {
-        let is_repeated = std::mem::replace(&mut self.has_missed, missed) && missed;
+        let is_repeated = self.has_missed && missed;
+        self.has_missed = missed;
         if !is_repeated || self.rests_until.is_some_and(|until| Instant::now() < until) {
             return None;
         }
+
         let longer = waited.saturating_mul(2).max(FIRST_WAIT).min(longest);
-        // the protocol counts in milliseconds
-        self.wait = Some(longer).filter(|longer| longer.as_millis() > waited.as_millis());
-        self.rests_until = self.wait.is_none().then(|| Instant::now() + REST);
+        // The protocol counts in milliseconds.
+        if longer.as_millis() > waited.as_millis() {
+            self.wait = Some(longer);
+            self.rests_until = None;
+        } else {
+            self.wait = None;
+            self.rests_until = Some(Instant::now() + REST);
+        }
+
         self.wait
     }
 }

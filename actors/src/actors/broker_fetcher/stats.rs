@@ -67,6 +67,7 @@ impl FetcherStats {
         self.errors.fetch_add(1, Relaxed);
         let was_connected = self.connected();
         self.disconnected();
+
         let last = lock(&self.last_error).replace(why.to_owned());
         was_connected || last.as_deref() != Some(why)
     }

@@ -8,6 +8,7 @@ use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition};
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
 use crate::data::registry::{FetchedChunk, OwnedPartition};
 
+/// One partition in a [`Rotation`](super::Rotation).
 pub(in super::super) struct Entry {
     pub(super) assigned: Assigned,
     /// The index of the partition's stream in the rotation.
@@ -24,10 +25,11 @@ pub(in super::super) struct Entry {
     /// A raised fetch size, which applies until an oversized batch has arrived.
     pub(super) raised: Option<i32>,
     /// The entry's part in the request in flight.
-    pub(super) request: Request,
-    /// For a quiet partition, the leader epoch that the broker's session has.
-    pub(super) quiet_in: Option<i32>,
-    /// The stream's count of openings when the partition was left out for lack of bytes.
+    pub(super) request: RequestState,
+    /// For a quiet partition, the leader epoch that the broker's session has. `None` while the partition is active.
+    pub(super) quiet_epoch: Option<i32>,
+    /// The stream's [count of openings](crate::data::registry::Credit::openings) when the partition was left out of a
+    /// request although its own queue was empty.
     pub(super) denied_at: Option<usize>,
     /// The rotation's count of record sets by which the partition should have got records.
     pub(super) due_by: Option<u64>,
@@ -35,8 +37,9 @@ pub(in super::super) struct Entry {
     pub(super) is_new: bool,
 }
 
+/// What the response in flight has said about a partition so far.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Request {
+pub(super) enum RequestState {
     /// The response must be ignored: it belongs to an earlier claim, or a part of it was discarded.
     None,
     /// The response has not mentioned the partition.
@@ -47,10 +50,16 @@ pub(super) enum Request {
     Served,
 }
 
+/// A chunk and the stream that it must be sent to.
+pub(in super::super) struct AddressedChunk {
+    pub(in super::super) stream: Recipient<FetchedChunk>,
+    pub(in super::super) chunk: FetchedChunk,
+}
+
 impl Entry {
     pub(super) fn new(assigned: Assigned, stream: usize, follows: bool, order: u64) -> Self {
         let next = assigned.partition.positions.fetched();
-        let (raised, quiet_in, denied_at) = (None, None, None);
+
         Self {
             assigned,
             stream,
@@ -58,10 +67,10 @@ impl Entry {
             order,
             next,
             size: 1,
-            raised,
-            request: Request::None,
-            quiet_in,
-            denied_at,
+            raised: None,
+            request: RequestState::None,
+            quiet_epoch: None,
+            denied_at: None,
             due_by: None,
             is_new: true,
         }
@@ -70,17 +79,20 @@ impl Entry {
     /// Whether fetched records would be used. They would be discarded if the partition is closed or halted or its
     /// stream has ended; a restart fetches from the stream's position again.
     pub(super) fn is_deliverable(&self) -> bool {
-        let partition = &self.assigned.partition;
-        !partition.gate.is_closed() && !partition.gate.is_halted() && self.assigned.stream.connected()
+        let gate = &self.assigned.partition.gate;
+        !gate.is_closed() && !gate.is_halted() && self.assigned.stream.connected()
     }
 
-    /// A partition with an empty queue also has room if bytes became free since it was left out. Otherwise the fetcher
-    /// of a nearer broker could take them first each time.
+    /// Whether the partition's queue and its stream can take another fetch.
+    ///
+    /// A partition with an empty queue also has room if bytes became free since it was left out, even if they are in use
+    /// again. Otherwise the fetcher of a nearer broker could take them first each time, and starve this partition.
     pub(super) fn has_room(&self, settings: &FetchSettings) -> bool {
         let OwnedPartition { credit, queue, .. } = &*self.assigned.partition;
+        let chunks_per_fetch = self.size.div_ceil(settings.chunk_bytes());
         let missed_opening = || queue.is_idle() && self.denied_at.is_some_and(|at| at != credit.openings());
-        credit.admits(queue, self.size.div_ceil(settings.chunk_bytes()))
-            && (credit.free_bytes() > 0 || missed_opening())
+
+        credit.admits(queue, chunks_per_fetch) && (credit.free_bytes() > 0 || missed_opening())
     }
 
     pub(super) fn is_behind(&self) -> bool {
@@ -89,7 +101,7 @@ impl Entry {
 
     /// Whether the last request asks for records that exist and have not come.
     pub(super) fn awaits_records(&self) -> bool {
-        matches!(self.request, Request::Sent | Request::Empty) && self.is_behind()
+        matches!(self.request, RequestState::Sent | RequestState::Empty) && self.is_behind()
     }
 
     /// Whether the partition has nothing to fetch and nothing queued.
@@ -101,12 +113,15 @@ impl Entry {
         self.raised.unwrap_or(i32::try_from(self.size).unwrap_or(i32::MAX))
     }
 
-    pub(super) fn ask(&mut self) -> FetchPartition {
-        (self.request, self.denied_at) = (Request::Sent, None);
-        let partition = &self.assigned.partition;
+    /// Marks the partition as requested, and returns its entry in the request.
+    pub(super) fn begin_request(&mut self) -> FetchPartition {
+        self.request = RequestState::Sent;
+        self.denied_at = None;
+
+        let claim = &self.assigned.partition;
         FetchPartition {
-            partition: partition.topic_partition.partition,
-            leader_epoch: partition.log.leader_epoch(),
+            partition: claim.topic_partition.partition,
+            leader_epoch: claim.log.leader_epoch(),
             offset: self.next,
             max_bytes: self.max_bytes(),
         }
@@ -119,18 +134,23 @@ impl Entry {
         bytes: usize,
         next_offset: i64,
         leader_epoch: i32,
-    ) -> (Recipient<FetchedChunk>, FetchedChunk) {
-        (self.raised, self.request) = (None, Request::Served);
-        let asked = std::mem::replace(&mut self.next, next_offset);
-        let partition = Arc::clone(&self.assigned.partition);
+    ) -> AddressedChunk {
+        self.raised = None;
+        self.request = RequestState::Served;
+        let fetch_offset = std::mem::replace(&mut self.next, next_offset);
+
+        let claim = Arc::clone(&self.assigned.partition);
         if leader_epoch >= 0 {
-            partition.log.set_last_epoch(leader_epoch);
+            claim.log.set_last_epoch(leader_epoch);
         }
-        partition.evidence.fetched(&fetched.records[..bytes], asked, next_offset, leader_epoch);
-        partition.log.note_times(&fetched.records[..bytes], asked, partition.positions.acked());
-        // a partial batch at the end stays in memory with the chunk, so it is charged too
-        let mut chunk = FetchedChunk::new(partition, asked, next_offset, fetched.records, fetched.aborted);
+        let whole_batches = &fetched.records[..bytes];
+        claim.evidence.fetched(whole_batches, fetch_offset, next_offset, leader_epoch);
+        claim.log.note_times(whole_batches, fetch_offset, claim.positions.acked());
+
+        // A partial batch at the end stays in memory with the chunk, so it is cut off only after it has been charged.
+        let mut chunk = FetchedChunk::new(claim, fetch_offset, next_offset, fetched.records, fetched.aborted);
         chunk.records.truncate(bytes);
-        (self.assigned.stream.clone(), chunk)
+
+        AddressedChunk { stream: self.assigned.stream.clone(), chunk }
     }
 }

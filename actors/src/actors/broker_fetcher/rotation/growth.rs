@@ -44,9 +44,10 @@ pub(super) struct Observed {
     pub(super) bytes: usize,
 }
 
-/// The bytes that one stream may get in the next response, or 0 if the configured sizes apply.
+/// The adaptive fetch size of one stream.
 #[derive(Default)]
 pub(super) struct Growth {
+    /// The bytes that the stream may get in the next response, or 0 if the configured sizes apply.
     pub(super) bytes: usize,
     pub(super) last: Observed,
     /// Whether the last response was a reason to grow.
@@ -61,17 +62,21 @@ impl Growth {
     /// Adapts the size to the response that has just ended. It stays between `least` and `most`, or is 0.
     pub(super) fn adapt(&mut self, timing: Timing, least: usize, most: usize) {
         let Observed { was_crowded, was_empty, was_starved, has_backlog, has_overflowed, bytes } = self.last;
-        self.is_too_small = false;
-        self.calm = match timing.is_throttled {
-            true => CALM_AFTER_THROTTLE,
-            false => self.calm.saturating_sub(timing.round_trip.saturating_add(timing.transfer)),
-        };
         let Timing { round_trip, transfer, is_throttled } = timing;
+
+        self.is_too_small = false;
+        self.calm = if is_throttled {
+            CALM_AFTER_THROTTLE
+        } else {
+            self.calm.saturating_sub(round_trip.saturating_add(transfer))
+        };
+
         let fills_link = |transfer: Duration| transfer > LONG_TRANSFER && round_trip < transfer / 32;
         let wants_more = was_starved && has_backlog && self.calm.is_zero();
-        // two connections share the link, so each response would take twice as long
+        // Two connections share the link, so each response would take twice as long.
         let has_gap = round_trip > DISTANT && !fills_link(transfer * 2);
         let has_idled = wants_more && was_empty && has_gap;
+
         let grown = |factor| self.bytes.max(bytes.saturating_mul(factor)).min(most);
         let next = if has_overflowed {
             0
@@ -79,15 +84,16 @@ impl Growth {
             self.bytes / 2
         } else if wants_more && round_trip > transfer / 8 {
             self.is_too_small = true;
-            // aims at a transfer of eight round trips, unless the handler was still busy with other partitions
+            // Aim at a transfer of eight round trips, unless the handler was still busy with other partitions.
             let aim = (round_trip.div_duration_f64(transfer) * 8.0) as usize;
             grown(if was_empty { aim.clamp(2, 16) } else { 2 })
         } else if has_idled {
-            // the second connection keeps its partitions only while their stream has a size
+            // The second connection keeps its partitions only while their stream has a grown size.
             grown(1)
         } else {
             self.bytes
         };
+
         self.bytes = if next > least { next } else { 0 };
         self.has_idled = has_idled && self.bytes > 0;
     }

@@ -2,7 +2,7 @@
 
 use kafka_troupe_proto::TopicPartition;
 
-use super::entry::{Entry, Request};
+use super::entry::{Entry, RequestState};
 use super::{Rotation, Stream};
 use crate::actors::broker_fetcher::FetchSettings;
 
@@ -12,13 +12,16 @@ impl Rotation {
     pub(in super::super) fn share_backlog(&mut self, other: &mut Self, settings: &FetchSettings) {
         let limited = self.streams.iter().filter(|stream| stream.growth.is_too_small);
         let bytes = limited.map(|stream| stream.growth.bytes).fold(0, usize::saturating_add);
-        let is_largest =
-            bytes > 0 && bytes >= usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
-        let waits = |it: &Stream| it.growth.has_idled || (is_largest && it.growth.is_too_small);
+        let max_bytes = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
+        let is_largest = bytes > 0 && bytes >= max_bytes;
+
+        let waits = |stream: &Stream| stream.growth.has_idled || (is_largest && stream.growth.is_too_small);
         if !self.streams.iter().any(waits) {
             return;
         }
-        let behind = self.active_entries().filter(|it| waits(&self.streams[it.stream]) && it.is_behind());
+
+        let behind =
+            self.active_entries().filter(|entry| waits(&self.streams[entry.stream]) && entry.is_behind());
         let half = behind.skip(1).step_by(2).map(key).collect();
         self.hand_over(half, other);
     }
@@ -33,10 +36,15 @@ impl Rotation {
     fn hand_over(&mut self, keys: Vec<TopicPartition>, other: &mut Self) {
         for key in keys {
             let Some(entry) = self.remove(&key) else { continue };
-            let (bytes, stream) = (self.streams[entry.stream].growth.bytes, other.stream_of(&entry.assigned));
-            other.streams[stream].growth.bytes = bytes.max(other.streams[stream].growth.bytes);
+
+            // The stream keeps its grown size on the other connection.
+            let grown_bytes = self.streams[entry.stream].growth.bytes;
+            let stream = other.stream_of(&entry.assigned);
+            let growth = &mut other.streams[stream].growth;
+            growth.bytes = grown_bytes.max(growth.bytes);
+
             let order = other.take_order();
-            other.insert(Entry { stream, order, request: Request::None, due_by: None, ..entry });
+            other.insert(Entry { stream, order, request: RequestState::None, due_by: None, ..entry });
         }
     }
 }

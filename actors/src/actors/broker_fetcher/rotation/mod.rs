@@ -26,7 +26,8 @@ use tokio::time::Instant;
 use super::budget::{Budget, Reservation};
 use crate::actors::broker_fetcher::{Assigned, FailedPartition, FetchSettings};
 use crate::data::registry::Credit;
-use entry::{Entry, Request};
+pub(super) use entry::AddressedChunk;
+use entry::{Entry, RequestState};
 use growth::Growth;
 pub(super) use growth::Timing;
 
@@ -39,20 +40,24 @@ const REVIEW_PER_PARTITION: Duration = Duration::from_micros(200);
 /// The longest interval between reviews. The log ends of quiet partitions are confirmed as often.
 const LONGEST_REVIEW: Duration = Duration::from_secs(1);
 
-/// The partitions of one fetcher.
+/// The partitions of one fetch connection.
 #[derive(Default)]
 pub(super) struct Rotation {
     entries: OrderedMap<TopicPartition, Entry>,
     /// The partitions that are not quiet, and those removed since the last request.
     active: BTreeSet<TopicPartition>,
+    /// Entries refer to their stream by its index, so a stream is removed only together with all entries.
     streams: Vec<Stream>,
     next_review: Option<Instant>,
+    /// Whether there was a review since the log ends of omitted partitions were last confirmed.
     was_reviewed: bool,
+    /// The highest sort key that has been given out.
     next_order: u64,
     budget: Arc<Budget>,
     full: FullQueues,
     /// The number of record sets that have arrived.
     served: u64,
+    /// When [`note_waiting`](Self::note_waiting) last visited the partitions.
     waiting_noted: Option<Instant>,
     response_began: Option<Instant>,
 }
@@ -60,7 +65,7 @@ pub(super) struct Rotation {
 /// What the partitions of one stream have in common.
 struct Stream {
     credit: Arc<Credit>,
-    /// The number of quiet partitions.
+    /// The number of the stream's entries that have a `quiet_epoch`.
     quiet: usize,
     /// A partition's share of the stream's bytes, as the quiet partitions were requested.
     share: usize,
@@ -80,6 +85,7 @@ impl FullQueues {
     fn wait(&mut self, full: Vec<u64>) -> Duration {
         self.wait = if full == self.orders { self.wait.saturating_mul(2) } else { SHORT_WAIT };
         self.orders = full;
+
         if self.orders.is_empty() { Duration::MAX } else { self.wait }
     }
 }
@@ -102,15 +108,15 @@ pub(super) enum Plan {
     /// All queues are full: wait for credit from one of these streams.
     Full(Vec<Arc<Credit>>),
     /// Send a request.
-    Ask(Wanted),
+    Ask(PlannedFetch),
 }
 
 /// The contents of the next fetch request.
-pub(super) struct Wanted {
+pub(super) struct PlannedFetch {
     /// How long the broker may wait for data.
     pub(super) wait: Duration,
     /// The bytes reserved for the response.
-    pub(super) asked: Reservation,
+    pub(super) reservation: Reservation,
     /// The limit of the response. Records past the reservation are accepted only while their stream has room.
     pub(super) max_bytes: usize,
     /// The active partitions to fetch, in request order.
@@ -121,13 +127,21 @@ pub(super) struct Wanted {
 
 /// The active partitions, by whether they can be fetched.
 #[derive(Default)]
-struct Sorted {
-    ready: Vec<(u64, TopicPartition)>,
+struct ActivePartitions {
+    /// In request order.
+    ready: Vec<ReadyPartition>,
     left_out: Vec<TopicPartition>,
     /// The sort keys of the partitions without room.
     full: Vec<u64>,
     /// By the index of the stream.
     streams: Vec<Counts>,
+}
+
+/// An active partition that has room for a fetch.
+struct ReadyPartition {
+    /// The entry's sort key.
+    order: u64,
+    key: TopicPartition,
 }
 
 /// The partitions of one stream in a plan.
@@ -146,27 +160,37 @@ impl Rotation {
 
     /// Appends a partition, replacing any earlier claim. `follows` means that the broker is not its leader.
     pub(super) fn add(&mut self, assigned: Assigned, follows: bool) {
-        let (stream, order) = (self.stream_of(&assigned), self.take_order());
+        let stream = self.stream_of(&assigned);
+        let order = self.take_order();
         self.insert(Entry::new(assigned, stream, follows, order));
     }
 
+    /// Returns the index of the partition's stream, which is added if it is new.
     fn stream_of(&mut self, assigned: &Assigned) -> usize {
         let credit = &assigned.partition.credit;
-        self.streams.iter().position(|it| Arc::ptr_eq(&it.credit, credit)).unwrap_or_else(|| {
-            let (credit, share) = (Arc::clone(credit), credit.share());
-            self.streams.push(Stream { credit, quiet: 0, share, growth: Growth::default() });
-            self.streams.len() - 1
-        })
+        if let Some(index) = self.streams.iter().position(|stream| Arc::ptr_eq(&stream.credit, credit)) {
+            return index;
+        }
+
+        self.streams.push(Stream {
+            credit: Arc::clone(credit),
+            quiet: 0,
+            share: credit.share(),
+            growth: Growth::default(),
+        });
+        self.streams.len() - 1
     }
 
     fn insert(&mut self, entry: Entry) {
         let key = entry.assigned.partition.topic_partition.clone();
+        // A quiet entry that this one replaces must no longer be counted by its stream.
         self.activate(&key);
         self.active.insert(key.clone());
         self.entries.insert(key, entry);
     }
 
     pub(super) fn remove(&mut self, partition: &TopicPartition) -> Option<Entry> {
+        // The key stays active, so that the next request removes the partition from the broker's session.
         self.activate(partition);
         self.entries.remove(partition)
     }
@@ -176,6 +200,7 @@ impl Rotation {
         let entries = std::mem::take(&mut self.entries);
         self.active.extend(entries.keys().cloned());
         self.streams.clear();
+
         entries.into_values().map(|entry| (entry.assigned.partition, disposition, why.to_owned())).collect()
     }
 
@@ -205,9 +230,10 @@ impl Rotation {
     }
 
     fn activate(&mut self, key: &TopicPartition) {
-        if let Some(entry) = self.entries.get_mut(key)
-            && entry.quiet_in.take().is_some()
-        {
+        let Some(entry) = self.entries.get_mut(key) else { return };
+
+        if entry.quiet_epoch.is_some() {
+            entry.quiet_epoch = None;
             self.streams[entry.stream].quiet -= 1;
             self.active.insert(key.clone());
         }
@@ -216,125 +242,167 @@ impl Rotation {
     /// Activates the quiet partitions that must be requested differently. A change of the session or of a whole stream
     /// is found at once; a change of one partition, such as a pause, at the next review.
     fn review(&mut self, support: Support) {
-        let is_changed = |stream: &mut Stream| {
-            let before = std::mem::replace(&mut stream.share, stream.credit.share());
-            stream.quiet > 0
-                && (support != Support::Session || before != stream.share || stream.credit.free_bytes() == 0)
-        };
-        let (changed, now): (Vec<_>, _) = (self.streams.iter_mut().map(is_changed).collect(), Instant::now());
+        let mut changed = Vec::with_capacity(self.streams.len());
+        for stream in &mut self.streams {
+            let old_share = std::mem::replace(&mut stream.share, stream.credit.share());
+            let is_changed = stream.quiet > 0
+                && (support != Support::Session
+                    || old_share != stream.share
+                    || stream.credit.free_bytes() == 0);
+            changed.push(is_changed);
+        }
+
+        let now = Instant::now();
         if !changed.contains(&true) && self.next_review.is_some_and(|at| now < at) {
             return;
         }
+
         for (key, entry) in self.entries.iter_mut() {
-            let Some(epoch) = entry.quiet_in else { continue };
-            let is_same = entry.assigned.partition.log.leader_epoch() == epoch;
-            if changed[entry.stream] || !(is_same && entry.is_deliverable() && entry.is_idle()) {
-                entry.quiet_in = None;
+            let Some(epoch) = entry.quiet_epoch else { continue };
+            let has_same_leader = entry.assigned.partition.log.leader_epoch() == epoch;
+            let stays_quiet =
+                !changed[entry.stream] && has_same_leader && entry.is_deliverable() && entry.is_idle();
+
+            if !stays_quiet {
+                entry.quiet_epoch = None;
                 self.streams[entry.stream].quiet -= 1;
                 self.active.insert(key.clone());
             }
         }
+
         let partitions = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
         self.next_review = Some(now + (REVIEW_PER_PARTITION * partitions).min(LONGEST_REVIEW));
         self.was_reviewed = true;
     }
 
-    fn sort_active(&mut self, settings: &FetchSettings) -> Sorted {
-        let mut sorted = Sorted { streams: vec![Counts::default(); self.streams.len()], ..Sorted::default() };
+    /// Sorts the active partitions by whether the next request can fetch them.
+    fn sort_active(&mut self, settings: &FetchSettings) -> ActivePartitions {
+        let streams = vec![Counts::default(); self.streams.len()];
+        let mut sorted = ActivePartitions { streams, ..ActivePartitions::default() };
+
         for key in &self.active {
-            let mut entry = self.entries.get_mut(key);
-            if let Some(entry) = &mut entry {
-                entry.request = Request::None;
+            let Some(entry) = self.entries.get_mut(key) else {
+                // The partition has been removed since the last request.
+                sorted.left_out.push(key.clone());
+                continue;
+            };
+            entry.request = RequestState::None;
+
+            if !entry.is_deliverable() {
+                sorted.left_out.push(key.clone());
+            } else if entry.has_room(settings) {
+                sorted.ready.push(ReadyPartition { order: entry.order, key: key.clone() });
+                sorted.streams[entry.stream].ready += 1;
+                sorted.streams[entry.stream].behind += usize::from(entry.is_behind());
+            } else {
+                let claim = &entry.assigned.partition;
+                // A partition that is omitted for backpressure must not be reported as failing.
+                claim.problems.clear_fetch_failure();
+                entry.denied_at = if claim.queue.is_idle() { Some(claim.credit.openings()) } else { None };
+
+                sorted.full.push(entry.order);
+                sorted.streams[entry.stream].full += 1;
+                sorted.left_out.push(key.clone());
             }
-            match entry.filter(|entry| entry.is_deliverable()) {
-                Some(entry) if entry.has_room(settings) => {
-                    sorted.ready.push((entry.order, key.clone()));
-                    sorted.streams[entry.stream].ready += 1;
-                    sorted.streams[entry.stream].behind += usize::from(entry.is_behind());
-                    continue;
-                }
-                Some(entry) => {
-                    let partition = &entry.assigned.partition;
-                    // a partition that is omitted for backpressure must not be reported as failing
-                    partition.problems.clear_fetch_failure();
-                    entry.denied_at = partition.queue.is_idle().then(|| partition.credit.openings());
-                    sorted.full.push(entry.order);
-                    sorted.streams[entry.stream].full += 1;
-                }
-                None => {}
-            }
-            sorted.left_out.push(key.clone());
         }
-        sorted.ready.sort_unstable_by_key(|(order, _)| *order);
+
+        sorted.ready.sort_unstable_by_key(|partition| partition.order);
         sorted
     }
 
     /// Plans the next request.
     pub(super) fn plan(&mut self, settings: &FetchSettings, support: Support) -> Plan {
         self.review(support);
-        let Sorted { ready, left_out, full, streams: counts } = self.sort_active(settings);
+        let ActivePartitions { ready, left_out, full, streams: counts } = self.sort_active(settings);
+
+        // The request serves a stream with a ready partition, and one whose quiet partitions the session fetches.
         let streams = || self.streams.iter().zip(&counts);
-        let served = || streams().filter(|(it, counts)| it.quiet + counts.ready > 0).map(|(it, _)| it);
+        let served =
+            || streams().filter(|(stream, counts)| stream.quiet + counts.ready > 0).map(|(stream, _)| stream);
         if served().next().is_none() {
             let full: Vec<_> = streams()
                 .filter(|(_, counts)| counts.full > 0)
-                .map(|(it, _)| Arc::clone(&it.credit))
+                .map(|(stream, _)| Arc::clone(&stream.credit))
                 .collect();
             return if full.is_empty() { Plan::Idle } else { Plan::Full(full) };
         }
-        let most = usize::try_from(settings.response_max_bytes).unwrap_or_default();
-        let asked = self.budget.ask(served().map(|stream| Arc::clone(&stream.credit)).collect(), most);
-        // a slow stream would get a part of a larger response, and discard it
-        let may_grow = support != Support::PartitionLimits && !served().any(|stream| stream.growth.is_slow());
-        let grown =
-            served().map(|stream| stream.growth.bytes).filter(|_| may_grow).fold(0, usize::saturating_add);
-        let max_bytes =
-            grown.min(usize::try_from(settings.adaptive_max_bytes).unwrap_or_default()).max(asked.bytes);
 
-        let (all, room) = (ready.len(), i64::from(asked.max_bytes()));
+        let credits = served().map(|stream| Arc::clone(&stream.credit)).collect();
+        let response_max_bytes = usize::try_from(settings.response_max_bytes).unwrap_or_default();
+        let reservation = self.budget.reserve(credits, response_max_bytes);
+
+        // A slow stream would get a part of a larger response, and discard it.
+        let may_grow = support != Support::PartitionLimits && !served().any(|stream| stream.growth.is_slow());
+        let grown_bytes = if may_grow {
+            served().map(|stream| stream.growth.bytes).fold(0, usize::saturating_add)
+        } else {
+            0
+        };
+        let adaptive_max_bytes = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
+        let max_bytes = grown_bytes.min(adaptive_max_bytes).max(reservation.bytes);
+
+        let ready_count = ready.len();
+        let room = i64::from(reservation.max_bytes());
         let partitions = self.ask_for(ready, may_grow.then_some(&counts), room, support, settings);
-        let rounds = all.div_ceil(partitions.len().max(1)).max(1);
-        if rounds > 1 {
-            partitions.iter().for_each(|(key, _)| self.move_to_back(key));
+
+        // Before Fetch 3 it can take several requests to ask for each ready partition once.
+        let requests = ready_count.div_ceil(partitions.len().max(1)).max(1);
+        if requests > 1 {
+            for (key, _) in &partitions {
+                self.move_to_back(key);
+            }
         }
-        for removed in left_out.iter().filter(|key| !self.entries.contains_key(key)) {
-            self.active.remove(removed);
+
+        for key in &left_out {
+            if !self.entries.contains_key(key) {
+                self.active.remove(key);
+            }
         }
-        // divide the wait, so that a full rotation takes as long as one request for all partitions
-        let round = (settings.wait_max / u32::try_from(rounds).unwrap_or(u32::MAX)).max(SHORT_WAIT);
-        let wait = self.full.wait(full).min(round).min(settings.wait_max);
-        Plan::Ask(Wanted { wait, asked, max_bytes, partitions, left_out })
+
+        // Divide the wait, so that a full rotation takes as long as one request for all partitions.
+        let divided_wait = (settings.wait_max / u32::try_from(requests).unwrap_or(u32::MAX)).max(SHORT_WAIT);
+        let wait = self.full.wait(full).min(divided_wait).min(settings.wait_max);
+
+        Plan::Ask(PlannedFetch { wait, reservation, max_bytes, partitions, left_out })
     }
 
     /// Marks the `ready` partitions as requested; before Fetch 3, only those that fit in `room` bytes. If `growing`,
     /// the partitions with lag divide their stream's grown size.
     fn ask_for(
         &mut self,
-        ready: Vec<(u64, TopicPartition)>,
+        ready: Vec<ReadyPartition>,
         growing: Option<&[Counts]>,
         mut room: i64,
         support: Support,
         settings: &FetchSettings,
     ) -> Vec<(TopicPartition, FetchPartition)> {
         let mut partitions = Vec::new();
-        for (_, key) in ready {
+
+        for ReadyPartition { key, .. } in ready {
             let Some(entry) = self.entries.get_mut(&key) else { continue };
             let stream = &mut self.streams[entry.stream];
             let is_idle = entry.is_idle();
-            let behind = growing.filter(|_| !is_idle).map(|counts| counts[entry.stream].behind.max(1));
-            let grown = behind.map_or(0, |behind| stream.growth.bytes / behind);
-            entry.size = grown.max(settings.chunk_bytes()).min(stream.share);
+
+            let grown_bytes = match growing {
+                Some(counts) if !is_idle => stream.growth.bytes / counts[entry.stream].behind.max(1),
+                _ => 0,
+            };
+            entry.size = grown_bytes.max(settings.chunk_bytes()).min(stream.share);
+
             room -= i64::from(entry.max_bytes());
             if support == Support::PartitionLimits && room < 0 && !partitions.is_empty() {
                 break;
             }
-            let asked = entry.ask();
+
+            let requested = entry.begin_request();
             if support == Support::Session && is_idle {
-                (entry.quiet_in, stream.quiet) = (Some(asked.leader_epoch), stream.quiet + 1);
+                entry.quiet_epoch = Some(requested.leader_epoch);
+                stream.quiet += 1;
                 self.active.remove(&key);
             }
-            partitions.push((key, asked));
+            partitions.push((key, requested));
         }
+
         partitions
     }
 
@@ -345,6 +413,7 @@ impl Rotation {
         }
     }
 
+    /// Returns a sort key that is behind all others.
     fn take_order(&mut self) -> u64 {
         self.next_order += 1;
         self.next_order

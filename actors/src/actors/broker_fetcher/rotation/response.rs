@@ -3,25 +3,24 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use actix::Recipient;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::skip_advice;
 use kafka_troupe_proto::kafka::error_code::Disposition;
 use kafka_troupe_proto::kafka::fetch::FetchedPartition;
 use tokio::time::Instant;
 
-use super::entry::{Entry, Request};
+use super::entry::{AddressedChunk, Entry, RequestState};
 use super::growth::{Observed, Timing};
 use super::{Rotation, Stream};
-use crate::actors::broker_fetcher::verdict::{Verdict, judge};
+use crate::actors::broker_fetcher::partition_result::{PartitionResult, interpret};
 use crate::actors::broker_fetcher::{FailedPartition, FetchSettings};
-use crate::data::registry::{Credit, FetchedChunk, OwnedPartition};
+use crate::data::registry::{Credit, NO_EPOCH, OwnedPartition};
 
 /// The result of applying a part of a fetch response.
 #[derive(Default)]
 pub(in super::super) struct FetchOutcome {
-    /// The chunks and their streams, in response order.
-    pub(in super::super) chunks: Vec<(Recipient<FetchedChunk>, FetchedChunk)>,
+    /// In response order.
+    pub(in super::super) chunks: Vec<AddressedChunk>,
     /// Partitions removed from the rotation because of an error.
     pub(in super::super) failed: Vec<FailedPartition>,
     /// Partitions removed because their next batch exceeds the fetch size limit.
@@ -30,14 +29,18 @@ pub(in super::super) struct FetchOutcome {
     pub(in super::super) moved: Vec<(Arc<OwnedPartition>, i32)>,
 }
 
+/// The partitions of a response that were read together.
 type Part = [(TopicPartition, FetchedPartition)];
 
 impl Rotation {
     /// Notes that the response to the last request began to arrive `at` that time.
     pub(in super::super) fn response_began(&mut self, at: Instant) {
         self.response_began = Some(at);
+
         for stream in &mut self.streams {
-            let (was_crowded, was_empty) = (stream.credit.is_half_full(), stream.credit.used().1 == 0);
+            let was_crowded = stream.credit.is_half_full();
+            let (_, queued_bytes) = stream.credit.used();
+            let was_empty = queued_bytes == 0;
             stream.growth.last = Observed { was_crowded, was_empty, ..Observed::default() };
         }
     }
@@ -46,7 +49,7 @@ impl Rotation {
     pub(in super::super) fn full_streams(&self, part: &Part) -> Vec<Arc<Credit>> {
         let entries = part
             .iter()
-            .filter_map(|(key, fetched)| self.entries.get(key).filter(|it| overflows(it, fetched)));
+            .filter_map(|(key, fetched)| self.entries.get(key).filter(|entry| overflows(entry, fetched)));
         entries.map(|entry| Arc::clone(&entry.assigned.partition.credit)).collect()
     }
 
@@ -54,7 +57,8 @@ impl Rotation {
     pub(in super::super) fn discard_overflow(&mut self, part: &Part) {
         for (key, fetched) in part {
             if let Some(entry) = self.entries.get_mut(key).filter(|entry| overflows(entry, fetched)) {
-                entry.request = Request::None;
+                // Later parts of this record set must be ignored too, or the stream would miss the discarded offsets.
+                entry.request = RequestState::None;
                 self.streams[entry.stream].growth.last.has_overflowed = true;
                 self.activate(key);
             }
@@ -69,8 +73,9 @@ impl Rotation {
     ) -> FetchOutcome {
         let mut outcome = FetchOutcome::default();
         for (key, fetched) in part {
-            self.take(&key, fetched, settings, &mut outcome);
+            self.apply_partition(&key, fetched, settings, &mut outcome);
         }
+
         if !outcome.chunks.is_empty() {
             self.note_waiting();
         }
@@ -80,9 +85,13 @@ impl Rotation {
     /// Adapts the fetch sizes to a response that has been applied.
     pub(in super::super) fn response_ended(&mut self, timing: Timing, settings: &FetchSettings) {
         let most = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
+
         for Stream { credit, growth, .. } in &mut self.streams {
-            // no lag is known before the first response, but a fast handler shows by its end
-            growth.last.was_starved |= growth.last.was_empty && credit.used().1 < growth.last.bytes / 2;
+            // No lag is known before the first response. But a stream that was empty, and has less than half of the
+            // response queued by its end, has kept pace with it.
+            let (_, queued_bytes) = credit.used();
+            growth.last.was_starved |= growth.last.was_empty && queued_bytes < growth.last.bytes / 2;
+
             growth.adapt(timing, settings.chunk_bytes(), most);
         }
     }
@@ -92,17 +101,25 @@ impl Rotation {
     pub(in super::super) fn confirm_omitted(&mut self) {
         let now = Instant::now();
         let confirm = |entry: &Entry| {
-            if entry.request == Request::Sent {
+            if entry.request == RequestState::Sent {
                 entry.assigned.partition.log.confirm_high_watermark(now);
             }
         };
-        match std::mem::take(&mut self.was_reviewed) {
-            true => self.entries.values().for_each(confirm),
-            false => self.active_entries().for_each(confirm),
+
+        if self.was_reviewed {
+            self.was_reviewed = false;
+            for entry in self.entries.values() {
+                confirm(entry);
+            }
+        } else {
+            for entry in self.active_entries() {
+                confirm(entry);
+            }
         }
     }
 
-    fn take(
+    /// Applies what a part of a response says about one partition. A large record set spans several parts.
+    fn apply_partition(
         &mut self,
         key: &TopicPartition,
         fetched: FetchedPartition,
@@ -112,72 +129,85 @@ impl Rotation {
         let order = self.take_order();
         self.activate(key);
         let Some(entry) = self.entries.get_mut(key) else { return };
+
         let is_first = match entry.request {
-            Request::None | Request::Empty => return,
-            Request::Sent => true,
-            Request::Served => false,
+            RequestState::None | RequestState::Empty => return,
+            RequestState::Sent => true,
+            RequestState::Served => false,
         };
         if is_first {
-            entry.request = Request::Empty;
+            entry.request = RequestState::Empty;
         }
-        let partition = Arc::clone(&entry.assigned.partition);
-        match judge(&key.topic, entry.next, entry.follows, &fetched) {
-            Verdict::Nothing => {
-                note_end(&partition, &fetched, settings);
+
+        let claim = Arc::clone(&entry.assigned.partition);
+        match interpret(&key.topic, entry.next, entry.follows, &fetched) {
+            PartitionResult::Nothing => {
+                note_end(&claim, &fetched, settings);
                 if entry.next == fetched.high_watermark {
-                    partition.found_log_end(entry.next);
+                    claim.found_log_end(entry.next);
                 }
             }
-            Verdict::Records { next_offset, bytes, leader_epoch } => {
+            PartitionResult::Records { next_offset, bytes, leader_epoch } => {
+                // This lag is what earlier responses have shown, so it is read before the new log end is noted.
                 let observed = &mut self.streams[entry.stream].growth.last;
-                observed.was_starved |= is_first && partition.queue.is_idle() && entry.is_behind();
+                observed.was_starved |= is_first && claim.queue.is_idle() && entry.is_behind();
                 observed.bytes += bytes;
-                note_end(&partition, &fetched, settings);
-                (entry.order, entry.due_by) = (order, None);
+                note_end(&claim, &fetched, settings);
+
+                entry.order = order;
+                entry.due_by = None;
                 self.served += u64::from(is_first);
-                outcome.chunks.push(entry.chunk(fetched, bytes, next_offset, leader_epoch));
+
+                let chunk = entry.chunk(fetched, bytes, next_offset, leader_epoch);
+                outcome.chunks.push(chunk);
                 observed.has_backlog |= entry.is_behind();
             }
-            // the broker cut the record set inside its last batch
-            Verdict::Oversize { .. } if !is_first => {}
-            Verdict::Oversize { size, next_offset } => {
+            // Whole batches came before this one, so the broker has merely cut the record set inside its last batch.
+            PartitionResult::Oversize { .. } if !is_first => {}
+            PartitionResult::Oversize { size, next_offset } => {
                 if let Some(raised) = raised(entry.max_bytes(), size, settings) {
                     entry.raised = Some(raised);
-                } else if let Some(next_offset) = partition.omits(entry.next) {
-                    // the batch is skipped, so a chunk without records moves the stream past it
-                    outcome.chunks.push(entry.chunk(fetched, 0, next_offset, -1));
+                } else if let Some(next_offset) = claim.omits(entry.next) {
+                    // The batch is skipped, so a chunk without records moves the stream past it.
+                    let chunk = entry.chunk(fetched, 0, next_offset, NO_EPOCH);
+                    outcome.chunks.push(chunk);
                 } else {
                     let mut why = too_large(entry.next, size, settings);
                     if let Some(next_offset) = next_offset {
-                        why = offer_skip(&partition, entry.next..next_offset, &why);
+                        why = offer_skip(&claim, entry.next..next_offset, &why);
                     }
-                    partition.problems.set_oversized_batch(entry.next);
-                    outcome.oversize.push((partition, Disposition::Retry, why));
+
+                    claim.problems.set_oversized_batch(entry.next);
+                    outcome.oversize.push((claim, Disposition::Retry, why));
                     self.remove(key);
                 }
             }
-            Verdict::ReadFrom(replica) => {
-                outcome.moved.push((partition, replica));
+            PartitionResult::ReadFrom(replica) => {
+                outcome.moved.push((claim, replica));
                 self.remove(key);
             }
-            Verdict::Failed(disposition, why) => {
-                outcome.failed.push((partition, disposition, why));
+            PartitionResult::Failed(disposition, why) => {
+                outcome.failed.push((claim, disposition, why));
                 self.remove(key);
             }
         }
     }
 }
 
+/// Whether `fetched` brings requested records for a stream without free bytes.
 fn overflows(entry: &Entry, fetched: &FetchedPartition) -> bool {
-    let is_wanted = entry.request != Request::None && !fetched.records.is_empty();
+    let is_wanted = entry.request != RequestState::None && !fetched.records.is_empty();
     is_wanted && entry.assigned.partition.credit.free_bytes() == 0
 }
 
 /// Returns the next fetch size after `asked` bytes did not hold a batch of `size`, or `None` if no allowed size helps.
 pub(super) fn raised(asked: i32, size: Option<usize>, settings: &FetchSettings) -> Option<i32> {
     let limit = settings.partition_max_bytes_limit;
-    let wanted =
-        size.map_or(asked.saturating_mul(2).min(limit), |size| i32::try_from(size).unwrap_or(i32::MAX));
+    let wanted = match size {
+        Some(size) => i32::try_from(size).unwrap_or(i32::MAX),
+        None => asked.saturating_mul(2).min(limit),
+    };
+
     (asked < wanted && wanted <= limit).then_some(wanted)
 }
 
@@ -191,24 +221,27 @@ fn too_large(offset: i64, size: Option<usize>, settings: &FetchSettings) -> Stri
 }
 
 /// Lets an operator or the application skip the batch with these offsets. Returns `why` with advice on how.
-fn offer_skip(partition: &OwnedPartition, offsets: Range<i64>, why: &str) -> String {
-    let TopicPartition { topic, partition: number, .. } = &partition.topic_partition;
+fn offer_skip(claim: &OwnedPartition, offsets: Range<i64>, why: &str) -> String {
+    let TopicPartition { topic, partition, .. } = &claim.topic_partition;
     let advice = if offsets.end == offsets.start + 1 {
-        skip_advice(topic, *number, offsets.start)
+        skip_advice(topic, *partition, offsets.start)
     } else {
         format!("to give up its records, use Skip in the dashboard, or seek to offset {}", offsets.end)
     };
 
-    partition.name(partition.blocking_input(offsets, why, 1));
+    claim.name(claim.blocking_input(offsets, why, 1));
     format!("{why}; {advice}")
 }
 
 /// Records a successful fetch and the log end, which is the last stable offset under `read_committed`.
-fn note_end(partition: &OwnedPartition, fetched: &FetchedPartition, settings: &FetchSettings) {
-    partition.problems.clear_fetch_failure();
-    let stable = fetched.last_stable_offset.filter(|_| settings.read_committed());
-    let end = stable.unwrap_or(fetched.high_watermark);
+fn note_end(claim: &OwnedPartition, fetched: &FetchedPartition, settings: &FetchSettings) {
+    claim.problems.clear_fetch_failure();
+
+    let end = match fetched.last_stable_offset {
+        Some(stable) if settings.read_committed() => stable,
+        _ => fetched.high_watermark,
+    };
     if end >= 0 {
-        partition.log.set_high_watermark(end);
+        claim.log.set_high_watermark(end);
     }
 }

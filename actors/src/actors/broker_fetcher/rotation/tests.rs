@@ -7,8 +7,8 @@ use kafka_troupe_proto::kafka::records::{NewRecord, RecordBatchWriter};
 use kafka_troupe_proto::kafka::wire::Writer;
 
 use super::*;
+use crate::actors::broker_fetcher::partition_result::{PartitionResult, interpret};
 use crate::actors::broker_fetcher::test_claims::{End, Sink, assigned, claim};
-use crate::actors::broker_fetcher::verdict::{Verdict, judge};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::data::registry::OwnedPartition;
 use crate::testkit::fetch_settings;
@@ -47,7 +47,7 @@ fn response(partitions: &[(i32, i16, Bytes)]) -> Vec<(TopicPartition, FetchedPar
 }
 
 /// What a plan asks for: partitions and offsets.
-fn asked(plan: Plan) -> Option<(Wanted, Vec<(i32, i64)>)> {
+fn asked(plan: Plan) -> Option<(PlannedFetch, Vec<(i32, i64)>)> {
     let Plan::Ask(wanted) = plan else { return None };
     let pairs = wanted.partitions.iter().map(|(_, partition)| (partition.partition, partition.offset));
     let pairs = pairs.collect();
@@ -65,7 +65,7 @@ struct Bench {
 }
 
 impl Bench {
-    fn ask(&mut self) -> (Wanted, Vec<(i32, i64)>) {
+    fn ask(&mut self) -> (PlannedFetch, Vec<(i32, i64)>) {
         asked(self.rotation.plan(&settings(), Support::TotalLimit)).expect("a request")
     }
 
@@ -92,11 +92,11 @@ async fn a_partition_with_records_advances_and_moves_to_the_back() {
     let mut bench = bench();
     let (wanted, pairs) = bench.ask();
     assert_eq!(pairs, [(0, 0), (1, 10), (2, 20)]);
-    assert_eq!((wanted.wait.as_millis(), wanted.asked.max_bytes()), (100, 3_000));
+    assert_eq!((wanted.wait.as_millis(), wanted.reservation.max_bytes()), (100, 3_000));
     let records = batch(0, 5);
     let size = records.len();
     let outcome = bench.answer(&[(0, 0, records), (1, 0, Bytes::new()), (2, 0, Bytes::new())]);
-    let chunk = &outcome.chunks[0].1;
+    let chunk = &outcome.chunks[0].chunk;
     assert_eq!((chunk.fetch_offset, chunk.next_offset, chunk.records.len()), (0, 5, size));
     assert_eq!(bench.claims[0].log.high_watermark(), 1_000);
     assert_eq!(bench.credits[0].used(), (1, size));
@@ -111,7 +111,7 @@ async fn a_full_stream_is_left_out_and_the_wait_is_short() {
     bench.credits[1].take(1_000);
     let (wanted, pairs) = bench.ask();
     assert_eq!(pairs, [(0, 0), (2, 20)]);
-    assert_eq!((wanted.wait.as_millis(), wanted.asked.max_bytes()), (10, 2_000));
+    assert_eq!((wanted.wait.as_millis(), wanted.reservation.max_bytes()), (10, 2_000));
     bench.credits[0].take(1_000);
     bench.credits[2].take(1_000);
     let Plan::Full(credits) = bench.rotation.plan(&settings(), Support::TotalLimit) else {
@@ -176,23 +176,26 @@ async fn a_failed_partition_is_given_back_and_the_others_stay() {
 fn records_are_judged_by_their_whole_batches() {
     let two = [batch(5, 5), batch(10, 5)].concat();
     let first = batch(5, 5).len();
-    let judged = |asked, bytes: &[u8]| judge("t", asked, false, &fetched(0, bytes));
-    let records = |next_offset, bytes| Verdict::Records { next_offset, bytes, leader_epoch: -1 };
-    assert_eq!(judged(5, &[]), Verdict::Nothing);
+    let judged = |asked, bytes: &[u8]| interpret("t", asked, false, &fetched(0, bytes));
+    let records = |next_offset, bytes| PartitionResult::Records { next_offset, bytes, leader_epoch: -1 };
+    assert_eq!(judged(5, &[]), PartitionResult::Nothing);
     assert_eq!(judged(7, &two), records(15, two.len()));
     assert_eq!(judged(7, &two[..two.len() - 1]), records(10, first));
-    assert_eq!(judged(5, &two[..first - 1]), Verdict::Oversize { size: Some(first), next_offset: Some(6) });
-    assert_eq!(judged(5, &two[..11]), Verdict::Oversize { size: None, next_offset: Some(6) });
-    assert!(matches!(judged(15, &two), Verdict::Failed(Disposition::Retry, _)), "no progress");
+    assert_eq!(
+        judged(5, &two[..first - 1]),
+        PartitionResult::Oversize { size: Some(first), next_offset: Some(6) }
+    );
+    assert_eq!(judged(5, &two[..11]), PartitionResult::Oversize { size: None, next_offset: Some(6) });
+    assert!(matches!(judged(15, &two), PartitionResult::Failed(Disposition::Retry, _)), "no progress");
     let mut bad = two;
     bad[16] = 9;
-    assert!(matches!(judged(5, &bad), Verdict::Failed(Disposition::Retry, _)), "unknown magic");
+    assert!(matches!(judged(5, &bad), PartitionResult::Failed(Disposition::Retry, _)), "unknown magic");
 }
 
 #[test]
 fn a_follower_decides_nothing_about_positions() {
-    let of = |follows, error| match judge("t", 7, follows, &fetched(error, &[])) {
-        Verdict::Failed(disposition, why) => (disposition, why),
+    let of = |follows, error| match interpret("t", 7, follows, &fetched(error, &[])) {
+        PartitionResult::Failed(disposition, why) => (disposition, why),
         other => panic!("{other:?}"),
     };
     assert_eq!(of(false, 1).0, Disposition::ResetOffset);
@@ -313,7 +316,7 @@ async fn a_fetch_grows_for_one_batch_as_far_as_it_may() {
 
 #[test]
 fn the_error_for_unsupported_zstd_names_the_codec() {
-    let Verdict::Failed(Disposition::Fatal, why) = judge("t", 3, false, &fetched(76, &[])) else {
+    let PartitionResult::Failed(Disposition::Fatal, why) = interpret("t", 3, false, &fetched(76, &[])) else {
         panic!("it cannot be fetched")
     };
     assert!(why.contains("zstd") && why.contains("Fetch 10"), "{why}");
@@ -367,6 +370,6 @@ async fn a_chunk_is_charged_for_the_partial_batch_that_shares_its_memory() {
     bench.ask();
     let records = Bytes::from([batch(0, 1), batch(1, 100).slice(..800)].concat());
     let outcome = bench.answer(&[(0, 0, records.clone())]);
-    assert_eq!(outcome.chunks[0].1.records, batch(0, 1));
+    assert_eq!(outcome.chunks[0].chunk.records, batch(0, 1));
     assert_eq!(bench.credits[0].used(), (1, records.len()));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Rotation;
-use super::entry::Request;
+use super::entry::RequestState;
 
 /// The shortest interval between two visits of all partitions.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -25,12 +25,19 @@ impl Rotation {
             return;
         }
         self.waiting_noted = Some(now);
+
         let behind = self.entries.values().filter(|entry| entry.is_behind()).count() as u64;
         for entry in self.entries.values_mut() {
             let queue = &entry.assigned.partition.queue;
-            let waits = entry.is_behind() && (entry.request != Request::None || queue.is_idle());
-            entry.due_by = waits.then(|| entry.due_by.unwrap_or(self.served + 2 * behind));
-            // a partition that keeps being returned and added again would otherwise never be due
+            let waits = entry.is_behind() && (entry.request != RequestState::None || queue.is_idle());
+            if !waits {
+                entry.due_by = None;
+            } else if entry.due_by.is_none() {
+                entry.due_by = Some(self.served + 2 * behind);
+            }
+
+            // A new entry gets no progress yet. Otherwise a partition that keeps failing and being added again would get
+            // a new deadline each time, and would never be reported as stalled.
             let is_new = std::mem::take(&mut entry.is_new);
             if !is_new && entry.due_by.is_some_and(|due_by| self.served <= due_by) {
                 queue.move_up();

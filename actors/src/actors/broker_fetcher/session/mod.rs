@@ -81,31 +81,39 @@ impl FetchSession {
         if !self.is_open() {
             self.reset();
         }
+
         let mut topics = Vec::new();
         for (key, asked) in wanted {
             match self.known.get_mut(key) {
                 Some(known) if known == asked => continue,
                 Some(known) => *known = *asked,
-                None => drop(self.known.insert(key.clone(), *asked)),
+                None => {
+                    self.known.insert(key.clone(), *asked);
+                }
             }
             push_by_topic(&mut topics, key, *asked);
         }
+        let forgotten = self.forget(left_out);
+
         self.renew = false;
-        SessionRequest {
-            session_id: self.id,
-            session_epoch: self.epoch,
-            topics,
-            forgotten: self.forget(left_out),
-        }
+        SessionRequest { session_id: self.id, session_epoch: self.epoch, topics, forgotten }
     }
 
+    /// Removes these partitions from the session. Returns those that it had, by topic.
     fn forget(&mut self, left_out: &[TopicPartition]) -> Vec<ForgottenTopic> {
         let mut topics: Vec<ForgottenTopic> = Vec::new();
-        for key in left_out.iter().filter(|key| self.known.remove(key).is_some()) {
+        for key in left_out {
+            let was_known = self.known.remove(key).is_some();
+            if !was_known {
+                continue;
+            }
+
             match topics.last_mut() {
                 Some(last) if last.topic == key.topic => last.partitions.push(key.partition),
-                _ => topics
-                    .push(ForgottenTopic { topic: Arc::clone(&key.topic), partitions: vec![key.partition] }),
+                _ => {
+                    let topic = Arc::clone(&key.topic);
+                    topics.push(ForgottenTopic { topic, partitions: vec![key.partition] });
+                }
             }
         }
         topics
@@ -128,14 +136,17 @@ impl FetchSession {
                 return Err(error);
             }
         }
-        if head.session_id == NO_SESSION || !(was_new || head.session_id == self.id) {
-            // the session does not continue, but the response is still valid
-            self.reset();
-            self.id = head.session_id;
-        } else {
-            self.id = head.session_id;
+
+        let continues = head.session_id != NO_SESSION && (was_new || head.session_id == self.id);
+        self.id = head.session_id;
+        if continues {
+            // The epoch wraps to 1, because 0 would start a new session.
             self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
+        } else {
+            // The response is still valid.
+            self.reset();
         }
+
         Ok(Continued::Yes)
     }
 

@@ -8,7 +8,7 @@ use crate::clients::brokers::Acl;
 
 /// The result of a fetch for one partition.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum PartitionResult {
     /// No new records.
     Nothing,
     /// At least one complete batch.
@@ -22,39 +22,53 @@ pub(super) enum Verdict {
     Failed(Disposition, String),
 }
 
-pub(super) fn judge(topic: &str, asked: i64, follows: bool, fetched: &FetchedPartition) -> Verdict {
+/// Interprets the response to a fetch at offset `asked`. `follows` means that the broker is not the leader.
+pub(super) fn interpret(
+    topic: &str,
+    asked: i64,
+    follows: bool,
+    fetched: &FetchedPartition,
+) -> PartitionResult {
     if let Err(error) = fetched.error.ok() {
         return refused(topic, asked, follows, error);
     }
     if fetched.records.is_empty() {
-        return fetched.preferred_read_replica.map_or(Verdict::Nothing, Verdict::ReadFrom);
+        return match fetched.preferred_read_replica {
+            Some(replica) => PartitionResult::ReadFrom(replica),
+            None => PartitionResult::Nothing,
+        };
     }
+
     let extent = records::extent(&fetched.records);
-    let retry = |why: String| Verdict::Failed(Disposition::Retry, format!("fetch at offset {asked}: {why}"));
+    let retry =
+        |why: String| PartitionResult::Failed(Disposition::Retry, format!("fetch at offset {asked}: {why}"));
+
     match (extent.next_offset, extent.error) {
-        (Some(next_offset), _) if next_offset > asked => {
-            let (bytes, leader_epoch) = (extent.complete_bytes, extent.leader_epoch);
-            Verdict::Records { next_offset, bytes, leader_epoch }
-        }
+        (Some(next_offset), _) if next_offset > asked => PartitionResult::Records {
+            next_offset,
+            bytes: extent.complete_bytes,
+            leader_epoch: extent.leader_epoch,
+        },
         (_, Some(error)) => retry(error.to_string()),
         (Some(next_offset), None) => retry(format!("the records end before offset {next_offset}")),
         (None, None) => {
-            // a message set of the old formats has the offset of its last record
+            // A message set of the old formats has the offset of its last record.
             let last_offset = extent.partial.and_then(|partial| partial.base_offset);
             let next_offset = last_offset.filter(|last| *last >= asked).map(|last| last.saturating_add(1));
-            Verdict::Oversize { size: extent.partial.and_then(|partial| partial.size), next_offset }
+            let size = extent.partial.and_then(|partial| partial.size);
+            PartitionResult::Oversize { size, next_offset }
         }
     }
 }
 
-fn refused(topic: &str, asked: i64, follows: bool, error: ErrorCode) -> Verdict {
+fn refused(topic: &str, asked: i64, follows: bool, error: ErrorCode) -> PartitionResult {
     match error.disposition() {
-        // a follower's log range may differ from the leader's
-        Disposition::ResetOffset if follows => Verdict::Failed(
+        // A follower's log range may differ from the leader's, so only the leader may cause a reset.
+        Disposition::ResetOffset if follows => PartitionResult::Failed(
             Disposition::FindLeader,
             format!("fetch at offset {asked} from a follower: {error}; retrying at the leader"),
         ),
-        disposition => Verdict::Failed(
+        disposition => PartitionResult::Failed(
             disposition,
             format!("fetch at offset {asked}: {}", Acl::Read.explain(error, topic)),
         ),
