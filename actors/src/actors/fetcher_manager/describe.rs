@@ -68,10 +68,10 @@ pub struct WaitingPartition {
 }
 
 pub(super) fn waiting(placements: &Placements) -> Vec<WaitingPartition> {
-    let waiting = placements.not_fetching().map(|(partition, failed, why)| WaitingPartition {
+    let waiting = placements.not_fetching().map(|(partition, placed)| WaitingPartition {
         partition: partition.clone(),
-        failed,
-        why: why.map(str::to_owned),
+        failed: placed.needs_repair,
+        why: placed.why.clone(),
     });
     waiting.collect()
 }

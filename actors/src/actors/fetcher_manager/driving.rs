@@ -7,8 +7,8 @@ use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 
 use super::*;
 use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
-use crate::actors::fetcher_manager::placements::{Found, InDoubt, Reported};
-use crate::actors::fetcher_manager::positions::{Outcome, Resolution, resolve};
+use crate::actors::fetcher_manager::placements::{FailureReport, InDoubt, LookupWork};
+use crate::actors::fetcher_manager::positions::{PositionOutcome, Resolution, ResolveError, resolve};
 use crate::base::mailbox::Address;
 use crate::clients::brokers::{BURST, Led, MEMORY};
 
@@ -22,13 +22,15 @@ const REPAIR_BACKOFF: Duration = Duration::from_secs(3);
 impl FetcherManager {
     /// Starts all work that is due, and sets the timer for the rest. Called after every state change.
     pub(super) fn drive(&mut self, ctx: &mut Context<Self>) {
-        let back =
-            self.placements.back_to_leaders(|broker| self.brokers.contains_key(&broker), Instant::now());
-        self.remove_from_fetchers(back);
-        let (placements, sharing) = (&self.placements, self.fetchers.sharing());
+        let is_known = |broker| self.brokers.contains_key(&broker);
+        let no_longer_following = self.placements.back_to_leaders(is_known, Instant::now());
+        self.remove_from_fetchers(no_longer_following);
+
+        let sharing = self.fetchers.sharing();
         self.fetchers.stop_idle(|id| {
-            placements.is_fetching_at(id.broker, |key| sharing.fetcher_of(id.broker, key) == id)
+            self.placements.is_fetching_at(id.broker, |key| sharing.fetcher_of(id.broker, key) == id)
         });
+
         self.place_known(ctx);
         self.look_up_leaders(ctx);
         self.set_timer(ctx);
@@ -41,25 +43,26 @@ impl FetcherManager {
             let leaders = self.client.cluster.leaders(&key.topic, LEADER_CACHE_TTL)?;
             reachable(&leaders, key, &self.brokers).ok()
         };
-        let found = self.placements.leaders_known(leader_of, Instant::now());
-        self.place(found, ctx);
+        let work = self.placements.leaders_known(leader_of, Instant::now());
+        self.place(work, ctx);
     }
 
     fn set_timer(&mut self, ctx: &mut Context<Self>) {
         if let Some(timer) = self.timer.take() {
             ctx.cancel_future(timer);
         }
-        // no timer is needed: the end of the lookup, or `SetBrokers`, calls `drive`
+
+        // No timer is needed: the end of the lookup, or `SetBrokers`, calls `drive`.
         if self.looking_up || self.brokers.is_empty() {
             return;
         }
-        self.timer = self.placements.next_due().map(|due| {
-            let delay = due.saturating_duration_since(Instant::now());
-            ctx.run_later(delay, |act, ctx| {
-                act.timer = None;
-                act.drive(ctx);
-            })
-        });
+        let Some(due) = self.placements.next_due() else { return };
+
+        let delay = due.saturating_duration_since(Instant::now());
+        self.timer = Some(ctx.run_later(delay, |act, ctx| {
+            act.timer = None;
+            act.drive(ctx);
+        }));
     }
 
     fn look_up_leaders(&mut self, ctx: &mut Context<Self>) {
@@ -67,8 +70,10 @@ impl FetcherManager {
         if self.looking_up || self.brokers.is_empty() || topics.is_empty() {
             return;
         }
+
         self.looking_up = true;
-        let lookup = self.client.clone().leaders(topics.clone(), self.placements.suspects());
+        let ask_last = self.placements.out_of_range_brokers();
+        let lookup = self.client.clone().leaders(topics.clone(), ask_last);
         ctx.spawn(lookup.into_actor(self).map(move |found, act, ctx| {
             act.looking_up = false;
             match found {
@@ -83,15 +88,17 @@ impl FetcherManager {
         for broker in leaders.brokers.clone() {
             self.learn_address(broker, "metadata");
         }
+
         let leader_of = |key: &TopicPartition| reachable(leaders, key, &self.brokers);
         let needs_repair = |topic: &Arc<str>| {
             leaders.refusal(topic).is_some_and(|error| error.disposition() == Disposition::Fatal)
         };
         let backoff = if topics.iter().all(needs_repair) { REPAIR_BACKOFF } else { Duration::ZERO };
         let retry_at = self.retry_at().max(Instant::now() + backoff);
-        let found = self.placements.leaders_found(topics, leader_of, Instant::now(), retry_at);
+
+        let work = self.placements.leaders_found(topics, leader_of, Instant::now(), retry_at);
         self.placements.mark_leaderless_lasting(|topic| topics.contains(topic) && needs_repair(topic));
-        self.place(found, ctx);
+        self.place(work, ctx);
     }
 
     fn lookup_failed(&mut self, why: &str) {
@@ -101,24 +108,28 @@ impl FetcherManager {
         self.placements.lookup_failed(Instant::now(), self.retry_at(), why);
     }
 
-    pub(super) fn place(&mut self, found: Found, ctx: &mut Context<Self>) {
-        if !found.leaderless.is_empty() || !found.newly_behind.is_empty() {
-            // the topic may have been deleted or recreated
+    /// Carries out what a lookup has decided: starts the fetches and the position checks, and logs what has to wait.
+    pub(super) fn place(&mut self, work: LookupWork, ctx: &mut Context<Self>) {
+        if !work.leaderless.is_empty() || !work.newly_behind.is_empty() {
+            // The topic may have been deleted or recreated.
             self.settings.metadata.do_send(PollNow);
         }
-        if let Some(partition) = found.newly_behind.first() {
-            tracing::info!(%partition, partitions = found.newly_behind.len(), "metadata reports a stale leader epoch; asking other brokers");
+
+        if let Some(partition) = work.newly_behind.first() {
+            tracing::info!(%partition, partitions = work.newly_behind.len(), "metadata reports a stale leader epoch; asking other brokers");
         }
-        for (partition, why) in found.leaderless {
-            match self.client.cluster.is_news("leader", &why, BURST) {
-                true => tracing::warn!(%partition, why, "partition waits for a leader"),
-                false => tracing::debug!(%partition, why, "partition waits for a leader"),
+        for (partition, why) in work.leaderless {
+            if self.client.cluster.is_news("leader", &why, BURST) {
+                tracing::warn!(%partition, why, "partition waits for a leader");
+            } else {
+                tracing::debug!(%partition, why, "partition waits for a leader");
             }
         }
-        for (broker, partitions) in found.fetch {
+
+        for (broker, partitions) in work.fetch {
             self.assign(broker, partitions, false, ctx);
         }
-        for (broker, in_doubt) in found.resolve {
+        for (broker, in_doubt) in work.resolve {
             self.resolve_positions(broker, in_doubt, ctx);
         }
     }
@@ -131,11 +142,13 @@ impl FetcherManager {
         follows: bool,
         ctx: &mut Context<Self>,
     ) {
-        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), OrderedMap::<_, Vec<_>>::new());
+        let sharing = self.fetchers.sharing();
+        let mut by_fetcher = OrderedMap::<_, Vec<_>>::new();
         for assigned in partitions {
             let fetcher = sharing.fetcher_of(broker, &assigned.partition.topic_partition);
             by_fetcher.entry(fetcher).or_default().push(assigned);
         }
+
         for (fetcher, partitions) in by_fetcher {
             self.give(fetcher, partitions, follows, ctx);
         }
@@ -155,11 +168,17 @@ impl FetcherManager {
             self.fetcher_gone(fetcher, "the broker is not registered", self.retry_at());
             return;
         }
+
+        // A leader that redirects a partition sends none of its records. While the partition must avoid its replica,
+        // the fetcher therefore must not name its rack.
         let led_until = |assigned: &Assigned| self.placements.led_until(&assigned.partition.topic_partition);
-        let led_until = partitions.iter().filter_map(led_until).max();
-        if let Some(until) = led_until.filter(|until| !follows && *until > Instant::now()) {
+        if !follows
+            && let Some(until) = partitions.iter().filter_map(led_until).max()
+            && until > Instant::now()
+        {
             self.fetchers.send(fetcher, NameNoReplica { until });
         }
+
         self.fetchers.send(fetcher, AddPartitions { partitions, follows });
     }
 
@@ -171,11 +190,12 @@ impl FetcherManager {
     }
 
     fn resolve_positions(&mut self, broker: i32, in_doubt: Vec<InDoubt>, ctx: &mut Context<Self>) {
-        // partitions are placed only at brokers with a known address
+        // Partitions are placed only at brokers with a known address.
         let Some(address) = self.brokers.get(&broker).cloned() else { return };
-        let made =
+
+        let resolving =
             resolve(self.client.clone(), address, Arc::clone(&self.settings), self.store.clone(), in_doubt);
-        ctx.spawn(made.into_actor(self).map(move |resolutions, act, ctx| {
+        ctx.spawn(resolving.into_actor(self).map(move |resolutions, act, ctx| {
             for resolution in resolutions {
                 act.resolved(broker, resolution, ctx);
             }
@@ -183,65 +203,65 @@ impl FetcherManager {
         }));
     }
 
-    fn resolved(
-        &mut self,
-        broker: i32,
-        Resolution { partition, outcome }: Resolution,
-        ctx: &mut Context<Self>,
-    ) {
+    fn resolved(&mut self, broker: i32, Resolution { claim, outcome }: Resolution, ctx: &mut Context<Self>) {
+        let place = Place::Resolving { broker };
         match outcome {
-            Ok(Outcome::Forbidden(why)) => {
-                if self.placements.forbidden(broker, &partition, &why, Instant::now()) {
-                    tracing::error!(partition = %partition.topic_partition, why, "partition failed; fetching is stopped until a seek");
+            Ok(PositionOutcome::Forbidden(why)) => {
+                let is_stopped = self.placements.forbidden(broker, &claim, &why, Instant::now());
+                if is_stopped {
+                    tracing::error!(partition = %claim.topic_partition, why, "partition failed; fetching is stopped until a seek");
                 }
             }
-            Ok(Outcome::Postponed) => {
-                let (at, why) = (Place::Resolving { broker }, "the application is choosing the start offset");
-                self.placements.failed(&at, &partition, Disposition::Retry, why, self.retry_at());
-                // the stream or the listener reports a choice that fails or hangs
-                partition.problems.clear_fetch_failure();
+            Ok(PositionOutcome::Postponed) => {
+                let why = "the application is choosing the start offset";
+                self.placements.failed(&place, &claim, Disposition::Retry, why, self.retry_at());
+
+                // This is no fetch failure. The stream or the listener reports a choice that fails or hangs.
+                claim.problems.clear_fetch_failure();
             }
             Ok(outcome) => {
-                if matches!(outcome, Outcome::InRange) {
-                    tracing::info!(partition = %partition.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
+                if matches!(outcome, PositionOutcome::InRange) {
+                    tracing::info!(partition = %claim.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
                 }
-                if let Some(assigned) = self.placements.resolved(broker, &partition, Instant::now()) {
+                if let Some(assigned) = self.placements.resolved(broker, &claim, Instant::now()) {
                     self.assign(broker, vec![assigned], false, ctx);
                 }
             }
-            Err((disposition, why)) => {
-                let (at, retry_at) = (Place::Resolving { broker }, self.retry_at());
-                self.partition_failed(&at, &partition, disposition, &why, retry_at);
+            Err(ResolveError { disposition, why }) => {
+                let retry_at = self.retry_at();
+                self.partition_failed(&place, &claim, disposition, &why, retry_at);
             }
         }
     }
 
-    /// See [`Placements::failed`].
+    /// Records a failure with [`Placements::failed`], and logs it if it is new.
     pub(super) fn partition_failed(
         &mut self,
         at: &Place,
-        partition: &Arc<OwnedPartition>,
+        claim: &Arc<OwnedPartition>,
         disposition: Disposition,
         why: &str,
         retry_at: Instant,
-    ) -> Reported {
+    ) -> FailureReport {
         let retry_at = match disposition {
             Disposition::Fatal => retry_at.max(Instant::now() + REPAIR_BACKOFF),
             _ => retry_at,
         };
-        let given_back = self.placements.failed(at, partition, disposition, why, retry_at);
-        // the only other failure with a longer backoff is a message that is too large
+        let report = self.placements.failed(at, claim, disposition, why, retry_at);
+
+        // The only other failure with a longer backoff is a message that is too large.
         let needs_operator = disposition == Disposition::Fatal || retry_at > self.retry_at();
-        if needs_operator && !matches!(given_back, Reported::Stale) {
-            partition.problems.mark_fetch_failure_lasting();
+        if needs_operator && report != FailureReport::Stale {
+            claim.problems.mark_fetch_failure_lasting();
         }
 
-        let key = &partition.topic_partition;
-        let (&(Place::Fetching { broker } | Place::Resolving { broker }), Reported::New) = (at, given_back)
-        else {
-            return given_back;
-        };
-        if partition.gate.is_closed() {
+        if report != FailureReport::New {
+            return report;
+        }
+        let &(Place::Fetching { broker } | Place::Resolving { broker }) = at else { return report };
+
+        let key = &claim.topic_partition;
+        if claim.gate.is_closed() {
             tracing::debug!(partition = %key, broker, why, "the claim ended during a request");
         } else if disposition != Disposition::Fatal && retry_at > self.retry_at() {
             tracing::error!(partition = %key, why, "partition cannot be fetched now");
@@ -252,7 +272,8 @@ impl FetcherManager {
         } else {
             tracing::warn!(partition = %key, broker, ?disposition, why, "partition failed");
         }
-        given_back
+
+        report
     }
 
     /// Updates the registered brokers. A broker whose registration is unchanged keeps its address from metadata, which
@@ -261,11 +282,14 @@ impl FetcherManager {
         self.client.cluster.set(&brokers);
         let before = std::mem::take(&mut self.registered);
         self.registered = brokers.into_iter().map(|broker| (broker.id, broker)).collect_tree();
-        if before.keys().any(|id| !self.registered.contains_key(id)) {
+
+        let has_lost_broker = before.keys().any(|id| !self.registered.contains_key(id));
+        if has_lost_broker {
             self.refresh_in(self.settings.leader_backoff, ctx);
         } else if self.refreshing.is_none() {
             self.refresh_in(self.settings.leader_max_age, ctx);
         }
+
         self.brokers.retain(|id, _| self.registered.contains_key(id));
         for (id, broker) in self.registered.clone() {
             if before.get(&id) != Some(&broker) || !self.brokers.contains_key(&id) {
@@ -276,10 +300,12 @@ impl FetcherManager {
 
     /// Records a broker's address, and replaces its fetchers if the address has changed.
     fn learn_address(&mut self, broker: BrokerAddress, why: &'static str) {
-        if self.fetchers.drop_moved(&broker) {
+        let has_moved = self.fetchers.drop_moved(&broker);
+        if has_moved {
             tracing::info!(broker = broker.id, host = broker.host, port = broker.port, why, "broker moved");
             self.placements.fetcher_gone(broker.id, |_| true, "its broker moved", Instant::now());
         }
+
         self.brokers.insert(broker.id, broker);
     }
 }

@@ -27,12 +27,14 @@ pub(super) struct Fetchers {
     histories: OrderedMap<FetcherId, History>,
     /// The byte budgets by broker id.
     budgets: OrderedMap<i32, Arc<Budget>>,
+    /// The `life` of the fetcher that was started last.
     last_life: u64,
 }
 
 /// A running fetcher. Dropping this value stops it.
 struct Running {
     address: BrokerAddress,
+    /// Tells this run of the fetcher from earlier ones, whose exit may be reported late.
     life: u64,
     addr: Address<BrokerFetcher>,
 }
@@ -43,6 +45,7 @@ impl Drop for Running {
     }
 }
 
+/// What is kept of a fetcher across its restarts.
 #[derive(Default)]
 struct History {
     stats: Arc<FetcherStats>,
@@ -59,10 +62,22 @@ impl History {
     }
 }
 
+/// A fetcher that has exited without being asked to.
+pub(super) struct ExitedFetcher {
+    pub(super) fetcher: FetcherId,
+    pub(super) restart_delay: Duration,
+}
+
 impl Fetchers {
     pub(super) fn new(settings: Arc<FetchSettings>, arbiter: ArbiterHandle) -> Self {
-        let (running, histories, budgets) = Default::default();
-        Self { settings, arbiter, running, histories, budgets, last_life: 0 }
+        Self {
+            settings,
+            arbiter,
+            running: OrderedMap::new(),
+            histories: OrderedMap::new(),
+            budgets: OrderedMap::new(),
+            last_life: 0,
+        }
     }
 
     pub(super) fn sharing(&self) -> Sharing {
@@ -97,21 +112,25 @@ impl Fetchers {
         let life = self.last_life;
         let name = self.sharing().name_of(id);
         let guard = ExitGuard::reporting_to(manager.outlet(), &name, life);
+
         let (settings, budget) = if self.sharing().is_apart(id.index) {
             let settings =
                 FetchSettings { isolation: IsolationLevel::ReadCommitted, ..(*self.settings).clone() };
             (Arc::new(settings), Arc::new(Budget::new(1)))
         } else {
             let new_budget = || Arc::new(Budget::new(self.settings.fetchers));
-            (Arc::clone(&self.settings), Arc::clone(self.budgets.entry(id.broker).or_insert_with(new_budget)))
+            let budget = self.budgets.entry(id.broker).or_insert_with(new_budget);
+            (Arc::clone(&self.settings), Arc::clone(budget))
         };
+
         let history = self.histories.entry(id).or_insert_with(|| History::of(&name));
         history.address = address.address().to_string();
 
-        let (broker, stats) = (address.clone(), Arc::clone(&history.stats));
+        let stats = Arc::clone(&history.stats);
         let manager = ManagerOutlets { failed: manager.outlet(), moved: manager.outlet() };
-        let fetcher = BrokerFetcher::with(broker, id.index, settings, manager, guard, stats, budget);
+        let fetcher = BrokerFetcher::with(address.clone(), id.index, settings, manager, guard, stats, budget);
         let addr = Address::start(&self.arbiter, history.meter.clone(), |_| fetcher);
+
         Running { address: address.clone(), life, addr }
     }
 
@@ -145,14 +164,16 @@ impl Fetchers {
         self.running.len() < before
     }
 
-    /// Returns the fetcher that exited and its restart delay, or `None` if it was already stopped or replaced.
-    pub(super) fn exited(&mut self, exited: &ChildExited) -> Option<(FetcherId, Duration)> {
+    /// Notes an exit. Returns `None` if the fetcher was already stopped or replaced.
+    pub(super) fn exited(&mut self, exited: &ChildExited) -> Option<ExitedFetcher> {
         let (&fetcher, _) = self.running.iter().find(|(_, running)| running.life == exited.life)?;
         self.running.remove(&fetcher);
 
         let history = self.histories.entry(fetcher).or_default();
         history.meter.count_restart();
-        Some((fetcher, history.budget.next_delay().unwrap_or(COOL_DOWN)))
+        let restart_delay = history.budget.next_delay().unwrap_or(COOL_DOWN);
+
+        Some(ExitedFetcher { fetcher, restart_delay })
     }
 
     pub(super) fn describe(&self) -> Vec<BrokerStatus> {

@@ -62,8 +62,8 @@ use crate::clients::brokers::{ClusterClient, Leaders};
 use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;
 pub use describe::{BrokerStatus, Describe, FetchingStatus, WaitingPartition};
-use fetchers::Fetchers;
-use placements::{Place, Placements, Reported};
+use fetchers::{ExitedFetcher, Fetchers};
+use placements::{FailureReport, FetchedAt, Place, Placements};
 pub use positions::ResetStore;
 use sharing::FetcherId;
 
@@ -126,7 +126,7 @@ pub struct FetcherManager {
 impl FetcherManager {
     /// Creates a manager with no partitions or brokers. Its fetchers run on `arbiter`.
     pub fn new(settings: FetchSettings, store: ResetStore, arbiter: ArbiterHandle, guard: ExitGuard) -> Self {
-        // clones of the settings may serve managers of other clusters
+        // Clones of the settings may serve managers of other clusters.
         Self::with(FetchSettings { cluster: Arc::default(), ..settings }, store, arbiter, guard)
     }
 
@@ -139,6 +139,7 @@ impl FetcherManager {
     ) -> Self {
         let settings = Arc::new(settings);
         let client = || ClusterClient::new(&settings.cluster, settings.connect.clone());
+
         Self {
             client: client(),
             refresher: client().routine(),
@@ -172,19 +173,29 @@ impl FetcherManager {
         partitions: Vec<TopicPartition>,
         place: impl Fn(&mut Placements, &TopicPartition) -> Option<i32>,
     ) {
-        // the cause may be a recreation, after which the cached leader epochs would mislead the next claims
-        partitions.iter().for_each(|key| self.client.cluster.forget_leaders(&key.topic));
-        let taken = partitions.into_iter().filter_map(|key| Some((place(&mut self.placements, &key)?, key)));
-        let taken: Vec<_> = taken.collect();
+        // The cause may be a recreation, after which the cached leader epochs would mislead the next claims.
+        for key in &partitions {
+            self.client.cluster.forget_leaders(&key.topic);
+        }
+
+        let mut taken = Vec::new();
+        for partition in partitions {
+            if let Some(broker) = place(&mut self.placements, &partition) {
+                taken.push(FetchedAt { broker, partition });
+            }
+        }
         self.remove_from_fetchers(taken);
     }
 
-    /// Sends [`RemovePartitions`] for the given pairs of broker id and partition.
-    fn remove_from_fetchers(&self, partitions: impl IntoIterator<Item = (i32, TopicPartition)>) {
-        let (sharing, mut by_fetcher) = (self.fetchers.sharing(), OrderedMap::<_, Vec<_>>::new());
-        for (broker, partition) in partitions {
-            by_fetcher.entry(sharing.fetcher_of(broker, &partition)).or_default().push(partition);
+    /// Sends [`RemovePartitions`] to the fetchers that have these partitions.
+    fn remove_from_fetchers(&self, partitions: impl IntoIterator<Item = FetchedAt>) {
+        let sharing = self.fetchers.sharing();
+        let mut by_fetcher = OrderedMap::<_, Vec<_>>::new();
+        for FetchedAt { broker, partition } in partitions {
+            let fetcher = sharing.fetcher_of(broker, &partition);
+            by_fetcher.entry(fetcher).or_default().push(partition);
         }
+
         for (fetcher, partitions) in by_fetcher {
             self.fetchers.send(fetcher, RemovePartitions(partitions));
         }
@@ -207,16 +218,22 @@ impl Handler<StartFetching> for FetcherManager {
 
     fn handle(&mut self, StartFetching(assigned): StartFetching, ctx: &mut Context<Self>) {
         for assigned in assigned {
-            let key = assigned.partition.topic_partition.clone();
+            let partition = assigned.partition.topic_partition.clone();
             if let Some(broker) = self.placements.start(assigned, Instant::now()) {
-                self.remove_from_fetchers([(broker, key)]);
+                self.remove_from_fetchers([FetchedAt { broker, partition }]);
             }
         }
-        if !std::mem::replace(&mut self.driving, true) {
-            match u32::try_from(self.placements.len() / 100).unwrap_or(u32::MAX) {
-                0..5 => ctx.notify(Drive),
-                hundreds => drop(ctx.notify_later(Drive, GATHERING * hundreds)),
-            }
+
+        if self.driving {
+            return;
+        }
+        self.driving = true;
+
+        let hundreds = u32::try_from(self.placements.len() / 100).unwrap_or(u32::MAX);
+        if hundreds < 5 {
+            ctx.notify(Drive);
+        } else {
+            ctx.notify_later(Drive, GATHERING * hundreds);
         }
     }
 }
@@ -264,21 +281,28 @@ impl Handler<PartitionsFailed> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, failed: PartitionsFailed, ctx: &mut Context<Self>) {
-        let at = Place::Fetching { broker: failed.broker };
+        let broker = failed.broker;
+        let at = Place::Fetching { broker };
         let retry_at = failed.rest.map_or(self.retry_at(), |rest| Instant::now() + rest);
-        let (mut given_back, mut topic_in_doubt) = (failed.partitions, false);
-        given_back.retain(|(partition, disposition, why)| {
-            let outcome = self.partition_failed(&at, partition, *disposition, why, retry_at);
-            let tells = matches!(disposition, Disposition::FindLeader | Disposition::ResetOffset);
-            topic_in_doubt |= tells && outcome == Reported::New;
-            outcome != Reported::Stale
-        });
+
+        let mut given_back = Vec::new();
+        let mut topic_in_doubt = false;
+        for (claim, disposition, why) in failed.partitions {
+            let report = self.partition_failed(&at, &claim, disposition, &why, retry_at);
+
+            let may_be_recreated = matches!(disposition, Disposition::FindLeader | Disposition::ResetOffset);
+            topic_in_doubt |= may_be_recreated && report == FailureReport::New;
+            if report != FailureReport::Stale {
+                given_back.push(FetchedAt { broker, partition: claim.topic_partition.clone() });
+            }
+        }
+
         if topic_in_doubt {
             self.settings.metadata.do_send(PollNow);
         }
-        // the sender may have been replaced by a fetcher that still has these partitions
-        let keys = given_back.iter().map(|(partition, ..)| partition.topic_partition.clone());
-        self.remove_from_fetchers(keys.map(|key| (failed.broker, key)));
+
+        // The sender may have been replaced by a fetcher that still has these partitions.
+        self.remove_from_fetchers(given_back);
         self.drive(ctx);
     }
 }
@@ -288,20 +312,22 @@ impl Handler<ReplicaPreferred> for FetcherManager {
 
     fn handle(&mut self, preferred: ReplicaPreferred, ctx: &mut Context<Self>) {
         let now = Instant::now();
-        let mut moved = preferred.partitions;
-        moved.retain(|(partition, _)| self.placements.is_fetched_by(preferred.broker, partition));
-        // the sender may have been replaced by a fetcher that still has these partitions
-        let keys = moved.iter().map(|(partition, _)| partition.topic_partition.clone());
-        self.remove_from_fetchers(keys.map(|key| (preferred.broker, key)));
-        for (partition, replica) in moved {
-            let Some(moved) = self.placements.moved(preferred.broker, &partition, replica, now) else {
-                continue;
-            };
+        let leader = preferred.broker;
+        let mut redirected = preferred.partitions;
+        redirected.retain(|(claim, _)| self.placements.is_fetched_by(leader, claim));
+
+        // The sender may have been replaced by a fetcher that still has these partitions.
+        let keys = redirected.iter().map(|(claim, _)| claim.topic_partition.clone());
+        self.remove_from_fetchers(keys.map(|partition| FetchedAt { broker: leader, partition }));
+
+        for (claim, replica) in redirected {
+            let Some(moved) = self.placements.moved(leader, &claim, replica, now) else { continue };
             if moved.is_new {
-                tracing::info!(partition = %partition.topic_partition, replica, why = "client.rack", "fetching from a replica");
+                tracing::info!(partition = %claim.topic_partition, replica, why = "client.rack", "fetching from a replica");
             }
             self.assign(replica, vec![moved.assigned], true, ctx);
         }
+
         self.drive(ctx);
     }
 }
@@ -310,8 +336,8 @@ impl Handler<ChildExited> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, exited: ChildExited, ctx: &mut Context<Self>) {
-        if let Some((fetcher, delay)) = self.fetchers.exited(&exited) {
-            self.fetcher_gone(fetcher, "its fetcher exited", Instant::now() + delay);
+        if let Some(ExitedFetcher { fetcher, restart_delay }) = self.fetchers.exited(&exited) {
+            self.fetcher_gone(fetcher, "its fetcher exited", Instant::now() + restart_delay);
         }
         self.drive(ctx);
     }
@@ -333,7 +359,7 @@ impl Handler<Stop> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
-        // here and not in `stopped`, which actix calls after a panic as well
+        // This is not done in `stopped`, which actix calls after a panic as well.
         self.guard.dismiss();
         ctx.stop();
     }

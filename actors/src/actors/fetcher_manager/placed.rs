@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Assigned;
-use super::placements::Found;
+use super::placements::LookupWork;
 use super::truncation::is_new_leader;
 use crate::clients::brokers::Led;
 use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition};
@@ -37,7 +37,7 @@ pub(super) struct Placed {
     /// Whether a broker reported the offset as out of range.
     pub(super) out_of_range: bool,
     /// The broker that reported the offset as out of range. It may have been deposed, so lookups ask it last.
-    pub(super) suspect: Option<i32>,
+    pub(super) out_of_range_at: Option<i32>,
     /// The last failure needs an operator, such as a missing ACL.
     pub(super) needs_repair: bool,
     /// The fetched offset at the last refresh of leaders.
@@ -45,7 +45,7 @@ pub(super) struct Placed {
     /// The leader epoch from the last lookup.
     pub(super) epoch: Option<i32>,
     /// Since when every lookup has reported a lower leader epoch than the claim's.
-    pub(super) behind: Option<Instant>,
+    pub(super) lower_epoch_since: Option<Instant>,
     /// Until when only the leader is used, after a replica has failed.
     pub(super) led_until: Option<Instant>,
     /// The follower that was used last.
@@ -72,7 +72,7 @@ pub(super) enum Doubt {
 /// A claim whose position must be validated or reset.
 #[derive(Clone)]
 pub(super) struct InDoubt {
-    pub(super) partition: Arc<OwnedPartition>,
+    pub(super) claim: Arc<OwnedPartition>,
     pub(super) doubt: Doubt,
     /// The leader epoch, if metadata reported one.
     pub(super) epoch: Option<i32>,
@@ -84,11 +84,11 @@ impl Placed {
             assigned,
             place: Place::Leaderless { not_before: now },
             out_of_range: false,
-            suspect: None,
+            out_of_range_at: None,
             needs_repair: false,
             refreshed_at: None,
             epoch: None,
-            behind: None,
+            lower_epoch_since: None,
             led_until: None,
             replica: None,
             recreated_meanwhile: false,
@@ -112,28 +112,38 @@ impl Placed {
         }
     }
 
+    /// Makes the partition wait for a leader lookup, and reports `why` as its fetch failure.
     pub(super) fn wait(&mut self, not_before: Instant, why: String) {
         self.place = Place::Leaderless { not_before };
         self.assigned.partition.problems.set_fetch_failure(&why);
         self.why = Some(why);
-        (self.suspect, self.needs_repair, self.behind) = (None, false, None);
+
+        self.out_of_range_at = None;
+        self.needs_repair = false;
+        self.lower_epoch_since = None;
     }
 
     pub(super) fn recreated(&mut self, not_before: Instant) {
         self.recreated_meanwhile = false;
         self.assigned.partition.topic_recreated();
-        // setting a reason also bypasses the cached leaders, which belong to the deleted topic
+
+        // Setting a reason also bypasses the cached leaders, which belong to the deleted topic.
         self.wait(not_before, "the topic was deleted and recreated".to_owned());
     }
 
+    /// Why the position must be validated or reset before the next fetch, if it must.
     pub(super) fn doubt(&self) -> Option<Doubt> {
-        let partition = &self.assigned.partition;
-        match () {
-            () if partition.commits.incarnation.is_outdated() => Some(Doubt::TopicRecreated),
-            () if partition.positions.fetched() == NO_OFFSET => Some(Doubt::Missing),
-            () if self.out_of_range => Some(Doubt::OutOfRange),
-            () if is_new_leader(partition, self.epoch) => Some(Doubt::NewLeader),
-            () => None,
+        let claim = &self.assigned.partition;
+        if claim.commits.incarnation.is_outdated() {
+            Some(Doubt::TopicRecreated)
+        } else if claim.positions.fetched() == NO_OFFSET {
+            Some(Doubt::Missing)
+        } else if self.out_of_range {
+            Some(Doubt::OutOfRange)
+        } else if is_new_leader(claim, self.epoch) {
+            Some(Doubt::NewLeader)
+        } else {
+            None
         }
     }
 
@@ -149,29 +159,34 @@ impl Placed {
         led.epoch.is_some_and(|epoch| epoch < self.assigned.partition.log.leader_epoch())
     }
 
-    /// Waits for newer metadata; `false` once that has taken too long. A recreated topic restarts at epoch 0 and would
-    /// reject the old epoch forever (error 75), so that epoch is then forgotten and the position is validated.
-    pub(super) fn waits_for_newer(&mut self, now: Instant, retry_at: Instant, found: &mut Found) -> bool {
-        if self.behind.is_none() {
-            found.newly_behind.push(self.assigned.partition.topic_partition.clone());
+    /// Handles stale metadata: waits for newer, and moves to the leader `led` only once that has taken too long.
+    ///
+    /// A recreated topic restarts at epoch 0 and would reject the old epoch forever (error 75). After
+    /// [`LOWER_EPOCH_GRACE`], that epoch is therefore forgotten and the position is validated.
+    pub(super) fn found_stale(&mut self, led: Led, now: Instant, retry_at: Instant, work: &mut LookupWork) {
+        if self.lower_epoch_since.is_none() {
+            work.newly_behind.push(self.assigned.partition.topic_partition.clone());
         }
-        let since = self.behind.unwrap_or(now);
+
+        let since = self.lower_epoch_since.unwrap_or(now);
         if now.saturating_duration_since(since) >= LOWER_EPOCH_GRACE {
             self.assigned.partition.log.set_leader_epoch(NO_EPOCH);
-            return false;
+            self.move_to(led, work);
+        } else {
+            self.wait(retry_at, "the brokers' metadata names a leader of an earlier epoch".to_owned());
+            self.lower_epoch_since = Some(since);
         }
-        self.wait(retry_at, "the brokers' metadata names a leader of an earlier epoch".to_owned());
-        self.behind = Some(since);
-        true
     }
 
     /// Whether refreshed metadata is reason enough to leave the broker that the partition is fetched from. Without
     /// epochs the metadata may be the stale side, so a registered broker that delivers records is kept.
     pub(super) fn is_deposed(&mut self, led: Option<&Led>, is_registered: impl Fn(i32) -> bool) -> bool {
-        let partition = &self.assigned.partition;
-        let fetched = partition.positions.fetched();
-        let is_idle = self.refreshed_at.replace(fetched) == Some(fetched);
-        let is_newer = |led: &Led| led.epoch.is_some_and(|epoch| epoch > partition.log.leader_epoch());
+        let claim = &self.assigned.partition;
+        let fetched = claim.positions.fetched();
+        let is_idle = self.refreshed_at == Some(fetched);
+        self.refreshed_at = Some(fetched);
+
+        let is_newer = |led: &Led| led.epoch.is_some_and(|epoch| epoch > claim.log.leader_epoch());
         match (&self.place, led) {
             (Place::Following { .. }, Some(led)) => is_newer(led),
             (&Place::Fetching { broker }, None) => is_idle && !is_registered(broker),
@@ -182,27 +197,32 @@ impl Placed {
         }
     }
 
-    pub(super) fn move_to(&mut self, Led { broker, epoch }: Led, found: &mut Found) {
-        self.behind = None;
+    /// Moves the partition to this leader, where it is fetched, or resolved first if its position is in doubt.
+    pub(super) fn move_to(&mut self, Led { broker, epoch }: Led, work: &mut LookupWork) {
+        self.lower_epoch_since = None;
         self.epoch = epoch;
+
         match self.doubt() {
             Some(doubt) => {
-                let partition = Arc::clone(&self.assigned.partition);
-                found.resolve.entry(broker).or_default().push(InDoubt { partition, doubt, epoch });
+                let claim = Arc::clone(&self.assigned.partition);
+                work.resolve.entry(broker).or_default().push(InDoubt { claim, doubt, epoch });
                 self.place = Place::Resolving { broker };
             }
             None => {
                 let assigned = self.fetch_at(broker);
-                found.fetch.entry(broker).or_default().push(assigned);
+                work.fetch.entry(broker).or_default().push(assigned);
             }
         }
     }
 
     /// Moves to `Fetching`. The position must be valid under the leader from the last lookup.
     pub(super) fn fetch_at(&mut self, broker: i32) -> Assigned {
-        // where metadata has no epoch, an earlier one would be fenced for ever after the next election
+        // Where metadata has no epoch, the claim's is cleared: it would be fenced for ever after the next election.
         self.assigned.partition.log.set_leader_epoch(self.epoch.unwrap_or(NO_EPOCH));
-        (self.suspect, self.needs_repair, self.refreshed_at) = (None, false, None);
+
+        self.out_of_range_at = None;
+        self.needs_repair = false;
+        self.refreshed_at = None;
         self.place = Place::Fetching { broker };
         self.assigned.clone()
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::driving::reachable;
+use super::placements::Refreshed;
 use super::*;
 
 /// The shortest interval between refreshes where brokers answer with all topics of the cluster (before 0.11).
@@ -19,6 +20,7 @@ impl FetcherManager {
             act.refreshing = None;
             act.refresh(delay.saturating_mul(2), ctx);
         });
+
         if let Some(earlier) = self.refreshing.replace(timer) {
             ctx.cancel_future(earlier);
         }
@@ -27,12 +29,14 @@ impl FetcherManager {
     /// Runs beside the lookups, so that a silent broker delays no partition that is waiting for a leader.
     fn refresh(&mut self, next: Duration, ctx: &mut Context<Self>) {
         let mut interval = self.settings.leader_max_age;
-        let topics = self.placements.fetched_topics(|at| self.brokers.keys().any(|other| *other != at));
+        let has_other_broker = |broker| self.brokers.keys().any(|other| *other != broker);
+        let topics = self.placements.fetched_topics(has_other_broker);
         if topics.is_empty() {
             return self.refresh_in(next.min(interval), ctx);
         }
+
         let lookup = self.refresher.clone().leaders(topics.clone(), BTreeSet::new());
-        self.refreshing = Some(ctx.spawn(lookup.into_actor(self).map(move |found, act, ctx| {
+        let refresh = lookup.into_actor(self).map(move |found, act, ctx| {
             act.refreshing = None;
             match found {
                 Ok(leaders) => {
@@ -45,28 +49,33 @@ impl FetcherManager {
                 Err(why) => tracing::debug!(why, "leader refresh failed at every broker"),
             }
             act.refresh_in(next.min(interval), ctx);
-        })));
+        });
+        self.refreshing = Some(ctx.spawn(refresh));
     }
 
     fn refreshed(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
         for broker in &leaders.brokers {
             self.brokers.entry(broker.id).or_insert_with(|| broker.clone());
         }
+
         let leader_of = |key: &TopicPartition| reachable(leaders, key, &self.brokers);
         let is_registered = |broker| self.registered.contains_key(&broker);
-        let (deposed, found) = self.placements.refreshed(leader_of, is_registered, Instant::now());
-        let Some((broker, partition)) = deposed.first() else { return };
+        let Refreshed { deposed, work } = self.placements.refreshed(leader_of, is_registered, Instant::now());
+
+        let Some(FetchedAt { broker, partition }) = deposed.first() else { return };
         tracing::info!(%partition, partitions = deposed.len(), broker, "the leader has changed; fetching from this broker stops");
+
         self.settings.metadata.do_send(PollNow);
         self.remove_from_fetchers(deposed);
-        self.place(found, ctx);
+        self.place(work, ctx);
         self.drive(ctx);
     }
 
     fn leave_followers(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
         let is_out_of_sync = |key: &TopicPartition, replica| leaders.is_out_of_sync(key, replica);
         let left = self.placements.leave_followers(is_out_of_sync, Instant::now());
-        if let Some((replica, partition)) = left.first() {
+
+        if let Some(FetchedAt { broker: replica, partition }) = left.first() {
             tracing::warn!(%partition, partitions = left.len(), replica, "the replica is not in sync; fetching from the leader");
             self.remove_from_fetchers(left);
             self.drive(ctx);

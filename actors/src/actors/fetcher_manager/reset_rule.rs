@@ -19,7 +19,9 @@ pub(super) struct ResetRule {
 /// Chooses `auto.offset.reset` for a missing or invalid offset. An added partition and a recreated topic use
 /// `troupe.new.partitions.reset`, so that their first records are not skipped.
 pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt) -> ResetRule {
-    let (by_policy, as_new) = (settings.offset_reset, settings.new_partitions_reset);
+    let by_policy = settings.offset_reset;
+    let as_new = settings.new_partitions_reset;
+
     let (reset, why) = match (doubt, appeared) {
         (Doubt::OutOfRange | Doubt::NewLeader, _) => (by_policy, "offset out of range: auto.offset.reset"),
         (Doubt::TopicRecreated, _) => {

@@ -1,9 +1,10 @@
 //! Maps each partition to one of its broker's fetchers, with the same hash as the Scala consumer.
 
-use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::java::{java_hash, java_index};
 use std::num::NonZeroU32;
 use std::sync::Arc;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::java::{java_hash, java_index};
 
 /// One of a broker's fetchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +26,8 @@ impl Sharing {
     /// The fetcher that is responsible for `partition` at `broker`.
     pub(super) fn fetcher_of(&self, broker: i32, partition: &TopicPartition) -> FetcherId {
         let is_apart = self.apart.contains(&partition.topic);
-        FetcherId { broker, index: if is_apart { self.fetchers.max(1) } else { self.index_of(partition) } }
+        let index = if is_apart { self.fetchers.max(1) } else { self.index_of(partition) };
+        FetcherId { broker, index }
     }
 
     /// Whether the fetcher with this index reads the retry topics.

@@ -21,7 +21,7 @@ pub(super) type EpochEnds = OrderedMap<TopicPartition, EpochEnd>;
 
 /// The result of comparing a position with the end offset of its epoch.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum TruncationCheck {
     /// No truncation was detected.
     Good,
     /// The leader's log diverges at `end`. `epoch` is the leader epoch of the last record before `end`.
@@ -35,11 +35,15 @@ pub(super) async fn epoch_ends(
     leader: &mut LeaderConnection,
     in_doubt: impl Iterator<Item = &InDoubt>,
 ) -> Result<EpochEnds, ConnectionError> {
-    let asked: Vec<_> = in_doubt.filter(|it| may_be_truncated(it)).collect();
-    let ends = ask(leader, asked.iter().map(|it| (*it, it.partition.log.last_epoch()))).await?;
-    for it in asked {
-        note_if_recreated(it, ends.get(&it.partition.topic_partition));
+    let asked: Vec<_> = in_doubt.filter(|in_doubt| may_be_truncated(in_doubt)).collect();
+    let last_epochs = asked.iter().map(|in_doubt| epoch_request(in_doubt, in_doubt.claim.log.last_epoch()));
+    let request: Vec<_> = last_epochs.collect();
+    let ends = leader.epoch_ends(&request).await?;
+
+    for in_doubt in asked {
+        note_if_recreated(in_doubt, ends.get(&in_doubt.claim.topic_partition));
     }
+
     Ok(ends)
 }
 
@@ -49,67 +53,82 @@ pub(super) async fn current_epochs(
     leader: &mut LeaderConnection,
     in_doubt: impl Iterator<Item = &InDoubt>,
 ) -> Result<BTreeSet<TopicPartition>, ConnectionError> {
-    let ends = ask(leader, in_doubt.filter_map(|it| Some((it, it.epoch?)))).await?;
+    let request: Vec<_> =
+        in_doubt.filter_map(|in_doubt| Some(epoch_request(in_doubt, in_doubt.epoch?))).collect();
+    let ends = leader.epoch_ends(&request).await?;
+
+    // A broker refuses a request whose current leader epoch differs from its own.
     Ok(ends.into_iter().filter(|(_, end)| end.error.is_ok()).map(|(key, _)| key).collect_tree())
 }
 
-async fn ask(
-    leader: &mut LeaderConnection,
-    epochs: impl Iterator<Item = (&InDoubt, i32)>,
-) -> Result<EpochEnds, ConnectionError> {
-    let asked = epochs.map(|(it, leader_epoch)| {
-        let (key, current_leader_epoch) = (&it.partition.topic_partition, it.epoch.unwrap_or(NO_EPOCH));
-        (key.clone(), EpochPartition { partition: key.partition, current_leader_epoch, leader_epoch })
-    });
-    leader.epoch_ends(&asked.collect::<Vec<_>>()).await
+/// The entry of an OffsetForLeaderEpoch request that asks where `leader_epoch` ends in a claim's partition.
+fn epoch_request(in_doubt: &InDoubt, leader_epoch: i32) -> (TopicPartition, EpochPartition) {
+    let key = &in_doubt.claim.topic_partition;
+    let current_leader_epoch = in_doubt.epoch.unwrap_or(NO_EPOCH);
+    (key.clone(), EpochPartition { partition: key.partition, current_leader_epoch, leader_epoch })
 }
 
 /// Marks the topic as recreated if the leader's epoch is below the last fetched one, and the leader does not know the
 /// latter: a new topic restarts at epoch 0. Where topic ids are available, they reveal this earlier. The epoch of
 /// an offset that may have been copied between clusters proves nothing, and is dropped instead.
-fn note_if_recreated(it: &InDoubt, end: Option<&EpochEnd>) {
-    let is_earlier = it.epoch.is_some_and(|epoch| epoch < it.partition.log.last_epoch());
+fn note_if_recreated(in_doubt: &InDoubt, end: Option<&EpochEnd>) {
+    let claim = &in_doubt.claim;
+    let is_earlier = in_doubt.epoch.is_some_and(|epoch| epoch < claim.log.last_epoch());
     let is_unknown = end.is_some_and(|end| end.error.is_ok() && end.end_offset.is_none());
-    if is_earlier && is_unknown {
-        let (partition, epoch) = (&it.partition.topic_partition, it.partition.log.last_epoch());
-        if it.partition.log.last_fetch().is_none() && it.partition.evidence.forget_copied_epoch() {
-            let offset = it.partition.positions.fetched();
-            tracing::warn!(%partition, offset, epoch, "the committed offset has a later leader epoch than the log, as after a copy between clusters, and is used as it is; if the topic was recreated instead, reset the offset");
-            return it.partition.log.set_last_epoch(NO_EPOCH);
-        }
-        tracing::warn!(%partition, epoch, "the leader does not know the last fetched epoch; the topic was deleted and recreated");
-        it.partition.topic_recreated();
+    if !is_earlier || !is_unknown {
+        return;
     }
+
+    let partition = &claim.topic_partition;
+    let epoch = claim.log.last_epoch();
+    if claim.log.last_fetch().is_none() {
+        let was_copied = claim.evidence.forget_copied_epoch();
+        if was_copied {
+            let offset = claim.positions.fetched();
+            tracing::warn!(%partition, offset, epoch, "the committed offset has a later leader epoch than the log, as after a copy between clusters, and is used as it is; if the topic was recreated instead, reset the offset");
+            claim.log.set_last_epoch(NO_EPOCH);
+            return;
+        }
+    }
+
+    tracing::warn!(%partition, epoch, "the leader does not know the last fetched epoch; the topic was deleted and recreated");
+    claim.topic_recreated();
 }
 
 /// Whether to check for truncation. This includes out-of-range offsets, because the truncation point is more exact than
 /// any policy. Under an already validated leader, out of range means deleted records or a recreated topic instead.
-pub(super) fn may_be_truncated(it: &InDoubt) -> bool {
-    matches!(it.doubt, Doubt::NewLeader | Doubt::OutOfRange) && is_new_leader(&it.partition, it.epoch)
+pub(super) fn may_be_truncated(in_doubt: &InDoubt) -> bool {
+    matches!(in_doubt.doubt, Doubt::NewLeader | Doubt::OutOfRange)
+        && is_new_leader(&in_doubt.claim, in_doubt.epoch)
 }
 
 /// Whether records have been fetched and a new leader has been elected since.
-pub(super) fn is_new_leader(partition: &OwnedPartition, epoch: Option<i32>) -> bool {
-    partition.log.last_epoch() != NO_EPOCH && epoch.is_some_and(|epoch| epoch > partition.log.leader_epoch())
+pub(super) fn is_new_leader(claim: &OwnedPartition, epoch: Option<i32>) -> bool {
+    claim.log.last_epoch() != NO_EPOCH && epoch.is_some_and(|epoch| epoch > claim.log.leader_epoch())
 }
 
-/// Compares a partition's position with the end offset of its last fetched epoch.
-pub(super) fn judge(partition: &OwnedPartition, end: Option<&EpochEnd>) -> Verdict {
-    let Some(end) = end else { return Verdict::Good };
-    if partition.commits.incarnation.is_outdated() {
-        return Verdict::Failed(Disposition::Retry, "the topic was deleted and recreated".to_owned());
+/// Compares a claim's position with the end offset of its last fetched epoch.
+///
+/// If the claim has fetched up to 15 in epoch 3, and that epoch ends at 10 in the new leader's log, then offsets 10 to
+/// 14 hold other records there, or none.
+pub(super) fn check(claim: &OwnedPartition, end: Option<&EpochEnd>) -> TruncationCheck {
+    let Some(end) = end else { return TruncationCheck::Good };
+
+    if claim.commits.incarnation.is_outdated() {
+        return TruncationCheck::Failed(Disposition::Retry, "the topic was deleted and recreated".to_owned());
     }
     if let Err(error) = end.error.ok() {
-        let why = Acl::Describe.explain(error, &partition.topic_partition.topic);
-        return Verdict::Failed(error.disposition(), format!("OffsetForLeaderEpoch: {why}"));
+        let why = Acl::Describe.explain(error, &claim.topic_partition.topic);
+        return TruncationCheck::Failed(error.disposition(), format!("OffsetForLeaderEpoch: {why}"));
     }
-    // with dual commit, a claim may start beyond the offset that its epoch was stored with
-    let until = partition.evidence.epoch_start().unwrap_or(partition.positions.fetched());
-    match (end.end_offset, end.leader_epoch) {
-        (Some(offset), epoch) if offset < until => {
-            Verdict::Truncated { end: offset, epoch: epoch.unwrap_or(NO_EPOCH) }
+
+    // With dual commit, a claim may start beyond the offset that its epoch was stored with.
+    let until = claim.evidence.epoch_start().unwrap_or(claim.positions.fetched());
+    match end.end_offset {
+        Some(offset) if offset < until => {
+            TruncationCheck::Truncated { end: offset, epoch: end.leader_epoch.unwrap_or(NO_EPOCH) }
         }
-        _ => Verdict::Good,
+        _ => TruncationCheck::Good,
     }
 }
 
@@ -147,12 +166,12 @@ mod tests {
         ] {
             let partition = claim(0, Some(10), &Arc::new(Credit::new(2, 1_000)));
             partition.log.set_last_epoch(5);
-            let it = InDoubt { partition, doubt: Doubt::NewLeader, epoch: Some(epoch) };
+            let it = InDoubt { claim: partition, doubt: Doubt::NewLeader, epoch: Some(epoch) };
             let end = answered(error, end);
             note_if_recreated(&it, Some(&end));
-            assert_eq!(it.partition.commits.incarnation.is_outdated(), is_recreated, "{epoch} {end:?}");
+            assert_eq!(it.claim.commits.incarnation.is_outdated(), is_recreated, "{epoch} {end:?}");
             assert_eq!(
-                matches!(judge(&it.partition, Some(&end)), Verdict::Good),
+                matches!(check(&it.claim, Some(&end)), TruncationCheck::Good),
                 !is_recreated && error.is_ok()
             );
         }

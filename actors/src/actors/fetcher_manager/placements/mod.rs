@@ -47,7 +47,7 @@ pub(super) struct Placements(OrderedMap<TopicPartition, Placed>);
 
 /// The work that results from a leader lookup.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct LookupWork {
     /// Partitions that are ready to fetch, by broker.
     pub(super) fetch: OrderedMap<i32, Vec<Assigned>>,
     /// Partitions whose position must be resolved first, by broker.
@@ -56,6 +56,22 @@ pub(super) struct Found {
     pub(super) leaderless: Vec<(TopicPartition, String)>,
     /// Metadata has begun to report a lower epoch for these than is known.
     pub(super) newly_behind: Vec<TopicPartition>,
+}
+
+/// A partition, and the broker whose fetcher has it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct FetchedAt {
+    pub(super) broker: i32,
+    pub(super) partition: TopicPartition,
+}
+
+/// The result of a refresh of leaders.
+#[derive(Default)]
+pub(super) struct Refreshed {
+    /// The partitions that must leave the broker that they were fetched from.
+    pub(super) deposed: Vec<FetchedAt>,
+    /// Where they go instead.
+    pub(super) work: LookupWork,
 }
 
 /// A claim that was redirected to a follower.
@@ -67,7 +83,7 @@ pub(super) struct Moved {
 
 /// How a reported failure relates to the partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reported {
+pub(super) enum FailureReport {
     /// The claim has since been moved, replaced or removed, so the report is ignored.
     Stale,
     /// The failure repeats the previous one.
@@ -83,11 +99,13 @@ impl Placements {
         if let Some(placed) = self.current(&assigned.partition)
             && matches!(placed.place, Place::Resolving { .. })
         {
-            // do not resolve twice: storing a second position could skip records delivered since the first
+            // The claim is not resolved twice: storing a second position could skip records delivered since the first.
             placed.assigned = assigned;
             return None;
         }
-        self.0.insert(key, Placed::new(assigned, now)).and_then(|earlier| earlier.fetching_at())
+
+        let earlier = self.0.insert(key, Placed::new(assigned, now))?;
+        earlier.fetching_at()
     }
 
     /// Removes a partition. Returns the broker from which it was being fetched.
@@ -116,8 +134,8 @@ impl Placements {
     }
 
     /// The brokers that reported the offset of a waiting partition as out of range.
-    pub(super) fn suspects(&self) -> BTreeSet<i32> {
-        self.0.values().filter_map(|placed| placed.suspect).collect_tree()
+    pub(super) fn out_of_range_brokers(&self) -> BTreeSet<i32> {
+        self.0.values().filter_map(|placed| placed.out_of_range_at).collect_tree()
     }
 
     /// The topics of the partitions that are fetched from one of these brokers.
@@ -126,26 +144,29 @@ impl Placements {
         fetched.map(|(key, _)| Arc::clone(&key.topic)).collect_tree()
     }
 
-    /// Moves the partitions whose leader has changed; also returns the brokers that they were fetched from.
+    /// Moves the partitions whose leader has changed.
     pub(super) fn refreshed(
         &mut self,
         leader_of: impl Fn(&TopicPartition) -> Result<Led, String>,
         is_registered: impl Fn(i32) -> bool,
         now: Instant,
-    ) -> (Vec<(i32, TopicPartition)>, Found) {
-        let (mut deposed, mut found) = (Vec::new(), Found::default());
+    ) -> Refreshed {
+        let mut refreshed = Refreshed::default();
         for (key, placed) in self.0.iter_mut() {
             let Some(broker) = placed.fetching_at() else { continue };
             let led = leader_of(key);
-            if placed.is_deposed(led.as_ref().ok(), &is_registered) {
-                deposed.push((broker, key.clone()));
-                match led {
-                    Ok(led) => placed.move_to(led, &mut found),
-                    Err(_) => placed.wait(now, format!("its leader {broker} has left the cluster")),
-                }
+            let is_deposed = placed.is_deposed(led.as_ref().ok(), &is_registered);
+            if !is_deposed {
+                continue;
+            }
+
+            refreshed.deposed.push(FetchedAt { broker, partition: key.clone() });
+            match led {
+                Ok(led) => placed.move_to(led, &mut refreshed.work),
+                Err(_) => placed.wait(now, format!("its leader {broker} has left the cluster")),
             }
         }
-        (deposed, found)
+        refreshed
     }
 
     pub(super) fn len(&self) -> usize {
@@ -169,24 +190,25 @@ impl Placements {
         leader_of: impl Fn(&TopicPartition) -> Result<Led, String>,
         now: Instant,
         retry_at: Instant,
-    ) -> Found {
-        let mut found = Found::default();
-        let due = |(key, placed): &(&TopicPartition, &mut Placed)| {
-            topics.contains(&key.topic) && placed.is_due(now)
-        };
-        for (key, placed) in self.0.iter_mut().filter(due) {
+    ) -> LookupWork {
+        let mut work = LookupWork::default();
+        for (key, placed) in self.0.iter_mut() {
+            if !topics.contains(&key.topic) || !placed.is_due(now) {
+                continue;
+            }
+
             match leader_of(key) {
-                Ok(led) if placed.is_stale(&led) && placed.waits_for_newer(now, retry_at, &mut found) => {}
-                Ok(led) => placed.move_to(led, &mut found),
+                Ok(led) if placed.is_stale(&led) => placed.found_stale(led, now, retry_at, &mut work),
+                Ok(led) => placed.move_to(led, &mut work),
                 Err(why) => {
                     if placed.why.as_ref() != Some(&why) {
-                        found.leaderless.push((key.clone(), why.clone()));
+                        work.leaderless.push((key.clone(), why.clone()));
                     }
                     placed.wait(retry_at, why);
                 }
             }
         }
-        found
+        work
     }
 
     /// Notes that the partitions of the topics that `is_refused` get no leader until an operator intervenes.
@@ -203,15 +225,18 @@ impl Placements {
         &mut self,
         leader_of: impl Fn(&TopicPartition) -> Option<Led>,
         now: Instant,
-    ) -> Found {
-        let mut found = Found::default();
-        let due = |(_, placed): &(&TopicPartition, &mut Placed)| placed.is_due(now) && placed.why.is_none();
-        for (key, placed) in self.0.iter_mut().filter(due) {
+    ) -> LookupWork {
+        let mut work = LookupWork::default();
+        for (key, placed) in self.0.iter_mut() {
+            if !placed.is_due(now) || placed.why.is_some() {
+                continue;
+            }
+
             if let Some(led) = leader_of(key).filter(|led| !placed.is_stale(led)) {
-                placed.move_to(led, &mut found);
+                placed.move_to(led, &mut work);
             }
         }
-        found
+        work
     }
 
     /// Postpones all due partitions until `retry_at`.
@@ -225,48 +250,58 @@ impl Placements {
     pub(super) fn failed(
         &mut self,
         at: &Place,
-        partition: &Arc<OwnedPartition>,
+        claim: &Arc<OwnedPartition>,
         disposition: Disposition,
         why: &str,
         retry_at: Instant,
-    ) -> Reported {
-        let current = self.current(partition);
-        let Some(placed) = current.filter(|placed| placed.is_at(at)) else { return Reported::Stale };
-        let known = placed.why.as_deref() == Some(why) && partition.problems.fetch_failure().is_some();
-        let suspect = match disposition {
+    ) -> FailureReport {
+        let current = self.current(claim);
+        let Some(placed) = current.filter(|placed| placed.is_at(at)) else { return FailureReport::Stale };
+
+        // Both are read before `wait` overwrites what they depend on.
+        let is_repeated = placed.why.as_deref() == Some(why) && claim.problems.fetch_failure().is_some();
+        let out_of_range_at = match disposition {
             Disposition::ResetOffset => placed.fetching_at(),
-            Disposition::Retry => placed.suspect,
+            Disposition::Retry => placed.out_of_range_at,
             _ => None,
         };
+
         placed.out_of_range |= disposition == Disposition::ResetOffset;
         placed.keep_to_leader(retry_at + REPLICA_BACKOFF);
         if placed.recreated_meanwhile {
             placed.recreated(retry_at);
-            return Reported::New;
+            return FailureReport::New;
         }
+
         placed.wait(retry_at, why.to_owned());
-        (placed.suspect, placed.needs_repair) = (suspect, disposition == Disposition::Fatal);
-        if known { Reported::Repeated } else { Reported::New }
+        placed.out_of_range_at = out_of_range_at;
+        placed.needs_repair = disposition == Disposition::Fatal;
+
+        if is_repeated { FailureReport::Repeated } else { FailureReport::New }
     }
 
-    /// Stops a claim for which the policy forbids a new position; `false` if that verdict is outdated. The claim is not
-    /// retried: a truncated log that grows past its offset would look valid.
+    /// Stops a claim for which the policy forbids a new position. Returns `false` instead if that result is outdated.
+    ///
+    /// The claim is not retried: a truncated log that grows past its offset would look valid.
     pub(super) fn forbidden(
         &mut self,
         broker: i32,
-        partition: &Arc<OwnedPartition>,
+        claim: &Arc<OwnedPartition>,
         why: &str,
         now: Instant,
     ) -> bool {
-        let current = self.current(partition).filter(|placed| placed.place == Place::Resolving { broker });
+        let current = self.current(claim).filter(|placed| placed.place == Place::Resolving { broker });
         let Some(placed) = current else { return false };
+
         if placed.recreated_meanwhile {
             placed.recreated(now);
             return false;
         }
+
         placed.wait(now, why.to_owned());
-        (placed.place, placed.needs_repair) = (Place::Failed, true);
-        partition.problems.mark_fetch_failure_lasting();
+        placed.place = Place::Failed;
+        placed.needs_repair = true;
+        claim.problems.mark_fetch_failure_lasting();
         true
     }
 
@@ -275,21 +310,23 @@ impl Placements {
     pub(super) fn resolved(
         &mut self,
         broker: i32,
-        partition: &Arc<OwnedPartition>,
+        claim: &Arc<OwnedPartition>,
         now: Instant,
     ) -> Option<Assigned> {
-        let placed = self.current(partition).filter(|placed| placed.place == Place::Resolving { broker })?;
+        let placed = self.current(claim).filter(|placed| placed.place == Place::Resolving { broker })?;
+
         placed.out_of_range = false;
         if placed.recreated_meanwhile {
             placed.recreated(now);
             return None;
         }
+
         Some(placed.fetch_at(broker))
     }
 
     /// Whether a fetcher of this broker has the claim.
-    pub(super) fn is_fetched_by(&mut self, broker: i32, partition: &Arc<OwnedPartition>) -> bool {
-        self.current(partition).is_some_and(|placed| placed.fetching_at() == Some(broker))
+    pub(super) fn is_fetched_by(&mut self, broker: i32, claim: &Arc<OwnedPartition>) -> bool {
+        self.current(claim).is_some_and(|placed| placed.fetching_at() == Some(broker))
     }
 
     /// Until when the partition ignores redirects and is fetched from its leader.
@@ -302,28 +339,28 @@ impl Placements {
     pub(super) fn moved(
         &mut self,
         leader: i32,
-        partition: &Arc<OwnedPartition>,
+        claim: &Arc<OwnedPartition>,
         replica: i32,
         now: Instant,
     ) -> Option<Moved> {
-        let placed = self.current(partition).filter(|placed| placed.fetching_at() == Some(leader))?;
+        let placed = self.current(claim).filter(|placed| placed.fetching_at() == Some(leader))?;
+
         let follows = matches!(placed.place, Place::Following { .. });
         if follows || placed.led_until.is_some_and(|until| now < until) {
             placed.place = Place::Leaderless { not_before: now };
             return None;
         }
+
         placed.place = Place::Following { broker: replica, until: now + FOLLOWS_FOR };
-        let is_new = placed.replica.replace(replica) != Some(replica);
+        let is_new = placed.replica != Some(replica);
+        placed.replica = Some(replica);
+
         Some(Moved { assigned: placed.assigned.clone(), is_new })
     }
 
     /// Makes following partitions leaderless if their time is up or their broker is no longer known. Returns them with
     /// the brokers from which they were being fetched.
-    pub(super) fn back_to_leaders(
-        &mut self,
-        is_known: impl Fn(i32) -> bool,
-        now: Instant,
-    ) -> Vec<(i32, TopicPartition)> {
+    pub(super) fn back_to_leaders(&mut self, is_known: impl Fn(i32) -> bool, now: Instant) -> Vec<FetchedAt> {
         let mut back = Vec::new();
         for (key, placed) in self.0.iter_mut() {
             if let Place::Following { broker, until } = placed.place
@@ -333,7 +370,7 @@ impl Placements {
                     placed.keep_to_leader(now + REPLICA_BACKOFF);
                 }
                 placed.place = Place::Leaderless { not_before: now };
-                back.push((broker, key.clone()));
+                back.push(FetchedAt { broker, partition: key.clone() });
             }
         }
         back
@@ -345,7 +382,7 @@ impl Placements {
         &mut self,
         is_out_of_sync: impl Fn(&TopicPartition, i32) -> bool,
         now: Instant,
-    ) -> Vec<(i32, TopicPartition)> {
+    ) -> Vec<FetchedAt> {
         let mut left = Vec::new();
         for (key, placed) in self.0.iter_mut() {
             if let Place::Following { broker, .. } = placed.place
@@ -353,7 +390,7 @@ impl Placements {
             {
                 placed.keep_to_leader(now + REPLICA_BACKOFF);
                 placed.place = Place::Leaderless { not_before: now };
-                left.push((broker, key.clone()));
+                left.push(FetchedAt { broker, partition: key.clone() });
             }
         }
         left
@@ -371,6 +408,7 @@ impl Placements {
             if placed.fetching_at() != Some(broker) || !selects(key) {
                 continue;
             }
+
             placed.keep_to_leader(retry_at + REPLICA_BACKOFF);
             placed.wait(retry_at, why.to_owned());
         }
@@ -381,15 +419,15 @@ impl Placements {
         self.0.iter().any(|(key, placed)| placed.fetching_at() == Some(broker) && selects(key))
     }
 
-    /// Lists the partitions that are not being fetched, with whether each needs an operator, and its last error.
-    pub(super) fn not_fetching(&self) -> impl Iterator<Item = (&TopicPartition, bool, Option<&str>)> {
-        let waiting = self.0.iter().filter(|(_, placed)| placed.fetching_at().is_none());
-        waiting.map(|(key, placed)| (key, placed.needs_repair, placed.why.as_deref()))
+    /// Lists the partitions that are not being fetched.
+    pub(super) fn not_fetching(&self) -> impl Iterator<Item = (&TopicPartition, &Placed)> {
+        self.0.iter().filter(|(_, placed)| placed.fetching_at().is_none())
     }
 
-    fn current(&mut self, partition: &Arc<OwnedPartition>) -> Option<&mut Placed> {
-        let placed = self.0.get_mut(&partition.topic_partition)?;
-        Arc::ptr_eq(&placed.assigned.partition, partition).then_some(placed)
+    /// The state of this claim, unless it has been removed or a later claim of the partition has replaced it.
+    fn current(&mut self, claim: &Arc<OwnedPartition>) -> Option<&mut Placed> {
+        let placed = self.0.get_mut(&claim.topic_partition)?;
+        Arc::ptr_eq(&placed.assigned.partition, claim).then_some(placed)
     }
 }
 

@@ -37,19 +37,19 @@ fn placed() -> Bench {
 
 impl Bench {
     /// All partitions are led by broker 7, but partition 1 has no leader.
-    fn find(&mut self) -> Found {
+    fn find(&mut self) -> LookupWork {
         let leader =
             |key: &TopicPartition| if key.partition == 1 { Err("no leader".to_owned()) } else { Ok(led(7)) };
         self.placements.leaders_found(&self.topics, leader, self.now, self.later)
     }
 
     /// Like [`Self::find`], after the backoff.
-    fn find_later(&mut self) -> Found {
+    fn find_later(&mut self) -> LookupWork {
         self.now = self.later;
         self.find()
     }
 
-    fn fail(&mut self, index: usize, at: Place, disposition: Disposition) -> Reported {
+    fn fail(&mut self, index: usize, at: Place, disposition: Disposition) -> FailureReport {
         self.placements.failed(&at, &self.claims[index], disposition, "why", self.later)
     }
 }
@@ -75,7 +75,8 @@ async fn a_leaderless_partition_waits_and_the_others_go_on() {
     assert!(bench.placements.due_topics(bench.now).is_empty());
     assert_eq!(bench.placements.next_due(), Some(bench.later));
     assert_eq!(bench.placements.due_topics(bench.later).len(), 1);
-    let waiting: Vec<_> = bench.placements.not_fetching().map(|(key, _, why)| (key.partition, why)).collect();
+    let waiting: Vec<_> =
+        bench.placements.not_fetching().map(|(key, placed)| (key.partition, placed.why.as_deref())).collect();
     assert_eq!(waiting, [(1, Some("no leader")), (2, None)]);
     assert!(bench.find_later().leaderless.is_empty(), "that is known");
 }
@@ -85,7 +86,7 @@ async fn cached_leaders_serve_starting_partitions_but_not_failed_ones() {
     let mut bench = bench();
     let found = bench.placements.leaders_known(|key| (key.partition != 1).then_some(led(7)), bench.now);
     assert_eq!((keys(&found.fetch[&7]), found.resolve[&7].len()), (vec![0], 1));
-    assert_eq!(bench.fail(0, FETCHING, Disposition::FindLeader), Reported::New);
+    assert_eq!(bench.fail(0, FETCHING, Disposition::FindLeader), FailureReport::New);
     let found = bench.placements.leaders_known(|_| Some(led(7)), bench.later);
     assert_eq!(keys(&found.fetch[&7]), [1]);
     assert_eq!(bench.placements.due_topics(bench.later).len(), 1, "what failed is looked up");
@@ -94,7 +95,7 @@ async fn cached_leaders_serve_starting_partitions_but_not_failed_ones() {
 #[actix::test]
 async fn an_out_of_range_offset_is_resolved_before_fetching() {
     let mut bench = placed();
-    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), Reported::New);
+    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), FailureReport::New);
     let found = bench.find_later();
     assert_eq!(found.resolve[&7][0].doubt, Doubt::OutOfRange);
     assert!(found.fetch.is_empty());
@@ -110,27 +111,27 @@ async fn an_out_of_range_offset_is_resolved_before_fetching() {
 #[actix::test]
 async fn a_failed_reset_is_retried() {
     let mut bench = placed();
-    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), Reported::New);
+    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), FailureReport::New);
     assert_eq!(bench.find_later().resolve[&7][0].doubt, Doubt::Missing);
-    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), Reported::Repeated);
+    assert_eq!(bench.fail(2, RESOLVING, Disposition::Retry), FailureReport::Repeated);
 }
 
 #[actix::test]
 async fn stale_failure_reports_are_ignored() {
     let mut bench = placed();
-    assert_eq!(bench.fail(0, RESOLVING, Disposition::Retry), Reported::Stale);
-    assert_eq!(bench.fail(0, Place::Fetching { broker: 8 }, Disposition::Retry), Reported::Stale);
+    assert_eq!(bench.fail(0, RESOLVING, Disposition::Retry), FailureReport::Stale);
+    assert_eq!(bench.fail(0, Place::Fetching { broker: 8 }, Disposition::Retry), FailureReport::Stale);
     let credit = Arc::new(Credit::new(2, 1_000));
     let again = claim(0, Some(3), &credit);
     assert_eq!(bench.placements.start(assigned(&again, &Sink.start()), bench.now), Some(7));
-    assert_eq!(bench.fail(0, FETCHING, Disposition::Retry), Reported::Stale, "an earlier claim");
+    assert_eq!(bench.fail(0, FETCHING, Disposition::Retry), FailureReport::Stale, "an earlier claim");
 }
 
 #[actix::test]
 async fn a_forbidden_reset_is_not_due_until_it_is_started_again() {
     let mut bench = placed();
     assert!(bench.placements.forbidden(7, &bench.claims[2], "none", bench.now));
-    assert!(bench.placements.not_fetching().any(|(key, failed, _)| key.partition == 2 && failed));
+    assert!(bench.placements.not_fetching().any(|(key, placed)| key.partition == 2 && placed.needs_repair));
     assert!(bench.find_later().resolve.is_empty());
     bench.placements.start(assigned(&bench.claims[2], &Sink.start()), bench.now);
     assert_eq!(bench.find().resolve[&7].len(), 1);
@@ -181,7 +182,7 @@ async fn recreating_a_topic_removes_its_partitions_from_their_fetchers() {
     assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRecreated);
     assert!(partition.commits.incarnation.is_outdated() && partition.log.has_appeared());
     // a fetch that was already in flight fails late
-    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), Reported::Stale);
+    assert_eq!(bench.fail(0, FETCHING, Disposition::ResetOffset), FailureReport::Stale);
     partition.reset(0);
     assert!(bench.placements.resolved(7, &partition, bench.now).is_some());
     assert!(!partition.commits.incarnation.is_outdated());
@@ -199,7 +200,7 @@ async fn a_reset_is_repeated_if_the_topic_was_recreated_meanwhile() {
             partition.reset(40);
             assert!(bench.placements.resolved(7, &partition, bench.now).is_none());
         } else {
-            assert_eq!(bench.fail(2, RESOLVING, Disposition::FindLeader), Reported::New);
+            assert_eq!(bench.fail(2, RESOLVING, Disposition::FindLeader), FailureReport::New);
         }
         assert_eq!(bench.find_later().resolve[&7][0].doubt, Doubt::TopicRecreated, "made {made}");
         partition.reset(0);
@@ -326,13 +327,19 @@ async fn a_replica_is_read_from_for_five_minutes_or_until_it_has_left() {
     bench.placements.stop(&bench.claims[1].topic_partition);
     assert_eq!(bench.placements.next_due(), Some(in_time));
     assert!(bench.placements.back_to_leaders(|_| true, now).is_empty());
-    assert_eq!(bench.placements.back_to_leaders(|_| true, in_time), [(9, key.clone())]);
+    assert_eq!(
+        bench.placements.back_to_leaders(|_| true, in_time),
+        [FetchedAt { broker: 9, partition: key.clone() }]
+    );
     assert_eq!(bench.placements.led_until(&key), None, "it may be named again");
     bench.now = in_time;
     assert_eq!(keys(&bench.find().fetch[&7]), [0]);
 
     let Following { mut bench, key, .. } = following();
-    assert_eq!(bench.placements.back_to_leaders(|broker| broker != 9, now), [(9, key.clone())]);
+    assert_eq!(
+        bench.placements.back_to_leaders(|broker| broker != 9, now),
+        [FetchedAt { broker: 9, partition: key.clone() }]
+    );
     assert_eq!(bench.placements.led_until(&key), Some(now + REPLICA_BACKOFF));
 
     let Following { mut bench, key, .. } = following();
@@ -345,8 +352,12 @@ async fn a_replica_is_read_from_for_five_minutes_or_until_it_has_left() {
 async fn a_failed_replica_is_avoided_for_a_while_and_not_logged_again() {
     let mut it = following();
     let bench = &mut it.bench;
-    assert_eq!(bench.fail(0, FETCHING, Disposition::Retry), Reported::Stale, "the leader has it no more");
-    assert_eq!(bench.fail(0, Place::Fetching { broker: 9 }, Disposition::FindLeader), Reported::New);
+    assert_eq!(
+        bench.fail(0, FETCHING, Disposition::Retry),
+        FailureReport::Stale,
+        "the leader has it no more"
+    );
+    assert_eq!(bench.fail(0, Place::Fetching { broker: 9 }, Disposition::FindLeader), FailureReport::New);
     let until = bench.later + REPLICA_BACKOFF;
     assert_eq!(bench.placements.led_until(&it.key), Some(until));
     let found = bench.find_later();

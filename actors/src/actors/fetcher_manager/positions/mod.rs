@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::placements::{Doubt, InDoubt};
 use super::reset_rule::{ResetRule, reset_rule};
-use super::truncation::{self, EpochEnds, Verdict, epoch_ends, may_be_truncated};
+use super::truncation::{self, EpochEnds, TruncationCheck, epoch_ends, may_be_truncated};
 use super::{BrokerAddress, FetchSettings};
 use crate::base::clock;
 use crate::clients::broker_connection::ConnectionError;
@@ -31,16 +31,29 @@ const MOVED: &str = "the position has moved during the offset reset";
 const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
 
-/// How to recover from a failed resolution, and the error message.
-type Failure = (Disposition, String);
+/// A replay that is moved to this offset ends, because it never goes past a record that is not finished.
+const END_OF_REPLAY: i64 = i64::MAX;
+
+/// Why a position could not be resolved, and how to recover.
+pub(super) struct ResolveError {
+    pub(super) disposition: Disposition,
+    pub(super) why: String,
+}
+
+impl ResolveError {
+    fn retry(why: String) -> Self {
+        Self { disposition: Disposition::Retry, why }
+    }
+}
 
 /// A claim and the result of resolving its position.
 pub(super) struct Resolution {
-    pub(super) partition: Arc<OwnedPartition>,
-    pub(super) outcome: Result<Outcome, Failure>,
+    pub(super) claim: Arc<OwnedPartition>,
+    pub(super) outcome: Result<PositionOutcome, ResolveError>,
 }
 
-pub(super) enum Outcome {
+/// What becomes of a position that was in doubt.
+pub(super) enum PositionOutcome {
     /// The position is valid under the leader.
     Good,
     /// The position must be reset.
@@ -54,11 +67,11 @@ pub(super) enum Outcome {
 }
 
 /// A claim whose position needs a query to the leader.
-struct Pending {
-    it: InDoubt,
+struct PositionQuery {
+    in_doubt: InDoubt,
     rule: ResetRule,
-    /// The claim's `topic_number`, which changes when the topic is recreated.
-    topic: u64,
+    /// The number of the topic's incarnation before the query. It changes when the topic is recreated.
+    incarnation: u64,
     /// The offset that the group had reached, from which skipped offsets are counted.
     seen: i64,
     /// The group was already reading the partition.
@@ -69,12 +82,22 @@ struct Pending {
     time: Option<i64>,
 }
 
+/// Claims in doubt, by whether their leader must be asked.
+#[derive(Default)]
+struct Classified {
+    queries: Vec<PositionQuery>,
+    /// The claims that must wait or may not be reset.
+    refused: Vec<Resolution>,
+}
+
 /// The leader's responses.
 struct Answers {
     epochs: EpochEnds,
     ends: Ends,
-    /// Starts and ends of the logs that have a candidate.
-    bounds: [Listed; 2],
+    /// The starts of the logs that have a candidate.
+    log_starts: Listed,
+    /// The ends of those logs.
+    log_ends: Listed,
     /// The partitions whose leader epoch was still current after `ends`.
     current: BTreeSet<TopicPartition>,
 }
@@ -87,217 +110,312 @@ pub(super) async fn resolve(
     store: ResetStore,
     in_doubt: Vec<InDoubt>,
 ) -> Vec<Resolution> {
-    let (open, mut done) = classify(&settings, in_doubt);
-    if open.is_empty() {
+    let Classified { queries, refused: mut done } = classify(&settings, in_doubt);
+    if queries.is_empty() {
         return done;
     }
+
     let read_committed = settings.read_committed();
-    match client.ask(&broker, |connection| ask(LeaderConnection { connection, read_committed }, &open)).await
-    {
+    let answers = client
+        .ask(&broker, |connection| ask(LeaderConnection { connection, read_committed }, &queries))
+        .await;
+
+    match answers {
         Ok(answers) => {
-            // unlike `join_all`, this polls only the resets that have progressed
+            // Unlike `join_all`, this polls only the resets that have progressed.
             let resets: FuturesOrdered<_> =
-                open.into_iter().map(|open| settle(&store, open, &answers)).collect();
+                queries.into_iter().map(|query| settle(&store, query, &answers)).collect();
             done.extend(resets.collect::<Vec<_>>().await);
         }
-        Err(error) => done.extend(open.into_iter().map(|open| Resolution {
-            outcome: Err((Disposition::FindLeader, error.to_string())),
-            partition: open.it.partition,
-        })),
+        Err(error) => {
+            for query in queries {
+                let error = ResolveError { disposition: Disposition::FindLeader, why: error.to_string() };
+                done.push(Resolution { claim: query.in_doubt.claim, outcome: Err(error) });
+            }
+        }
     }
+
     done
 }
 
 /// Separates the claims that need a query from those that must wait or may not be reset.
-fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> (Vec<Pending>, Vec<Resolution>) {
-    let (mut open, mut refused) = (Vec::new(), Vec::new());
-    for it in in_doubt {
-        // read before any request, so that a concurrent recreation of the topic is detected
-        let topic = it.partition.commits.incarnation.number();
-        let (partition, keeps) = (Arc::clone(&it.partition), it.doubt == Doubt::NewLeader);
-        let recalled = partition.commits.recalled().filter(|_| it.doubt == Doubt::Missing);
-        let old = partition.positions.fetched();
-        let (seen, candidate) = match (it.doubt, recalled) {
+fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
+    let mut classified = Classified::default();
+    for in_doubt in in_doubt {
+        let claim = Arc::clone(&in_doubt.claim);
+        let doubt = in_doubt.doubt;
+
+        // This is read before any request, so that a concurrent recreation of the topic is detected.
+        let incarnation = claim.commits.incarnation.number();
+        let recalled = if doubt == Doubt::Missing { claim.commits.recalled() } else { None };
+        let old = claim.positions.fetched();
+
+        let (seen, candidate) = match (doubt, recalled) {
             (Doubt::TopicRecreated, _) => (NO_OFFSET, None),
             (_, Some(Recalled::Read { reached, resume, .. })) => (reached, resume),
-            // a reset that may already be stored is completed, even if the log has grown since
-            (Doubt::OutOfRange, _) if partition.commits.unanswered_reset(old).is_none() => {
+            // The old position is kept if the leader has it after all. But a reset that may already be stored is
+            // completed, even if the log has grown since.
+            (Doubt::OutOfRange, _) if claim.commits.unanswered_reset(old).is_none() => {
                 (old, Some(Resume { offset: old, may_be_recreated: false }))
             }
             _ => (old, None),
         };
         let was_read = old != NO_OFFSET || recalled.is_some();
-        let appeared = partition.log.has_appeared() || recalled == Some(Recalled::Recreated);
-        let is_retry_topic = settings.retry_topics.contains(&partition.topic_partition.topic);
+
+        let appeared = claim.log.has_appeared() || recalled == Some(Recalled::Recreated);
+        let is_retry_topic = settings.retry_topics.contains(&claim.topic_partition.topic);
         let rule =
-            if is_retry_topic { ResetRule::RETRY_TOPIC } else { reset_rule(settings, appeared, it.doubt) };
-        let time = rule.time(clock::since_1970()).filter(|_| !keeps);
+            if is_retry_topic { ResetRule::RETRY_TOPIC } else { reset_rule(settings, appeared, doubt) };
+        let time = if doubt == Doubt::NewLeader { None } else { rule.time(clock::since_1970()) };
+
         let is_held =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
-        let listener_wait =
-            partition.start.postponed_reset(old).and_then(|_| partition.start.why_reset_waits(old));
-        if let Some(why) = listener_wait {
-            refused.push(Resolution { partition, outcome: Err((Disposition::Retry, why)) });
-            continue;
+
+        let query = PositionQuery { in_doubt, rule, incarnation, seen, was_read, candidate, time };
+        match refusal(&query, old, is_held) {
+            Some(outcome) => classified.refused.push(Resolution { claim, outcome }),
+            None => classified.queries.push(query),
         }
-
-        let outcome = match unhandled(&partition) {
-            _ if !partition.evidence.is_granted() => Err((Disposition::Retry, NOT_GRANTED.to_owned())),
-            _ if is_held => Err((Disposition::Retry, HELD.to_owned())),
-            _ if partition.awaits_start_offset()
-                && (time.is_none() || partition.actor.postponed_reset().is_some()) =>
-            {
-                Ok(Outcome::Postponed)
-            }
-            // validation waits only for chunks in transit, which still advance the position
-            Some(why) if !keeps || partition.positions.has_chunk_in_transit() => {
-                if !keeps {
-                    partition.require_finish();
-                }
-                Err((Disposition::Retry, why))
-            }
-            _ if time.is_none() && candidate.is_none() && !may_be_truncated(&it) => Ok(forbidden(rule, old)),
-            _ => {
-                open.push(Pending { it, rule, topic, seen, was_read, candidate, time });
-                continue;
-            }
-        };
-        refused.push(Resolution { partition, outcome });
     }
-    (open, refused)
+
+    classified
 }
 
-/// Returns why a reset must wait, if it must. The new position is stored at once, so a crash would skip records that
-/// are fetched but not yet handled.
-fn unhandled(partition: &OwnedPartition) -> Option<String> {
-    // the text must be constant, because each new reason is logged
+/// Returns the outcome for a claim at position `old` that must wait or may not be reset, or `None` if its query can be
+/// sent. `is_held` means that the partition gets no position yet, because its last owner may rejoin.
+fn refusal(query: &PositionQuery, old: i64, is_held: bool) -> Option<Result<PositionOutcome, ResolveError>> {
+    let claim = &query.in_doubt.claim;
+    let retry = |why: String| Some(Err(ResolveError::retry(why)));
+
+    if claim.start.postponed_reset(old).is_some()
+        && let Some(why) = claim.start.why_reset_waits(old)
+    {
+        return retry(why);
+    }
+
+    let why_unhandled = unhandled(claim);
+    if !claim.evidence.is_granted() {
+        return retry(NOT_GRANTED.to_owned());
+    }
+    if is_held {
+        return retry(HELD.to_owned());
+    }
+    if claim.awaits_start_offset() && (query.time.is_none() || claim.actor.postponed_reset().is_some()) {
+        return Some(Ok(PositionOutcome::Postponed));
+    }
+
+    if let Some(why) = why_unhandled {
+        let only_validates = query.in_doubt.doubt == Doubt::NewLeader;
+        if !only_validates {
+            claim.require_finish();
+            return retry(why);
+        }
+        // Validation waits only for chunks in transit, which still advance the position.
+        if claim.positions.has_chunk_in_transit() {
+            return retry(why);
+        }
+    }
+
+    if query.time.is_none() && query.candidate.is_none() && !may_be_truncated(&query.in_doubt) {
+        return Some(Ok(forbidden(query.rule, old)));
+    }
+
+    None
+}
+
+/// Returns why a reset must wait, if it must.
+///
+/// The new position is stored at once. If records 7 and 8 are fetched but not yet handled, and a reset stores 100, a
+/// crash would skip both.
+fn unhandled(claim: &OwnedPartition) -> Option<String> {
+    // The text must be constant, because each new reason is logged.
     let why = "the offset reset waits until every fetched record is handled";
-    partition.positions.has_unhandled().then(|| why.to_owned())
+    claim.positions.has_unhandled().then(|| why.to_owned())
 }
 
-fn forbidden(rule: ResetRule, old: i64) -> Outcome {
-    Outcome::Forbidden(format!(
+fn forbidden(rule: ResetRule, old: i64) -> PositionOutcome {
+    PositionOutcome::Forbidden(format!(
         "{rule} forbids resetting position {old}; seek, or set the property to smallest or largest"
     ))
 }
 
-async fn ask(mut leader: LeaderConnection, open: &[Pending]) -> Result<Answers, ConnectionError> {
-    let epochs = epoch_ends(&mut leader, open.iter().map(|open| &open.it)).await?;
-    let with_candidate = open.iter().filter(|open| open.candidate.is_some());
-    let keys: Vec<_> = with_candidate.map(|open| open.it.partition.topic_partition.clone()).collect();
-    let bounds = leader.bounds(&keys).await?;
-    let wanted = open.iter().filter_map(|open| Some((open.it.partition.topic_partition.clone(), open.time?)));
-    let ends = leader.list_ends(&wanted.collect::<Vec<_>>()).await?;
-    let resets = open.iter().filter(|open| open.time.is_some()).map(|open| &open.it);
+/// Sends the requests that these queries need to their leader.
+async fn ask(mut leader: LeaderConnection, queries: &[PositionQuery]) -> Result<Answers, ConnectionError> {
+    let key = |query: &PositionQuery| query.in_doubt.claim.topic_partition.clone();
+
+    let epochs = epoch_ends(&mut leader, queries.iter().map(|query| &query.in_doubt)).await?;
+
+    let with_candidate: Vec<_> = queries.iter().filter(|query| query.candidate.is_some()).map(key).collect();
+    let [log_starts, log_ends] = leader.bounds(&with_candidate).await?;
+
+    let times: Vec<_> = queries.iter().filter_map(|query| Some((key(query), query.time?))).collect();
+    let ends = leader.list_ends(&times).await?;
+
+    // This comes last: if an epoch is still current, no record before the offsets in `ends` has a later one.
+    let resets = queries.iter().filter(|query| query.time.is_some()).map(|query| &query.in_doubt);
     let current = truncation::current_epochs(&mut leader, resets).await?;
-    Ok(Answers { epochs, ends, bounds, current })
+
+    Ok(Answers { epochs, ends, log_starts, log_ends, current })
 }
 
 /// Decides the outcome for one claim, and stores its new position, if any.
-async fn settle(store: &ResetStore, open: Pending, answers: &Answers) -> Resolution {
-    let partition = Arc::clone(&open.it.partition);
-    let outcome = match conclude(&open, answers) {
-        Ok(Outcome::Reset(_)) if partition.gate.is_closed() => {
-            Err((Disposition::Retry, "the claim ended during the offset reset".to_owned()))
+async fn settle(store: &ResetStore, query: PositionQuery, answers: &Answers) -> Resolution {
+    let claim = Arc::clone(&query.in_doubt.claim);
+    let outcome = match conclude(&query, answers) {
+        Ok(PositionOutcome::Reset(_)) if claim.gate.is_closed() => {
+            Err(ResolveError::retry("the claim ended during the offset reset".to_owned()))
         }
-        Ok(Outcome::Reset(position)) if partition.awaits_start_offset() => {
-            partition.actor.postpone_reset(position.offset);
-            Ok(Outcome::Postponed)
+        Ok(PositionOutcome::Reset(position)) if claim.awaits_start_offset() => {
+            claim.actor.postpone_reset(position.offset);
+            Ok(PositionOutcome::Postponed)
         }
-        Ok(Outcome::Reset(position)) => {
-            match partition.start.postpone_reset(position.old, position.offset, position.passes_records) {
-                Some(why) => Err((Disposition::Retry, why)),
-                None => persist(store, &partition, open.topic, position).await.map(|()| Outcome::Good),
+        Ok(PositionOutcome::Reset(position)) => {
+            match claim.start.postpone_reset(position.old, position.offset, position.passes_records) {
+                Some(why) => Err(ResolveError::retry(why)),
+                None => {
+                    persist(store, &claim, query.incarnation, position).await.map(|()| PositionOutcome::Good)
+                }
             }
         }
         other => other,
     };
-    Resolution { partition, outcome }
+
+    Resolution { claim, outcome }
 }
 
-fn conclude(open: &Pending, answers: &Answers) -> Result<Outcome, Failure> {
-    let Pending { it, rule, seen, was_read, time, .. } = open;
-    let (partition, key) = (&it.partition, &it.partition.topic_partition);
-    let old = partition.positions.fetched();
-    match truncation::judge(partition, answers.epochs.get(key)) {
-        Verdict::Failed(disposition, why) => return Err((disposition, why)),
-        Verdict::Truncated { end, epoch } => return truncated(partition, *rule, end, epoch),
-        Verdict::Good if it.doubt == Doubt::NewLeader => return Ok(Outcome::Good),
-        Verdict::Good => {}
+/// Decides from the leader's answers whether a claim keeps its position.
+fn conclude(query: &PositionQuery, answers: &Answers) -> Result<PositionOutcome, ResolveError> {
+    let InDoubt { claim, doubt, .. } = &query.in_doubt;
+    let key = &claim.topic_partition;
+    let old = claim.positions.fetched();
+
+    match truncation::check(claim, answers.epochs.get(key)) {
+        TruncationCheck::Failed(disposition, why) => return Err(ResolveError { disposition, why }),
+        TruncationCheck::Truncated { end, epoch } => return truncated(claim, query.rule, end, epoch),
+        TruncationCheck::Good if *doubt == Doubt::NewLeader => return Ok(PositionOutcome::Good),
+        TruncationCheck::Good => {}
     }
-    let candidate = valid_candidate(open, answers)?;
-    if candidate.is_some() && it.doubt == Doubt::OutOfRange {
-        return Ok(Outcome::InRange);
-    }
-    if it.doubt == Doubt::OutOfRange {
-        if old != *seen {
-            return Err((Disposition::Retry, MOVED.to_owned()));
+
+    let candidate = valid_candidate(query, answers)?;
+    if *doubt == Doubt::OutOfRange {
+        if candidate.is_some() {
+            return Ok(PositionOutcome::InRange);
         }
-        if partition.is_replayed(old) {
-            return shorten_replay(partition, old, listed_offset(answers.bounds[0].get(key), key, *rule)?);
+        if old != query.seen {
+            return Err(ResolveError::retry(MOVED.to_owned()));
+        }
+        if claim.is_replayed(old) {
+            let log_start = listed_offset(answers.log_starts.get(key), key, query.rule)?;
+            return shorten_replay(claim, old, log_start);
         }
     }
-    let by_policy = time.map(|_| listed_offset(answers.ends.asked.get(key), key, *rule)).transpose()?;
-    // the records that have arrived while the partition's actor or the listener was loading are not skipped
-    let for_actor = partition.actor.postponed_reset().filter(|_| old == NO_OFFSET);
-    let postponed = partition.start.postponed_reset(old).or(for_actor);
-    let by_policy = by_policy.map(|now| postponed.map_or(now, |then| then.min(now)));
-    // an offset that may belong to another topic must not skip what the policy would read
-    let resume = candidate.filter(|it| !it.may_be_recreated || by_policy.is_some_and(|at| it.offset <= at));
+
+    choose_position(query, answers, old, candidate)
+}
+
+/// Chooses the position that replaces `old`: a `candidate` that the leader's log contains, or the policy's offset.
+fn choose_position(
+    query: &PositionQuery,
+    answers: &Answers,
+    old: i64,
+    candidate: Option<Resume>,
+) -> Result<PositionOutcome, ResolveError> {
+    let claim = &query.in_doubt.claim;
+    let key = &claim.topic_partition;
+
+    let listed = match query.time {
+        Some(_) => Some(listed_offset(answers.ends.asked.get(key), key, query.rule)?),
+        None => None,
+    };
+
+    // Records that have arrived while the partition's actor or the listener was loading are not skipped. If the log
+    // ended at 100 when the reset was postponed, and ends at 120 by now, the policy `largest` starts at 100.
+    let postponed_for_actor = if old == NO_OFFSET { claim.actor.postponed_reset() } else { None };
+    let postponed = claim.start.postponed_reset(old).or(postponed_for_actor);
+    let by_policy = listed.map(|now| postponed.map_or(now, |then| then.min(now)));
+
+    // An offset that may belong to another topic must not skip what the policy would read.
+    let skips_nothing = |resume: &Resume| by_policy.is_some_and(|offset| resume.offset <= offset);
+    let resume = candidate.filter(|resume| !resume.may_be_recreated || skips_nothing(resume));
+
     let (offset, why) = match (resume, by_policy) {
         (Some(resume), _) => (resume.offset, VANISHED.to_owned()),
-        (None, Some(offset)) => (offset, rule.to_string()),
-        (None, None) => return Ok(forbidden(*rule, old)),
+        (None, Some(offset)) => (offset, query.rule.to_string()),
+        (None, None) => return Ok(forbidden(query.rule, old)),
     };
-    let begin = answers.ends.begins.get(key).and_then(|listed| listed.offset);
-    // the start of the log is requested only where the policy can go past it
-    let begin = begin.or(by_policy.filter(|_| *time == Some(EARLIEST)));
-    let skipped = if resume.is_some() { Some(0) } else { skipped(*seen, begin, offset) };
-    Ok(Outcome::Reset(NewPosition {
+
+    // The start of the log is requested only where the policy can go past it.
+    let mut begin = answers.ends.begins.get(key).and_then(|listed| listed.offset);
+    if begin.is_none() && query.time == Some(EARLIEST) {
+        begin = by_policy;
+    }
+    let skipped = if resume.is_some() { Some(0) } else { skipped(query.seen, begin, offset) };
+
+    let epoch = match query.in_doubt.epoch {
+        Some(epoch) if answers.current.contains(key) => epoch,
+        _ => NO_EPOCH,
+    };
+
+    Ok(PositionOutcome::Reset(NewPosition {
         old,
         offset,
         why,
-        was_read: *was_read,
+        was_read: query.was_read,
         skipped,
         passes_records: resume.is_none() && begin.is_none_or(|begin| begin < offset),
         lost: None,
-        epoch: it.epoch.filter(|_| answers.current.contains(key)).unwrap_or(NO_EPOCH),
+        epoch,
     }))
 }
 
 /// Continues a replay that is out of range at the `start` of the log, or ends it. The committed offset stays.
-fn shorten_replay(partition: &OwnedPartition, old: i64, start: i64) -> Result<Outcome, Failure> {
-    if partition.positions.has_unhandled()
-        || !partition.replay(old, if old < start { start } else { i64::MAX })
-    {
-        return Err((Disposition::Retry, MOVED.to_owned()));
+fn shorten_replay(claim: &OwnedPartition, old: i64, start: i64) -> Result<PositionOutcome, ResolveError> {
+    if claim.positions.has_unhandled() {
+        return Err(ResolveError::retry(MOVED.to_owned()));
     }
-    tracing::warn!(partition = %partition.topic_partition, old, new = partition.positions.acked(), why = "start_at", "the log lacks records of the replay, so the state of the partition's actor lacks them too");
-    Ok(Outcome::Good)
+
+    let target = if old < start { start } else { END_OF_REPLAY };
+    let is_shortened = claim.replay(old, target);
+    if !is_shortened {
+        return Err(ResolveError::retry(MOVED.to_owned()));
+    }
+
+    tracing::warn!(partition = %claim.topic_partition, old, new = claim.positions.acked(), why = "start_at", "the log lacks records of the replay, so the state of the partition's actor lacks them too");
+    Ok(PositionOutcome::Good)
 }
 
 /// The candidate, if the leader's log contains it. Followers and former leaders report valid offsets as out of range.
-fn valid_candidate(open: &Pending, answers: &Answers) -> Result<Option<Resume>, Failure> {
-    let Some(candidate) = open.candidate else { return Ok(None) };
-    let key = &open.it.partition.topic_partition;
-    let [start, end] = answers.bounds.each_ref().map(|listed| listed_offset(listed.get(key), key, open.rule));
-    Ok((start?..=end?).contains(&candidate.offset).then_some(candidate))
+fn valid_candidate(query: &PositionQuery, answers: &Answers) -> Result<Option<Resume>, ResolveError> {
+    let Some(candidate) = query.candidate else { return Ok(None) };
+
+    let key = &query.in_doubt.claim.topic_partition;
+    let start = listed_offset(answers.log_starts.get(key), key, query.rule)?;
+    let end = listed_offset(answers.log_ends.get(key), key, query.rule)?;
+
+    Ok((start..=end).contains(&candidate.offset).then_some(candidate))
 }
 
 /// Resumes at the truncation point under every policy but `none`, so that no record of the new leader is skipped.
-fn truncated(partition: &OwnedPartition, rule: ResetRule, end: i64, epoch: i32) -> Result<Outcome, Failure> {
-    let old = partition.positions.fetched();
+fn truncated(
+    claim: &OwnedPartition,
+    rule: ResetRule,
+    end: i64,
+    epoch: i32,
+) -> Result<PositionOutcome, ResolveError> {
+    let old = claim.positions.fetched();
     let why = format!("the log was truncated at {end} by an unclean leader election, below position {old}");
-    if let Some(not_now) = unhandled(partition) {
-        partition.require_finish();
-        return Err((Disposition::Retry, format!("{why}: {not_now}")));
+
+    if let Some(not_now) = unhandled(claim) {
+        claim.require_finish();
+        return Err(ResolveError::retry(format!("{why}: {not_now}")));
     }
     if rule.reset == OffsetReset::None {
-        return Ok(Outcome::Forbidden(format!(
+        return Ok(PositionOutcome::Forbidden(format!(
             "{why}: auto.offset.reset=none forbids rewinding; seek to {end} to resume"
         )));
     }
-    Ok(Outcome::Reset(NewPosition {
+
+    Ok(PositionOutcome::Reset(NewPosition {
         old,
         offset: end,
         why,
@@ -313,14 +431,20 @@ fn listed_offset(
     listed: Option<&ListedOffset>,
     key: &TopicPartition,
     rule: ResetRule,
-) -> Result<i64, Failure> {
-    let listed = listed.ok_or((Disposition::Retry, "ListOffsets omitted the partition".to_owned()))?;
-    let failed = |error: ErrorCode| match error {
-        ErrorCode::UnsupportedForMessageFormat => (error.disposition(), no_times(&key.topic, rule)),
-        error => (error.disposition(), format!("ListOffsets: {}", Acl::Describe.explain(error, &key.topic))),
+) -> Result<i64, ResolveError> {
+    let Some(listed) = listed else {
+        return Err(ResolveError::retry("ListOffsets omitted the partition".to_owned()));
     };
-    listed.error.ok().map_err(failed)?;
-    listed.offset.ok_or((Disposition::Retry, "ListOffsets returned no offset".to_owned()))
+
+    if let Err(error) = listed.error.ok() {
+        let why = match error {
+            ErrorCode::UnsupportedForMessageFormat => no_times(&key.topic, rule),
+            error => format!("ListOffsets: {}", Acl::Describe.explain(error, &key.topic)),
+        };
+        return Err(ResolveError { disposition: error.disposition(), why });
+    }
+
+    listed.offset.ok_or_else(|| ResolveError::retry("ListOffsets returned no offset".to_owned()))
 }
 
 fn no_times(topic: &str, rule: ResetRule) -> String {
@@ -330,8 +454,11 @@ fn no_times(topic: &str, rule: ResetRule) -> String {
     )
 }
 
-/// How many offsets a new position skips: counted from the old position, or from the log's start if there was none. An
-/// old position beyond the new one belongs to records that the log has lost, so any record in it may be unread.
+/// How many offsets a new position skips, counted from the old position.
+///
+/// They are counted from the log's start `begin` if there was no old position, or if it lies beyond the new one. The log
+/// has then lost the records that were read, so any record in it may be unread: a reset from 99 to 10 in a log that
+/// begins at 4 skips 6.
 fn skipped(old: i64, begin: Option<i64>, new: i64) -> Option<i64> {
     let from = if (0..=new).contains(&old) { old } else { begin? };
     Some((new - from).max(0))

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use actix::dev::ToEnvelope;
 use actix::{Actor, Handler};
 use futures_util::future::BoxFuture;
-use kafka_troupe_proto::kafka::error_code::Disposition;
 
-use super::Failure;
+use super::ResolveError;
 use crate::actors::offset_committer::{CommitError, CommitReset};
 use crate::base::supervise::Slot;
 use crate::data::registry::{NO_EPOCH, OwnedPartition};
@@ -62,37 +61,43 @@ pub(in super::super) struct NewPosition {
 /// Stores a position, and reports it.
 pub(super) async fn persist(
     store: &ResetStore,
-    partition: &Arc<OwnedPartition>,
-    topic: u64,
+    claim: &Arc<OwnedPartition>,
+    incarnation: u64,
     position: NewPosition,
-) -> Result<(), Failure> {
+) -> Result<(), ResolveError> {
     let NewPosition { old, offset, ref why, was_read, skipped, lost, epoch, .. } = position;
-    let tp = &partition.topic_partition;
-    // an earlier attempt wins if its target is lower
-    let new = partition.commits.unanswered_reset(old).map_or(offset, |made| made.min(offset));
+    let key = &claim.topic_partition;
+
+    // An earlier attempt that got no answer may have been stored. It wins if its target is lower.
+    let new = claim.commits.unanswered_reset(old).map_or(offset, |earlier| earlier.min(offset));
     let skipped = skipped.map(|skipped| (skipped - (offset - new)).max(0));
+
     // A skip is reported before it is stored: the next owner could not report it if this claim ended in between.
-    let skips = lost.is_none() && skipped != Some(0) && (was_read || partition.has_history);
-    if skips && let Some(unreported) = partition.problems.note_skip(new, skipped.unwrap_or(0)) {
-        tracing::warn!(partition = %tp, old, new, skipped = skipped.and(Some(unreported)), why, "position reset");
+    let skips = lost.is_none() && skipped != Some(0) && (was_read || claim.has_history);
+    if skips && let Some(unreported) = claim.problems.note_skip(new, skipped.unwrap_or(0)) {
+        tracing::warn!(partition = %key, old, new, skipped = skipped.and(Some(unreported)), why, "position reset");
     }
-    partition.evidence.resetting(new, (epoch != NO_EPOCH).then_some(epoch));
-    let reset = CommitReset { partition: Arc::clone(partition), instead_of: old, topic, offset };
-    let failed = |error: CommitError| (Disposition::Retry, format!("cannot store position: {error}"));
+
+    claim.evidence.resetting(new, (epoch != NO_EPOCH).then_some(epoch));
+    let reset = CommitReset { partition: Arc::clone(claim), instead_of: old, topic: incarnation, offset };
+    let failed = |error: CommitError| ResolveError::retry(format!("cannot store position: {error}"));
     let stored = (store.0)(reset).await.map_err(failed)?;
-    partition.problems.end_skip();
+    claim.problems.end_skip();
+
     match lost {
-        // a chunk was in transit or another client committed, so the truncation check must be repeated
+        // A chunk was in transit or another client committed, so the truncation check must be repeated.
         Some(_) if stored > offset => {
-            return Err((Disposition::Retry, format!("{why}; the position is now {stored}")));
+            return Err(ResolveError::retry(format!("{why}; the position is now {stored}")));
         }
-        Some(lost) => tracing::warn!(partition = %tp, old, new = stored, lost, why, "position reset"),
+        Some(lost) => tracing::warn!(partition = %key, old, new = stored, lost, why, "position reset"),
         None if stored != new => {
-            tracing::warn!(partition = %tp, stored, "an offset that was stored meanwhile replaces the reset");
+            tracing::warn!(partition = %key, stored, "an offset that was stored meanwhile replaces the reset");
         }
+        // This was logged above.
         None if skips => {}
-        None if was_read => tracing::warn!(partition = %tp, old, new, skipped, why, "position reset"),
-        None => tracing::info!(partition = %tp, new, skipped, why, "position reset"),
+        None if was_read => tracing::warn!(partition = %key, old, new, skipped, why, "position reset"),
+        None => tracing::info!(partition = %key, new, skipped, why, "position reset"),
     }
+
     Ok(())
 }

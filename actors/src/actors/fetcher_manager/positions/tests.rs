@@ -14,10 +14,10 @@ fn settings(reset: OffsetReset) -> FetchSettings {
 #[test]
 fn none_fails_the_partition_with_the_property_in_the_error() {
     let credit = Arc::new(Credit::new(2, 1_000));
-    let in_doubt = vec![InDoubt { partition: claim(0, None, &credit), doubt: Doubt::Missing, epoch: None }];
-    let (wanted, refused) = classify(&settings(OffsetReset::None), in_doubt);
+    let in_doubt = vec![InDoubt { claim: claim(0, None, &credit), doubt: Doubt::Missing, epoch: None }];
+    let Classified { queries: wanted, refused } = classify(&settings(OffsetReset::None), in_doubt);
     assert!(wanted.is_empty());
-    let Ok(Outcome::Forbidden(why)) = &refused[0].outcome else { panic!("a position was made") };
+    let Ok(PositionOutcome::Forbidden(why)) = &refused[0].outcome else { panic!("a position was made") };
     assert!(why.contains("auto.offset.reset=none") && why.contains("-1"), "{why}");
 }
 
@@ -35,43 +35,46 @@ fn a_reset_waits_until_fetched_records_are_handled() {
     let credit = Arc::new(Credit::new(2, 1_000));
     let partition = claim(0, Some(7), &credit);
     partition.positions.advance_fetched(7, 9);
-    let in_doubt =
-        || vec![InDoubt { partition: Arc::clone(&partition), doubt: Doubt::OutOfRange, epoch: None }];
-    let (wanted, refused) = classify(&settings(OffsetReset::Largest), in_doubt());
+    let in_doubt = || vec![InDoubt { claim: Arc::clone(&partition), doubt: Doubt::OutOfRange, epoch: None }];
+    let Classified { queries: wanted, refused } = classify(&settings(OffsetReset::Largest), in_doubt());
     assert!(wanted.is_empty());
-    assert!(matches!(&refused[0].outcome, Err((Disposition::Retry, _))));
+    assert!(matches!(&refused[0].outcome, Err(ResolveError { disposition: Disposition::Retry, .. })));
     partition.positions.advance_delivered(9);
     partition.positions.ack(9);
-    let (wanted, refused) = classify(&settings(OffsetReset::Largest), in_doubt());
+    let Classified { queries: wanted, refused } = classify(&settings(OffsetReset::Largest), in_doubt());
     assert_eq!((wanted.len(), refused.len()), (1, 0));
 }
 
 /// Resolves a truncation at offset 10 for a partition that is fetched up to 15 and handled up to `handled`.
-fn truncated_at_10(reset: OffsetReset, handled: i64) -> Result<Outcome, Failure> {
+fn truncated_at_10(reset: OffsetReset, handled: i64) -> Result<PositionOutcome, ResolveError> {
     let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
     partition.positions.advance_fetched(7, 15);
     partition.positions.advance_delivered(handled);
     partition.positions.ack(handled);
     partition.log.set_last_epoch(3);
-    let it = InDoubt { partition, doubt: Doubt::NewLeader, epoch: Some(4) };
-    let (open, refused) = classify(&settings(reset), vec![it]);
+    let it = InDoubt { claim: partition, doubt: Doubt::NewLeader, epoch: Some(4) };
+    let Classified { queries: open, refused } = classify(&settings(reset), vec![it]);
     assert_eq!((open.len(), refused.len()), (1, 0), "its position may be good");
-    truncated(&open[0].it.partition, open[0].rule, 10, 2)
+    truncated(&open[0].in_doubt.claim, open[0].rule, 10, 2)
 }
 
 #[test]
 fn fetching_resumes_at_the_truncation_point() {
     for reset in [OffsetReset::Largest, OffsetReset::Smallest, OffsetReset::ToTime(0)] {
-        let Ok(Outcome::Reset(position)) = truncated_at_10(reset, 15) else { panic!("no position") };
+        let Ok(PositionOutcome::Reset(position)) = truncated_at_10(reset, 15) else { panic!("no position") };
         assert_eq!((position.old, position.offset, position.lost, position.epoch), (15, 10, Some(5), 2));
     }
 }
 
 #[test]
 fn unhandled_records_or_the_policy_none_prevent_a_rewind() {
-    let Err((disposition, why)) = truncated_at_10(OffsetReset::Smallest, 12) else { panic!("a position") };
+    let Err(ResolveError { disposition, why }) = truncated_at_10(OffsetReset::Smallest, 12) else {
+        panic!("a position")
+    };
     assert!(disposition == Disposition::Retry && why.contains("is handled"), "{why}");
-    let Ok(Outcome::Forbidden(why)) = truncated_at_10(OffsetReset::None, 15) else { panic!("a position") };
+    let Ok(PositionOutcome::Forbidden(why)) = truncated_at_10(OffsetReset::None, 15) else {
+        panic!("a position")
+    };
     assert!(why.contains("at 10") && why.contains("none"), "{why}");
 }
 
@@ -82,8 +85,8 @@ fn resets_and_validation_wait_for_chunks_in_transit() {
     partition.log.set_last_epoch(3);
     let mut chunk = FetchedChunk::new(Arc::clone(&partition), 7, 9, bytes::Bytes::new(), Vec::new());
     let refused = |doubt| {
-        let it = InDoubt { partition: Arc::clone(&partition), doubt, epoch: Some(4) };
-        classify(&settings(OffsetReset::Largest), vec![it]).1.len()
+        let it = InDoubt { claim: Arc::clone(&partition), doubt, epoch: Some(4) };
+        classify(&settings(OffsetReset::Largest), vec![it]).refused.len()
     };
     assert_eq!(
         (refused(Doubt::OutOfRange), refused(Doubt::NewLeader), refused(Doubt::TopicRecreated)),
@@ -104,7 +107,7 @@ fn out_of_range_triggers_a_truncation_check_only_under_a_new_leader() {
         let partition = claim(0, Some(7), &Arc::new(Credit::new(2, 1_000)));
         partition.log.set_last_epoch(last);
         partition.log.set_leader_epoch(known);
-        let it = InDoubt { partition, doubt: Doubt::OutOfRange, epoch: found };
+        let it = InDoubt { claim: partition, doubt: Doubt::OutOfRange, epoch: found };
         let open = usize::from(may_be_truncated(&it));
         assert_eq!(open, asked, "last {last}, known {known}, found {found:?}");
     }
