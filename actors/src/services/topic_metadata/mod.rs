@@ -49,7 +49,7 @@ pub use messages::*;
 pub(crate) use snapshot::MetadataSnapshot;
 use snapshot::covers;
 pub use snapshot::{Changes, KnownTopic, MetadataSnapshot as Picture};
-use sources::{Missing, Sources};
+use sources::{Sources, UnconfirmedRemoval};
 
 /// A snapshot younger than this is served without a poll.
 const FRESH: Duration = Duration::from_secs(1);
@@ -66,12 +66,12 @@ const NO_ANSWER: &str = "the brokers of bootstrap.servers have not answered yet"
 /// The actor that polls brokers for cluster metadata. See the [module documentation](self).
 pub struct TopicMetadata {
     parts: TopicMetadataParts,
-    /// The last snapshot and when it arrived.
-    known: Option<(Arc<MetadataSnapshot>, Instant)>,
+    known: Option<KnownSnapshot>,
     client: ClusterClient,
     sources: Sources,
     /// The topics that polls request.
     scope: Scope,
+    /// The subscribed topics, whose absence is checked for a denial.
     watched: Topics,
     /// When a broker last listed all topics.
     listed: Instant,
@@ -79,11 +79,11 @@ pub struct TopicMetadata {
     listing_max_age: Duration,
     polling: bool,
     /// Whether an early poll was requested during the current one.
-    wanted: bool,
-    /// A failure has prompted a poll since the last answer.
+    wants_early_poll: bool,
+    /// Whether a failure has prompted a poll since the last answer.
     prompted: bool,
     /// A removal that awaits confirmation.
-    missing: Option<Missing>,
+    missing: Option<UnconfirmedRemoval>,
     /// Polls that failed in a row.
     failures: u32,
     /// The last poll's error. Only the first of consecutive failures is logged.
@@ -93,6 +93,19 @@ pub struct TopicMetadata {
     /// The timer of the next poll.
     timer: Option<SpawnHandle>,
     polls: Arc<Counter>,
+}
+
+/// The last snapshot, and when it arrived.
+struct KnownSnapshot {
+    snapshot: Arc<MetadataSnapshot>,
+    arrived: Instant,
+}
+
+/// What became of a broker's response.
+enum PollResponse {
+    Accepted,
+    /// It shows a removal or a recreation that is not yet confirmed.
+    Unconfirmed,
 }
 
 impl TopicMetadata {
@@ -115,7 +128,7 @@ impl TopicMetadata {
             listed: Instant::now(),
             listing_max_age: Duration::ZERO,
             polling: false,
-            wanted: false,
+            wants_early_poll: false,
             prompted: false,
             missing: None,
             failures: 0,
@@ -132,98 +145,141 @@ impl TopicMetadata {
     }
 
     /// The last snapshot of all topics, if the next poll need only refresh its watched ones.
+    ///
+    /// Listing all topics is expensive in a large cluster, so the time between two listings grows with the number of
+    /// partitions that this member does not watch.
     fn recent_listing(&self) -> Option<Arc<MetadataSnapshot>> {
         let is_regular = self.waiting.is_empty() && !self.prompted && self.missing.is_none();
-        let (known, _) = self.covering(&None).filter(|_| is_regular && self.scope.is_none())?;
-        let others = known.topics.iter().filter(|(name, _)| !self.watched.contains(*name));
+        if !is_regular || self.scope.is_some() {
+            return None;
+        }
+        let listing = &self.covering(&None)?.snapshot;
+
+        let others = listing.topics.iter().filter(|(name, _)| !self.watched.contains(*name));
         let interval: Duration = others.map(|(_, topic)| LISTING_COST * topic.partitions.len() as u32).sum();
         let age_at_next_poll = self.listed.elapsed() + self.parts.interval;
-        (age_at_next_poll <= interval.min(self.listing_max_age)).then(|| Arc::clone(known))
+
+        (age_at_next_poll <= interval.min(self.listing_max_age)).then(|| Arc::clone(listing))
+    }
+
+    /// The last snapshot.
+    fn last_snapshot(&self) -> Option<&Arc<MetadataSnapshot>> {
+        self.known.as_ref().map(|known| &known.snapshot)
     }
 
     /// The last snapshot and when it arrived, if it covers `scope`.
-    fn covering(&self, scope: &Scope) -> Option<&(Arc<MetadataSnapshot>, Instant)> {
-        self.known.as_ref().filter(|(picture, _)| picture.covers(scope))
+    fn covering(&self, scope: &Scope) -> Option<&KnownSnapshot> {
+        self.known.as_ref().filter(|known| known.snapshot.covers(scope))
     }
 
     fn poll(&mut self, ctx: &mut Context<Self>) {
-        if std::mem::replace(&mut self.polling, true) {
+        if self.polling {
             return;
         }
+        self.polling = true;
         if let Some(timer) = self.timer.take() {
             ctx.cancel_future(timer);
         }
-        let known = self.known.as_ref().map(|(picture, _)| Arc::clone(picture));
+
+        let known = self.last_snapshot().cloned();
         let client = if known.is_some() { self.client.routine() } else { self.client.clone() };
-        let (mut brokers, listing, watched) =
-            (client.candidates(), self.recent_listing(), self.watched.clone());
+        let mut brokers = client.candidates();
+        let listing = self.recent_listing();
+        let watched = self.watched.clone();
         let scope = if listing.is_some() { Some(watched.clone()) } else { self.scope.clone() };
         self.sources.sort(&mut brokers, self.missing.as_ref());
+
         let asked = async move {
             let _request = ActorMeter::current().begin_request();
             client.ask_any(brokers, |connection| ask(connection, known.as_deref(), &scope, &watched)).await
         };
-        ctx.spawn(asked.into_actor(self).map(|mut outcome, this, ctx| {
+        ctx.spawn(asked.into_actor(self).map(|outcome, this, ctx| {
             this.polling = false;
-            match (&mut outcome, listing) {
-                (Ok((_, picture)), Some(listing)) => picture.complete_from(&listing),
-                (Ok(_), None) => this.listed = Instant::now(),
-                (Err(_), _) => {}
-            }
-            match outcome.map(|(broker, picture)| this.answered(broker.address(), picture)) {
-                // the scope has grown during the poll
-                Ok(true) if this.covering(&this.scope).is_none() => this.poll(ctx),
-                Ok(true) => {
-                    let wanted = std::mem::take(&mut this.wanted);
-                    this.end_poll(if wanted { this.parts.backoff } else { this.parts.interval }, ctx);
+            match outcome {
+                Ok((broker, mut snapshot)) => {
+                    match listing {
+                        Some(listing) => snapshot.complete_from(&listing),
+                        None => this.listed = Instant::now(),
+                    }
+                    let answer = this.answered(broker.address(), snapshot);
+                    this.poll_after(answer, ctx);
                 }
-                Ok(false) => this.poll_in(this.parts.backoff, ctx),
                 Err(errors) => this.failed(errors.into(), ctx),
             }
         }));
     }
 
-    /// Applies a response. Returns `false` instead if it shows a removal or recreation that is not yet confirmed.
-    fn answered(&mut self, address: ServerAddress, picture: MetadataSnapshot) -> bool {
-        // a topic that has left the scope was not deleted
-        if let Some((known, _)) = self.known.as_mut().filter(|(known, _)| known.scope != picture.scope) {
-            Arc::make_mut(known).restrict(&picture.scope);
+    /// Schedules the poll that follows a response.
+    fn poll_after(&mut self, answer: PollResponse, ctx: &mut Context<Self>) {
+        match answer {
+            // The scope has grown during the poll.
+            PollResponse::Accepted if self.covering(&self.scope).is_none() => self.poll(ctx),
+            PollResponse::Accepted => {
+                let next = if self.wants_early_poll { self.parts.backoff } else { self.parts.interval };
+                self.wants_early_poll = false;
+                self.end_poll(next, ctx);
+            }
+            PollResponse::Unconfirmed => self.poll_in(self.parts.backoff, ctx),
         }
-        let known = self.known.as_ref().map(|(picture, _)| picture);
+    }
+
+    /// Applies a response, unless it shows a removal or recreation that is not yet confirmed.
+    fn answered(&mut self, address: ServerAddress, snapshot: MetadataSnapshot) -> PollResponse {
+        // A topic that has left the scope must not count as deleted.
+        if let Some(known) = &mut self.known
+            && known.snapshot.scope != snapshot.scope
+        {
+            Arc::make_mut(&mut known.snapshot).restrict(&snapshot.scope);
+        }
+
         let is_doubted = self.sources.doubts(&address);
-        if let Some(known) =
-            known.filter(|known| picture.lacks(known) || (is_doubted && picture.recreates(known)))
+        if let Some(KnownSnapshot { snapshot: known, .. }) = &self.known
+            && (snapshot.lacks(known) || (is_doubted && snapshot.recreates(known)))
         {
             let now = Instant::now();
-            let missing = self.missing.get_or_insert_with(|| Missing::since(now));
-            if !missing.confirm(picture.broker_at(&address), now) {
+            let missing = self.missing.get_or_insert_with(|| UnconfirmedRemoval::since(now));
+            let is_confirmed = missing.confirm(snapshot.broker_at(&address), now);
+
+            if !is_confirmed {
                 if self.sources.is_usual(&address) {
-                    self.publish(Arc::new(known.with_additions(&picture)));
+                    self.publish(Arc::new(known.with_additions(&snapshot)));
                 }
-                return false;
+                return PollResponse::Unconfirmed;
             }
         }
-        let picture = Arc::new(picture);
-        let did_not_help = !self.publish(Arc::clone(&picture)) & std::mem::take(&mut self.prompted);
-        if self.sources.answered(address, &picture, did_not_help) {
+
+        let snapshot = Arc::new(snapshot);
+        let has_changed = self.publish(Arc::clone(&snapshot));
+
+        // If a failure has prompted this poll and nothing has changed, this broker's metadata may be stale.
+        let did_not_help = self.prompted && !has_changed;
+        self.prompted = false;
+        let should_rotate = self.sources.answered(address, &snapshot, did_not_help);
+        if should_rotate {
             self.client.rotate();
         }
-        if self.last_error.take().is_some() {
+
+        if self.last_error.is_some() {
             tracing::info!("cluster metadata is available again");
         }
-        (self.missing, self.failures) = (None, 0);
+        self.last_error = None;
+        self.missing = None;
+        self.failures = 0;
         self.polls.add(1);
-        true
+
+        PollResponse::Accepted
     }
 
     /// Replaces the snapshot, and returns whether it has changed.
-    fn publish(&mut self, picture: Arc<MetadataSnapshot>) -> bool {
-        let changes = picture.changes(self.known.as_ref().map(|(known, _)| known.as_ref()));
+    fn publish(&mut self, snapshot: Arc<MetadataSnapshot>) -> bool {
+        let changes = snapshot.changes(self.last_snapshot().map(Arc::as_ref));
         let has_changed = !changes.is_empty();
-        self.known = Some((picture, Instant::now()));
+
+        self.known = Some(KnownSnapshot { snapshot, arrived: Instant::now() });
         if has_changed {
             (self.parts.tell)(changes);
         }
+
         has_changed
     }
 
@@ -236,25 +292,31 @@ impl TopicMetadata {
                 "cannot refresh cluster metadata; keeping the known topics and brokers, and retrying"
             );
         }
+
         self.last_error = Some(why);
         self.missing = None;
         self.failures = self.failures.saturating_add(1);
-        self.end_poll(backoff(self.parts.backoff, self.failures, self.parts.interval), ctx);
+
+        let next = backoff(self.parts.backoff, self.failures, self.parts.interval);
+        self.end_poll(next, ctx);
     }
 
+    /// Wakes the readers, and schedules the next poll.
     fn end_poll(&mut self, next: Duration, ctx: &mut Context<Self>) {
         for waiting in self.waiting.drain(..) {
-            // the reader may have timed out
+            // The reader may have timed out.
             let _ = waiting.send(());
         }
+
         self.poll_in(next, ctx);
     }
 
     fn poll_soon(&mut self, ctx: &mut Context<Self>) {
-        // a poll in flight may predate the change, so another must follow it
-        self.wanted = self.polling;
+        // A poll in flight may predate the change, so another must follow it.
+        self.wants_early_poll = self.polling;
+
         if !self.polling && self.last_error.is_none() {
-            let since = self.known.as_ref().map_or(Duration::MAX, |(_, at)| at.elapsed());
+            let since = self.known.as_ref().map_or(Duration::MAX, |known| known.arrived.elapsed());
             self.poll_in(self.parts.backoff.saturating_sub(since), ctx);
         }
     }
@@ -263,6 +325,7 @@ impl TopicMetadata {
         if let Some(timer) = self.timer.take() {
             ctx.cancel_future(timer);
         }
+
         self.timer = Some(ctx.run_later(next, |this, ctx| {
             this.timer = None;
             this.poll(ctx);
@@ -271,7 +334,7 @@ impl TopicMetadata {
 
     fn read(&self, scope: &Scope) -> Result<Arc<MetadataSnapshot>, String> {
         match (self.covering(scope), &self.last_error) {
-            (Some((picture, _)), _) => Ok(Arc::clone(picture)),
+            (Some(known), _) => Ok(Arc::clone(&known.snapshot)),
             (None, Some(why)) => Err(format!("{NO_METADATA}: {why}")),
             (None, None) => Err(NO_ANSWER.to_owned()),
         }
@@ -295,11 +358,14 @@ async fn ask(
     scope: &Scope,
     watched: &Topics,
 ) -> Result<MetadataSnapshot, ConnectionError> {
-    let mut picture = MetadataSnapshot::of(known, connection.metadata(scope.as_ref()).await?);
-    picture.restrict(scope);
-    let missing = watched.iter().filter(|name| picture.is_without(name)).cloned().collect_tree();
-    picture.denied = denied_topics(&mut connection, missing).await?;
-    Ok(picture)
+    let response = connection.metadata(scope.as_ref()).await?;
+    let mut snapshot = MetadataSnapshot::of(known, response);
+    snapshot.restrict(scope);
+
+    let missing = watched.iter().filter(|name| snapshot.is_without(name)).cloned().collect_tree();
+    snapshot.denied = denied_topics(&mut connection, missing).await?;
+
+    Ok(snapshot)
 }
 
 metered!(TopicMetadata);
@@ -326,20 +392,26 @@ impl Handler<ReadScope> for TopicMetadata {
     type Result = Read;
 
     fn handle(&mut self, ReadScope(scope): ReadScope, ctx: &mut Self::Context) -> Read {
+        // The polls do not cover these topics, so they are requested once, and the snapshot is not kept.
         if !covers(&self.scope, &scope) {
-            let (client, watched) = (self.client.clone(), self.watched.clone());
+            let client = self.client.clone();
+            let watched = self.watched.clone();
             return Box::pin(fut::wrap_future(async move {
                 let asked =
                     client.ask_any(client.candidates(), |connection| ask(connection, None, &scope, &watched));
-                Ok(Arc::new(asked.await?.1))
+                let (_, snapshot) = asked.await?;
+                Ok(Arc::new(snapshot))
             }));
         }
-        if self.covering(&scope).is_some_and(|(_, at)| at.elapsed() < FRESH) {
+
+        if self.covering(&scope).is_some_and(|known| known.arrived.elapsed() < FRESH) {
             return Box::pin(fut::ready(self.read(&scope)));
         }
+
         let (done, polled) = oneshot::channel();
         self.waiting.push(done);
         self.poll(ctx);
+
         let polled = tokio::time::timeout(READER_PATIENCE, polled);
         Box::pin(polled.into_actor(self).map(move |_, this, _| this.read(&scope)))
     }
@@ -366,7 +438,8 @@ impl Handler<Outdated> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Outdated { topic, id }: Outdated, ctx: &mut Self::Context) {
-        self.sources.mark_outdated(topic, id, self.known.as_ref().map(|(known, _)| known.as_ref()));
+        let known = self.known.as_ref().map(|known| known.snapshot.as_ref());
+        self.sources.mark_outdated(topic, id, known);
         self.poll_soon(ctx);
     }
 }
@@ -376,10 +449,11 @@ impl Handler<Watch> for TopicMetadata {
 
     fn handle(&mut self, Watch(topics): Watch, ctx: &mut Self::Context) {
         let exists =
-            |name: &Arc<str>| self.known.as_ref().is_some_and(|(known, _)| known.topics.contains_key(name));
+            |name: &Arc<str>| self.last_snapshot().is_some_and(|known| known.topics.contains_key(name));
         if !topics.difference(&self.watched).all(exists) {
             self.poll_soon(ctx);
         }
+
         self.watched = topics;
     }
 }
@@ -391,7 +465,7 @@ impl Handler<Describe> for TopicMetadata {
         MessageResult(TopicMetadataStatus {
             messages: ActorMeter::current().messages(),
             polls: self.polls.get(),
-            age: self.known.as_ref().map(|(_, at)| at.elapsed()),
+            age: self.known.as_ref().map(|known| known.arrived.elapsed()),
             last_error: self.last_error.clone(),
         })
     }

@@ -34,13 +34,17 @@ pub(super) struct Sources {
 impl Sources {
     /// Moves the addresses that reported an outdated id to the end. While a removal is unconfirmed, brokers that can
     /// confirm it come first.
-    pub(super) fn sort(&mut self, brokers: &mut [BrokerAddress], missing: Option<&Missing>) {
-        if brokers.iter().all(|it| self.avoided.contains(&it.address())) {
-            // every broker reports the outdated id: start over
-            self.avoided.retain(|it| Some(it) == self.usual.as_ref());
+    pub(super) fn sort(&mut self, brokers: &mut [BrokerAddress], missing: Option<&UnconfirmedRemoval>) {
+        if brokers.iter().all(|broker| self.avoided.contains(&broker.address())) {
+            // Every broker has reported the outdated id, so start over, and avoid only the last one.
+            self.avoided.retain(|address| Some(address) == self.usual.as_ref());
         }
-        let cannot_confirm = |id| missing.is_some_and(|it| id < 0 || it.by.contains(&id));
-        brokers.shared_sort_by_key(|it| (self.avoided.contains(&it.address()), cannot_confirm(it.id)));
+
+        // A bootstrap address has a negative id. It may be an alias of a broker that has already reported the removal.
+        let cannot_confirm = |id| missing.is_some_and(|missing| id < 0 || missing.by.contains(&id));
+        brokers.shared_sort_by_key(|broker| {
+            (self.avoided.contains(&broker.address()), cannot_confirm(broker.id))
+        });
     }
 
     /// Records an accepted response. Returns whether the next poll should go to another broker, because this one has
@@ -48,14 +52,16 @@ impl Sources {
     pub(super) fn answered(
         &mut self,
         address: ServerAddress,
-        picture: &MetadataSnapshot,
+        snapshot: &MetadataSnapshot,
         did_not_help: bool,
     ) -> bool {
-        if self.outdated.iter().any(|(topic, id)| picture.id_of(topic) == Some(*id)) {
+        if self.outdated.iter().any(|(topic, id)| snapshot.id_of(topic) == Some(*id)) {
             self.avoided.insert(address.clone());
         } else {
-            (self.outdated, self.avoided) = Default::default();
+            self.outdated.clear();
+            self.avoided.clear();
         }
+
         self.usual = Some(address);
         self.answers = if did_not_help { 0 } else { (self.answers + 1) % ANSWERS_PER_BROKER };
         self.answers == 0
@@ -76,18 +82,19 @@ impl Sources {
         if known.is_some_and(|known| known.id_of(&topic) == Some(id)) {
             self.avoided.extend(self.usual.clone());
         }
+
         self.outdated.insert(topic, id);
     }
 }
 
 /// An unconfirmed removal of topics or partitions.
-pub(super) struct Missing {
+pub(super) struct UnconfirmedRemoval {
     since: Instant,
     /// The brokers that have reported the removal, by id because one broker can have several addresses.
     by: BTreeSet<i32>,
 }
 
-impl Missing {
+impl UnconfirmedRemoval {
     pub(super) fn since(now: Instant) -> Self {
         Self { since: now, by: BTreeSet::new() }
     }
@@ -109,45 +116,45 @@ mod tests {
     }
 
     /// Brokers 0 to 2; 0 is reached by its bootstrap name as well.
-    fn picture(id: u8) -> MetadataSnapshot {
+    fn snapshot(id: u8) -> MetadataSnapshot {
         let brokers =
             (0..3).map(|id| BrokerAddress { id, host: format!("broker-{id}"), port: 9092 }).collect();
         let topic = KnownTopic { id: Some(TopicId([id; 16])), ..KnownTopic::default() };
         MetadataSnapshot { brokers, topics: [(Arc::from("a"), topic)].into(), ..MetadataSnapshot::default() }
     }
 
-    fn hosts(sources: &mut Sources, missing: Option<&Missing>) -> Vec<String> {
-        let mut brokers = [BrokerAddress::seeds(&[address("bootstrap")]), picture(1).brokers].concat();
+    fn hosts(sources: &mut Sources, missing: Option<&UnconfirmedRemoval>) -> Vec<String> {
+        let mut brokers = [BrokerAddress::seeds(&[address("bootstrap")]), snapshot(1).brokers].concat();
         sources.sort(&mut brokers, missing);
         brokers.into_iter().map(|broker| broker.host).collect()
     }
 
     #[test]
     fn two_names_of_one_broker_are_not_two_brokers() {
-        let (picture, now) = (picture(1), Instant::now());
-        let mut missing = Missing::since(now);
+        let (snapshot, now) = (snapshot(1), Instant::now());
+        let mut missing = UnconfirmedRemoval::since(now);
         for host in ["bootstrap", "broker-0", "bootstrap", "broker-0"] {
-            let told_by = picture.broker_at(&address(host));
+            let told_by = snapshot.broker_at(&address(host));
             assert!(!missing.confirm(told_by, now + CONFIRM_AFTER / 2), "{host}");
         }
         let mut sources = Sources::default();
         assert_eq!(hosts(&mut sources, Some(&missing)), ["broker-1", "broker-2", "bootstrap", "broker-0"]);
         assert_eq!(hosts(&mut sources, None), ["bootstrap", "broker-0", "broker-1", "broker-2"]);
-        assert!(missing.confirm(picture.broker_at(&address("broker-1")), now));
+        assert!(missing.confirm(snapshot.broker_at(&address("broker-1")), now));
         // nobody else answers
-        let mut missing = Missing::since(now);
+        let mut missing = UnconfirmedRemoval::since(now);
         assert!(!missing.confirm(None, now) && missing.confirm(None, now + CONFIRM_AFTER));
     }
 
     #[test]
     fn brokers_with_an_outdated_id_come_last_until_a_new_id_is_seen() {
-        let (old, outdated, mut sources) = (picture(1), TopicId([1; 16]), Sources::default());
+        let (old, outdated, mut sources) = (snapshot(1), TopicId([1; 16]), Sources::default());
         sources.answered(address("bootstrap"), &old, false);
         sources.mark_outdated("a".into(), outdated, Some(&old));
         assert_eq!(hosts(&mut sources, None), ["broker-0", "broker-1", "broker-2", "bootstrap"]);
         sources.answered(address("broker-0"), &old, false);
         assert_eq!(hosts(&mut sources, None)[0], "broker-1");
-        sources.answered(address("broker-1"), &picture(2), false);
+        sources.answered(address("broker-1"), &snapshot(2), false);
         assert_eq!(hosts(&mut sources, None)[0], "bootstrap");
         // all of them report the outdated id
         sources.mark_outdated("a".into(), outdated, None);

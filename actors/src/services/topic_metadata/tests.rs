@@ -96,7 +96,7 @@ fn concurrent_readers_share_one_fresh_poll() {
         let polls = status(metadata).await.polls;
         brokers.create_topic("b", 1);
         let all = futures_util::future::join_all((0..10).map(|_| read(metadata))).await;
-        assert!(all.iter().all(|picture| picture.as_ref().is_ok_and(|it| it.topics.contains_key("b"))));
+        assert!(all.iter().all(|snapshot| snapshot.as_ref().is_ok_and(|it| it.topics.contains_key("b"))));
         assert_eq!(status(metadata).await.polls, polls + 1);
     });
 }

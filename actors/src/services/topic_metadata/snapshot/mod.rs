@@ -65,11 +65,11 @@ impl MetadataSnapshot {
     /// # Errors
     /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no topics either.
     pub fn next(known: Option<&Self>, response: MetadataResponse) -> Result<Self, String> {
-        let picture = Self::of(known, response);
-        if picture.brokers.is_empty() {
+        let snapshot = Self::of(known, response);
+        if snapshot.brokers.is_empty() {
             Err("its metadata lists no brokers yet".to_owned())
         } else {
-            Ok(picture)
+            Ok(snapshot)
         }
     }
 
@@ -81,6 +81,7 @@ impl MetadataSnapshot {
             let name = Arc::clone(&topic.name);
             KnownTopic::next(before(&name), topic).map(|topic| (name, topic))
         });
+
         Self { topics: topics.collect_tree(), brokers, cluster_id: response.cluster_id, ..Self::default() }
     }
 
@@ -97,14 +98,19 @@ impl MetadataSnapshot {
     /// Forgets the topics outside `scope`.
     pub(super) fn restrict(&mut self, scope: &Scope) {
         let Some(names) = scope else { return };
+
         self.topics.retain(|name, _| names.contains(name));
         self.denied.retain(|name| names.contains(name));
-        self.scope = Some(self.scope.as_ref().map_or_else(|| names.clone(), |own| own & names));
+        self.scope = Some(match &self.scope {
+            Some(own) => own & names,
+            None => names.clone(),
+        });
     }
 
     /// Takes the topics that were not requested from an earlier snapshot of all topics.
     pub(super) fn complete_from(&mut self, listing: &Self) {
         let Some(requested) = self.scope.take() else { return };
+
         let others = listing.topics.iter().filter(|(name, _)| !requested.contains(*name));
         self.topics.extend(others.map(|(name, topic)| (Arc::clone(name), topic.clone())));
     }
@@ -113,19 +119,19 @@ impl MetadataSnapshot {
     pub fn changes(&self, known: Option<&Self>) -> Changes {
         let nothing = Self::default();
         let known = known.unwrap_or(&nothing);
+
         let names = self.topics.keys().chain(known.topics.keys());
         let differs = |name: &&Arc<str>| match (self.topics.get(*name), known.topics.get(*name)) {
             (Some(now), Some(before)) => now.partitions != before.partitions || now.is_remade(before),
             _ => true,
         };
+        let differing = names.filter(differs);
+        let denied_or_allowed = self.denied.symmetric_difference(&known.denied);
+
         Changes {
             topics: !self.topics.keys().eq(known.topics.keys()),
             brokers: self.brokers != known.brokers || self.cluster_id != known.cluster_id,
-            partitions: names
-                .filter(differs)
-                .chain(self.denied.symmetric_difference(&known.denied))
-                .cloned()
-                .collect_tree(),
+            partitions: differing.chain(denied_or_allowed).cloned().collect_tree(),
         }
     }
 
@@ -151,14 +157,17 @@ impl MetadataSnapshot {
 
     /// A copy with the topics that `later` reports as created, grown or recreated. Nothing is removed.
     pub(super) fn with_additions(&self, later: &Self) -> Self {
-        let is_added = |(name, now): &(&Arc<str>, &KnownTopic)| {
-            self.topics
-                .get(*name)
-                .is_none_or(|it| now.is_remade(it) || now.partitions.len() > it.partitions.len())
-        };
         let mut next = Self { scope: later.scope.clone(), ..self.clone() };
-        next.topics
-            .extend(later.topics.iter().filter(is_added).map(|(name, now)| (Arc::clone(name), now.clone())));
+        for (name, now) in &later.topics {
+            let is_added = match self.topics.get(name) {
+                Some(before) => now.is_remade(before) || now.partitions.len() > before.partitions.len(),
+                None => true,
+            };
+            if is_added {
+                next.topics.insert(Arc::clone(name), now.clone());
+            }
+        }
+
         next.denied.retain(|name| !next.topics.contains_key(name));
         next
     }
@@ -178,12 +187,14 @@ impl KnownTopic {
             return None;
         }
         if !topic.error.is_ok() && topic.partitions.is_empty() {
-            // the topic is being created or is unavailable, so the empty list means nothing
+            // The topic is being created or is unavailable, so the empty list means nothing.
             return known.cloned();
         }
+
         let mut partitions: Vec<_> = topic.partitions.iter().map(|partition| partition.partition).collect();
         partitions.shared_sort();
         partitions.dedup();
+
         Some(Self { partitions, id: topic.id, is_internal: topic.is_internal })
     }
 
@@ -195,7 +206,11 @@ impl KnownTopic {
 
 /// Whether `outer` includes all topics of `inner`.
 pub(super) fn covers(outer: &Scope, inner: &Scope) -> bool {
-    outer.as_ref().is_none_or(|outer| inner.as_ref().is_some_and(|inner| inner.is_subset(outer)))
+    match (outer, inner) {
+        (None, _) => true,
+        (Some(_), None) => false,
+        (Some(outer), Some(inner)) => inner.is_subset(outer),
+    }
 }
 
 #[cfg(test)]

@@ -37,12 +37,12 @@ fn response(brokers: &[(i32, i32)], topics: &[Reported<'_>]) -> MetadataResponse
     MetadataResponse::decode(V12, out.freeze()).expect("it can be decoded")
 }
 
-fn picture(topics: &[Reported<'_>]) -> MetadataSnapshot {
-    MetadataSnapshot::next(None, response(&[(1, 9092)], topics)).expect("a picture")
+fn snapshot(topics: &[Reported<'_>]) -> MetadataSnapshot {
+    MetadataSnapshot::next(None, response(&[(1, 9092)], topics)).expect("a snapshot")
 }
 
 fn after(known: &MetadataSnapshot, topics: &[Reported<'_>]) -> MetadataSnapshot {
-    MetadataSnapshot::next(Some(known), response(&[(1, 9092)], topics)).expect("a picture")
+    MetadataSnapshot::next(Some(known), response(&[(1, 9092)], topics)).expect("a snapshot")
 }
 
 fn partitions(changes: &Changes) -> Vec<&str> {
@@ -51,18 +51,18 @@ fn partitions(changes: &Changes) -> Vec<&str> {
 
 #[test]
 fn partitions_come_in_order_and_all_is_new_at_first() {
-    let picture = picture(&[("a", 0, 1, &[2, 0, 1]), ("__b", 0, 2, &[0])]);
-    assert_eq!(picture.topics["a"].partitions, [0, 1, 2]);
-    assert!(picture.topics["__b"].is_internal && !picture.topics["a"].is_internal);
-    let changes = picture.changes(None);
+    let snapshot = snapshot(&[("a", 0, 1, &[2, 0, 1]), ("__b", 0, 2, &[0])]);
+    assert_eq!(snapshot.topics["a"].partitions, [0, 1, 2]);
+    assert!(snapshot.topics["__b"].is_internal && !snapshot.topics["a"].is_internal);
+    let changes = snapshot.changes(None);
     assert!(changes.topics && changes.brokers);
     assert_eq!(partitions(&changes), ["__b", "a"]);
-    assert!(picture.changes(Some(&picture)).is_empty());
+    assert!(snapshot.changes(Some(&snapshot)).is_empty());
 }
 
 #[test]
 fn only_changes_are_reported() {
-    let known = picture(&[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]);
+    let known = snapshot(&[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]);
     let grown = after(&known, &[("a", 0, 1, &[0, 1]), ("b", 0, 2, &[0])]);
     let changes = grown.changes(Some(&known));
     assert!(!changes.topics && !changes.brokers && !grown.lacks(&known));
@@ -73,25 +73,25 @@ fn only_changes_are_reported() {
     assert_eq!(partitions(&changes), ["c"]);
     let moved =
         MetadataSnapshot::next(Some(&known), response(&[(1, 9093)], &[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]));
-    let changes = moved.expect("a picture").changes(Some(&known));
+    let changes = moved.expect("a snapshot").changes(Some(&known));
     assert!(changes.brokers && !changes.topics && changes.partitions.is_empty());
 }
 
 #[test]
 fn a_recreated_topic_is_a_change() {
-    let known = picture(&[("a", 0, 1, &[0, 1])]);
+    let known = snapshot(&[("a", 0, 1, &[0, 1])]);
     let remade = after(&known, &[("a", 0, 9, &[0])]);
     assert_eq!(partitions(&remade.changes(Some(&known))), ["a"]);
     assert!(!remade.lacks(&known), "it has fewer partitions because it is another");
     // an upgraded cluster gives ids to topics that had none
-    let nameless = picture(&[("a", 0, 0, &[0, 1])]);
+    let nameless = snapshot(&[("a", 0, 0, &[0, 1])]);
     assert_eq!(nameless.topics["a"].id, None);
     assert!(known.changes(Some(&nameless)).is_empty());
 }
 
 #[test]
 fn missing_topics_and_partitions_are_detected() {
-    let known = picture(&[("a", 0, 1, &[0, 1]), ("b", 0, 2, &[0])]);
+    let known = snapshot(&[("a", 0, 1, &[0, 1]), ("b", 0, 2, &[0])]);
     assert!(after(&known, &[("a", 0, 1, &[0, 1])]).lacks(&known));
     assert!(after(&known, &[("a", 0, 1, &[0]), ("b", 0, 2, &[0])]).lacks(&known));
     assert!(after(&known, &[("a", 3, 1, &[]), ("b", 0, 2, &[0])]).lacks(&known), "unknown is gone");
@@ -100,7 +100,7 @@ fn missing_topics_and_partitions_are_detected() {
 
 #[test]
 fn an_unavailable_topic_keeps_its_partitions() {
-    let known = picture(&[("a", 0, 1, &[0, 1])]);
+    let known = snapshot(&[("a", 0, 1, &[0, 1])]);
     let being_made = after(&known, &[("a", 5, 1, &[]), ("new", 5, 2, &[])]);
     assert_eq!(being_made.topics, known.topics);
     // in old versions, one leaderless partition sets the topic's error code
@@ -110,7 +110,7 @@ fn an_unavailable_topic_keeps_its_partitions() {
 
 #[test]
 fn a_response_without_usable_brokers_is_rejected() {
-    let known = picture(&[("a", 0, 1, &[0])]);
+    let known = snapshot(&[("a", 0, 1, &[0])]);
     assert!(MetadataSnapshot::next(Some(&known), response(&[], &[])).is_err());
     assert!(MetadataSnapshot::next(None, response(&[(1, 0), (2, -1), (3, 70000)], &[])).is_err());
     let some =
