@@ -1,7 +1,11 @@
-//! When an offset node in ZooKeeper may be written (rule 10).
+//! When an offset node in ZooKeeper may be written, so that a former owner cannot overwrite its successor (rule 10).
 //!
 //! Each write is conditional on the last known version. On a conflict, the committer reads the offset first and the
 //! owner node second, and [`resolve`] decides.
+//!
+//! The order of those reads matters. If the member still owns the partition after it has read the offset's version, no
+//! successor has written that version, and a successor's later write makes this member's next one fail. In the opposite
+//! order, a successor could claim and commit between the reads, and the former owner would write over that commit.
 
 use super::Owner;
 use crate::group::SessionNumber;
@@ -32,12 +36,12 @@ pub fn resolve(
     ours: i64,
 ) -> Resolution {
     let (value, version) = stored;
-    match owner {
-        Some(owner) if owner.is(session, thread) => {
-            Resolution::Write { value: value.map_or(ours, |value| value.max(ours)), version }
-        }
-        _ => Resolution::Lost,
+    if !owner.is_some_and(|owner| owner.is(session, thread)) {
+        return Resolution::Lost;
     }
+
+    let value = value.map_or(ours, |value| value.max(ours));
+    Resolution::Write { value, version }
 }
 
 /// The reason for rejecting an explicit commit.
@@ -56,11 +60,14 @@ pub enum Refusal {
 /// # Errors
 /// Returns a [`Refusal`] if `offset` is negative or outside `stored..=delivered`.
 pub fn may_commit(offset: i64, stored: i64, delivered: i64) -> Result<(), Refusal> {
-    match offset {
-        ..0 => Err(Refusal::Negative),
-        _ if offset < stored => Err(Refusal::Backwards),
-        _ if offset > delivered => Err(Refusal::NotDelivered),
-        _ => Ok(()),
+    if offset < 0 {
+        Err(Refusal::Negative)
+    } else if offset < stored {
+        Err(Refusal::Backwards)
+    } else if offset > delivered {
+        Err(Refusal::NotDelivered)
+    } else {
+        Ok(())
     }
 }
 
@@ -68,8 +75,12 @@ pub fn may_commit(offset: i64, stored: i64, delivered: i64) -> Result<(), Refusa
 /// is not ahead, unless `takes_back` says that the node may contain a failed seek that must be undone.
 pub fn to_write(offset: i64, stored: i64, takes_back: bool) -> Option<i64> {
     let is_needed = offset >= 0 && (offset > stored || takes_back);
-    // undoing a seek must not undo an explicit commit that is ahead of `offset`
-    is_needed.then(|| offset.max(stored))
+    if !is_needed {
+        return None;
+    }
+
+    // Undoing a seek must not undo an explicit commit that is ahead of `offset`.
+    Some(offset.max(stored))
 }
 
 #[cfg(test)]

@@ -9,9 +9,9 @@ use std::time::Duration;
 use crate::{LetterFormat, OutputProblem};
 
 /// The default delay before the first retry.
-const FIRST: Duration = Duration::from_millis(100);
+const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// The default maximum delay between retries.
-const MOST: Duration = Duration::from_secs(10);
+const LONGEST_DELAY: Duration = Duration::from_secs(10);
 /// The default number of retries, which take about 45 s in total.
 const RETRIES: u32 = 10;
 
@@ -93,16 +93,21 @@ pub enum Remedy {
 pub struct FailurePolicy {
     /// `None` means unlimited.
     retries: Option<u32>,
+    /// The delay before the first retry.
     first: Duration,
+    /// The longest delay between retries.
     most: Duration,
     then: Then,
     keeps_retrying: bool,
+    /// The action for a decode error; `None` means that of `then`.
     undecodable: Option<Then>,
+    /// The action for a record whose output is rejected.
     rejected: Then,
     discards_rejected_totals: bool,
     timeouts_are_transient: bool,
     /// The most records that are given up, and among how many consecutive offsets.
     limit: Option<(u32, u32)>,
+    /// Each topic with its delay, in the order in which a record passes them.
     retry_topics: Vec<(Arc<str>, Duration)>,
     allows_reordering: bool,
     letters: LetterFormat,
@@ -117,21 +122,20 @@ impl Default for FailurePolicy {
 impl FailurePolicy {
     /// Retries a failed record up to `times` times. With 0, [`then`](Self::then) applies at once.
     pub fn retry(times: u32) -> Self {
-        let (then, undecodable, retry_topics, allows_reordering, letters) = Default::default();
         Self {
             retries: Some(times),
-            first: FIRST,
-            most: MOST,
-            then,
+            first: FIRST_DELAY,
+            most: LONGEST_DELAY,
+            then: Then::default(),
             keeps_retrying: false,
-            undecodable,
+            undecodable: None,
             rejected: Then::StopPartition,
             discards_rejected_totals: false,
             timeouts_are_transient: false,
             limit: None,
-            retry_topics,
-            allows_reordering,
-            letters,
+            retry_topics: Vec::new(),
+            allows_reordering: false,
+            letters: LetterFormat::default(),
         }
     }
 
@@ -144,7 +148,8 @@ impl FailurePolicy {
     /// Sets the retry delay, which doubles from `first` (default 100 ms) up to `most` (default 10 s). With no delay, a
     /// record that always fails keeps its thread busy.
     pub fn backoff(mut self, first: Duration, most: Duration) -> Self {
-        (self.first, self.most) = (first, most);
+        self.first = first;
+        self.most = most;
         self
     }
 
@@ -246,6 +251,7 @@ impl FailurePolicy {
         if undecodable {
             return self.undecodable.as_ref().unwrap_or(&self.then).into();
         }
+
         match self.retries {
             Some(times) if failures > times => self.give_up(),
             _ => Decision::RetryAfter(self.pause_after(failures)),
@@ -265,12 +271,11 @@ impl FailurePolicy {
 
     /// The policy's dead-letter topics, possibly with duplicates.
     pub fn dead_letter_topics(&self) -> impl Iterator<Item = &Arc<str>> {
-        [Some(&self.then), self.undecodable.as_ref(), Some(&self.rejected)].into_iter().flatten().filter_map(
-            |then| match then {
-                Then::DeadLetter(topic) => Some(topic),
-                _ => None,
-            },
-        )
+        let actions = [Some(&self.then), self.undecodable.as_ref(), Some(&self.rejected)];
+        actions.into_iter().flatten().filter_map(|then| match then {
+            Then::DeadLetter(topic) => Some(topic),
+            _ => None,
+        })
     }
 }
 
@@ -299,7 +304,7 @@ impl FailurePolicy {
             (Unstored::Total, _) if self.discards_rejected_totals => Remedy::DiscardOutput,
             (Unstored::Total, _) => Remedy::Wait,
             (_, Then::Skip) => Remedy::SkipInput,
-            // that topic has just refused a letter of the same input
+            // That topic has just refused a letter of the same input, so another letter would not help.
             (Unstored::Letter(topic), Then::DeadLetter(same)) if *topic == **same => Remedy::Wait,
             (_, Then::DeadLetter(topic)) => Remedy::DeadLetterInput(Arc::clone(topic)),
             (_, Then::StopPartition | Then::StopStream) => Remedy::Wait,

@@ -5,8 +5,8 @@ use crate::zk::paths::GroupPaths;
 /// The name of the marker: a persistent child of `ids` that exists while brokers assign the group's partitions.
 pub const MARKER: &str = "moved-to-kafka";
 
-/// The marker's data: a registration whose filter neither Scala members nor Troupe's first release can evaluate, which keeps them
-/// from joining.
+/// The marker's data: a registration whose filter neither Scala members nor Troupe's first release can evaluate, which
+/// keeps them from joining.
 pub const MARKER_DATA: &str =
     r#"{"version":1,"subscription":{"(?=moved-to-kafka":1},"pattern":"white_list","timestamp":"0"}"#;
 
@@ -73,11 +73,16 @@ pub struct Start {
     pub overwrites_zookeeper: bool,
 }
 
-/// Chooses the larger offset, unless the claim is made under a grant and Kafka's offset is untagged. That offset is
-/// an outsider's, which may have moved it backwards without updating ZooKeeper, so it counts alone.
+/// Chooses where a bridge's claim starts (rule 20).
+///
+/// That is the larger offset, unless the claim is made under a grant and Kafka's offset is untagged. An outsider has
+/// committed that one, so it counts alone. If ZooKeeper has 9 and an outsider has sought back to 5, the larger offset
+/// would undo the seek.
 pub fn start(in_zookeeper: Option<i64>, in_kafka: Option<KafkaOffset>, is_granted: bool) -> Start {
     let stored = in_kafka.map(|stored| stored.offset);
-    if is_granted && in_kafka.is_some_and(|stored| !stored.is_tagged) {
+
+    let is_outsiders = in_kafka.is_some_and(|stored| !stored.is_tagged);
+    if is_granted && is_outsiders {
         Start { offset: stored, overwrites_zookeeper: stored != in_zookeeper }
     } else {
         Start { offset: stored.max(in_zookeeper), overwrites_zookeeper: false }

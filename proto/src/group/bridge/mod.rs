@@ -1,4 +1,4 @@
-//! Moves a running group between ZooKeeper and the brokers (INV-12).
+//! Moves a running group between ZooKeeper and the brokers, so that any two members that deliver share a lock (INV-12).
 //!
 //! A bridge always holds owner nodes. [`Bridge`] wraps its [`Machine`] and decides only where the plan comes from:
 //!
@@ -78,6 +78,7 @@ pub enum Action {
     Leave,
 }
 
+/// How far the member has got in a move. The module's documentation has the transitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 enum Stage {
     /// The mode has not been read in this session, and nothing is delivered.
@@ -97,6 +98,7 @@ enum Stage {
 struct Offer {
     session: u64,
     grant: Grant,
+    /// Whether the machine holds nothing outside the grant any longer.
     is_revoked: bool,
 }
 
@@ -137,14 +139,16 @@ impl Bridge {
     pub fn step(&mut self, machine: &mut Machine, now: u64, event: Event) -> Vec<Action> {
         let is_leaving = machine.phase() == Phase::Leaving;
         let mut step = Step { bridge: self, machine, now, out: Vec::new() };
+
         match event {
-            Event::Machine(input) => step.feed(input),
+            Event::Machine(input) => step.step_machine(input),
             Event::Lost(why) => step.lost(why),
             _ if is_leaving => {}
             Event::GroupRead(generation, snapshot, mode) => step.group_read(generation, snapshot, mode),
             Event::Granted(session, grant) => step.granted(session, grant),
             Event::Committed(session) => step.accept_offer(session),
         }
+
         step.report_holding();
         step.out
     }
@@ -159,16 +163,20 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    fn feed(&mut self, input: Input) {
-        let (before, mut revoked) = (self.machine.session(), None);
+    /// Passes an input to the machine, and handles the effects that concern the broker group.
+    fn step_machine(&mut self, input: Input) {
+        let session_before = self.machine.session();
+        let mut revoked = None;
         for effect in self.machine.step(self.now, input) {
             match effect {
                 Effect::Revoked { grant } => revoked = Some(grant),
                 effect => self.out.push(Action::Machine(effect)),
             }
         }
-        if before.is_some() && before != self.machine.session() && self.machine.phase() != Phase::Leaving {
-            // a member without owner nodes must not keep a grant that others could use
+
+        let has_lost_session = session_before.is_some() && session_before != self.machine.session();
+        if has_lost_session && self.machine.phase() != Phase::Leaving {
+            // The owner nodes went with the session, so the member must not keep a grant that others could use.
             self.leave(Stage::Unknown);
         } else if let Some(grant) = revoked {
             self.revoked(grant);
@@ -179,6 +187,7 @@ impl Step<'_> {
         self.machine.running().map(|(tp, _)| tp)
     }
 
+    /// Tells the broker session which partitions are running, if that has changed.
     fn report_holding(&mut self) {
         let is_known = || self.bridge.holding.as_ref().is_some_and(|known| self.running().eq(known));
         if self.bridge.is_in_group() && !is_known() {
@@ -188,6 +197,7 @@ impl Step<'_> {
         }
     }
 
+    /// Leaves the broker group, and continues in `stage`.
     fn leave(&mut self, stage: Stage) {
         *self.bridge = Bridge { stage, holding: None };
         self.out.push(Action::Leave);
@@ -197,15 +207,17 @@ impl Step<'_> {
         if generation != self.machine.generation() {
             return;
         }
+
         let mut outcome = Ok(snapshot);
         match (mode, &mut self.bridge.stage) {
             (Mode::Marked(marker), Stage::Unknown | Stage::Zookeeper) => {
                 self.bridge.stage = Stage::Joining { marker, offer: None };
-                // adopted nodes are not running, and an outsider may have their partitions by now
-                self.feed(Input::Granted(Grant {
-                    number: 0,
-                    partitions: self.running().cloned().collect_tree(),
-                }));
+
+                // Only running partitions are kept. An adopted node is not running, and an outsider may have its
+                // partition by now.
+                let partitions = self.running().cloned().collect_tree();
+                self.step_machine(Input::Granted(Grant { number: 0, partitions }));
+
                 self.report_holding();
                 self.out.push(Action::Join);
             }
@@ -215,46 +227,56 @@ impl Step<'_> {
                 self.out.push(Action::Acknowledge(Some(current)));
             }
             (Mode::Unmarked, Stage::Unknown | Stage::Joining { .. } | Stage::Granted { .. }) => {
-                // nothing waits for the write, because the old acknowledgement names a marker that cannot return
+                // Nothing waits for the write, because the old acknowledgement names a marker that cannot return.
                 self.out.extend([Action::Acknowledge(None), Action::RequireLease(None)]);
                 self.leave(Stage::Zookeeper);
-                self.feed(Input::GrantWithdrawn);
+                self.step_machine(Input::GrantWithdrawn);
             }
             (Mode::Blocked(why), Stage::Unknown) => {
-                // a restarted driver inherits a membership and owner nodes, which would block the others
+                // A restarted driver inherits a membership and owner nodes, which would block the others.
                 self.leave(Stage::Unknown);
-                self.feed(Input::Granted(Grant::default()));
+                self.step_machine(Input::Granted(Grant::default()));
                 outcome = Err(why);
             }
             (Mode::Marked(_) | Mode::Unmarked | Mode::Blocked(_), _) => {}
         }
-        self.feed(Input::GroupRead { generation, outcome });
+
+        self.step_machine(Input::GroupRead { generation, outcome });
     }
 
     fn granted(&mut self, session: u64, mut grant: Grant) {
         if self.bridge.session().is_some_and(|known| known != session) {
             self.lost("the member has joined the broker group again".to_owned());
         }
+
         match &mut self.bridge.stage {
             Stage::Unknown | Stage::Zookeeper => return,
             Stage::Joining { offer, .. } => {
                 *offer = Some(Offer { session, grant: grant.clone(), is_revoked: false });
+
+                // Until the offer is accepted, the grant only revokes: nothing new is claimed.
                 grant.partitions =
                     self.running().filter(|tp| grant.partitions.contains(tp)).cloned().collect_tree();
             }
             Stage::Granted { session: known, .. } => {
-                if known.replace(session).is_none() {
+                let was_lost = known.is_none();
+                *known = Some(session);
+                if was_lost {
                     self.out.push(Action::RequireLease(Some(session)));
                 }
             }
         }
-        self.feed(Input::Granted(grant));
+
+        self.step_machine(Input::Granted(grant));
     }
 
+    /// Reports a completed revocation. A joining member then commits to open the broker's lease, unless nothing runs.
     fn revoked(&mut self, grant: u64) {
         let Some(session) = self.bridge.session() else { return };
+
         self.report_holding();
         self.out.push(Action::Revoked { session, grant });
+
         if let Stage::Joining { offer: Some(offer), .. } = &mut self.bridge.stage {
             offer.is_revoked = true;
             if self.running().next().is_some() {
@@ -265,27 +287,33 @@ impl Step<'_> {
         }
     }
 
-    /// Requires the broker's lease, and only then acknowledges the marker and claims the rest of the grant.
+    /// Requires the broker's lease, and only then acknowledges the marker and claims the rest of the grant (rule 18).
+    ///
+    /// The last acknowledgement lets outsiders join, and only that lease keeps this member off their partitions.
     fn accept_offer(&mut self, session: u64) {
         let Stage::Joining { marker, offer } = &mut self.bridge.stage else { return };
         let Some(offer) = offer.take_if(|offer| offer.session == session && offer.is_revoked) else { return };
         let marker = *marker;
+
         self.bridge.stage = Stage::Granted { marker, session: Some(session) };
         self.out.extend([Action::RequireLease(Some(session)), Action::Acknowledge(Some(marker))]);
+
         if self.machine.grant() != Some(&offer.grant) {
-            self.feed(Input::Granted(offer.grant));
+            self.step_machine(Input::Granted(offer.grant));
         }
     }
 
     fn lost(&mut self, why: String) {
         self.bridge.holding = None;
+
         match &mut self.bridge.stage {
             Stage::Unknown | Stage::Zookeeper => {}
-            // no outsider may join before the acknowledgement, so the owner nodes suffice
+            // No outsider may join before the acknowledgement, so the owner nodes suffice.
             Stage::Joining { offer, .. } => *offer = None,
             Stage::Granted { session, .. } => {
-                if session.take().is_some() {
-                    self.feed(Input::GrantLost { why });
+                if session.is_some() {
+                    *session = None;
+                    self.step_machine(Input::GrantLost { why });
                 }
             }
         }

@@ -30,8 +30,8 @@ pub use tracker::OffsetTracker;
 /// A call that hangs occupies one place of the window. With `by_key`, the later records of a hung or hot key wait in
 /// memory while the other keys continue. A stream's unfinished records take up to twice
 /// `troupe.queued.max.bytes`; each counts with 512 bytes more than its size. One partition's waiting records take at most
-/// half of `troupe.queued.max.bytes`. A partition that has used up its
-/// room is not read until some of its records finish, and every other partition keeps a share of its own.
+/// half of `troupe.queued.max.bytes`. A partition that has used up its room is not read until some of its records
+/// finish, and every other partition keeps a share of its own.
 ///
 /// Only the subscription's `timeout` ends a hung call. After a seek or a rebalance, its key still waits for it.
 ///
@@ -84,7 +84,11 @@ impl InFlight {
     /// Different keys may share a lane.
     #[inline]
     pub fn lane(&self, partition: &TopicPartition, key: Option<&[u8]>) -> Option<u64> {
-        let key = key.filter(|_| self.by_key)?;
+        if !self.by_key {
+            return None;
+        }
+        let key = key?;
+
         let mut lane = DefaultHasher::new();
         lane.write(key);
         Some(lane.finish() ^ partition.partition as u64)
@@ -104,9 +108,11 @@ impl Default for InFlight {
 #[derive(Clone, Debug)]
 pub struct Lanes<R> {
     most: usize,
+    /// The records that have started and not finished.
     in_flight: usize,
     /// The waiting records of each lane that has a record in flight.
     busy: HashMap<u64, VecDeque<R>, BuildHasherDefault<LaneHasher>>,
+    /// The total length of the queues in `busy`.
     waiting: usize,
 }
 
@@ -146,29 +152,36 @@ impl<R> Lanes<R> {
         mut record: R,
         before_waiting: impl FnOnce(&mut R),
     ) -> Option<R> {
-        match lane.map(|lane| self.busy.entry(lane)) {
-            Some(Entry::Occupied(behind)) => {
-                before_waiting(&mut record);
-                behind.into_mut().push_back(record);
-                self.waiting += 1;
-                return None;
+        if let Some(lane) = lane {
+            match self.busy.entry(lane) {
+                Entry::Occupied(behind) => {
+                    before_waiting(&mut record);
+                    behind.into_mut().push_back(record);
+                    self.waiting += 1;
+                    return None;
+                }
+                Entry::Vacant(free) => {
+                    free.insert(VecDeque::new());
+                }
             }
-            Some(Entry::Vacant(free)) => _ = free.insert(VecDeque::new()),
-            None => {}
         }
+
         self.in_flight += 1;
         Some(record)
     }
 
     /// Finishes a record of `lane`, and returns the waiting record that starts in its place.
     pub fn finish(&mut self, lane: Option<u64>) -> Option<R> {
-        if let Some(Entry::Occupied(mut behind)) = lane.map(|lane| self.busy.entry(lane)) {
+        if let Some(lane) = lane
+            && let Entry::Occupied(mut behind) = self.busy.entry(lane)
+        {
             if let Some(next) = behind.get_mut().pop_front() {
                 self.waiting -= 1;
                 return Some(next);
             }
             behind.remove();
         }
+
         self.in_flight -= 1;
         None
     }
@@ -202,7 +215,9 @@ struct LaneHasher(u64);
 
 impl Hasher for LaneHasher {
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
+        }
     }
 
     #[inline]

@@ -3,20 +3,26 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+/// How many finished runs may be kept beyond one for each unfinished run, before they are removed.
+const SPARE_RUNS: usize = 16;
+
 /// Tracks the acknowledged offset of a partition whose records start in order and finish in any order.
 #[derive(Clone, Debug, Eq)]
 pub struct OffsetTracker {
+    /// The next offset to be taken.
     reached: i64,
     /// The number of records taken.
     taken: u64,
     /// In the order of their offsets. The first is unfinished, and so are about half of the others or more.
-    runs: VecDeque<Run>,
+    runs: VecDeque<RecordRun>,
+    /// The number of unfinished entries in `runs`.
     unfinished: usize,
 }
 
 /// Consecutive records that finish together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Run {
+struct RecordRun {
+    /// The first offset, which identifies the run.
     first: i64,
     /// How many records were taken before these.
     before: u64,
@@ -39,14 +45,15 @@ impl OffsetTracker {
     #[doc(hidden)]
     #[inline]
     pub fn take_run(&mut self, offsets: Range<i64>, records: u32) -> bool {
-        let is_next = offsets.start >= self.reached;
-        if is_next {
-            self.runs.push_back(Run { first: offsets.start, before: self.taken, is_finished: false });
-            self.reached = offsets.end;
-            self.taken += u64::from(records);
-            self.unfinished += 1;
+        if offsets.start < self.reached {
+            return false;
         }
-        is_next
+
+        self.runs.push_back(RecordRun { first: offsets.start, before: self.taken, is_finished: false });
+        self.reached = offsets.end;
+        self.taken += u64::from(records);
+        self.unfinished += 1;
+        true
     }
 
     /// Ends the unfinished run at `first` after `kept` records. The others become a run that begins at `offset`.
@@ -54,7 +61,7 @@ impl OffsetTracker {
     pub fn split(&mut self, first: i64, kept: u32, offset: i64) {
         if let Some(at) = self.position(first) {
             let before = self.runs[at].before + u64::from(kept);
-            self.runs.insert(at + 1, Run { first: offset, before, is_finished: false });
+            self.runs.insert(at + 1, RecordRun { first: offset, before, is_finished: false });
             self.unfinished += 1;
         }
     }
@@ -74,13 +81,16 @@ impl OffsetTracker {
             self.runs[at].is_finished = true;
         }
         self.unfinished -= 1;
+
         while self.runs.front().is_some_and(|run| run.is_finished) {
             self.runs.pop_front();
         }
-        // behind a call that hangs, the finished records would otherwise pile up
-        if self.runs.len() > 2 * self.unfinished + 16 {
+
+        // Behind a call that hangs, the finished records would otherwise pile up.
+        if self.runs.len() > 2 * self.unfinished + SPARE_RUNS {
             self.runs.retain(|run| !run.is_finished);
         }
+
         true
     }
 
@@ -90,13 +100,17 @@ impl OffsetTracker {
         self.position(offset).is_some()
     }
 
+    /// The index in `runs` of the unfinished run that begins at `offset`.
     #[inline]
     fn position(&self, offset: i64) -> Option<usize> {
-        // without gaps and longer runs, the distance from the first offset is the position
-        let guess = usize::try_from(offset.checked_sub(self.runs.front()?.first)?).ok();
-        let guess = guess.filter(|at| self.runs.get(*at).is_some_and(|run| run.first == offset));
-        let at = guess.or_else(|| self.runs.binary_search_by_key(&offset, |run| run.first).ok())?;
-        (!self.runs[at].is_finished).then_some(at)
+        // Without gaps and longer runs, the distance from the first offset is the index.
+        let distance = offset.checked_sub(self.runs.front()?.first)?;
+        let index = match usize::try_from(distance) {
+            Ok(guess) if self.runs.get(guess).is_some_and(|run| run.first == offset) => guess,
+            _ => self.runs.binary_search_by_key(&offset, |run| run.first).ok()?,
+        };
+
+        (!self.runs[index].is_finished).then_some(index)
     }
 
     /// The first unfinished offset, or [`reached`](Self::reached) if there is none.
@@ -125,7 +139,10 @@ impl OffsetTracker {
 
 impl PartialEq for OffsetTracker {
     fn eq(&self, other: &Self) -> bool {
-        let [ours, theirs] = [self, other].map(|it| it.runs.iter().filter(|run| !run.is_finished));
+        // Finished runs are removed lazily, so equal trackers may differ in them.
+        let ours = self.runs.iter().filter(|run| !run.is_finished);
+        let theirs = other.runs.iter().filter(|run| !run.is_finished);
+
         self.reached == other.reached && self.taken == other.taken && ours.eq(theirs)
     }
 }

@@ -1,14 +1,20 @@
 //! Claims planned partitions, waits for their previous owners, and detects lost partitions.
 
-use super::{Asked, ClaimAnswer, Effect, Holding, Machine, Owner, Phase, Progress, Reason};
-use crate::TopicPartition;
-use crate::zk::ConsumerThreadId;
 use std::collections::BTreeSet;
 
+use super::{Asked, ClaimAnswer, Effect, Holding, Machine, Owner, Phase, Progress, Reason, report_lost};
+use crate::TopicPartition;
+use crate::zk::ConsumerThreadId;
+
+/// The index of a thread that no plan contains.
+const NO_THREAD: u32 = u32::MAX;
+
 impl Machine {
+    /// Claims or starts each planned partition that is not running yet. All revoked ones have been released.
     pub(super) fn claim(&mut self, now: u64, out: &mut Vec<Effect>) {
         self.phase = Phase::Claiming;
         self.overtaken = 0;
+
         for (tp, thread) in self.plan.clone() {
             match self.held.get(&tp) {
                 None | Some(Holding::Stopped { .. }) if !self.has_owner_nodes => self.start(tp, thread, out),
@@ -18,6 +24,7 @@ impl Machine {
                 Some(_) => {}
             }
         }
+
         if !self.reasons.is_empty() {
             return self.read(now, out);
         }
@@ -26,12 +33,14 @@ impl Machine {
 
     fn create(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
+
         let unsettled = Holding::Unsettled { thread: thread.clone(), asked: Asked::Write };
         self.held.insert(partition.clone(), unsettled);
         out.push(Effect::Claim { session, partition, thread });
     }
 
-    /// Moves a partition between this member's threads by updating its node in place (rule 5).
+    /// Moves a partition between this member's threads by updating its node in place. Deleting and recreating the node
+    /// would let another member in (rule 5).
     fn rethread(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
         let unsettled = Holding::Unsettled { thread: thread.clone(), asked: Asked::Write };
@@ -39,15 +48,22 @@ impl Machine {
         out.push(Effect::Rethread { session, partition, thread });
     }
 
-    /// Starts a partition as soon as it is claimed (rule 1). Only now is its offset read (rule 7).
+    /// Starts a partition as soon as it is claimed, without waiting for the others (rule 1). Its offset is read only
+    /// now, so that the read sees the previous owner's final commit (rule 7).
     fn start(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
-        let (generation, appeared) = (self.generation, self.appeared.contains(&partition));
+        let generation = self.generation;
+        let appeared = self.appeared.contains(&partition);
         self.held.insert(partition.clone(), Holding::Running { thread: thread.clone(), since: generation });
-        out.extend(self.has_owner_nodes.then(|| Effect::ReadOwner { session, partition: partition.clone() }));
+
+        if self.has_owner_nodes {
+            // The read sets a watch, which reports if another client deletes or changes the node (rule 4).
+            out.push(Effect::ReadOwner { session, partition: partition.clone() });
+        }
         out.push(Effect::Start { generation, session, partition, thread, appeared });
     }
 
+    /// Handles the result of creating or updating an owner node.
     pub(super) fn claimed(
         &mut self,
         now: u64,
@@ -59,6 +75,7 @@ impl Machine {
             Some(Holding::Unsettled { thread, .. }) => Some(thread.clone()),
             _ => None,
         };
+
         match (unsettled, answer) {
             (Some(thread), ClaimAnswer::Created) => self.own(now, tp, thread, out),
             (Some(_), ClaimAnswer::Held(owner)) => self.occupied(now, tp, owner, out),
@@ -66,10 +83,12 @@ impl Machine {
                 let Some(session) = self.session else { return };
                 let generation = self.generation;
                 out.push(Effect::Report(Progress::Retrying { generation, why: format!("{tp}: {why}") }));
+
+                // The write may have succeeded, so a read must settle the node.
                 self.held.insert(tp.clone(), Holding::Unsettled { thread, asked: Asked::Read });
                 out.push(Effect::ReadOwner { session, partition: tp });
             }
-            // a late create may have succeeded (rule 3), so read the owner
+            // Nothing waits for this create any longer. It may have left a node of ours (rule 3), so read the owner.
             (None, ClaimAnswer::Created | ClaimAnswer::Unknown(_)) if !self.held.contains_key(&tp) => {
                 let Some(session) = self.session else { return };
                 out.push(Effect::ReadOwner { session, partition: tp });
@@ -81,6 +100,7 @@ impl Machine {
     /// Handles a node that is confirmed to be ours. The current or next plan decides whether to keep it.
     fn own(&mut self, now: u64, tp: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
+
         match self.phase {
             Phase::Leaving => return self.release(session, tp, out),
             Phase::Claiming if self.plan.get(&tp) == Some(&thread) => self.start(tp, thread, out),
@@ -92,6 +112,7 @@ impl Machine {
                 self.held.insert(tp, Holding::Stopped { thread });
             }
         }
+
         self.settle_when_claimed(now, out);
     }
 
@@ -103,6 +124,7 @@ impl Machine {
         if self.phase == Phase::Leaving {
             return self.forget(now, &tp, out);
         }
+
         self.held.remove(&tp);
         if self.phase == Phase::Claiming
             && let Some(session) = self.session
@@ -110,15 +132,19 @@ impl Machine {
             self.waiting.insert(tp.clone(), owner.thread);
             out.push(Effect::ReadOwner { session, partition: tp });
         }
+
         self.settle_when_claimed(now, out);
     }
 
     /// Returns the thread that the node names, if the node belongs to our session. The session alone decides, because a
     /// delayed write or an operator can change the data. Invalid data maps to a thread that no plan contains.
     pub(super) fn our_thread(&self, owner: &Owner) -> Option<ConsumerThreadId> {
-        let no_thread = |_| ConsumerThreadId::new(&self.settings.consumer_id, u32::MAX);
-        (Some(owner.session) == self.session)
-            .then(|| ConsumerThreadId::parse(&owner.thread).unwrap_or_else(no_thread))
+        if Some(owner.session) != self.session {
+            return None;
+        }
+
+        let thread = ConsumerThreadId::parse(&owner.thread);
+        Some(thread.unwrap_or_else(|_| ConsumerThreadId::new(&self.settings.consumer_id, NO_THREAD)))
     }
 
     pub(super) fn owner_read(
@@ -132,13 +158,14 @@ impl Machine {
             Some(Holding::Unsettled { thread, asked: Asked::Read }) => {
                 self.settled_by_read(now, tp, thread, outcome, out);
             }
-            // the pending write will settle the node, and a pending delete needs no watch
+            // The pending write will settle the node, and a pending delete needs no watch.
             Some(Holding::Unsettled { .. } | Holding::Releasing) => {}
             Some(holding) => self.check_ours(now, tp, &holding, outcome, out),
             None => self.check_others(now, tp, outcome, out),
         }
     }
 
+    /// Handles the read that shows what became of a write whose outcome was unknown.
     fn settled_by_read(
         &mut self,
         now: u64,
@@ -156,7 +183,7 @@ impl Machine {
                 _ => self.occupied(now, tp, owner, out),
             },
             _ if self.phase == Phase::Leaving => self.forget(now, &tp, out),
-            // back off, because whatever rejected the create (such as an ACL) may reject it again
+            // The node does not exist. Back off, because whatever rejected the create (such as an ACL) may do so again.
             Ok(None) => {
                 self.held.remove(&tp);
                 match self.phase {
@@ -171,7 +198,8 @@ impl Machine {
         }
     }
 
-    /// Checks that a held node is still ours (rule 4).
+    /// Checks that a held node is still ours, because Scala members delete nodes without checking the owner. If it is
+    /// not, delivery stops at once, without a commit (rule 4).
     fn check_ours(
         &mut self,
         now: u64,
@@ -191,17 +219,22 @@ impl Machine {
                 return self.recover(now, format!("cannot watch the owner of {tp}: {why}"), out);
             }
         };
+
         let partitions = BTreeSet::from([tp.clone()]);
-        out.push(Effect::Drop { partitions: partitions.clone(), why: why.clone() });
-        out.push(Effect::Report(Progress::Lost { partitions, why }));
+        report_lost(partitions, why, out);
         if self.phase == Phase::Leaving {
             return self.forget(now, &tp, out);
         }
-        // a delayed move may have changed the thread, and then we still hold the node
-        match outcome.ok().flatten().and_then(|owner| self.our_thread(&owner)) {
-            Some(thread) => self.held.insert(tp, Holding::Stopped { thread }),
-            None => self.held.remove(&tp),
-        };
+
+        // A delayed move may have changed the thread, and then we still hold the node.
+        if let Ok(Some(owner)) = &outcome
+            && let Some(thread) = self.our_thread(owner)
+        {
+            self.held.insert(tp, Holding::Stopped { thread });
+        } else {
+            self.held.remove(&tp);
+        }
+
         self.trigger(now, Reason::PartitionsLost, out);
         self.claim_when_revoked(now, out);
     }
@@ -222,16 +255,19 @@ impl Machine {
                     self.trigger(now, Reason::Failed, out);
                 }
                 (None, _) => {
-                    self.waiting.entry(tp).and_modify(|holder| *holder = owner.thread);
+                    if let Some(holder) = self.waiting.get_mut(&tp) {
+                        *holder = owner.thread;
+                    }
                 }
             },
-            Ok(None) if self.waiting.remove(&tp).is_some() => {
-                if let Some(thread) = self.plan.get(&tp).cloned() {
+            Ok(None) => {
+                let was_waiting = self.waiting.remove(&tp).is_some();
+                if was_waiting && let Some(thread) = self.plan.get(&tp).cloned() {
                     self.create(tp, thread, out);
                 }
             }
-            // a wait whose watch could not be set is ended by the timer
-            Ok(None) | Err(_) => {}
+            // A wait whose watch could not be set is ended by the timer.
+            Err(_) => {}
         }
     }
 
@@ -243,6 +279,7 @@ impl Machine {
         if self.phase != Phase::Claiming || self.has_unsettled() {
             return;
         }
+
         let generation = self.generation;
         if self.waiting.is_empty() {
             self.phase = Phase::Stable;

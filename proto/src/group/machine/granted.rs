@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{
-    Effect, Generation, GroupSnapshot, Holding, Machine, Phase, Plan, Progress, Reason, SessionNumber,
-    Settings,
+    Effect, Generation, GroupSnapshot, Holding, Machine, Phase, Plan, Reason, SessionNumber, Settings,
+    report_lost,
 };
 use crate::TopicPartition;
 use crate::collections::{CollectTree, SharedSort};
@@ -18,6 +18,15 @@ pub struct Grant {
     pub number: u64,
     /// The granted partitions.
     pub partitions: BTreeSet<TopicPartition>,
+}
+
+/// A granted partition that is about to get a stream.
+struct Placement<'a> {
+    partition: &'a TopicPartition,
+    /// The number of streams of its topic.
+    streams: u32,
+    /// The stream that it must get: the one that holds it, or the one that its number selects.
+    fixed: Option<u32>,
 }
 
 impl Machine {
@@ -38,7 +47,9 @@ impl Machine {
     /// them.
     #[doc(hidden)]
     pub fn adopt_claims(&mut self, session: SessionNumber, generation: Generation, claims: Plan) {
-        (self.session, self.phase, self.generation) = (Some(session), Phase::BackingOff, generation);
+        self.session = Some(session);
+        self.phase = Phase::BackingOff;
+        self.generation = generation;
         self.held = claims.into_iter().map(|(tp, thread)| (tp, Holding::Stopped { thread })).collect_tree();
     }
 
@@ -52,38 +63,48 @@ impl Machine {
         &self.plan
     }
 
-    /// Revokes before the topics are read, because the group waits for the revocation and the read may fail.
+    /// Applies a grant. It revokes before the topics are read, because the group waits for the revocation and the read
+    /// may fail.
     pub(super) fn granted(&mut self, now: u64, grant: Grant, out: &mut Vec<Effect>) {
         if self.phase == Phase::Leaving {
             return;
         }
+
+        // Until the read, the plan is what the member holds and may keep.
         let kept = self.held.iter().filter(|(tp, _)| grant.partitions.contains(tp));
         self.plan =
             kept.filter_map(|(tp, holding)| Some((tp.clone(), holding.thread()?.clone()))).collect_tree();
-        (self.grant, self.owes_revoked) = (Some(grant), true);
+        self.grant = Some(grant);
+        self.owes_revoked = true;
         self.trigger(now, Reason::ConsumersChanged, out);
+
         let stopped = self.stop_unplanned(now, out);
         self.revoked_early.extend(stopped);
         self.release_stopped(out);
     }
 
+    /// Applies a grant to a member without owner nodes. A grant of a new session first ends the old one's claims.
     pub(super) fn granted_in(&mut self, now: u64, id: SessionNumber, grant: Grant, out: &mut Vec<Effect>) {
         if self.session.is_some_and(|old| old != id) {
             self.expired(out);
         }
+
         self.granted(now, grant, out);
+
         if self.phase == Phase::Idle || (self.session.is_none() && self.phase != Phase::Leaving) {
             self.registered(now, Ok(id), out);
         }
     }
 
     pub(super) fn grant_withdrawn(&mut self, now: u64, out: &mut Vec<Effect>) {
-        if self.grant.take().is_some() {
+        if self.grant.is_some() {
+            self.grant = None;
             self.owes_revoked = false;
             self.trigger(now, Reason::ConsumersChanged, out);
         }
     }
 
+    /// Stops delivery without a commit, and releases all owner nodes: a bridge has lost its broker session.
     pub(super) fn grant_lost(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
         let mut partitions = BTreeSet::new();
         for (tp, holding) in &mut self.held {
@@ -92,11 +113,13 @@ impl Machine {
                 partitions.insert(tp.clone());
             }
         }
+
         if !partitions.is_empty() {
-            out.push(Effect::Drop { partitions: partitions.clone(), why: why.clone() });
-            out.push(Effect::Report(Progress::Lost { partitions, why }));
+            report_lost(partitions, why, out);
         }
-        (self.grant, self.owes_revoked) = (Some(Grant::default()), false);
+
+        self.grant = Some(Grant::default());
+        self.owes_revoked = false;
         self.plan.clear();
         self.trigger(now, Reason::PartitionsLost, out);
         self.release_stopped(out);
@@ -119,27 +142,41 @@ impl Machine {
     pub(super) fn distribute(&self, grant: &Grant, snapshot: &GroupSnapshot) -> Plan {
         let id = &self.settings.consumer_id;
         let Some(member) = snapshot.member(id) else { return Plan::new() };
-        let exists =
-            |tp: &&TopicPartition| snapshot.partitions_of(&tp.topic).binary_search(&tp.partition).is_ok();
-        let placed = grant.partitions.iter().filter(exists).filter_map(|tp| {
-            let streams = *member.topics.get(&tp.topic)?;
-            let held = self.held.get(tp).and_then(|holding| Some(holding.thread()?.index()));
-            let by_number =
-                self.co_partitioned.contains(&tp.topic).then(|| tp.partition.cast_unsigned() % streams);
-            Some((tp, streams, held.filter(|index| *index < streams).or(by_number)))
-        });
-        let mut placed: Vec<_> = placed.collect();
-        placed.shared_sort_by_key(|(.., held)| held.is_none());
-        // the topics of a filter share their streams, so the load over all topics breaks ties
-        let (mut of_topic, mut total) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
-        let mut plan = Plan::new();
-        for (tp, streams, held) in placed {
-            let load = |index: &u32| (of_topic.get(&(&tp.topic, *index)), total.get(index));
-            let index = held.or_else(|| (0..streams).min_by_key(load)).unwrap_or(0);
-            *of_topic.entry((&tp.topic, index)).or_default() += 1;
-            *total.entry(index).or_default() += 1;
-            plan.insert(tp.clone(), ConsumerThreadId::new(id, index));
+
+        let mut placements = Vec::new();
+        for partition in &grant.partitions {
+            let exists = snapshot.partitions_of(&partition.topic).binary_search(&partition.partition).is_ok();
+            if !exists {
+                continue;
+            }
+            let Some(&streams) = member.topics.get(&partition.topic) else { continue };
+
+            let held = self.held.get(partition).and_then(Holding::thread).map(ConsumerThreadId::index);
+            let is_co_partitioned = self.co_partitioned.contains(&partition.topic);
+            let by_number = is_co_partitioned.then(|| partition.partition.cast_unsigned() % streams);
+            let fixed = held.filter(|index| *index < streams).or(by_number);
+            placements.push(Placement { partition, streams, fixed });
         }
+
+        // Partitions with a fixed stream come first, so that the others see their load.
+        placements.shared_sort_by_key(|placement| placement.fixed.is_none());
+
+        // The topics of a filter share their streams, so the load over all topics breaks ties.
+        let mut topic_load = BTreeMap::<_, usize>::new();
+        let mut total_load = BTreeMap::<_, usize>::new();
+        let mut plan = Plan::new();
+        for Placement { partition, streams, fixed } in placements {
+            let load = |index: &u32| (topic_load.get(&(&partition.topic, *index)), total_load.get(index));
+            let index = match fixed {
+                Some(index) => index,
+                None => (0..streams).min_by_key(load).unwrap_or(0),
+            };
+
+            *topic_load.entry((&partition.topic, index)).or_default() += 1;
+            *total_load.entry(index).or_default() += 1;
+            plan.insert(partition.clone(), ConsumerThreadId::new(id, index));
+        }
+
         plan
     }
 }

@@ -56,14 +56,18 @@ pub enum Phase {
     Leaving,
 }
 
-/// The state of an owner node that this session holds or may hold. It carries over between generations (rule 3).
+/// The state of an owner node that this session holds or may hold.
+///
+/// It carries over between generations, because a create counts even if its response arrives in a later one (rule 3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Holding {
     /// Whether the node is ours is unknown.
     Unsettled { thread: ConsumerThreadId, asked: Asked },
-    /// The node is ours; delivery runs, or will as soon as the position is read.
+    /// The node is ours; delivery runs, or will as soon as the position is read. `since` is the generation of the
+    /// [`Effect::Start`], by which the failure of an earlier start is ignored.
     Running { thread: ConsumerThreadId, since: Generation },
-    /// The node is ours and delivery is being stopped.
+    /// The node is ours and delivery is being stopped. `asked` is the generation of the [`Effect::Stop`], by which
+    /// the result of an earlier stop is ignored.
     Stopping { thread: ConsumerThreadId, asked: Generation },
     /// The node is ours and nothing is delivered from it.
     Stopped { thread: ConsumerThreadId },
@@ -71,7 +75,9 @@ enum Holding {
     Releasing,
 }
 
-/// The request that will resolve a [`Holding::Unsettled`] node. A read sent before the write must not resolve it.
+/// The request that will resolve a [`Holding::Unsettled`] node.
+///
+/// A read that was sent before the write must not resolve it: it could find no node, although the write then creates one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Asked {
     /// A create or a move between threads is in flight.
@@ -108,6 +114,7 @@ pub struct Machine {
     snapshot: Option<GroupSnapshot>,
     /// This member's share of the assignment.
     plan: Plan,
+    /// The latest grant; `None` while the plan is computed from znodes.
     grant: Option<Grant>,
     /// Whether [`Effect::Revoked`] is still due for the grant.
     owes_revoked: bool,
@@ -163,13 +170,15 @@ impl Machine {
         generation: Generation,
         nodes: impl IntoIterator<Item = (TopicPartition, Owner)>,
     ) -> Self {
-        let phase = Phase::BackingOff;
-        let mut machine = Self { session: Some(session), phase, generation, ..Self::new(settings) };
+        let mut machine =
+            Self { session: Some(session), phase: Phase::BackingOff, generation, ..Self::new(settings) };
+
         for (tp, owner) in nodes {
             if let Some(thread) = machine.our_thread(&owner) {
                 machine.held.insert(tp, Holding::Stopped { thread });
             }
         }
+
         machine
     }
 
@@ -215,6 +224,7 @@ impl Machine {
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Effect> {
         let mut out = Vec::new();
         let is_read = matches!(input, Input::OwnerRead { .. });
+
         match input {
             Input::SessionStarted => self.register(&mut out),
             Input::Reconnected => self.trigger(now, Reason::Reconnected, &mut out),
@@ -248,7 +258,7 @@ impl Machine {
             Input::GrantedIn { session, grant } => self.granted_in(now, session, grant, &mut out),
             Input::GrantWithdrawn => self.grant_withdrawn(now, &mut out),
             Input::GrantLost { why } => self.grant_lost(now, why, &mut out),
-            // results of an earlier generation or session start nothing (INV-10)
+            // Results of an earlier generation or session start nothing (INV-10).
             Input::Registered { .. }
             | Input::RegistrationMissing
             | Input::GroupRead { .. }
@@ -257,15 +267,17 @@ impl Machine {
             | Input::OwnerRead { .. }
             | Input::TimerRang { .. } => {}
         }
+
         self.report_revoked(&mut out);
-        // a read without effects follows each start, and checking every node after each would take quadratic time
+
+        // A read without effects follows each start, and checking every node after each would take quadratic time.
         debug_assert!((is_read && out.is_empty()) || self.is_sound(), "{self:?}");
         out
     }
 
     fn register(&mut self, out: &mut Vec<Effect>) {
         if self.phase != Phase::Leaving {
-            self.bump();
+            self.next_generation();
             self.phase = Phase::Idle;
             out.push(Effect::Register { generation: self.generation });
         }
@@ -277,6 +289,7 @@ impl Machine {
                 if self.session.is_some_and(|old| old != session) {
                     self.lose_session(out);
                 }
+
                 self.session = Some(session);
                 self.reasons.insert(Reason::Joined);
                 self.read(now, out);
@@ -287,7 +300,8 @@ impl Machine {
 
     fn expired(&mut self, out: &mut Vec<Effect>) {
         let had_session = self.lose_session(out);
-        self.bump();
+        self.next_generation();
+
         match self.phase {
             Phase::Leaving if had_session => out.push(Effect::Leave),
             Phase::Leaving => {}
@@ -295,57 +309,69 @@ impl Machine {
         }
     }
 
-    /// Forgets the session's nodes without deleting or committing (INV-7). Returns whether there was a session.
+    /// Forgets the session's nodes. It deletes and commits nothing, because others may own the partitions by now (INV-7).
+    /// Returns whether there was a session.
     fn lose_session(&mut self, out: &mut Vec<Effect>) -> bool {
         let partitions: BTreeSet<_> = mem::take(&mut self.held).into_keys().collect_tree();
         self.unwatched.clear();
         self.plan.clear();
-        self.grant.iter_mut().for_each(|grant| grant.partitions.clear());
-        self.snapshot = None;
-        if !partitions.is_empty() {
-            let why = "session expired".to_owned();
-            out.push(Effect::Drop { partitions: partitions.clone(), why: why.clone() });
-            out.push(Effect::Report(Progress::Lost { partitions, why }));
+        if let Some(grant) = &mut self.grant {
+            grant.partitions.clear();
         }
+        self.snapshot = None;
+
+        if !partitions.is_empty() {
+            report_lost(partitions, "session expired".to_owned(), out);
+        }
+
         self.session.take().is_some()
     }
 
-    /// Any number of triggers lead to one more read, which begins after the last of them (INV-9).
+    /// Notes a change that calls for a rebalance. Any number of them lead to one more read of the group, which begins
+    /// after the last (INV-9).
     fn trigger(&mut self, now: u64, reason: Reason, out: &mut Vec<Effect>) {
         self.reasons.insert(reason);
         match self.phase {
-            // never keep waiting on an old plan (rule 2)
+            // Never keep waiting on an old plan: members with different snapshots could wait for each other (rule 2).
             Phase::Stable | Phase::Claiming => self.read(now, out),
-            // the change may have removed the cause of the failure
+            // The change may have removed the cause of the failure.
             Phase::BackingOff if self.session.is_some() && reason != Reason::Failed => self.read(now, out),
-            // a second revocation must not queue behind the handlers of the first (rule 6)
+            // A second revocation must not queue behind the handlers of the first. The two waits would add up, and a
+            // Scala successor stops trying after its last attempt (rule 6).
             Phase::Revoking if self.is_stopping() => {
                 if self.is_overtaken() {
-                    self.read(now, out);
+                    self.read_overtaken(now, out);
                 }
             }
             Phase::Idle | Phase::Reading | Phase::Revoking | Phase::BackingOff | Phase::Leaving => {}
         }
     }
 
-    /// Whether to discard the snapshot because of a newer trigger. Counts towards [`OVERTAKEN_MAX`].
-    fn is_overtaken(&mut self) -> bool {
-        let overtaken = !self.reasons.is_empty() && self.overtaken < OVERTAKEN_MAX;
-        self.overtaken += u32::from(overtaken);
-        overtaken
+    /// Whether to discard the snapshot because of a newer trigger.
+    fn is_overtaken(&self) -> bool {
+        !self.reasons.is_empty() && self.overtaken < OVERTAKEN_MAX
+    }
+
+    /// Discards an overtaken snapshot and reads the group again. Counts towards [`OVERTAKEN_MAX`].
+    fn read_overtaken(&mut self, now: u64, out: &mut Vec<Effect>) {
+        self.overtaken += 1;
+        self.read(now, out);
     }
 
     fn is_stopping(&self) -> bool {
         self.held.values().any(|holding| matches!(holding, Holding::Stopping { .. }))
     }
 
+    /// Gives up the current generation after a failure, and sets the timer for the next attempt.
     fn back_off(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
         if self.phase == Phase::Leaving {
             return;
         }
-        self.bump();
+
+        self.next_generation();
         self.phase = Phase::BackingOff;
         self.reasons.insert(Reason::Failed);
+
         out.push(Effect::Report(Progress::Retrying { generation: self.generation, why: why.clone() }));
         self.note_unsettled(now, why, out);
         out.push(Effect::SetTimer { generation: self.generation, at: now + self.settings.backoff });
@@ -359,6 +385,7 @@ impl Machine {
                 let holders: Vec<_> =
                     self.waiting.iter().map(|(tp, holder)| format!("{tp} by {holder}")).collect();
                 self.note_unsettled(now, format!("held: {}", holders.join(", ")), out);
+
                 self.reasons.insert(Reason::StillWaiting);
                 self.read(now, out);
             }
@@ -370,6 +397,7 @@ impl Machine {
     fn note_unsettled(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
         let since = *self.unsettled_since.get_or_insert(now);
         let limit = self.settings.max_retries * self.settings.backoff;
+
         if !self.failing && now.saturating_sub(since) >= limit {
             self.failing = true;
             out.push(Effect::Report(Progress::Failing { generation: self.generation, why }));
@@ -377,23 +405,34 @@ impl Machine {
     }
 
     /// Starts a new generation, which invalidates the results and waits of the previous one.
-    fn bump(&mut self) {
+    fn next_generation(&mut self) {
         self.generation.0 += 1;
         self.waiting.clear();
     }
 
-    /// INV-11: in the stable phase every held node is planned, and every planned one held and running.
+    /// Checks INV-11: in the stable phase every held node is planned, and every planned one is held and running. Also
+    /// checks that nothing is held without a session.
     fn is_sound(&self) -> bool {
-        let planned = |(tp, holding): (&TopicPartition, &Holding)| match holding {
+        let runs_as_planned = |(tp, holding): (&TopicPartition, &Holding)| match holding {
             Holding::Running { thread, .. } => self.plan.get(tp) == Some(thread),
             Holding::Unsettled { .. }
             | Holding::Stopping { .. }
             | Holding::Stopped { .. }
             | Holding::Releasing => false,
         };
-        (self.phase != Phase::Stable || (self.held.iter().all(planned) && self.held.len() == self.plan.len()))
-            && (self.session.is_some() || self.held.is_empty())
+
+        let follows_plan = self.phase != Phase::Stable
+            || (self.held.iter().all(runs_as_planned) && self.held.len() == self.plan.len());
+        let holds_only_in_session = self.session.is_some() || self.held.is_empty();
+
+        follows_plan && holds_only_in_session
     }
+}
+
+/// Emits the effects for lost partitions: delivery stops at once, and the loss is reported.
+fn report_lost(partitions: BTreeSet<TopicPartition>, why: String, out: &mut Vec<Effect>) {
+    out.push(Effect::Drop { partitions: partitions.clone(), why: why.clone() });
+    out.push(Effect::Report(Progress::Lost { partitions, why }));
 }
 
 #[cfg(test)]

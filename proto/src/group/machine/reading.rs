@@ -3,29 +3,34 @@
 use std::collections::BTreeSet;
 use std::mem;
 
-use super::{Asked, Effect, GroupSnapshot, Holding, Machine, Phase, Progress, Reason};
+use super::{Asked, Effect, Generation, GroupSnapshot, Holding, Machine, Phase, Progress, Reason};
 use crate::TopicPartition;
 use crate::collections::CollectTree;
+use crate::zk::ConsumerThreadId;
 
 /// Only ZooKeeper can report zero brokers: a Metadata response without brokers counts as a failed read.
 const NO_BROKERS: &str = "no broker in /brokers/ids can be used: either none is registered (for a KRaft cluster, set \
     bootstrap.servers) or none has a PLAINTEXT listener (see the warnings)";
 
 impl Machine {
-    /// Begins a new generation. Claims still in flight are settled before its snapshot is acted on (rule 3).
+    /// Begins a new generation, and reads the group. Claims that are still in flight are settled before the snapshot is
+    /// acted on, so that the plan accounts for every node that they create (rule 3).
     pub(super) fn read(&mut self, now: u64, out: &mut Vec<Effect>) {
-        self.bump();
+        self.next_generation();
         self.phase = Phase::Reading;
         self.snapshot = None;
         self.unsettled_since.get_or_insert(now);
+
         let reasons = mem::take(&mut self.reasons);
         out.push(Effect::Report(Progress::Started { generation: self.generation, reasons }));
         self.settle_unanswered(out);
         out.push(Effect::ReadGroup { generation: self.generation });
     }
 
+    /// Reads the owner nodes whose last request has failed, and those that lack a watch.
     fn settle_unanswered(&mut self, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
+
         let mut read: BTreeSet<_> = mem::take(&mut self.unwatched);
         for (partition, holding) in &mut self.held {
             if let Holding::Unsettled { asked: asked @ Asked::Nothing, .. } = holding {
@@ -33,7 +38,10 @@ impl Machine {
                 read.insert(partition.clone());
             }
         }
-        out.extend(read.into_iter().map(|partition| Effect::ReadOwner { session, partition }));
+
+        for partition in read {
+            out.push(Effect::ReadOwner { session, partition });
+        }
     }
 
     pub(super) fn group_read(
@@ -45,6 +53,7 @@ impl Machine {
         if self.phase != Phase::Reading {
             return;
         }
+
         match outcome {
             Ok(snapshot) => {
                 self.snapshot = Some(snapshot);
@@ -66,25 +75,29 @@ impl Machine {
         }
         let Some(snapshot) = self.snapshot.take() else { return };
         if self.is_overtaken() {
-            return self.read(now, out);
+            return self.read_overtaken(now, out);
         }
+
         if snapshot.member(&self.settings.consumer_id).is_none() {
             return self.register(out);
         }
         if snapshot.brokers == 0 {
             return self.back_off(now, NO_BROKERS.to_owned(), out);
         }
+
         self.plan = match &self.grant {
             Some(grant) => self.distribute(grant, &snapshot),
             None => self.settings.strategy.assign_to(&snapshot, &self.settings.consumer_id),
         };
+
         self.note_appeared(&snapshot);
         self.report_plan(out);
         self.revoke(now, out);
     }
 
+    /// Notes which partitions of this member's topics have been added since its first plan.
     fn note_appeared(&mut self, snapshot: &GroupSnapshot) {
-        let now: BTreeSet<_> = snapshot
+        let existing: BTreeSet<_> = snapshot
             .member(&self.settings.consumer_id)
             .into_iter()
             .flat_map(|member| member.topics.keys())
@@ -93,25 +106,30 @@ impl Machine {
                 numbers.map(|partition| TopicPartition::new(topic.clone(), *partition))
             })
             .collect_tree();
-        self.appeared.retain(|tp| now.contains(tp));
+
+        self.appeared.retain(|tp| existing.contains(tp));
         if let Some(known) = &self.known {
-            self.appeared.extend(now.difference(known).cloned());
+            self.appeared.extend(existing.difference(known).cloned());
         }
-        self.known = Some(now);
+        self.known = Some(existing);
     }
 
     fn report_plan(&mut self, out: &mut Vec<Effect>) {
-        let gone = mem::take(&mut self.revoked_early).iter().filter(|tp| !self.holds(tp)).count();
-        let planned = |tp: &TopicPartition, holding: &Holding| (self.plan.get(tp), holding.thread().cloned());
-        let (mut kept, mut released, mut moved) = (0, gone, 0);
+        // What a grant has revoked before this plan, and is gone already, counts as released too.
+        let revoked_early = mem::take(&mut self.revoked_early);
+        let mut released = revoked_early.iter().filter(|tp| !self.holds(tp)).count();
+
+        let mut kept = 0;
+        let mut moved = 0;
         for (tp, holding) in &self.held {
-            match planned(tp, holding) {
-                (Some(to), Some(from)) if *to == from => kept += 1,
+            match (self.plan.get(tp), holding.thread()) {
+                (Some(to), Some(from)) if to == from => kept += 1,
                 (Some(_), Some(_)) => moved += 1,
                 _ => released += 1,
             }
         }
         let claimed = self.plan.keys().filter(|tp| !self.held.contains_key(*tp)).count();
+
         let generation = self.generation;
         out.push(Effect::Report(Progress::Planned { generation, kept, released, claimed, moved }));
     }
@@ -119,19 +137,19 @@ impl Machine {
     pub(super) fn start_failed(
         &mut self,
         now: u64,
-        started: super::Generation,
+        started: Generation,
         partition: &TopicPartition,
         why: String,
         out: &mut Vec<Effect>,
     ) {
-        if let Some(holding @ Holding::Running { .. }) = self.held.get_mut(partition) {
-            let Holding::Running { thread, since } = holding else { return };
-            if *since != started {
-                return;
-            }
-            *holding = Holding::Stopped { thread: thread.clone() };
-            self.recover(now, format!("{partition}: {why}"), out);
+        let Some(holding) = self.held.get_mut(partition) else { return };
+        let Holding::Running { thread, since } = holding else { return };
+        if *since != started {
+            return;
         }
+
+        *holding = Holding::Stopped { thread: thread.clone() };
+        self.recover(now, format!("{partition}: {why}"), out);
     }
 
     /// Schedules a new rebalance after a step failed for one partition. A running revocation finishes before the
@@ -156,7 +174,7 @@ impl Holding {
     }
 
     /// The thread that the node names, as far as we know; none when it is being deleted.
-    pub(super) fn thread(&self) -> Option<&crate::zk::ConsumerThreadId> {
+    pub(super) fn thread(&self) -> Option<&ConsumerThreadId> {
         match self {
             Self::Unsettled { thread, .. }
             | Self::Running { thread, .. }

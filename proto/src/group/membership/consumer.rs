@@ -4,10 +4,9 @@
 //! therefore issued only between a successful heartbeat and the next one, which then reports it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::sync::Arc;
 
-use super::common::{Common, delay};
+use super::common::{AT_ONCE, Common, delay};
 use super::{PartitionIds, Request, Response, Topics, Track};
 use crate::TopicPartition;
 use crate::collections::CollectTree;
@@ -17,20 +16,26 @@ use crate::kafka::metadata::TopicId;
 /// The first interval between lookups of an unknown topic id.
 const FIRST_LOOKUP_DELAY: u64 = 50;
 
+/// The member epoch of a heartbeat that joins the group.
+const JOIN_EPOCH: i32 = 0;
+
+/// The state of a member in the consumer group protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Consumer {
-    /// The member epoch; 0 joins the group.
+    /// The member epoch, which begins at [`JOIN_EPOCH`].
     pub epoch: i32,
     /// The heartbeat interval that the coordinator dictates.
     interval: u64,
-    /// The coordinator's latest assignment, and when it arrived.
+    /// The coordinator's latest assignment.
     assigned: PartitionIds,
+    /// When that assignment arrived.
     assigned_at: u64,
     /// The part of an assignment that the latest grant covers.
     granted: Option<PartitionIds>,
     /// What the member may hold: the grant, and the partitions that it is still revoking.
     owned: PartitionIds,
-    /// What the coordinator may regard as owned.
+    /// What the coordinator may regard as owned: the last reported partitions, and all that it has assigned since. While
+    /// this exceeds the assignment, the coordinator waits for a revocation, and its rebalance timeout may be running.
     attributed: PartitionIds,
     /// The fields that heartbeats have reported; `None` if the next one must include the field.
     reported_topics: Option<Topics>,
@@ -41,6 +46,7 @@ pub(super) struct Consumer {
     is_confirmed: bool,
     /// Whether a commit waits for the epoch of the next heartbeat.
     owes_epoch: bool,
+    /// The names of topic ids. A partition can be granted only once its topic is here.
     names: BTreeMap<TopicId, Arc<str>>,
     /// When topic ids were last read.
     looked_up: Option<u64>,
@@ -68,11 +74,17 @@ impl Consumer {
         if self.is_confirmed {
             self.reconcile(common);
         }
-        if let Some(granted) = self.granted.as_ref().filter(|it| common.is_revoked() && **it != self.owned) {
+
+        if let Some(granted) = &self.granted
+            && common.is_revoked()
+            && *granted != self.owned
+        {
             self.owned.clone_from(granted);
         }
+
         self.look_up(common);
-        // with the topic ids at hand, the first grant is complete
+
+        // The first heartbeat waits for the topic ids, so that the first grant is complete.
         if self.looked_up.is_some() {
             self.heartbeat(common);
         }
@@ -81,25 +93,32 @@ impl Consumer {
     /// Grants the assigned partitions whose topics are known. The others stay pending and unacknowledged.
     fn reconcile(&mut self, common: &mut Common) {
         let known = || self.assigned.iter().filter(|(topic, _)| self.names.contains_key(topic));
-        if self.granted.as_ref().is_none_or(|granted| !known().eq(granted)) {
-            let named =
-                known().map(|(topic, index)| TopicPartition::new(Arc::clone(&self.names[topic]), *index));
-            common.grant(named.collect_tree());
-            self.owned.extend(known());
-            self.granted = Some(known().copied().collect_tree());
+        if self.granted.as_ref().is_some_and(|granted| known().eq(granted)) {
+            return;
         }
+
+        let named = known().map(|(topic, index)| TopicPartition::new(Arc::clone(&self.names[topic]), *index));
+        common.grant(named.collect_tree());
+
+        self.owned.extend(known());
+        self.granted = Some(known().copied().collect_tree());
     }
 
+    /// Reads the names of unknown topic ids. If there are none, reads the session timeout again when that is due.
     fn look_up(&mut self, common: &mut Common) {
         let lacks_names = self.assigned.iter().any(|(topic, _)| !self.names.contains_key(topic));
         if lacks_names || self.looked_up.is_none() {
-            let bounds = (FIRST_LOOKUP_DELAY, common.settings.metadata_max_age);
-            let last = self.looked_up.filter(|at| *at >= self.assigned_at);
-            if common.may_send(Track::Main, last.map_or(0, |at| at + delay(at - self.assigned_at, bounds))) {
+            let due = match self.looked_up {
+                Some(at) if at >= self.assigned_at => {
+                    at + delay(at - self.assigned_at, FIRST_LOOKUP_DELAY, common.settings.metadata_max_age)
+                }
+                _ => AT_ONCE,
+            };
+            if common.may_send(Track::Main, due) {
                 common.send(Track::Main, Request::Metadata(common.topics.clone()));
             }
-        } else if let Some(timeout) = common.broker.and_then(|it| it.session_timeout) {
-            // an operator can lower the timeout of a running group
+        } else if let Some(timeout) = common.broker.and_then(|broker| broker.session_timeout) {
+            // An operator can lower the timeout of a running group.
             if common.may_send(Track::Main, self.timeout_read + timeout) {
                 self.timeout_read = common.now;
                 common.send(Track::Main, Request::Capabilities);
@@ -109,63 +128,83 @@ impl Consumer {
         }
     }
 
+    /// Sends a heartbeat if one is due. It carries only the fields that have changed.
     fn heartbeat(&mut self, common: &mut Common) {
         let is_full = self.reported_topics.is_none();
         let has_topics = self.reported_topics.as_ref() != Some(&common.topics);
         let has_owned = self.reported_owned.as_ref() != Some(&self.owned);
+
         let last = common.track(Track::Heartbeat).sent;
-        let due = match has_topics || (has_owned && common.is_revoked()) || self.owes_epoch {
-            true => 0,
-            false => common.next_heartbeat(last, self.interval, Some(self.subscribed_at)),
+        let is_urgent = has_topics || (has_owned && common.is_revoked()) || self.owes_epoch;
+        let due = if is_urgent {
+            AT_ONCE
+        } else {
+            common.next_heartbeat(last, self.interval, Some(self.subscribed_at))
         };
         if !common.may_send(Track::Heartbeat, due) {
             return;
         }
-        if self.epoch == 0 || (has_topics && !is_full) {
+
+        if self.epoch == JOIN_EPOCH || (has_topics && !is_full) {
             self.subscribed_at = common.now;
         }
-        let (topics, owned) =
-            (has_topics.then(|| common.topics.clone()), has_owned.then(|| self.owned.clone()));
         if has_topics {
-            self.reported_topics.clone_from(&topics);
+            self.reported_topics = Some(common.topics.clone());
         }
         if has_owned {
-            self.reported_owned.clone_from(&owned);
+            self.reported_owned = Some(self.owned.clone());
             self.attributed.clone_from(&self.owned);
         }
-        (self.is_confirmed, self.has_sent) = (false, true);
-        let (member_id, epoch) = (Arc::clone(&common.member_id), self.epoch);
-        let rebalance_timeout = is_full.then(|| common.timeouts().rebalance);
-        common.send(
-            Track::Heartbeat,
-            Request::ConsumerHeartbeat { member_id, epoch, rebalance_timeout, topics, owned },
-        );
+        self.is_confirmed = false;
+        self.has_sent = true;
+
+        let request = Request::ConsumerHeartbeat {
+            member_id: Arc::clone(&common.member_id),
+            epoch: self.epoch,
+            rebalance_timeout: is_full.then(|| common.timeouts().rebalance),
+            topics: has_topics.then(|| common.topics.clone()),
+            owned: has_owned.then(|| self.owned.clone()),
+        };
+        common.send(Track::Heartbeat, request);
     }
 
     pub fn answered(&mut self, common: &mut Common, coordinator: &Arc<str>, response: Response) {
         match response {
             Response::Metadata { existing, .. } => {
-                // an id never changes its name, so stale metadata must not remove one that is in use
-                self.names
-                    .retain(|id, _| self.assigned.range((*id, i32::MIN)..=(*id, i32::MAX)).next().is_some());
+                // An id never changes its name, so stale metadata must not remove one that is in use.
+                let is_assigned =
+                    |id: TopicId| self.assigned.range((id, i32::MIN)..=(id, i32::MAX)).next().is_some();
+                self.names.retain(|id, _| is_assigned(*id));
                 self.names.extend(existing.into_iter().filter_map(|(name, topic)| Some((topic.id?, name))));
-                if self.looked_up.replace(common.now).is_none() {
+
+                if self.looked_up.is_none() {
                     self.timeout_read = common.now;
                 }
+                self.looked_up = Some(common.now);
                 common.succeeded(Track::Main);
             }
             Response::ConsumerHeartbeat { epoch, interval, assignment } => {
-                if let Some(assignment) = assignment.filter(|it| *it != self.assigned) {
-                    // the coordinator waits for an acknowledgement even if it has only removed pending partitions
-                    (self.assigned, self.assigned_at, self.reported_owned) = (assignment, common.now, None);
+                if let Some(assignment) = assignment
+                    && assignment != self.assigned
+                {
+                    self.assigned = assignment;
+                    self.assigned_at = common.now;
+                    // The coordinator waits for an acknowledgement even if it has only removed pending partitions.
+                    self.reported_owned = None;
                 }
-                common.prove(Track::Heartbeat, coordinator, self.attributed.is_subset(&self.assigned));
+
+                let is_quiet = self.attributed.is_subset(&self.assigned);
+                common.prove(Track::Heartbeat, coordinator, is_quiet);
                 self.attributed.extend(&self.assigned);
-                if mem::take(&mut self.owes_epoch) || epoch != self.epoch {
+
+                if self.owes_epoch || epoch != self.epoch {
                     common.identify(epoch);
                 }
+                self.owes_epoch = false;
+
                 self.interval = if interval == 0 { common.settings.heartbeat_interval } else { interval };
-                (self.epoch, self.is_confirmed) = (epoch, true);
+                self.epoch = epoch;
+                self.is_confirmed = true;
             }
             _ => {}
         }
@@ -174,7 +213,8 @@ impl Consumer {
     /// The heartbeat after a failure carries all fields, which makes the coordinator repeat the assignment.
     pub fn failed(&mut self, track: Track) {
         if track == Track::Heartbeat {
-            (self.reported_topics, self.reported_owned) = (None, None);
+            self.reported_topics = None;
+            self.reported_owned = None;
         }
     }
 
@@ -183,14 +223,17 @@ impl Consumer {
         self.owes_epoch |= epoch == self.epoch;
     }
 
+    /// The heartbeat that leaves the group, unless the coordinator cannot know this member.
     pub fn leave(&mut self, common: &Common) -> Option<Request> {
-        mem::take(&mut self.has_sent).then(|| Request::ConsumerHeartbeat {
+        if !self.has_sent {
+            return None;
+        }
+        self.has_sent = false;
+
+        let is_static = common.settings.instance_id.is_some();
+        Some(Request::ConsumerHeartbeat {
             member_id: Arc::clone(&common.member_id),
-            epoch: if common.settings.instance_id.is_some() {
-                Heartbeat::LEAVE_STATIC
-            } else {
-                Heartbeat::LEAVE
-            },
+            epoch: if is_static { Heartbeat::LEAVE_STATIC } else { Heartbeat::LEAVE },
             rebalance_timeout: None,
             topics: None,
             owned: None,

@@ -9,24 +9,32 @@ use super::{Classic, Effect, MembershipMachine, Mode, Proof, Protocol};
 const LEAVE_TIMEOUT: u64 = 2000;
 
 impl MembershipMachine {
-    /// Ends the session once the coordinator may have evicted the member.
+    /// Ends the session once the coordinator may have evicted the member (rule 15): after the session timeout without a
+    /// successful heartbeat, or after the rebalance timeout in a rebalance.
     pub(super) fn expire(&mut self) {
         let common = &mut self.common;
-        let (Some(session), timeouts) = (&common.session, common.timeouts()) else { return };
-        let [silent, slow] = [Proof::Heartbeat, Proof::Quiet].map(|it| session.proofs.expiry(it, timeouts));
-        let is_excused = !common.may_hold_partitions()
-            || matches!(&self.protocol, Protocol::Classic(classic) if classic.awaits_next_generation(common));
-        if common.is_due(silent) {
+        let Some(session) = &common.session else { return };
+
+        let timeouts = common.timeouts();
+        let session_expiry = session.proofs.expiry(Proof::Heartbeat, timeouts);
+        let rebalance_expiry = session.proofs.expiry(Proof::Quiet, timeouts);
+
+        let awaits_next_generation =
+            matches!(&self.protocol, Protocol::Classic(classic) if classic.awaits_next_generation(common));
+        let is_excused = !common.may_hold_partitions() || awaits_next_generation;
+
+        if common.is_due(session_expiry) {
             common.out.push(Effect::FindCoordinator);
             self.lose(format!(
                 "no heartbeat succeeded within the session timeout of {} ms",
                 timeouts.session
             ));
-        } else if !is_excused && common.is_due(slow) {
+        } else if !is_excused && common.is_due(rebalance_expiry) {
             self.lose(format!("a rebalance took over {} ms (max.poll.interval.ms)", timeouts.rebalance));
         }
     }
 
+    /// Ends the session, and tells the driver to drop its partitions.
     pub(super) fn lose(&mut self, why: String) {
         if self.common.session.is_some() {
             self.common.out.push(Effect::Lost(why));
@@ -38,9 +46,13 @@ impl MembershipMachine {
         let had_session = self.common.session.take().is_some();
         self.common.broker = None;
         self.common.cancel();
-        // the main track sends the next request, and so inherits an outage
+
+        // The main track sends the next request, and so inherits an outage.
         let [main, heartbeat] = &mut self.common.tracks;
-        main.trouble = heartbeat.trouble.take().or(main.trouble.take());
+        if let Some(streak) = heartbeat.failures.take() {
+            main.failures = Some(streak);
+        }
+
         match &mut self.protocol {
             Protocol::Classic(classic) => classic.reset(had_session),
             Protocol::Consumer(consumer) => consumer.reset(),
@@ -59,12 +71,15 @@ impl MembershipMachine {
         if self.common.settings.fallback.is_empty() {
             return self.refuse(why);
         }
+
         self.lose(why);
+
         let settings = Arc::make_mut(&mut self.common.settings);
         settings.assignors = mem::take(&mut settings.fallback);
         self.common.out.push(Effect::FellBack);
     }
 
+    /// Stops the machine for good, because a setting cannot work.
     pub(super) fn refuse(&mut self, why: String) {
         self.lose(why.clone());
         self.common.out.push(Effect::Refused(why.clone()));
@@ -76,11 +91,13 @@ impl MembershipMachine {
             *then_join = false;
             return;
         }
+
         self.end_session();
         let request = match &mut self.protocol {
             Protocol::Classic(_) => Classic::leave(&self.common),
             Protocol::Consumer(consumer) => consumer.leave(&self.common),
         };
+
         let deadline = self.common.now + LEAVE_TIMEOUT;
         match request {
             Some(request) => self.mode = Mode::Leaving { request, deadline, then_join: false },
@@ -88,9 +105,11 @@ impl MembershipMachine {
         }
     }
 
+    /// Ends the attempt to leave, whether or not the coordinator has accepted it.
     pub(super) fn left(&mut self) {
         let joins = matches!(self.mode, Mode::Leaving { then_join: true, .. });
         self.mode = if joins { Mode::Active } else { Mode::Idle };
+
         self.forget_classic_id();
         self.common.tracks = Default::default();
         self.common.out.extend([Effect::Cancel, Effect::Left]);

@@ -6,6 +6,7 @@ use crate::config::GroupProtocol;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::join_group::JoinGroupRequest;
 
+/// What a member does about an error of the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reaction {
     /// Retry after a backoff.
@@ -32,7 +33,7 @@ pub(super) fn reaction(code: ErrorCode, in_session: bool) -> Reaction {
             Reaction::FindCoordinator
         }
         E::IllegalGeneration | E::UnknownMemberId | E::FencedMemberEpoch => Reaction::Lose,
-        // the group was deleted after the member's eviction, or has shrunk to its new maximum size
+        // The group was deleted after the member's eviction, or has shrunk to its new maximum size.
         E::GroupIdNotFound | E::GroupMaxSizeReached if in_session => Reaction::Lose,
         E::InconsistentGroupProtocol
         | E::InvalidGroupId
@@ -49,17 +50,23 @@ pub(super) fn reaction(code: ErrorCode, in_session: bool) -> Reaction {
 impl Settings {
     /// Describes an error with the broker's own message and, if there is one, the remedy.
     pub(super) fn explain(&self, code: ErrorCode, message: Option<&str>, timeouts: Timeouts) -> String {
-        let message = message.filter(|it| !it.is_empty()).map(|it| format!(" ({it})")).unwrap_or_default();
-        let remedy = self.remedy(code, timeouts).map(|it| format!("; {it}")).unwrap_or_default();
+        let message = match message {
+            Some(message) if !message.is_empty() => format!(" ({message})"),
+            _ => String::new(),
+        };
+        let remedy = self.remedy(code, timeouts).map(|remedy| format!("; {remedy}")).unwrap_or_default();
+
         format!("the coordinator of group {} returned {code}{message}{remedy}", self.group)
     }
 
     fn remedy(&self, code: ErrorCode, timeouts: Timeouts) -> Option<String> {
-        let (group, instance) = (&self.group, self.instance_id.as_deref().unwrap_or_default());
+        let group = &self.group;
+        let instance = self.instance_id.as_deref().unwrap_or_default();
         let is_classic = self.protocol == GroupProtocol::Classic;
+
         Some(match code {
             ErrorCode::InconsistentGroupProtocol if is_classic => {
-                let names: Vec<_> = self.assignors.iter().map(|it| it.protocol_name()).collect();
+                let names: Vec<_> = self.assignors.iter().map(|assignor| assignor.protocol_name()).collect();
                 format!(
                     "partition.assignment.strategy={} must include an assignor that all other members list, and \
                      the group must accept group.protocol=classic",
@@ -117,15 +124,19 @@ impl Settings {
     /// Names the setting that a broker with these capabilities cannot honour, if there is one.
     pub(super) fn unsupported(&self, broker: Capabilities) -> Option<&'static str> {
         match (self.protocol, broker.join_version) {
-            (GroupProtocol::Consumer, _) => (!broker.has_consumer_protocol)
-                .then_some("group.protocol=consumer needs Kafka 4.0 or later; set group.protocol=classic"),
+            (GroupProtocol::Consumer, _) if !broker.has_consumer_protocol => {
+                Some("group.protocol=consumer needs Kafka 4.0 or later; set group.protocol=classic")
+            }
             (GroupProtocol::Classic, None) => Some(
                 "groups coordinated by brokers need Kafka 0.9 or later; set zookeeper.connect and \
                  troupe.coordination=zookeeper",
             ),
-            (GroupProtocol::Classic, Some(version)) => (self.instance_id.is_some()
-                && version < JoinGroupRequest::INSTANCE_FROM)
-                .then_some("group.instance.id needs Kafka 2.3 or later; remove the property"),
+            (GroupProtocol::Classic, Some(version))
+                if self.instance_id.is_some() && version < JoinGroupRequest::INSTANCE_FROM =>
+            {
+                Some("group.instance.id needs Kafka 2.3 or later; remove the property")
+            }
+            _ => None,
         }
     }
 }

@@ -1,6 +1,14 @@
 //! How long the group coordinator's responses prove that no other member has this member's partitions (rule 14).
+//!
+//! The lease ends at min(H + 2S/3, Q + 2R/3, W + 2S/3). S is the session timeout and R the rebalance timeout. H, Q and W
+//! are the times at which the latest request of each kind of [`Proof`] was sent.
 
 use std::sync::Arc;
+
+/// The lease ends after this many thirds of a timeout, so that delivery stops well before an eviction.
+const LEASE_THIRDS: u64 = 2;
+/// The whole of a timeout.
+const EXPIRY_THIRDS: u64 = 3;
 
 /// One kind of evidence. Each counts from the time at which its request was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -13,13 +21,21 @@ pub enum Proof {
     Write,
 }
 
+/// The coordinator's timeouts for this member, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Timeouts {
     pub session: u64,
     pub rebalance: u64,
 }
 
-/// The latest proofs of one session.
+/// A commit that a broker has accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct AcceptedCommit {
+    sent: u64,
+    broker: Arc<str>,
+}
+
+/// The latest responses of one session that renew its lease. All times are those at which the requests were sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Proofs {
     /// The broker that answered the last heartbeat.
@@ -28,8 +44,8 @@ pub(super) struct Proofs {
     quiet: u64,
     /// The latest quiet time that a write at the same broker has confirmed.
     confirmed_quiet: u64,
-    /// The last accepted commit and its broker.
-    write: Option<(u64, Arc<str>)>,
+    /// The last accepted commit.
+    write: Option<AcceptedCommit>,
     /// Proofs that the lease does without: the write if automatic commits are off, and others in a mutation test.
     waived: Vec<Proof>,
 }
@@ -39,14 +55,18 @@ impl Proofs {
         Self { coordinator, heartbeat: sent, quiet: sent, confirmed_quiet: sent, write: None, waived }
     }
 
+    /// Records a response that restarted the member's session timer at `coordinator`.
     pub fn heartbeat(&mut self, coordinator: &Arc<str>, sent: u64, is_quiet: bool) {
         if *coordinator != self.coordinator {
             self.coordinator = Arc::clone(coordinator);
             if self.needs(Proof::Write) {
-                // the previous broker may have kept answering after it was replaced
-                (self.heartbeat, self.quiet) = (sent, self.confirmed_quiet);
+                // The previous broker may have kept answering from memory after it was replaced, while a rebalance was
+                // already running at its successor. Only what a commit at that broker has confirmed still counts.
+                self.heartbeat = sent;
+                self.quiet = self.confirmed_quiet;
             }
         }
+
         self.heartbeat = self.heartbeat.max(sent);
         if is_quiet {
             self.quiet = self.quiet.max(sent);
@@ -54,30 +74,38 @@ impl Proofs {
         self.confirm();
     }
 
+    /// Records that `coordinator` accepted a commit.
     pub fn write(&mut self, coordinator: Arc<str>, sent: u64) {
-        if self.write.as_ref().is_none_or(|(last, _)| *last <= sent) {
-            self.write = Some((sent, coordinator));
+        if self.write.as_ref().is_none_or(|last| last.sent <= sent) {
+            self.write = Some(AcceptedCommit { sent, broker: coordinator });
         }
         self.confirm();
     }
 
     fn confirm(&mut self) {
-        self.confirmed_quiet = self.confirmed_quiet.max(self.quiet.min(self.written().unwrap_or(0)));
+        let confirmed = self.quiet.min(self.written().unwrap_or(0));
+        self.confirmed_quiet = self.confirmed_quiet.max(confirmed);
     }
 
-    /// A commit at another broker proves nothing about the one that answers the heartbeats.
+    /// When the last commit was sent, if the broker that answers the heartbeats accepted it. A commit at another broker
+    /// proves nothing about that one.
     fn written(&self) -> Option<u64> {
-        self.write.as_ref().filter(|(_, broker)| *broker == self.coordinator).map(|(sent, _)| *sent)
+        let write = self.write.as_ref()?;
+        (write.broker == self.coordinator).then_some(write.sent)
     }
 
     fn needs(&self, proof: Proof) -> bool {
         !self.waived.contains(&proof)
     }
 
-    /// The time at which `thirds` thirds of the proof's timeout have passed, or 0 if the proof is missing.
+    /// The time at which `thirds` thirds of the proof's timeout have passed: 0 if the proof is missing, and `u64::MAX` if
+    /// it is waived.
     fn after(&self, proof: Proof, timeouts: Timeouts, thirds: u64) -> u64 {
+        if !self.needs(proof) {
+            return u64::MAX;
+        }
+
         let (sent, timeout) = match proof {
-            _ if !self.needs(proof) => return u64::MAX,
             Proof::Heartbeat => (Some(self.heartbeat), timeouts.session),
             Proof::Quiet => (Some(self.quiet), timeouts.rebalance),
             Proof::Write => (self.written(), timeouts.session),
@@ -85,13 +113,14 @@ impl Proofs {
         sent.map_or(0, |sent| sent + timeout * thirds / 3)
     }
 
+    /// The time until which the member may deliver and commit.
     pub fn lease(&self, timeouts: Timeouts) -> u64 {
-        let end = |proof| self.after(proof, timeouts, 2);
+        let end = |proof| self.after(proof, timeouts, LEASE_THIRDS);
         end(Proof::Heartbeat).min(end(Proof::Quiet)).min(end(Proof::Write))
     }
 
     /// The time from which the coordinator may have evicted the member, unless `proof` is renewed.
     pub fn expiry(&self, proof: Proof, timeouts: Timeouts) -> u64 {
-        self.after(proof, timeouts, 3)
+        self.after(proof, timeouts, EXPIRY_THIRDS)
     }
 }

@@ -22,7 +22,7 @@ use std::mem;
 use std::sync::Arc;
 
 use classic::Classic;
-use common::Common;
+use common::{AT_ONCE, Common};
 use consumer::Consumer;
 use errors::{Reaction, reaction};
 pub use lease::Proof;
@@ -39,11 +39,17 @@ enum Protocol {
     Consumer(Consumer),
 }
 
+/// Whether the member wants to be in the group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Mode {
+    /// It has not subscribed, or has left.
     Idle,
+    /// It is in the group, or is trying to join it.
     Active,
+    /// It sends `request` until that is answered or the `deadline` passes. `then_join` means that it has subscribed
+    /// again meanwhile.
     Leaving { request: Request, deadline: u64, then_join: bool },
+    /// It has stopped for good, for this reason.
     Refused(String),
 }
 
@@ -106,7 +112,7 @@ impl MembershipMachine {
             Protocol::Classic(classic) => classic.is_stable(),
             Protocol::Consumer(consumer) => consumer.is_stable(),
         };
-        is_stable && self.common.session.as_ref().is_some_and(|it| it.is_revoked)
+        is_stable && self.common.session.as_ref().is_some_and(|session| session.is_revoked)
     }
 
     /// The ids of the topics in the latest grant, or `None` in the classic protocol, which grants topics by name.
@@ -142,20 +148,26 @@ impl MembershipMachine {
         self.common.now = self.common.now.max(now);
         self.expire();
         self.apply(input);
+
+        // The next tick is found anew: `expire` and `advance` note each of their deadlines that is not due yet.
         self.common.wake_at = None;
         self.expire();
         self.advance();
         self.report();
+
         mem::take(&mut self.common.out)
     }
 
     fn apply(&mut self, input: Input) {
-        // the expiry in this step may have cancelled the request
-        if let Input::Answered { lane: track, .. } | Input::Failed { lane: track, .. } = input
-            && !mem::take(&mut self.common.track(track).in_flight)
-        {
-            return;
+        if let Input::Answered { lane: track, .. } | Input::Failed { lane: track, .. } = input {
+            let track = self.common.track(track);
+            if !track.in_flight {
+                // The expiry in this step may have cancelled the request.
+                return;
+            }
+            track.in_flight = false;
         }
+
         match input {
             Input::Subscribe(topics) => {
                 self.common.topics = topics;
@@ -167,7 +179,7 @@ impl MembershipMachine {
             }
             Input::Revoked(number) => {
                 if let Some(session) = &mut self.common.session {
-                    session.is_revoked |= session.grant.as_ref().is_some_and(|it| it.number == number);
+                    session.is_revoked |= session.grant.as_ref().is_some_and(|grant| grant.number == number);
                 }
             }
             Input::Holding(partitions) => {
@@ -193,12 +205,15 @@ impl MembershipMachine {
     fn answered(&mut self, track: Track, coordinator: &Arc<str>, response: Response) {
         match (response, &mut self.protocol) {
             (Response::Error { code, message }, protocol) => {
-                if let (Protocol::Classic(classic), Mode::Active) = (protocol, &self.mode)
-                    && classic.absorbs(&mut self.common, track, coordinator, code)
-                {
-                    return;
+                let is_absorbed = match protocol {
+                    Protocol::Classic(classic) if self.mode == Mode::Active => {
+                        classic.absorbs(&mut self.common, track, coordinator, code)
+                    }
+                    _ => false,
+                };
+                if !is_absorbed {
+                    self.react(track, code, message.as_deref());
                 }
-                self.react(track, code, message.as_deref());
             }
             _ if self.mode != Mode::Active => self.left(),
             (Response::Capabilities(broker), _) => self.capabilities_read(coordinator, broker),
@@ -215,21 +230,29 @@ impl MembershipMachine {
         if let Some(why) = self.common.settings.unsupported(broker) {
             return self.refuse(format!("the group coordinator {coordinator} is too old: {why}"));
         }
-        let known = self.common.broker.and_then(|it| it.session_timeout);
-        // earlier heartbeats have started the old timeout, so a session never adopts a longer one
-        broker.session_timeout = known.into_iter().chain(broker.session_timeout).min();
+
+        // Earlier heartbeats have started the old timeout, so a session never adopts a longer one.
+        let known = self.common.broker.and_then(|broker| broker.session_timeout);
+        broker.session_timeout = match (known, broker.session_timeout) {
+            (Some(known), Some(read)) => Some(known.min(read)),
+            (known, read) => known.or(read),
+        };
         self.common.broker = Some(broker);
         self.common.succeeded(Track::Main);
-        if let (Protocol::Consumer(consumer), Some(_)) = (&self.protocol, &self.common.session)
+
+        if let Protocol::Consumer(consumer) = &self.protocol
+            && self.common.session.is_some()
             && broker.session_timeout != known
         {
             self.common.identify(consumer.epoch);
         }
     }
 
+    /// Applies the [`Reaction`] to an error of the coordinator.
     fn react(&mut self, track: Track, code: ErrorCode, message: Option<&str>) {
         let why = self.common.settings.explain(code, message, self.common.timeouts());
         let in_session = self.common.session.is_some();
+
         match reaction(code, in_session) {
             Reaction::Retry => self.retry(track, why, false),
             Reaction::FindCoordinator => {
@@ -256,29 +279,37 @@ impl MembershipMachine {
                 if code != ErrorCode::IllegalGeneration {
                     self.forget_classic_id();
                 }
-                if in_session { self.lose(why) } else { self.retry(track, why, false) }
+                if in_session {
+                    self.lose(why);
+                } else {
+                    self.retry(track, why, false);
+                }
             }
         }
     }
 
     fn retry(&mut self, track: Track, why: String, is_urgent: bool) {
         self.common.back_off(track, why, is_urgent);
+
         match &mut self.protocol {
             Protocol::Classic(classic) => classic.failed(&mut self.common, track),
             Protocol::Consumer(consumer) => consumer.failed(track),
         }
     }
 
+    /// Handles the response to a commit, which renews the lease or may show that the session has ended.
     fn committed(&mut self, coordinator: Arc<str>, generation: i32, sent: u64, code: ErrorCode) {
         use ErrorCode as E;
         let Some(session) = &mut self.common.session else { return };
-        // heartbeats cannot detect a former coordinator that keeps answering them
+
+        // Heartbeats cannot detect a former coordinator that keeps answering them, but a commit can.
         if coordinator != session.proofs.coordinator || reaction(code, true) == Reaction::FindCoordinator {
             self.common.out.push(Effect::FindCoordinator);
         }
+
         let ends_session = match (code, &mut self.protocol) {
             (E::None, _) => return session.proofs.write(coordinator, sent),
-            // TxnOffsetCommit reports a stale epoch as an illegal generation
+            // TxnOffsetCommit reports a stale epoch as an illegal generation.
             (E::StaleMemberEpoch | E::IllegalGeneration, Protocol::Consumer(consumer)) => {
                 return consumer.commit_was_stale(generation);
             }
@@ -286,26 +317,33 @@ impl MembershipMachine {
             (_, Protocol::Classic(classic)) => classic.commit_refused(generation, sent, code),
             (_, Protocol::Consumer(_)) => false,
         };
+
         if ends_session {
             self.react(Track::Heartbeat, code, None);
         }
     }
 
+    /// Sends the requests that are due.
     fn advance(&mut self) {
-        self.has_dropped_fenced_id &= self.common.session.is_none();
-        if matches!(self.mode, Mode::Leaving { deadline, .. } if self.common.is_due(deadline)) {
+        if self.common.session.is_some() {
+            self.has_dropped_fenced_id = false;
+        }
+        if let Mode::Leaving { deadline, .. } = self.mode
+            && self.common.is_due(deadline)
+        {
             self.left();
         }
+
         let common = &mut self.common;
         match (&self.mode, &mut self.protocol) {
             (Mode::Idle | Mode::Refused(_), _) => {}
             (Mode::Leaving { request, .. }, _) => {
-                if common.may_send(Track::Heartbeat, 0) {
+                if common.may_send(Track::Heartbeat, AT_ONCE) {
                     common.send(Track::Heartbeat, request.clone());
                 }
             }
             (Mode::Active, _) if common.broker.is_none() => {
-                if common.may_send(Track::Main, 0) {
+                if common.may_send(Track::Main, AT_ONCE) {
                     common.send(Track::Main, Request::Capabilities);
                 }
             }
@@ -316,12 +354,18 @@ impl MembershipMachine {
 
     /// Emits the changes of the lease and of the reported failure.
     fn report(&mut self) {
-        let (timeouts, common) = (self.common.timeouts(), &mut self.common);
-        if let Some(session) = common.session.as_mut().filter(|it| it.proofs.lease(timeouts) > it.lease) {
-            session.lease = session.proofs.lease(timeouts);
-            common.out.push(Effect::Renewed { until: session.lease });
+        let timeouts = self.common.timeouts();
+        let common = &mut self.common;
+
+        if let Some(session) = &mut common.session {
+            let until = session.proofs.lease(timeouts);
+            if until > session.lease {
+                session.lease = until;
+                common.out.push(Effect::Renewed { until });
+            }
         }
-        let failing = common.tracks.iter().find_map(|track| track.trouble.as_ref()?.reported.as_ref());
+
+        let failing = common.tracks.iter().find_map(|track| track.failures.as_ref()?.reported.as_ref());
         if failing != self.failing.as_ref() {
             self.failing = failing.cloned();
             common.out.push(Effect::Failing(self.failing.clone()));

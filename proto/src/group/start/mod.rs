@@ -108,48 +108,39 @@ pub struct Start {
 /// Decides where a claim starts.
 pub fn decide(evidence: &Evidence) -> Start {
     let Evidence { partition, stores, in_kafka, survey, now, .. } = evidence;
-    let written = Stamp::parse(&in_kafka.metadata);
-    let own = written.filter(|stamp| !stamp.is_foreign(now));
-    let in_zookeeper = evidence
-        .in_zookeeper
-        .filter(|_| *stores != Stores::Kafka || (in_kafka.offset.is_none() && own.is_none()));
     let is_tagged = *in_kafka.metadata == *bridge::TAG;
 
-    // Dual commit writes ZooKeeper first. So Kafka's offset is as outdated as ZooKeeper's if it is a bridge's or the
-    // same; any other is attributed to the current topic, because brokers drop a deleted topic's offsets.
-    let is_outdated = own.and_then(|stamp| stamp.is_of_other_topic(now)).unwrap_or_else(|| {
-        in_zookeeper.is_some_and(|it| {
-            it.predates_topic && (is_tagged || in_kafka.offset.is_none_or(|offset| offset == it.offset))
-        })
-    });
+    // A stamp that a mirror has copied from another cluster proves nothing here.
+    let written = Stamp::parse(&in_kafka.metadata);
+    let own = written.filter(|stamp| !stamp.is_foreign(now));
+
+    let uses_zookeeper = *stores != Stores::Kafka || (in_kafka.offset.is_none() && own.is_none());
+    let in_zookeeper = if uses_zookeeper { evidence.in_zookeeper } else { None };
+
+    let is_outdated = match own.and_then(|stamp| stamp.is_of_other_topic(now)) {
+        Some(is_of_other_topic) => is_of_other_topic,
+        None => in_zookeeper.is_some_and(|node| shows_recreation(node, in_kafka, is_tagged)),
+    };
     if is_outdated {
-        let offset = in_kafka.offset.max(in_zookeeper.map(|it| it.offset));
-        // offset 0 skips nothing, and operators store it before they create a topic
+        let offset = in_kafka.offset.max(in_zookeeper.map(|node| node.offset));
+        // Offset 0 skips nothing, and operators store it before they create a topic.
         let origin = if offset == Some(0) { Origin::Stored } else { Origin::Recreated };
-        return Start {
-            origin,
-            offset,
-            epoch: None,
-            may_be_copied: false,
-            stamp: Stamp { partitions: 0, ..*now },
-        };
+        let stamp = Stamp { partitions: 0, ..*now };
+
+        return Start { origin, offset, epoch: None, may_be_copied: false, stamp };
     }
 
-    let others = survey.stamps.iter().filter(|stamp| !stamp.is_foreign(now));
-    let first_counts = own.iter().chain(others).map(|stamp| match stamp.is_of_other_topic(now) {
-        Some(true) => 0,
-        _ => stamp.partitions,
-    });
-    let first_count = first_counts.chain(survey.is_younger_than_offsets.then_some(*partition)).min();
+    let first_count = first_partition_count(evidence, own);
     let stamp = Stamp {
         partitions: first_count.unwrap_or(now.partitions),
         topic: now.topic.or(own.and_then(|stamp| stamp.topic)),
         cluster: now.cluster,
     };
 
-    let in_zookeeper = in_zookeeper.filter(|it| !it.predates_topic).map(|it| it.offset);
+    let in_zookeeper = in_zookeeper.filter(|node| !node.predates_topic).map(|node| node.offset);
     let stored = in_kafka.offset.map(|offset| KafkaOffset { offset, is_tagged });
     let offset = bridge::start(in_zookeeper, stored, *stores == Stores::Granted).offset;
+
     let origin = match offset {
         Some(_) if *stores == Stores::Kafka && stored.is_none() => Origin::OnlyInZookeeper,
         Some(_) => Origin::Stored,
@@ -157,10 +148,45 @@ pub fn decide(evidence: &Evidence) -> Start {
         None if survey.has_history => Origin::Missing,
         None => Origin::NewGroup,
     };
-    // the epochs of another cluster are unrelated to those of this one
-    let epoch = in_kafka.epoch.zip(in_kafka.offset).filter(|_| written == own);
-    let may_be_copied = own.map_or(!is_tagged, |stamp| stamp.is_of_other_topic(now) == Some(false));
+
+    // The epochs of another cluster are unrelated to those of this one.
+    let is_from_other_cluster = written != own;
+    let epoch = if is_from_other_cluster { None } else { in_kafka.epoch.zip(in_kafka.offset) };
+    let may_be_copied = match own {
+        Some(stamp) => stamp.is_of_other_topic(now) == Some(false),
+        None => !is_tagged,
+    };
+
     Start { origin, offset, epoch, may_be_copied, stamp }
+}
+
+/// Whether ZooKeeper's offset shows that the offsets in both stores belong to a deleted topic. This decides where no
+/// stamp does.
+///
+/// Dual commit writes ZooKeeper first. So Kafka's offset is as outdated as ZooKeeper's if it is a bridge's or the same.
+/// Any other is attributed to the current topic, because brokers drop a deleted topic's offsets.
+fn shows_recreation(node: InZookeeper, in_kafka: &InKafka, is_tagged: bool) -> bool {
+    node.predates_topic && (is_tagged || in_kafka.offset.is_none_or(|offset| offset == node.offset))
+}
+
+/// The lowest partition count with which the group is known to have read the topic, if there is any evidence. `own` is
+/// the stamp of the partition itself.
+///
+/// If a stamp says 2, then partitions 2 and above were added while the group was reading. A stamp of a deleted topic
+/// counts as 0, because every partition of its successor is new.
+fn first_partition_count(evidence: &Evidence, own: Option<Stamp>) -> Option<i32> {
+    let Evidence { partition, survey, now, .. } = evidence;
+
+    let others = survey.stamps.iter().filter(|stamp| !stamp.is_foreign(now));
+    let stamped = own.iter().chain(others).map(|stamp| match stamp.is_of_other_topic(now) {
+        Some(true) => 0,
+        _ => stamp.partitions,
+    });
+
+    // If this partition is younger than the group's offsets, the group began with those below it at most.
+    let by_age = survey.is_younger_than_offsets.then_some(*partition);
+
+    stamped.chain(by_age).min()
 }
 
 #[cfg(test)]

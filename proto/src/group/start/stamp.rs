@@ -41,7 +41,9 @@ impl Stamp {
 
     /// Parses an offset's metadata. Returns `None` for any text that is not a stamp.
     pub fn parse(text: &str) -> Option<Self> {
-        let (mut stamp, mut partitions) = (Self::default(), None);
+        let mut stamp = Self::default();
+        let mut partitions = None;
+
         for field in text.strip_prefix(PREFIX)?.split(',') {
             match field.split_once('=')? {
                 ("partitions", count) => partitions = count.parse().ok().filter(|count| *count >= 0),
@@ -54,6 +56,7 @@ impl Stamp {
                 _ => {}
             }
         }
+
         Some(Self { partitions: partitions?, ..stamp })
     }
 
@@ -66,7 +69,7 @@ impl Stamp {
     pub fn is_of_other_topic(&self, now: &Self) -> Option<bool> {
         match self.topic.zip(now.topic)? {
             (TopicIdentity::Id(then), TopicIdentity::Id(now)) => Some(then != now),
-            // a lower transaction means that the nodes were copied to a new ZooKeeper
+            // A lower transaction than before means that the nodes were copied to a new ZooKeeper, which proves nothing.
             (TopicIdentity::Node(then), TopicIdentity::Node(now)) if then <= now => Some(then < now),
             _ => None,
         }
@@ -81,6 +84,10 @@ impl fmt::Display for Stamp {
             Some(TopicIdentity::Node(zxid)) => write!(f, ",node={zxid}")?,
             None => {}
         }
-        self.cluster.map_or(Ok(()), |cluster| write!(f, ",cluster={cluster:08x}"))
+        if let Some(cluster) = self.cluster {
+            write!(f, ",cluster={cluster:08x}")?;
+        }
+
+        Ok(())
     }
 }
