@@ -50,21 +50,27 @@ impl Copying {
     /// Returns the owned partitions that have no offset in the target, which shows that members do not commit there.
     pub fn plan(&self) -> Result<BTreeMap<TopicPartition, Step>, Vec<TopicPartition>> {
         let from = || self.from.iter().filter(|(_, offset)| **offset >= 0);
-        let is_behind = |key: &TopicPartition| self.owners.contains_key(key) && !self.to.contains_key(key);
-        let one_sided: Vec<_> = from().map(|(key, _)| key).filter(|key| is_behind(key)).cloned().collect();
-        match self.members.is_empty() || one_sided.is_empty() {
-            true => Ok(from().map(|(key, offset)| (key.clone(), self.step(key, *offset))).collect_tree()),
-            false => Err(one_sided),
+
+        let is_one_sided = |key: &TopicPartition| self.owners.contains_key(key) && !self.to.contains_key(key);
+        let one_sided: Vec<_> = from().map(|(key, _)| key).filter(|key| is_one_sided(key)).cloned().collect();
+        if !self.members.is_empty() && !one_sided.is_empty() {
+            return Err(one_sided);
         }
+
+        Ok(from().map(|(key, offset)| (key.clone(), self.step(key, *offset))).collect_tree())
     }
 
     fn step(&self, key: &TopicPartition, offset: i64) -> Step {
-        let there = self.to.get(key).copied().filter(|there| *there >= 0);
-        match (there, self.owners.get(key).filter(|_| !self.members.is_empty())) {
-            (Some(there), _) if there == offset => Step::Same,
+        let in_target = self.to.get(key).copied().filter(|in_target| *in_target >= 0);
+        let has_members = !self.members.is_empty();
+        // An owner node in a group without members is left over, and nobody commits under it.
+        let owner = if has_members { self.owners.get(key) } else { None };
+
+        match (in_target, owner) {
+            (Some(in_target), _) if in_target == offset => Step::Same,
             (_, Some(owner)) => Step::Owned(owner.clone()),
-            (Some(_), None) if !self.members.is_empty() => Step::InUse,
-            (Some(there), None) if there > offset && !self.may_lower => Step::Lower,
+            (Some(_), None) if has_members => Step::InUse,
+            (Some(in_target), None) if in_target > offset && !self.may_lower => Step::Lower,
             _ => Step::Write,
         }
     }

@@ -32,15 +32,16 @@ impl Member {
     ) -> Result<Self, TopicFilterError> {
         let topics = match subscription {
             Subscription::Static(topics) => {
-                topics.iter().map(|(topic, n)| (topic.as_str().into(), *n)).collect_tree()
+                topics.iter().map(|(topic, streams)| (topic.as_str().into(), *streams)).collect_tree()
             }
             Subscription::WhiteList { streams, .. } | Subscription::BlackList { streams, .. } => {
                 let filter = subscription.topic_filter().transpose()?;
-                let allowed =
-                    all.iter().filter(|topic| filter.as_ref().is_some_and(|f| f.allows(topic, kept_out)));
-                allowed.map(|topic| (topic.as_str().into(), *streams)).collect_tree()
+                let is_allowed =
+                    |topic: &&String| filter.as_ref().is_some_and(|filter| filter.allows(topic, kept_out));
+                all.iter().filter(is_allowed).map(|topic| (topic.as_str().into(), *streams)).collect_tree()
             }
         };
+
         Ok(Self { id: id.into(), topics })
     }
 }

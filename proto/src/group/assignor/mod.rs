@@ -71,19 +71,24 @@ impl Strategy {
     }
 }
 
+/// Gives each thread consecutive partitions of each topic. With 8 partitions and 3 threads, they get 3, 3 and 2.
 fn range(snapshot: &GroupSnapshot) -> Pairs {
     let mut pairs = Pairs::new();
     for topic in snapshot.subscribed_topics() {
         let partitions = snapshot.partitions_of(&topic);
         let threads = snapshot.threads(&topic);
-        let (run, extra) = (partitions.len() / threads.len(), partitions.len() % threads.len());
+        let per_thread = partitions.len() / threads.len();
+        let extra = partitions.len() % threads.len();
+
         let mut rest = partitions.iter();
         for (index, thread) in threads.into_iter().enumerate() {
-            for partition in rest.by_ref().take(run + usize::from(index < extra)) {
+            let share = per_thread + usize::from(index < extra);
+            for partition in rest.by_ref().take(share) {
                 pairs.push((TopicPartition::new(topic.clone(), *partition), thread.clone()));
             }
         }
     }
+
     pairs
 }
 
@@ -92,9 +97,11 @@ fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String
     let topics = snapshot.subscribed_topics();
     let subscribed: BTreeMap<_, _> =
         topics.iter().map(|topic| (topic, snapshot.threads(topic))).collect_tree();
+
     let mut threads: Vec<_> = subscribed.values().flatten().collect();
     threads.shared_sort();
     threads.dedup();
+
     let mut partitions: Vec<_> = topics
         .iter()
         .flat_map(|topic| {
@@ -105,18 +112,17 @@ fn round_robin(snapshot: &GroupSnapshot, key: impl Fn(&TopicPartition) -> String
     partitions.shared_sort_by_key(|tp| java_hash(&key(tp)));
 
     let mut circle = threads.iter().cycle();
-    partitions
-        .into_iter()
-        .map(|tp| {
-            let mine = &subscribed[&tp.topic];
-            // every topic here has a subscriber, so the search ends
-            let thread = circle
-                .by_ref()
-                .find(|thread| mine.len() == threads.len() || mine.contains(**thread))
-                .expect("a subscribed topic has threads");
-            (tp, (*thread).clone())
-        })
-        .collect()
+    let mut pairs = Pairs::with_capacity(partitions.len());
+    for tp in partitions {
+        let subscribers = &subscribed[&tp.topic];
+        // Every topic here has a subscriber, so the search ends.
+        let thread = circle
+            .find(|thread| subscribers.len() == threads.len() || subscribers.contains(**thread))
+            .expect("a subscribed topic has threads");
+        pairs.push((tp, (*thread).clone()));
+    }
+
+    pairs
 }
 
 /// Whether Scala members before 0.10.2 refuse `roundrobin` for this group (KAFKA-2434): no topic at all, or

@@ -38,12 +38,13 @@ pub fn assign(
     members: &[Subscriber],
     partitions: &BTreeMap<Arc<str>, i32>,
 ) -> BTreeMap<Arc<str>, BTreeSet<TopicPartition>> {
+    // This is Java's order: static members by instance id, which survives their restart, then the others by member id.
     let mut members = Vec::from_iter(members);
-    // Java's order: static members by instance id, which survives their restart, then the others by member id
     members.shared_sort_by_key(|member| {
         let name = member.instance_id.as_ref().unwrap_or(&member.id);
         (member.instance_id.is_none(), Vec::from_iter(name.encode_utf16()))
     });
+
     let topics = subscribed_topics(&members, partitions);
     let mut shares = vec![Vec::new(); members.len()];
     let grant = |member: usize, topic: &Topic, partition| {
@@ -54,11 +55,10 @@ pub fn assign(
         Assignor::RoundRobin => round_robin(&topics, grant),
         Assignor::CooperativeSticky => sticky::assign(&members, &topics, grant),
     }
-    members
-        .iter()
-        .map(|member| Arc::clone(&member.id))
-        .zip(shares.into_iter().map(BTreeSet::from_iter))
-        .collect_tree()
+
+    let ids = members.iter().map(|member| Arc::clone(&member.id));
+    let shares = shares.into_iter().map(BTreeSet::from_iter);
+    ids.zip(shares).collect_tree()
 }
 
 /// A topic with at least one partition and one subscriber.
@@ -76,30 +76,41 @@ fn subscribed_topics(members: &[&Subscriber], partitions: &BTreeMap<Arc<str>, i3
             subscribers.entry(topic).or_default().push(index);
         }
     }
-    partitions
-        .iter()
-        .filter(|(_, count)| **count > 0)
-        .filter_map(|(name, &partitions)| {
-            Some(Topic { name: Arc::clone(name), partitions, subscribers: subscribers.remove(&**name)? })
-        })
-        .collect()
+
+    let mut topics = Vec::new();
+    for (name, &partitions) in partitions {
+        if partitions <= 0 {
+            continue;
+        }
+        if let Some(subscribers) = subscribers.remove(&**name) {
+            topics.push(Topic { name: Arc::clone(name), partitions, subscribers });
+        }
+    }
+
+    topics
 }
 
+/// Gives each subscriber consecutive partitions of each topic. The first ones get one more if they do not divide evenly.
 fn range(topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
     for topic in topics {
         let mut rest = 0..topic.partitions;
         for (served, &member) in topic.subscribers.iter().enumerate() {
             let share = rest.len().div_ceil(topic.subscribers.len() - served);
-            rest.by_ref().take(share).for_each(|partition| grant(member, topic, partition));
+            for partition in rest.by_ref().take(share) {
+                grant(member, topic, partition);
+            }
         }
     }
 }
 
+/// Deals the partitions to the members in turn. Each topic continues with the member after the one served last.
 fn round_robin(topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
     let mut next = 0;
     for topic in topics {
         let first = topic.subscribers.partition_point(|&member| member < next);
-        for (partition, &member) in (0..topic.partitions).zip(topic.subscribers.iter().cycle().skip(first)) {
+        let in_turn = topic.subscribers.iter().cycle().skip(first);
+
+        for (partition, &member) in (0..topic.partitions).zip(in_turn) {
             grant(member, topic, partition);
             next = member + 1;
         }

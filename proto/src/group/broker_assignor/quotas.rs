@@ -26,9 +26,12 @@ pub(super) fn balance(members: usize, pools: &[Pool]) -> Vec<Vec<usize>> {
     if is_settled(members, pools) {
         return pools.iter().map(|pool| pool.owned.clone()).collect();
     }
+
     let mut flow = Flow::new(members, pools);
     flow.fill();
-    flow.pools.iter().map(|pool| pool.links.iter().map(|&link| flow.links[link].quota).collect()).collect()
+
+    let quotas_of = |pool: &Node| pool.edges.iter().map(|&edge| flow.edges[edge].quota).collect();
+    flow.pools.iter().map(quotas_of).collect()
 }
 
 /// Whether every partition has an owner, whose load is at most one above that of any other subscriber.
@@ -37,31 +40,37 @@ fn is_settled(members: usize, pools: &[Pool]) -> bool {
     for (&member, owned) in pools.iter().flat_map(|pool| pool.subscribers.iter().zip(&pool.owned)) {
         loads[member] += owned;
     }
+
     pools.iter().all(|pool| {
         let loads = pool.subscribers.iter().map(|&member| loads[member]);
         let least: usize = loads.clone().min().unwrap_or(0);
-        pool.owned.iter().sum::<usize>() == pool.size
-            && loads.zip(&pool.owned).all(|(load, &owned)| owned == 0 || load <= least + 1)
+        let is_fully_owned = pool.owned.iter().sum::<usize>() == pool.size;
+
+        is_fully_owned && loads.zip(&pool.owned).all(|(load, &owned)| owned == 0 || load <= least + 1)
     })
 }
 
 /// The cost of a node that no spare partition can reach.
 const UNREACHABLE: i32 = i32::MAX / 2;
 
-/// A member's subscription to a pool.
+/// A member's subscription to a pool, which is an edge of the flow network.
 #[derive(Clone, Copy)]
-struct Link {
+struct Edge {
     pool: usize,
     member: usize,
+    /// How many partitions of the pool the member owns.
     owned: usize,
+    /// How many it gets so far.
     quota: usize,
 }
 
-impl Link {
+impl Edge {
+    /// The cost of one more partition: -1 if that lets the member keep one that it owns.
     fn cost_to_raise(self) -> i32 {
         -i32::from(self.quota < self.owned)
     }
 
+    /// The cost of one partition less: 1 if the member must then give up one that it owns.
     fn cost_to_lower(self) -> i32 {
         i32::from(self.quota <= self.owned)
     }
@@ -70,20 +79,24 @@ impl Link {
 /// A pool or a member.
 #[derive(Clone, Default)]
 struct Node {
-    links: Vec<usize>,
+    /// Indexes into the edges of the [`Flow`].
+    edges: Vec<usize>,
     /// A pool's spare partitions, or a member's load.
     count: usize,
     /// A lower bound on the cost of bringing a spare partition here; exact after `update_costs`.
     cost: i32,
-    /// The latest search that visited the node, and the link by which it arrived.
+    /// The latest search that visited the node.
     search: usize,
+    /// The edge by which that search arrived.
     via: usize,
 }
 
+/// The flow network from pools to members.
 struct Flow {
-    links: Vec<Link>,
+    edges: Vec<Edge>,
     pools: Vec<Node>,
     members: Vec<Node>,
+    /// The number of the current search.
     search: usize,
 }
 
@@ -91,17 +104,20 @@ impl Flow {
     fn new(members: usize, pools: &[Pool]) -> Self {
         let nodes = pools.iter().map(|pool| Node { count: pool.size, ..Node::default() }).collect();
         let mut flow =
-            Self { links: Vec::new(), pools: nodes, members: vec![Node::default(); members], search: 0 };
+            Self { edges: Vec::new(), pools: nodes, members: vec![Node::default(); members], search: 0 };
+
         // Members try the pools with the fewest subscribers first, which avoids most exchanges.
         let mut pools = Vec::from_iter(pools.iter().enumerate());
         pools.shared_sort_by_key(|(_, pool)| pool.subscribers.len());
         for (index, pool) in pools {
             for (&member, &owned) in pool.subscribers.iter().zip(&pool.owned) {
-                flow.pools[index].links.push(flow.links.len());
-                flow.members[member].links.push(flow.links.len());
-                flow.links.push(Link { pool: index, member, owned, quota: 0 });
+                let edge = flow.edges.len();
+                flow.pools[index].edges.push(edge);
+                flow.members[member].edges.push(edge);
+                flow.edges.push(Edge { pool: index, member, owned, quota: 0 });
             }
         }
+
         flow
     }
 
@@ -109,12 +125,13 @@ impl Flow {
     fn fill(&mut self) {
         while self.pools.iter().any(|pool| pool.count > 0) {
             self.update_costs();
+
             let reachable = self.members.iter().enumerate().filter(|(_, node)| node.cost < UNREACHABLE);
             let mut queue: BinaryHeap<_> =
                 reachable.map(|(member, node)| Reverse((node.count, node.cost, member))).collect();
-            while let Some(Reverse((load, cost, member))) = queue.pop()
-                && let Some(pool) = self.find_spare(member)
-            {
+
+            while let Some(Reverse((load, cost, member))) = queue.pop() {
+                let Some(pool) = self.find_spare(member) else { break };
                 self.transfer(pool, member);
                 queue.push(Reverse((load + 1, cost, member)));
             }
@@ -123,17 +140,25 @@ impl Flow {
 
     /// Runs Bellman-Ford from the pools with spare partitions. Transfers along cheapest paths leave no negative cycle.
     fn update_costs(&mut self) {
-        self.members.iter_mut().for_each(|member| member.cost = UNREACHABLE);
-        self.pools.iter_mut().for_each(|pool| pool.cost = if pool.count > 0 { 0 } else { UNREACHABLE });
+        for member in &mut self.members {
+            member.cost = UNREACHABLE;
+        }
+        for pool in &mut self.pools {
+            pool.cost = if pool.count > 0 { 0 } else { UNREACHABLE };
+        }
+
         let mut changed = true;
-        while std::mem::take(&mut changed) {
-            for link in &self.links {
-                let (pool, member) = (&mut self.pools[link.pool].cost, &mut self.members[link.member].cost);
-                if *pool < UNREACHABLE && *pool + link.cost_to_raise() < *member {
-                    *member = *pool + link.cost_to_raise();
+        while changed {
+            changed = false;
+            for edge in &self.edges {
+                let pool = &mut self.pools[edge.pool].cost;
+                let member = &mut self.members[edge.member].cost;
+
+                if *pool < UNREACHABLE && *pool + edge.cost_to_raise() < *member {
+                    *member = *pool + edge.cost_to_raise();
                     changed = true;
-                } else if link.quota > 0 && *member + link.cost_to_lower() < *pool {
-                    *pool = *member + link.cost_to_lower();
+                } else if edge.quota > 0 && *member + edge.cost_to_lower() < *pool {
+                    *pool = *member + edge.cost_to_lower();
                     changed = true;
                 }
             }
@@ -143,21 +168,24 @@ impl Flow {
     /// Searches breadth first from `receiver` for a pool with a spare partition, along paths that meet the lower bounds.
     fn find_spare(&mut self, receiver: usize) -> Option<usize> {
         self.search += 1;
+
         let mut exhausted = VecDeque::new();
         if let Some(spare) = self.visit(receiver, &mut exhausted) {
             return Some(spare);
         }
+
         while let Some(pool) = exhausted.pop_front() {
-            for at in 0..self.pools[pool].links.len() {
-                let index = self.pools[pool].links[at];
-                let link = self.links[index];
-                let member = &mut self.members[link.member];
-                if link.quota > 0
+            for at in 0..self.pools[pool].edges.len() {
+                let index = self.pools[pool].edges[at];
+                let edge = self.edges[index];
+                let member = &mut self.members[edge.member];
+
+                if edge.quota > 0
                     && member.search != self.search
-                    && member.cost + link.cost_to_lower() == self.pools[pool].cost
+                    && member.cost + edge.cost_to_lower() == self.pools[pool].cost
                 {
                     member.via = index;
-                    if let Some(spare) = self.visit(link.member, &mut exhausted) {
+                    if let Some(spare) = self.visit(edge.member, &mut exhausted) {
                         return Some(spare);
                     }
                 }
@@ -170,15 +198,18 @@ impl Flow {
     fn visit(&mut self, member: usize, exhausted: &mut VecDeque<usize>) -> Option<usize> {
         let member = &mut self.members[member];
         member.search = self.search;
-        for &index in &member.links {
-            let link = self.links[index];
-            let pool = &mut self.pools[link.pool];
-            if pool.search != self.search && pool.cost + link.cost_to_raise() == member.cost {
-                (pool.search, pool.via) = (self.search, index);
+
+        for &index in &member.edges {
+            let edge = self.edges[index];
+            let pool = &mut self.pools[edge.pool];
+            if pool.search != self.search && pool.cost + edge.cost_to_raise() == member.cost {
+                pool.search = self.search;
+                pool.via = index;
+
                 if pool.count > 0 {
-                    return Some(link.pool);
+                    return Some(edge.pool);
                 }
-                exhausted.push_back(link.pool);
+                exhausted.push_back(edge.pool);
             }
         }
         None
@@ -188,14 +219,16 @@ impl Flow {
     fn transfer(&mut self, mut pool: usize, receiver: usize) {
         self.pools[pool].count -= 1;
         self.members[receiver].count += 1;
+
         loop {
-            let raised = &mut self.links[self.pools[pool].via];
+            let raised = &mut self.edges[self.pools[pool].via];
             raised.quota += 1;
             let member = raised.member;
             if member == receiver {
                 return;
             }
-            let lowered = &mut self.links[self.members[member].via];
+
+            let lowered = &mut self.edges[self.members[member].via];
             lowered.quota -= 1;
             pool = lowered.pool;
         }

@@ -4,6 +4,7 @@
 //! partitions of each pool a member gets, and this module decides which.
 
 use std::cmp::Ordering;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use super::quotas::{self, Pool};
@@ -32,6 +33,7 @@ impl Partition<'_> {
     }
 }
 
+/// Calls `grant` with the index of a member, a topic and a partition, for each partition that can be assigned now.
 pub(super) fn assign(members: &[&Subscriber], topics: &[Topic], mut grant: impl FnMut(usize, &Topic, i32)) {
     let claims = newest_claims(members);
     let mut by_subscribers = BTreeMap::<&[usize], Vec<Partition>>::new();
@@ -40,11 +42,16 @@ pub(super) fn assign(members: &[&Subscriber], topics: &[Topic], mut grant: impl 
             |index| Partition { topic, index, claim: claims.get(&(&*topic.name, index)).copied() };
         by_subscribers.entry(&topic.subscribers).or_default().extend((0..topic.partitions).map(partition));
     }
-    let pools = Vec::from_iter(by_subscribers.iter().map(|(subscribers, partitions)| {
+
+    let mut pools = Vec::with_capacity(by_subscribers.len());
+    for (subscribers, partitions) in &by_subscribers {
         let mut owned = vec![0; subscribers.len()];
-        partitions.iter().filter_map(Partition::owner).for_each(|owner| owned[owner] += 1);
-        Pool { size: partitions.len(), subscribers, owned }
-    }));
+        for owner in partitions.iter().filter_map(Partition::owner) {
+            owned[owner] += 1;
+        }
+        pools.push(Pool { size: partitions.len(), subscribers, owned });
+    }
+
     let quotas = quotas::balance(members.len(), &pools);
     for ((pool, partitions), quotas) in pools.iter().zip(by_subscribers.values()).zip(quotas) {
         distribute(pool, partitions, &quotas, &mut grant);
@@ -56,16 +63,19 @@ fn newest_claims<'a>(members: &[&'a Subscriber]) -> HashMap<(&'a str, i32), Clai
     for (index, member) in members.iter().enumerate() {
         let claim = Claim { generation: member.generation, owner: Some(index) };
         for owned in &member.owned {
-            claims
-                .entry((&*owned.topic, owned.partition))
-                .and_modify(|other| match claim.generation.cmp(&other.generation) {
-                    Ordering::Greater => *other = claim,
-                    Ordering::Equal => other.owner = None,
+            match claims.entry((&*owned.topic, owned.partition)) {
+                Entry::Vacant(unclaimed) => {
+                    unclaimed.insert(claim);
+                }
+                Entry::Occupied(mut other) => match claim.generation.cmp(&other.get().generation) {
+                    Ordering::Greater => *other.get_mut() = claim,
+                    Ordering::Equal => other.get_mut().owner = None,
                     Ordering::Less => {}
-                })
-                .or_insert(claim);
+                },
+            }
         }
     }
+
     claims
 }
 
@@ -78,12 +88,18 @@ fn distribute(
 ) {
     let room = quotas.iter().zip(&pool.owned).map(|(quota, owned)| quota.saturating_sub(*owned));
     let mut receivers: VecDeque<_> = room.enumerate().filter(|(_, room)| *room > 0).collect();
+
     // Each owner revokes at even intervals and from its own starting point, so receivers get a mix of topics.
     let mut turns = Vec::from_iter(0..quotas.len() as u64);
+
     for partition in partitions {
         if let Some(owner) = partition.owner() {
+            // Of `owned` consecutive turns, exactly `quota` pass this test, or all if the quota is larger.
             let quota = quotas[owner] as u64;
-            if turns[owner] * quota % (pool.owned[owner] as u64) < quota {
+            let owned = pool.owned[owner] as u64;
+            let is_kept = turns[owner] * quota % owned < quota;
+
+            if is_kept {
                 grant(pool.subscribers[owner], partition.topic, partition.index);
             }
             turns[owner] += 1;

@@ -52,13 +52,15 @@ pub struct Stored {
 
 impl Stored {
     fn is_tagged(&self) -> bool {
-        self.kafka.is_some_and(|it| it.is_tagged)
+        self.kafka.is_some_and(|kafka| kafka.is_tagged)
     }
 
     /// Whether the move changes the offset from which the group resumes.
     fn is_changed_by(&self, to: MoveTarget) -> bool {
-        let is_behind = self.kafka.map(|it| it.offset) < self.zookeeper;
-        is_behind && (to == MoveTarget::Kafka || self.kafka.is_some_and(|it| !it.is_tagged))
+        let is_behind = self.kafka.map(|kafka| kafka.offset) < self.zookeeper;
+        let is_untagged = self.kafka.is_some_and(|kafka| !kafka.is_tagged);
+
+        is_behind && (to == MoveTarget::Kafka || is_untagged)
     }
 }
 
@@ -70,7 +72,7 @@ impl Facts {
 
     /// The group's stage.
     pub fn stage(&self) -> MoveStage {
-        let has_bridges = self.registered.values().any(|it| *it != Registered::Other);
+        let has_bridges = self.registered.values().any(|member| *member != Registered::Other);
         match self.marker {
             Some(_) if self.registered.is_empty() => MoveStage::Kafka,
             Some(_) if self.others().chain(self.unacknowledged()).next().is_some() => MoveStage::Switching,
@@ -85,53 +87,62 @@ impl Facts {
     /// Decides the next step of a move. `force` turns the checks before the write into warnings, except that a group
     /// never returns to ZooKeeper while it has outsiders.
     pub fn plan(&self, to: MoveTarget, force: bool) -> MovePlan {
-        let (mut blockers, mut warnings) = (Vec::from_iter(self.other_zookeeper()), Vec::new());
+        let mut blockers = Vec::from_iter(self.other_zookeeper());
+        let mut warnings = Vec::new();
         let is_written = self.is_written(to);
+
         match to {
             MoveTarget::Kafka if is_written => blockers.extend(self.others().chain(self.unacknowledged())),
             MoveTarget::ZooKeeper if is_written => {
                 blockers.extend(self.outsiders().chain(self.not_returned()));
             }
-            // a stopped group, or one that brokers have always coordinated
+            // The group is stopped, or brokers have always coordinated it.
             MoveTarget::Kafka if self.registered.is_empty() => blockers.extend(self.differing(to)),
             MoveTarget::ZooKeeper if self.registered.is_empty() => {
                 blockers.extend(self.outsiders().chain(self.differing(to)));
             }
             _ => {
                 blockers.extend(self.others().chain(self.outsiders()));
-                // until all members are bridges, untagged offsets are expected and would only bury the members' names
+                // Until all members are bridges, untagged offsets are expected and would only bury the members' names.
                 if blockers.is_empty() {
                     blockers.extend(self.untagged());
                 }
                 warnings.extend(self.differing(to));
             }
         }
+
         if force && !is_written {
-            let is_forced =
-                |it: &mut MoveBlocker| to == MoveTarget::Kafka || !matches!(it, MoveBlocker::Outsider { .. });
+            let is_forced = |blocker: &mut MoveBlocker| {
+                to == MoveTarget::Kafka || !matches!(blocker, MoveBlocker::Outsider { .. })
+            };
             warnings.extend(blockers.extract_if(.., is_forced));
         }
+
         let step = match (is_written, blockers.is_empty()) {
             (false, false) => MoveStep::Prepare,
             (false, true) => MoveStep::Switch,
             (true, false) => MoveStep::Wait,
             (true, true) => MoveStep::Done,
         };
+
         MovePlan { to, stage: self.stage(), step, registered: self.registered.len(), blockers, warnings }
     }
 
-    /// Under a wrong chroot, a running group would look like a stopped one.
+    /// Blocks a move if bridges have used a group that this ZooKeeper lacks. Under a wrong chroot, a running group would
+    /// look like a stopped one.
     fn other_zookeeper(&self) -> Option<MoveBlocker> {
         let has_bridges =
             self.offsets.values().any(Stored::is_tagged) || self.not_returned().next().is_some();
         (self.is_absent && has_bridges).then_some(MoveBlocker::OtherZooKeeper)
     }
 
+    /// The registered members that are not bridges.
     fn others(&self) -> impl Iterator<Item = MoveBlocker> {
-        let others = self.registered.iter().filter(|(_, it)| **it == Registered::Other);
+        let others = self.registered.iter().filter(|(_, member)| **member == Registered::Other);
         others.map(|(id, _)| MoveBlocker::NotBridge { member: id.clone() })
     }
 
+    /// The members of the broker group that are not bridges.
     fn outsiders(&self) -> impl Iterator<Item = MoveBlocker> {
         let outsiders =
             self.in_broker_group.iter().filter(|(_, client)| bridge::consumer_id(client).is_none());
@@ -140,31 +151,38 @@ impl Facts {
 
     /// The bridges whose acknowledgement differs from the marker.
     fn lagging(&self) -> impl Iterator<Item = &str> {
-        let lags = |it: &Registered| matches!(it, Registered::Bridge(seen) if *seen != self.marker);
-        self.registered.iter().filter(move |(_, it)| lags(it)).map(|(id, _)| id.as_str())
+        let lags = |member: &Registered| matches!(member, Registered::Bridge(seen) if *seen != self.marker);
+        self.registered.iter().filter(move |(_, member)| lags(member)).map(|(id, _)| id.as_str())
     }
 
     fn unacknowledged(&self) -> impl Iterator<Item = MoveBlocker> {
         self.lagging().map(|id| MoveBlocker::NotJoined { member: id.to_owned() })
     }
 
+    /// The bridges that have a wrong acknowledgement or are in the broker group, and so do not follow ZooKeeper.
     fn not_returned(&self) -> impl Iterator<Item = MoveBlocker> {
         let joined = self.in_broker_group.values().filter_map(|client| bridge::consumer_id(client));
         let ids: BTreeSet<_> = self.lagging().chain(joined).collect_tree();
         ids.into_iter().map(|id| MoveBlocker::NotLeft { member: id.to_owned() })
     }
 
+    /// The subscribed partitions that have an offset, but no tagged one in Kafka.
     fn untagged(&self) -> impl Iterator<Item = MoveBlocker> {
-        let stored = self.offsets.iter().filter(|(_, it)| it.zookeeper.is_some() || it.kafka.is_some());
-        let untagged = stored.filter(|(_, it)| it.is_subscribed && !it.is_tagged());
+        let untagged = self.offsets.iter().filter(|(_, stored)| {
+            let has_offset = stored.zookeeper.is_some() || stored.kafka.is_some();
+            has_offset && stored.is_subscribed && !stored.is_tagged()
+        });
         untagged.map(|(key, _)| MoveBlocker::NotCommitted { partition: key.clone() })
     }
 
     /// The offsets that the move would change, and that no bridge is going to rewrite.
     fn differing(&self, to: MoveTarget) -> impl Iterator<Item = MoveBlocker> {
-        let changed = self.offsets.iter().filter(move |(_, it)| !it.is_subscribed && it.is_changed_by(to));
-        changed.filter_map(|(key, it)| {
-            let (zookeeper, kafka) = (it.zookeeper?, it.kafka.map(|it| it.offset));
+        let changed =
+            self.offsets.iter().filter(move |(_, stored)| !stored.is_subscribed && stored.is_changed_by(to));
+
+        changed.filter_map(|(key, stored)| {
+            let zookeeper = stored.zookeeper?;
+            let kafka = stored.kafka.map(|kafka| kafka.offset);
             Some(MoveBlocker::OffsetsDiffer { partition: key.clone(), zookeeper, kafka })
         })
     }

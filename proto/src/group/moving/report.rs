@@ -35,7 +35,14 @@ pub enum MoveStage {
 impl MoveStage {
     /// The stage's name in lowercase.
     pub fn name(self) -> &'static str {
-        self.words().0
+        match self {
+            Self::ZooKeeper => "zookeeper",
+            Self::Bridging => "bridging",
+            Self::Switching => "switching",
+            Self::Switched => "switched",
+            Self::Kafka => "kafka",
+            Self::Returning => "returning",
+        }
     }
 
     /// Whether the group is switched to the brokers, so that its offsets in ZooKeeper may be out of date.
@@ -43,22 +50,21 @@ impl MoveStage {
         matches!(self, Self::Switching | Self::Switched | Self::Kafka)
     }
 
-    fn words(self) -> (&'static str, &'static str) {
+    fn meaning(self) -> &'static str {
         match self {
-            Self::ZooKeeper => ("zookeeper", "assigned through ZooKeeper, without bridges"),
-            Self::Bridging => ("bridging", "assigned through ZooKeeper, with bridges"),
-            Self::Switching => ("switching", "not all members have joined the broker group"),
-            Self::Switched => ("switched", "assigned by the brokers, with bridges"),
-            Self::Kafka => ("kafka", "assigned by the brokers, without bridges"),
-            Self::Returning => ("returning", "not all bridges have left the broker group"),
+            Self::ZooKeeper => "assigned through ZooKeeper, without bridges",
+            Self::Bridging => "assigned through ZooKeeper, with bridges",
+            Self::Switching => "not all members have joined the broker group",
+            Self::Switched => "assigned by the brokers, with bridges",
+            Self::Kafka => "assigned by the brokers, without bridges",
+            Self::Returning => "not all bridges have left the broker group",
         }
     }
 }
 
 impl fmt::Display for MoveStage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, meaning) = self.words();
-        write!(f, "{name} ({meaning})")
+        write!(f, "{} ({})", self.name(), self.meaning())
     }
 }
 
@@ -218,6 +224,7 @@ impl MovePlan {
     /// Tells the operator what to do next.
     pub fn advice(&self) -> &'static str {
         use {MoveBlocker as Blocker, MoveTarget::Kafka, MoveTarget::ZooKeeper};
+
         match (self.blockers.first(), self.to) {
             (None, _) if self.step == MoveStep::Switch => "run this command with --execute",
             (None, Kafka) if self.stage == MoveStage::Kafka => {

@@ -13,12 +13,14 @@ use crate::zk::ConsumerThreadId;
 use crate::zk::topic_filter::TRANSACTION_STATE;
 
 /// The maximum number of partitions that a message lists.
-const NAMED: usize = 8;
+const MOST_NAMED: usize = 8;
 
 /// A partition whose owner is not the assigned member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Wrong {
+pub(super) struct Mismatch {
+    /// The consumer id of the assigned member, if there is one.
     pub(super) planned: Option<String>,
+    /// The consumer id of the owner, if there is one.
     pub(super) owner: Option<String>,
 }
 
@@ -77,37 +79,44 @@ pub enum Likely {
 }
 
 /// Finds partitions with the wrong owner, except those that the member `own` will release or claim by itself.
-pub(super) fn wrong(plan: &Plan, owners: &Owners, own: &str) -> BTreeMap<TopicPartition, Wrong> {
+pub(super) fn mismatches(plan: &Plan, owners: &Owners, own: &str) -> BTreeMap<TopicPartition, Mismatch> {
     let all: BTreeSet<_> = plan.keys().chain(owners.keys()).collect_tree();
+
     let mut found = BTreeMap::new();
     for tp in all {
         let planned = plan.get(tp).map(|thread| thread.consumer().to_owned());
         let owner = owners.get(tp).map(|owner| member_of(&owner.thread).to_owned());
+
         let ours_to_claim = owner.is_none() && planned.as_deref() == Some(own);
-        if planned != owner && !ours_to_claim && owner.as_deref() != Some(own) {
-            found.insert(tp.clone(), Wrong { planned, owner });
+        let ours_to_release = owner.as_deref() == Some(own);
+        if planned != owner && !ours_to_claim && !ours_to_release {
+            found.insert(tp.clone(), Mismatch { planned, owner });
         }
     }
+
     found
 }
 
 /// Extracts the consumer id from a thread id. An invalid id is returned unchanged.
 fn member_of(thread: &str) -> &str {
-    let dash = ConsumerThreadId::parse(thread).ok().map(|id| id.consumer().len());
-    &thread[..dash.unwrap_or(thread.len())]
+    match ConsumerThreadId::parse(thread) {
+        Ok(id) => &thread[..id.consumer().len()],
+        Err(_) => thread,
+    }
 }
 
 /// Groups the mismatches by member and problem.
 pub(super) fn faults(
-    wrong: &BTreeMap<TopicPartition, Wrong>,
+    mismatches: &BTreeMap<TopicPartition, Mismatch>,
     owners: &Owners,
     snapshot: &GroupSnapshot,
     strategy: Strategy,
 ) -> Vec<PeerFault> {
     let holders: BTreeSet<&str> = owners.values().map(|owner| member_of(&owner.thread)).collect_tree();
+
     let mut found: BTreeMap<(&str, Problem), BTreeSet<TopicPartition>> = BTreeMap::new();
-    for (tp, wrong) in wrong {
-        let fault = match (&wrong.owner, &wrong.planned) {
+    for (tp, mismatch) in mismatches {
+        let fault = match (&mismatch.owner, &mismatch.planned) {
             (Some(owner), planned) => (owner.as_str(), Problem::Holds { planned: planned.clone() }),
             (None, Some(planned)) if holders.contains(planned.as_str()) => {
                 (planned.as_str(), Problem::Unclaimed)
@@ -117,18 +126,19 @@ pub(super) fn faults(
         };
         found.entry(fault).or_default().insert(tp.clone());
     }
-    let cause = Cause { owners, snapshot, strategy, plans: OnceCell::new() };
-    let fault = |((member, problem), partitions): ((&str, Problem), BTreeSet<TopicPartition>)| PeerFault {
-        likely: cause.of(member, &problem, &partitions),
-        member: member.to_owned(),
-        problem,
-        partitions,
-    };
-    found.into_iter().map(fault).collect()
+
+    let cause = CauseFinder { owners, snapshot, strategy, plans: OnceCell::new() };
+    let mut faults = Vec::with_capacity(found.len());
+    for ((member, problem), partitions) in found {
+        let likely = cause.of(member, &problem, &partitions);
+        faults.push(PeerFault { member: member.to_owned(), problem, partitions, likely });
+    }
+
+    faults
 }
 
 /// The evidence from which a cause is inferred.
-struct Cause<'a> {
+struct CauseFinder<'a> {
     owners: &'a Owners,
     snapshot: &'a GroupSnapshot,
     strategy: Strategy,
@@ -136,9 +146,9 @@ struct Cause<'a> {
     plans: OnceCell<[(Strategy, Plan); 3]>,
 }
 
-impl Cause<'_> {
+impl CauseFinder<'_> {
     fn of(&self, member: &str, problem: &Problem, partitions: &BTreeSet<TopicPartition>) -> Option<Likely> {
-        let range = self.strategy == Strategy::Range;
+        let is_round_robin = self.strategy != Strategy::Range;
         match problem {
             Problem::Holds { .. } if self.snapshot.member(member).is_none() => Some(Likely::NotRegistered),
             Problem::Holds { planned: None }
@@ -146,7 +156,7 @@ impl Cause<'_> {
             {
                 Some(Likely::TakesInTransactionState)
             }
-            Problem::GaveUp if !range && refused_before_0_10_2(self.snapshot) => {
+            Problem::GaveUp if is_round_robin && refused_before_0_10_2(self.snapshot) => {
                 Some(Likely::RefusesUnequalSubscriptions)
             }
             Problem::GaveUp => None,
@@ -160,15 +170,22 @@ impl Cause<'_> {
         if !self.snapshot.subscribed_topics().iter().all(known) {
             return None;
         }
-        let its = |owner: &Owner| member_of(&owner.thread) == member;
-        let owned: Vec<_> = self.owners.iter().filter(|(_, owner)| its(owner)).map(|(tp, _)| tp).collect();
-        let fits = |(_, plan): &&(Strategy, Plan)| {
-            owned.iter().all(|tp| plan.get(*tp).is_some_and(|thread| thread.consumer() == member))
-        };
+
+        let is_member = |owner: &Owner| member_of(&owner.thread) == member;
+        let owned: Vec<_> =
+            self.owners.iter().filter(|(_, owner)| is_member(owner)).map(|(tp, _)| tp).collect();
+
         let all = [Strategy::Range, Strategy::RoundRobinBefore1, Strategy::RoundRobin];
         let plans = self.plans.get_or_init(|| all.map(|strategy| (strategy, strategy.assign(self.snapshot))));
-        match plans.iter().filter(fits).collect::<Vec<_>>()[..] {
-            [&(strategy, _)] if strategy != self.strategy => Some(strategy),
+
+        let fits = |plan: &Plan| {
+            owned.iter().all(|tp| plan.get(*tp).is_some_and(|thread| thread.consumer() == member))
+        };
+        let fitting: Vec<_> =
+            plans.iter().filter(|(_, plan)| fits(plan)).map(|(strategy, _)| *strategy).collect();
+
+        match fitting[..] {
+            [strategy] if strategy != self.strategy => Some(strategy),
             _ => None,
         }
     }
@@ -178,7 +195,8 @@ impl Cause<'_> {
 impl fmt::Display for PeerFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { member, problem, partitions, likely } = self;
-        let partitions = Named(partitions);
+        let partitions = NamedPartitions(partitions);
+
         match problem {
             Problem::GaveUp => write!(
                 f,
@@ -196,6 +214,7 @@ impl fmt::Display for PeerFault {
                 write!(f, "member {member} owns {partitions}, assigned to no member")?;
             }
         }
+
         match likely {
             Some(likely) => write!(f, "; likely because {likely}"),
             None => Ok(()),
@@ -225,13 +244,14 @@ impl fmt::Display for Likely {
 }
 
 /// The first few partitions, and how many more there are.
-struct Named<'a>(&'a BTreeSet<TopicPartition>);
+struct NamedPartitions<'a>(&'a BTreeSet<TopicPartition>);
 
-impl fmt::Display for Named<'_> {
+impl fmt::Display for NamedPartitions<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<_> = self.0.iter().take(NAMED).map(TopicPartition::to_string).collect();
+        let names: Vec<_> = self.0.iter().take(MOST_NAMED).map(TopicPartition::to_string).collect();
         f.write_str(&names.join(", "))?;
-        match self.0.len().saturating_sub(NAMED) {
+
+        match self.0.len().saturating_sub(MOST_NAMED) {
             0 => Ok(()),
             more => write!(f, " and {more} more"),
         }

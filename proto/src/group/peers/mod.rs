@@ -20,7 +20,7 @@ use super::assignor::Plan;
 use super::{GroupSnapshot, Owner, Settings};
 use crate::TopicPartition;
 use crate::collections::CollectTree;
-use faults::{Wrong, faults};
+use faults::{Mismatch, faults};
 
 /// The owner of each partition that has an owner node.
 pub type Owners = BTreeMap<TopicPartition, Owner>;
@@ -44,13 +44,14 @@ pub struct PeerCheck {
     snapshot: GroupSnapshot,
     /// The whole group's assignment for `snapshot`.
     plan: Arc<Plan>,
+    /// When the next check is due.
     due: Option<u64>,
     /// When the pending read of owner nodes was requested.
     asked: Option<u64>,
     /// The mismatches of the last read.
-    suspected: BTreeMap<TopicPartition, Wrong>,
+    suspected: BTreeMap<TopicPartition, Mismatch>,
     /// The mismatches seen in two reads, which are reported.
-    lasting: BTreeMap<TopicPartition, Wrong>,
+    lasting: BTreeMap<TopicPartition, Mismatch>,
     faults: Vec<PeerFault>,
 }
 
@@ -96,16 +97,20 @@ impl PeerCheck {
     pub fn group_read(&mut self, now: u64, snapshot: &GroupSnapshot) {
         let settled = now + self.late + self.settings.max_retries * self.settings.backoff;
         if self.snapshot == *snapshot {
-            // the trigger of this read may have made a peer's rebalance fail
-            self.due = self.due.or(self.asked.is_none().then_some(settled));
+            // The trigger of this read may have made a peer's rebalance fail, so a check must follow.
+            if self.due.is_none() && self.asked.is_none() {
+                self.due = Some(settled);
+            }
             return;
         }
+
         self.snapshot = snapshot.clone();
         self.plan = Arc::new(self.settings.strategy.assign(snapshot));
         self.suspected.clear();
         self.asked = None;
         self.faults.retain(|fault| snapshot.member(&fault.member).is_some());
-        // without brokers nobody acts on its plan
+
+        // Without brokers nobody acts on its plan.
         self.due = (snapshot.brokers > 0).then_some(settled);
     }
 
@@ -114,9 +119,12 @@ impl PeerCheck {
         if self.due.is_none_or(|due| due > now) {
             return None;
         }
+
         self.due = None;
         self.asked = Some(now);
-        let look = if self.suspected.is_empty() { Look::All } else { Look::These(self.suspects()) };
+
+        let look =
+            if self.suspected.is_empty() { Look::All } else { Look::These(self.partitions_to_recheck()) };
         Some((now, look))
     }
 
@@ -132,45 +140,54 @@ impl PeerCheck {
     /// Takes the result of the [`look`](Self::look) at `asked`. Returns whether [`faults`](Self::faults) changed.
     pub fn owners_read<E>(&mut self, now: u64, asked: u64, outcome: Result<Owners, E>) -> bool {
         if self.asked != Some(asked) {
-            // the group has changed since the request
+            // The group has changed since the request.
             return false;
         }
+
         self.asked = None;
         let again = now + self.settings.backoff;
         let Ok(owners) = outcome else {
             self.due = Some(again);
             return false;
         };
-        let found = self.wrong(&owners);
+
+        let found = self.mismatches(&owners);
         let mut lasting = found.clone();
-        lasting.retain(|tp, wrong| {
-            [&self.suspected, &self.lasting].iter().any(|before| before.get(tp) == Some(wrong))
+        lasting.retain(|tp, mismatch| {
+            self.suspected.get(tp) == Some(mismatch) || self.lasting.get(tp) == Some(mismatch)
         });
+
         self.due = (!found.is_empty()).then_some(again);
-        (self.suspected, self.lasting) = (found, lasting);
+        self.suspected = found;
+        self.lasting = lasting;
+
         let faults = faults(&self.lasting, &owners, &self.snapshot, self.settings.strategy);
         let changed = faults != self.faults;
         self.faults = faults;
         changed
     }
 
-    fn wrong(&self, owners: &Owners) -> BTreeMap<TopicPartition, Wrong> {
-        let mut found = faults::wrong(&self.plan, owners, &self.settings.consumer_id);
-        // members that subscribe to a deleted topic by name keep its nodes
+    fn mismatches(&self, owners: &Owners) -> BTreeMap<TopicPartition, Mismatch> {
+        let mut found = faults::mismatches(&self.plan, owners, &self.settings.consumer_id);
+
+        // Members that subscribe to a deleted topic by name keep its nodes.
         found.retain(|tp, _| self.plan.contains_key(tp) || !self.is_subscribed(&tp.topic));
+
         if !self.suspected.is_empty() {
-            // only these nodes were read
-            let suspects = self.suspects();
-            found.retain(|tp, _| suspects.contains(tp));
+            // Only these nodes were read.
+            let rechecked = self.partitions_to_recheck();
+            found.retain(|tp, _| rechecked.contains(tp));
         }
+
         found
     }
 
     /// The mismatched partitions, plus all others assigned to the members involved. The latter show whether a member
     /// owns nothing, and which strategy it uses.
-    fn suspects(&self) -> BTreeSet<TopicPartition> {
-        let of = |wrong: &Wrong| [wrong.planned.clone(), wrong.owner.clone()];
-        let members: BTreeSet<String> = self.suspected.values().flat_map(of).flatten().collect_tree();
+    fn partitions_to_recheck(&self) -> BTreeSet<TopicPartition> {
+        let involved = |mismatch: &Mismatch| [mismatch.planned.clone(), mismatch.owner.clone()];
+        let members: BTreeSet<String> = self.suspected.values().flat_map(involved).flatten().collect_tree();
+
         let theirs = self.plan.iter().filter(|(_, thread)| members.contains(thread.consumer()));
         theirs.map(|(tp, _)| tp).chain(self.suspected.keys()).cloned().collect_tree()
     }

@@ -35,9 +35,11 @@ impl fmt::Display for ResetRow {
 }
 
 fn quoted(name: &str) -> String {
-    match name.contains([',', '"', '\n', '\r', '\u{feff}']) || name.trim() != name || name.is_empty() {
-        true => format!("\"{}\"", name.replace('"', "\"\"")),
-        false => name.to_owned(),
+    let has_special_character = name.contains([',', '"', '\n', '\r', '\u{feff}']);
+    if has_special_character || name.trim() != name || name.is_empty() {
+        format!("\"{}\"", name.replace('"', "\"\""))
+    } else {
+        name.to_owned()
     }
 }
 
@@ -51,26 +53,40 @@ pub fn parse(text: &str) -> Result<Vec<ResetRow>, LineErrors> {
 
 /// Reads a file as [`parse`] does, and also returns the title lines that were skipped.
 pub fn read(text: &str) -> Result<OffsetRows<ResetRow>, LineErrors> {
-    let (mut header, mut has_groups) = (None, None);
+    let mut header = None;
+    // The first row decides whether the file has a group column.
+    let mut file_has_groups = None;
+
     let parse = |line: &str| match parse_row(line, header) {
-        Ok(row) if *has_groups.get_or_insert(row.group.is_some()) == row.group.is_some() => {
+        Ok(row) => {
+            let has_group = row.group.is_some();
+            let expects_group = *file_has_groups.get_or_insert(has_group);
+            if has_group != expects_group {
+                return Err("has a different number of fields than the previous rows".to_owned());
+            }
+
             Ok(Line::Row((row.group, row.key), row.offset))
         }
-        Ok(_) => Err("has a different number of fields than the previous rows".to_owned()),
+        // A line that is no row may be a header.
         Err(why) => {
-            header = Some(Columns::named(&widest(line)?)?.ok_or(why)?);
+            let Some(columns) = Columns::named(&widest(line)?)? else { return Err(why) };
+            header = Some(columns);
             Ok(Line::Header)
         }
     };
+
     offset_lines::read(text, parse, may_be_title, |(group, key), offset| ResetRow { group, key, offset })
 }
 
-/// A line with a number in a field may be a damaged row, and one with three fields a header in an unknown order.
+/// Whether a line can be skipped as a title. A line with a number in a field may be a damaged row instead, and one with
+/// three fields a header in an unknown order.
 fn may_be_title(line: &str) -> bool {
     let is_number = |text: &str| whole_number(text).is_some();
     let has_few_fields =
-        widest(line).is_ok_and(|it| it.len() < 3 && !it.iter().any(|field| is_number(field)));
-    has_few_fields && !line.split_whitespace().rev().take(2).all(is_number)
+        widest(line).is_ok_and(|fields| fields.len() < 3 && !fields.iter().any(|field| is_number(field)));
+    let ends_with_numbers = line.split_whitespace().rev().take(2).all(is_number);
+
+    has_few_fields && !ends_with_numbers
 }
 
 /// The index of each column in a row.
@@ -95,8 +111,8 @@ impl Columns {
 
     /// The columns that a header row names; none if the fields are not a header.
     fn named(fields: &[String]) -> Result<Option<Self>, String> {
-        let names: Vec<_> =
-            fields.iter().map(|it| it.to_lowercase().replace(['#', ' ', '_', '-', '.'], "")).collect();
+        let normalize = |field: &String| field.to_lowercase().replace(['#', ' ', '_', '-', '.'], "");
+        let names: Vec<_> = fields.iter().map(normalize).collect();
         let find = |wanted: &[&str]| {
             let mut found = (0..names.len()).filter(|at| wanted.contains(&names[*at].as_str()));
             match (found.next(), found.next()) {
@@ -104,9 +120,13 @@ impl Columns {
                 _ => Err(format!("has two columns that could be the {}: remove one", wanted[0])),
             }
         };
+
         let group = find(&["group", "groupid", "groupname", "consumergroup"])?;
-        let (topic, partition) = (find(&["topic", "topicname"])?, find(&["partition", "partitionid"])?);
-        match (topic, partition, find(&["offset", "newoffset"])?) {
+        let topic = find(&["topic", "topicname"])?;
+        let partition = find(&["partition", "partitionid"])?;
+        let offset = find(&["offset", "newoffset"])?;
+
+        match (topic, partition, offset) {
             (Some(topic), Some(partition), Some(offset)) => {
                 Ok(Some(Self { group, topic, partition, offset, count: names.len() }))
             }
@@ -118,32 +138,53 @@ impl Columns {
 
 /// Tries each separator. The error is that of the separator that gives the most fields.
 fn parse_row(line: &str, header: Option<Columns>) -> Result<ResetRow, String> {
-    let found = SEPARATORS.iter().find_map(|separator| row(&fields(line, *separator).ok()?, header).ok());
-    found.map_or_else(|| row(&widest(line)?, header), Ok)
+    for separator in SEPARATORS {
+        if let Ok(fields) = fields(line, separator)
+            && let Ok(row) = row(&fields, header)
+        {
+            return Ok(row);
+        }
+    }
+
+    row(&widest(line)?, header)
 }
 
 fn row(fields: &[String], header: Option<Columns>) -> Result<ResetRow, String> {
-    let columns = header.map_or_else(|| Columns::positional(fields.len()), Ok)?;
+    let columns = match header {
+        Some(columns) => columns,
+        None => Columns::positional(fields.len())?,
+    };
     if fields.len() > columns.count {
         return Err("has more fields than the header".to_owned());
     }
+
     let field = |at: usize| fields.get(at).map_or("", String::as_str);
-    let (group, topic) = (columns.group.map(field), field(columns.topic));
-    let (partition, offset) = (field(columns.partition), field(columns.offset));
+    let group = columns.group.map(field);
+    let topic = field(columns.topic);
+    let partition = field(columns.partition);
+    let offset = field(columns.offset);
+
     if topic.is_empty() || group == Some("") {
         return Err("has an empty name".to_owned());
     }
     if topic.contains(SEPARATORS) {
         return Err(format!("has {topic:?} where a topic should be"));
     }
-    let number = whole_number(partition).and_then(|it| i32::try_from(it).ok()).filter(|number| *number >= 0);
-    let number = number.ok_or_else(|| format!("has {partition:?} where a partition should be"))?;
-    let advice = match offset.starts_with(char::is_numeric) {
-        true => ": write all its digits, without thousands separators or an exponent",
-        false => "",
+
+    let number = whole_number(partition).and_then(|number| i32::try_from(number).ok());
+    let Some(number @ 0..) = number else {
+        return Err(format!("has {partition:?} where a partition should be"));
     };
-    let offset =
-        whole_number(offset).ok_or_else(|| format!("has {offset:?} where an offset should be{advice}"))?;
+
+    let Some(offset) = whole_number(offset) else {
+        let advice = if offset.starts_with(char::is_numeric) {
+            ": write all its digits, without thousands separators or an exponent"
+        } else {
+            ""
+        };
+        return Err(format!("has {offset:?} where an offset should be{advice}"));
+    };
+
     Ok(ResetRow { group: group.map(str::to_owned), key: TopicPartition::new(topic, number), offset })
 }
 
@@ -151,22 +192,29 @@ fn row(fields: &[String], header: Option<Columns>) -> Result<ResetRow, String> {
 fn whole_number(text: &str) -> Option<i64> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let (shifted, rest) = fraction.split_at_checked(exponent.parse().ok()?)?;
+
+    // The exponent moves that many digits of the fraction before the point. The rest must be zeros.
+    let exponent = exponent.parse().ok()?;
+    let (shifted, rest) = fraction.split_at_checked(exponent)?;
     if text.ends_with(".000") || rest.contains(|digit| digit != '0') {
         return None;
     }
+
     [whole, shifted].concat().parse().ok()
 }
 
 /// The fields of a line, by the separator that occurs most often in it.
 fn widest(line: &str) -> Result<Vec<String>, String> {
-    fields(line, SEPARATORS.into_iter().max_by_key(|it| line.matches(*it).count()).unwrap_or(','))
+    let separator = SEPARATORS.into_iter().max_by_key(|separator| line.matches(*separator).count());
+    fields(line, separator.unwrap_or(','))
 }
 
 /// The fields of one line, without the quotes and the blanks around them, and without empty fields at the end.
 fn fields(line: &str, separator: char) -> Result<Vec<String>, String> {
     let is_blank = |c: char| c.is_whitespace() && c != separator;
-    let (mut fields, mut rest) = (Vec::new(), line);
+    let mut fields = Vec::new();
+    let mut rest = line;
+
     loop {
         let (field, after) = match rest.trim_start_matches(is_blank).strip_prefix('"') {
             Some(inside) => quoted_field(inside)?,
@@ -176,6 +224,7 @@ fn fields(line: &str, separator: char) -> Result<Vec<String>, String> {
             }
         };
         fields.push(field);
+
         let after = after.trim_start_matches(is_blank);
         match after.strip_prefix(separator) {
             Some(next) => rest = next,
@@ -183,7 +232,11 @@ fn fields(line: &str, separator: char) -> Result<Vec<String>, String> {
             None => return Err("has text after a closing quote".to_owned()),
         }
     }
-    while fields.pop_if(|field| field.is_empty()).is_some() {}
+
+    while fields.last().is_some_and(String::is_empty) {
+        fields.pop();
+    }
+
     Ok(fields)
 }
 
@@ -193,6 +246,7 @@ fn quoted_field(mut rest: &str) -> Result<(String, &str), String> {
     loop {
         let (inside, after) = rest.split_once('"').ok_or("has a quote that is not closed")?;
         field.push_str(inside);
+
         match after.strip_prefix('"') {
             Some(next) => {
                 field.push('"');

@@ -89,12 +89,16 @@ impl ResetTarget {
             Some(offset) => PlannedOffset::plain(offset),
             None => PlannedOffset { offset: log.end, mark: Some(mark) },
         };
+
         Ok(match self {
             Self::Earliest => PlannedOffset::plain(log.start),
             Self::Latest => PlannedOffset::plain(log.end),
             Self::Current => or_end(committed, Mark::NothingCommitted).marked_outside(log),
             Self::Offset(offset) => log.clamp(offset),
-            Self::Shift(by) => log.clamp(committed.ok_or(Unplanned::NothingToShift)?.saturating_add(by)),
+            Self::Shift(by) => {
+                let committed = committed.ok_or(Unplanned::NothingToShift)?;
+                log.clamp(committed.saturating_add(by))
+            }
             Self::Time(_) => or_end(at_time, Mark::NoRecordSince),
         })
     }
@@ -102,12 +106,12 @@ impl ResetTarget {
 
 impl LogRange {
     fn clamp(self, offset: i64) -> PlannedOffset {
-        match offset {
-            _ if offset > self.end => PlannedOffset { offset: self.end, mark: Some(Mark::BeyondEnd(offset)) },
-            _ if offset < self.start => {
-                PlannedOffset { offset: self.start, mark: Some(Mark::BelowStart(offset)) }
-            }
-            _ => PlannedOffset::plain(offset),
+        if offset > self.end {
+            PlannedOffset { offset: self.end, mark: Some(Mark::BeyondEnd(offset)) }
+        } else if offset < self.start {
+            PlannedOffset { offset: self.start, mark: Some(Mark::BelowStart(offset)) }
+        } else {
+            PlannedOffset::plain(offset)
         }
     }
 
@@ -166,11 +170,13 @@ pub struct Stores {
 impl Stores {
     /// Returns the stores that contain any of these offsets, or ZooKeeper if neither does.
     pub fn of<'a>(committed: impl IntoIterator<Item = &'a StoredOffsets>) -> Self {
-        let none = Self { zookeeper: false, kafka: false };
-        let used = committed.into_iter().fold(none, |used, it| Self {
-            zookeeper: used.zookeeper || it.zookeeper.is_some(),
-            kafka: used.kafka || it.kafka.is_some(),
-        });
-        Self { zookeeper: used.zookeeper || !used.kafka, ..used }
+        let mut zookeeper = false;
+        let mut kafka = false;
+        for stored in committed {
+            zookeeper |= stored.zookeeper.is_some();
+            kafka |= stored.kafka.is_some();
+        }
+
+        Self { zookeeper: zookeeper || !kafka, kafka }
     }
 }

@@ -17,6 +17,7 @@ pub struct Looking {
     /// Partitions that have been caught up or advancing in some view. Records that arrive later must not make them
     /// count as stuck, because their commit may not be due yet.
     read: BTreeSet<(String, i32)>,
+    /// Since when every verdict has had a problem that no commit can resolve, or has been incomplete.
     wrong_since: Option<Duration>,
 }
 
@@ -32,29 +33,37 @@ impl Looking {
         if self.first.as_ref().is_none_or(|first| !first.errors.is_empty()) {
             self.first = Some(view.clone());
         }
+
         let mut verdict = verify(self.first.as_ref().unwrap_or(view), view);
         self.note_read(view, &verdict);
         verdict.reasons.retain(|reason| {
             reason.kind != ReasonKind::OffsetStuck || key(reason).is_none_or(|key| !self.read.contains(&key))
         });
-        let until = match verdict.is_settled() {
-            true => {
-                self.wrong_since = None;
-                self.offsets
-            }
-            false => *self.wrong_since.get_or_insert(now) + self.structure,
+
+        let until = if verdict.is_settled() {
+            self.wrong_since = None;
+            self.offsets
+        } else {
+            let wrong_since = *self.wrong_since.get_or_insert(now);
+            wrong_since + self.structure
         };
-        let left = until.checked_sub(now).filter(|left| !left.is_zero() && !verdict.is_good());
+
+        let is_final = verdict.is_good() || until <= now;
+        let left = if is_final { None } else { Some(until - now) };
         (verdict, left)
     }
 
+    /// Remembers the partitions whose log end is known and whose offset has no problem in this verdict.
     fn note_read(&mut self, view: &GroupView, verdict: &Verdict) {
-        let behind: BTreeSet<_> =
-            verdict.reasons.iter().filter(|it| it.kind.waits_for_commit()).filter_map(key).collect_tree();
-        let told = view.partitions.iter().filter(|it| it.log_end.is_some());
-        self.read.extend(
-            told.map(|it| (it.topic.clone(), it.partition)).filter(|partition| !behind.contains(partition)),
-        );
+        let about_offsets = verdict.reasons.iter().filter(|reason| reason.kind.waits_for_commit());
+        let behind: BTreeSet<_> = about_offsets.filter_map(key).collect_tree();
+
+        for shown in view.partitions.iter().filter(|shown| shown.log_end.is_some()) {
+            let key = (shown.topic.clone(), shown.partition);
+            if !behind.contains(&key) {
+                self.read.insert(key);
+            }
+        }
     }
 }
 

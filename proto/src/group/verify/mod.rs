@@ -22,6 +22,12 @@ use crate::zk::topic_filter::INTERNAL_TOPICS;
 pub use looking::Looking;
 pub use reason::{Reason, ReasonKind};
 
+/// The session id of a node that is not ephemeral.
+const NO_SESSION: i64 = 0;
+
+/// Compares below every offset.
+const NO_OFFSET: i64 = -1;
+
 /// The result of verifying a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -36,7 +42,7 @@ impl Verdict {
     /// Adds a problem for each member of the broker group that reads beside a group which has not been switched.
     #[doc(hidden)]
     pub fn add_outsiders(&mut self, group: &str, blockers: &[MoveBlocker]) {
-        for outsider in blockers.iter().filter(|it| matches!(it, MoveBlocker::Outsider { .. })) {
+        for outsider in blockers.iter().filter(|blocker| matches!(blocker, MoveBlocker::Outsider { .. })) {
             let why = format!("{outsider}, so partitions may be read twice");
             let reason = Reason::of_group(ReasonKind::TwoOwners, GroupPaths::new(group).ids(), why);
             self.reasons.push(Reason { member: outsider.member().map(str::to_owned), ..reason });
@@ -55,7 +61,7 @@ impl Verdict {
 }
 
 /// The two views that are compared.
-struct Judged<'a> {
+struct ComparedViews<'a> {
     before: BTreeMap<(&'a str, i32), &'a GroupPartition>,
     now: &'a GroupView,
     paths: GroupPaths,
@@ -66,27 +72,31 @@ struct Judged<'a> {
 /// Ownership and sessions are checked in `later`. An offset passes if it is at the log end or has advanced since
 /// `earlier`. Either store counts, because the members' store is unknown and an unused one may contain anything.
 pub fn verify(earlier: &GroupView, later: &GroupView) -> Verdict {
-    let before = earlier.partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect_tree();
-    let judged = Judged { before, now: later, paths: GroupPaths::new(&later.group) };
-    let mut verdict = Verdict { reasons: judged.members(), unknown: later.errors.clone() };
-    for shown in later.partitions.iter().filter(|it| it.is_subscribed && it.exists == Some(true)) {
-        verdict.reasons.extend(judged.ownership(shown));
-        match judged.progress(shown) {
+    let before = earlier.partitions.iter().map(|shown| ((shown.topic.as_str(), shown.partition), shown));
+    let views =
+        ComparedViews { before: before.collect_tree(), now: later, paths: GroupPaths::new(&later.group) };
+
+    let mut verdict = Verdict { reasons: views.members(), unknown: later.errors.clone() };
+    for shown in later.partitions.iter().filter(|shown| shown.is_subscribed && shown.exists == Some(true)) {
+        verdict.reasons.extend(views.ownership(shown));
+        match views.progress(shown) {
             Ok(reason) => verdict.reasons.extend(reason),
-            // the view's errors usually give the cause once for all affected partitions
+            // The view's errors usually give the cause once for all affected partitions.
             Err(why) if verdict.unknown.is_empty() => verdict.unknown.push(why),
             Err(_) => {}
         }
     }
+
     verdict
 }
 
-impl Judged<'_> {
+impl ComparedViews<'_> {
     fn members(&self) -> Vec<Reason> {
         if self.now.members.is_empty() {
             let why = "no member is registered".to_owned();
             return vec![Reason::of_group(ReasonKind::NoMember, self.paths.ids(), why)];
         }
+
         self.now.members.iter().filter_map(|member| self.member(member)).collect()
     }
 
@@ -94,17 +104,18 @@ impl Judged<'_> {
         let (kind, why) = if !member.error.is_empty() {
             let why = format!("cannot read the subscription of {}: {}", member.id, member.error);
             (ReasonKind::MemberUnreadable, why)
-        } else if member.session_id == 0 && member.is_registered() {
+        } else if member.session_id == NO_SESSION && member.is_registered() {
             let why = format!("the registration of {} is not ephemeral and will never expire", member.id);
             (ReasonKind::MemberWithoutSession, why)
         } else {
             return None;
         };
+
         let reason = Reason::of_group(kind, self.paths.id(&member.id), why);
         Some(Reason { member: Some(member.id.clone()), ..reason })
     }
 
-    /// Returns only the first problem, which explains any others.
+    /// Checks the partition's owner. Returns only the first problem, which explains any others.
     fn ownership(&self, shown: &GroupPartition) -> Option<Reason> {
         let about = |kind, why| Some(self.about_owner(shown, kind, why));
         let Some(thread) = &shown.owner_thread else {
@@ -113,21 +124,26 @@ impl Judged<'_> {
                 why => about(ReasonKind::NotOwned, format!("cannot read the owner: {why}")),
             };
         };
-        let member =
-            self.now.members.iter().find(|it| !shown.owner_is_missing && it.id == shown.owner_member);
-        let Some(member) = member else {
-            let forever =
-                if shown.session_id == 0 { ", and the node is not ephemeral: delete it" } else { "" };
+
+        let is_owner = |member: &&GroupMember| !shown.owner_is_missing && member.id == shown.owner_member;
+        let Some(member) = self.now.members.iter().find(is_owner) else {
+            let forever = if shown.session_id == NO_SESSION {
+                ", and the node is not ephemeral: delete it"
+            } else {
+                ""
+            };
             let why = format!("its owner {thread} is not a registered member{forever}");
             return about(ReasonKind::OwnerGone, why);
         };
+
         if has_two_owners(shown) {
             return about(ReasonKind::TwoOwners, format!("{thread} owns it, and {}", shown.error));
         }
         if !member.is_registered() {
             return None;
         }
-        if shown.session_id == 0 {
+
+        if shown.session_id == NO_SESSION {
             let why = format!("the node of its owner {thread} is not ephemeral and will never expire");
             return about(ReasonKind::OwnerWithoutSession, why);
         }
@@ -138,9 +154,11 @@ impl Judged<'_> {
             );
             return about(ReasonKind::OtherSession, why);
         }
+
         self.stream(shown, thread, member)
     }
 
+    /// Checks that `member` has the stream that the owner node names.
     fn stream(&self, shown: &GroupPartition, thread: &str, member: &GroupMember) -> Option<Reason> {
         let index = ConsumerThreadId::parse(thread).map_or(0, |id| id.index());
         match streams_for(member, &shown.topic)? {
@@ -160,12 +178,14 @@ impl Judged<'_> {
     /// Checks the partition's offset. Fails if the log end is unknown.
     fn progress(&self, shown: &GroupPartition) -> Result<Option<Reason>, String> {
         let about = |kind, why| Ok(Some(self.about_offset(shown, kind, why)));
+
         if shown.owner_thread.is_some() && !shown.error.is_empty() && !has_two_owners(shown) {
             return about(ReasonKind::OffsetUnreadable, shown.error.clone());
         }
         let Some(end) = shown.log_end else {
             return Err(format!("the end of {}-{} is not known", shown.topic, shown.partition));
         };
+
         match committed(shown) {
             None if shown.log_start.unwrap_or(0) >= end => Ok(None),
             None => {
@@ -187,14 +207,16 @@ impl Judged<'_> {
     /// Whether the offset in either store is at the log end or advancing.
     fn is_read(&self, shown: &GroupPartition, end: i64) -> bool {
         let before = self.before.get(&(shown.topic.as_str(), shown.partition));
-        let stores: [fn(&GroupPartition) -> Option<i64>; 2] =
-            [|it| it.committed_zookeeper, |it| it.committed_kafka];
-        stores.into_iter().any(|offset| match offset(shown) {
+        let is_read_in = |stored: fn(&GroupPartition) -> Option<i64>| match stored(shown) {
             Some(now) if now < end => {
-                now > before.and_then(|before| offset(before).or(committed(before))).unwrap_or(-1)
+                // If this store had no offset in the earlier view, the other store's is the mark to pass.
+                let earlier = before.and_then(|before| stored(before).or(committed(before)));
+                now > earlier.unwrap_or(NO_OFFSET)
             }
             now => now == Some(end),
-        })
+        };
+
+        is_read_in(|shown| shown.committed_zookeeper) || is_read_in(|shown| shown.committed_kafka)
     }
 
     fn about_owner(&self, shown: &GroupPartition, kind: ReasonKind, why: String) -> Reason {
@@ -227,16 +249,19 @@ fn committed(shown: &GroupPartition) -> Option<i64> {
 
 /// The member's stream count for an existing topic, or `None` if its subscription is unreadable.
 fn streams_for(member: &GroupMember, topic: &str) -> Option<u32> {
-    let (filter, streams) = (member.subscription.clone(), member.streams);
+    let filter = member.subscription.clone();
+    let streams = member.streams;
     let filtered = match member.pattern.as_str() {
         "static" => {
-            return Some(member.topics.iter().find(|it| it.topic == topic).map_or(0, |it| it.streams));
+            let named = member.topics.iter().find(|named| named.topic == topic);
+            return Some(named.map_or(0, |named| named.streams));
         }
         "white_list" => Subscription::WhiteList { filter, streams },
         "black_list" => Subscription::BlackList { filter, streams },
         _ => return None,
     };
-    // the member may have `exclude.internal.topics=false`
+
+    // The member may have `exclude.internal.topics=false`, so an internal topic is not kept out of its filter.
     let kept_out: &[&str] = if INTERNAL_TOPICS.contains(&topic) { &[] } else { INTERNAL_TOPICS };
     let expanded = Member::expand(member.id.as_str(), &filtered, &[topic.to_owned()], kept_out).ok()?;
     Some(expanded.topics.get(topic).copied().unwrap_or(0))
