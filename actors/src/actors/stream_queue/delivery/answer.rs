@@ -33,7 +33,14 @@ pub(crate) enum Later {
     /// A pending result with its span. The span is entered for each poll, because other records run between polls.
     InSpan(Box<(Span, Self)>),
     /// A pending result with its time limit and the timer for it.
-    Limited(Box<(Duration, Pin<Box<Sleep>>, Self)>),
+    Limited(Box<TimeLimited>),
+}
+
+/// A pending result that fails when its timer fires.
+pub(crate) struct TimeLimited {
+    limit: Duration,
+    timer: Pin<Box<Sleep>>,
+    later: Later,
 }
 
 /// The error of a call that exceeded the subscription's timeout.
@@ -54,20 +61,30 @@ impl Later {
     fn limited(self, limit: Duration) -> Self {
         match self {
             // The span records the timeout as the call's error.
-            Self::InSpan(traced) => Self::InSpan(Box::new((traced.0, traced.1.limited(limit)))),
+            Self::InSpan(traced) => {
+                let (span, later) = *traced;
+                Self::InSpan(Box::new((span, later.limited(limit))))
+            }
             // The call would keep running beside its retry.
             Self::Channel(_) => self,
-            _ => Self::Limited(Box::new((limit, Box::pin(sleep(limit)), self))),
+            _ => {
+                let timer = Box::pin(sleep(limit));
+                Self::Limited(Box::new(TimeLimited { limit, timer, later: self }))
+            }
         }
     }
 
     /// Makes the call wake `waker` as soon as it has answered. Returns `false` unless a channel waits for that answer.
     pub(crate) fn wake_on_answer(&mut self, waker: &Waker) -> bool {
         match self {
-            Self::InSpan(traced) => traced.1.wake_on_answer(waker),
-            Self::Channel(result) if result.is_empty() => Pin::new(&mut tokio::task::unconstrained(result))
-                .poll(&mut Task::from_waker(waker))
-                .is_pending(),
+            Self::InSpan(traced) => {
+                let (_, later) = &mut **traced;
+                later.wake_on_answer(waker)
+            }
+            Self::Channel(result) if result.is_empty() => {
+                let mut result = tokio::task::unconstrained(result);
+                Pin::new(&mut result).poll(&mut Task::from_waker(waker)).is_pending()
+            }
             _ => false,
         }
     }
@@ -103,15 +120,19 @@ impl Later {
                 result
             }
             Self::Limited(limited) => {
-                let (limit, timer, later) = &mut **limited;
+                let TimeLimited { limit, timer, later } = &mut **limited;
                 if let Poll::Ready(result) = later.poll(callee, task) {
                     return Poll::Ready(result);
                 }
-                // a call that keeps using up the task's budget would otherwise silence the timer
+
+                // The timer ignores tokio's budget. Otherwise a call that keeps using that up would never time out.
                 ready!(Pin::new(&mut tokio::task::unconstrained(timer.as_mut())).poll(task));
 
                 let timed_out = TimedOut(*limit);
-                let remainders = cancel(std::mem::replace(later, Self::Future(Box::pin(pending()))));
+                let call = std::mem::replace(later, Self::Future(Box::pin(pending())));
+                let remainders = cancel(call);
+
+                // The error waits for the rest of the call, which would otherwise run beside its retry.
                 *self = Self::Future(Box::pin(async move {
                     for remainder in remainders {
                         remainder.await;

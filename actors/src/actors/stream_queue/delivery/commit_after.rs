@@ -33,12 +33,17 @@ pub struct CommitAfter {
 
 impl CommitAfter {
     pub(crate) fn new(records: u32, streams: u32, system: Inbox<CommitDue>) -> Self {
-        let (number, streams) = (u64::from(records), u64::from(streams.max(1)));
-        let report_every = (number / 16 / streams).clamp(1, MAX_UNREPORTED);
+        let limit = u64::from(records);
+        let streams = u64::from(streams.max(1));
+
+        // Together, the streams keep at most a sixteenth of the limit unreported.
+        let report_every = (limit / 16 / streams).clamp(1, MAX_UNREPORTED);
+        let max_unreported = (report_every - 1) * streams;
+
         Self {
             records,
             acknowledged: AtomicU64::new(0),
-            due: number - (report_every - 1) * streams,
+            due: limit - max_unreported,
             report_every: report_every as u32,
             asked: AtomicBool::new(false),
             system,
@@ -52,14 +57,19 @@ impl CommitAfter {
 
     pub(crate) fn add(&self, records: u32) {
         self.acknowledged.fetch_add(records.into(), AcqRel);
-        if self.is_due() {
+        if self.request_if_due() {
             (self.system)(CommitDue);
         }
     }
 
-    /// Whether a commit is due. Only one caller gets `true`, and must start the commit.
-    fn is_due(&self) -> bool {
-        self.acknowledged.load(SeqCst) >= self.due && !self.asked.swap(true, SeqCst)
+    /// Marks a commit as requested if one is due. Only one caller gets `true`, and must start the commit.
+    fn request_if_due(&self) -> bool {
+        if self.acknowledged.load(SeqCst) < self.due {
+            return false;
+        }
+
+        let was_asked = self.asked.swap(true, SeqCst);
+        !was_asked
     }
 
     /// Resets the count when a commit begins.
@@ -70,7 +80,7 @@ impl CommitAfter {
     /// Marks the commit as finished, successfully or not, and returns whether another is due.
     pub(crate) fn is_due_again(&self) -> bool {
         self.asked.store(false, SeqCst);
-        self.is_due()
+        self.request_if_due()
     }
 }
 
@@ -85,7 +95,8 @@ pub(crate) struct Tally {
 
 impl Tally {
     pub(crate) fn new(after: Option<Arc<CommitAfter>>) -> Self {
-        Self { count: 0, report_every: after.as_ref().map_or(0, |after| after.report_every), after }
+        let report_every = after.as_ref().map_or(0, |after| after.report_every);
+        Self { count: 0, report_every, after }
     }
 
     /// Counts one acknowledged record.
@@ -108,7 +119,9 @@ impl Tally {
 
     fn flush(&mut self) {
         let count = std::mem::take(&mut self.count);
-        if let Some(after) = self.after.as_ref().filter(|_| count > 0) {
+        if let Some(after) = &self.after
+            && count > 0
+        {
             after.add(count);
         }
     }
@@ -116,7 +129,7 @@ impl Tally {
 
 impl Drop for Tally {
     fn drop(&mut self) {
-        // the stream's next tally starts at zero
+        // The stream's next tally starts at zero.
         self.flush();
     }
 }

@@ -17,7 +17,7 @@ use super::mode::Mode;
 use super::partition_actors::{Load, load_and_run};
 use super::sequential::Driver;
 use super::sequential::attach::{ExistingActor, attach};
-use super::sequential::feed::{BatchDecoder, InBatches, Unit};
+use super::sequential::callee::{BatchDecoder, InBatches, Unit};
 use super::sequential::hosted::{SharedDecompressor, starter};
 use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::telemetry::meter::Meter;
@@ -46,6 +46,7 @@ pub(crate) struct DriverParts {
     pub(crate) queue: Address<StreamQueue>,
     pub(crate) options: ReadOptions,
     pub(crate) tally: Tally,
+    /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
     pub(crate) life: u64,
     /// Failures inherited from earlier instances of the handler.
     pub(crate) known: KnownFailures,
@@ -87,12 +88,12 @@ impl HandlerFactory {
 
     pub(crate) fn in_batches<D: Decoder>(
         decoder: D,
-        most: usize,
+        max_records: usize,
         handling: Handling,
         host: impl Host<RecordBatch<D::Output>>,
     ) -> Self {
         let is_cancellable = host.is_cancellable();
-        let decoder = Arc::new(BatchDecoder::new(decoder, most));
+        let decoder = Arc::new(BatchDecoder::new(decoder, max_records));
         let launch = move |parts| {
             host.start(InBatches { driver: Driver::new(parts, Unit::Batch), decoder: Arc::clone(&decoder) });
         };
@@ -133,7 +134,7 @@ impl HandlerFactory {
         <H as Handler<Record<D::Output>>>::Result: 'static,
         <H as Handler<Flush>>::Result: 'static,
     {
-        // a timeout is still of use for the flushes of an actor that handles its records at once
+        // If the actor handles its records at once, a timeout is still of use for its flushes.
         let response = TypeId::of::<<H as Handler<Record<D::Output>>>::Result>();
         let is_cancellable = if response == TypeId::of::<HandlerResult>() {
             is_cancellable::<H, <H as Handler<Flush>>::Result>()
@@ -182,7 +183,8 @@ impl HandlerFactory {
 
     /// A factory for the streams of the subscription's retry topic with this number, from 1.
     pub(crate) fn at_stage(&self, stage: usize) -> Self {
-        Self { handling: Arc::new(Handling { stage, ..(*self.handling).clone() }), ..self.clone() }
+        let handling = Handling { stage, ..(*self.handling).clone() };
+        Self { handling: Arc::new(handling), ..self.clone() }
     }
 
     pub(crate) fn handling(&self) -> &Handling {
@@ -196,16 +198,14 @@ impl HandlerFactory {
         life: u64,
         known: KnownFailures,
     ) -> DriverParts {
-        let (options, letters) = (stream.options, stream.letters.clone());
-        let (tally, handling) = (Tally::new(stream.commit_after.clone()), Arc::clone(&self.handling));
         DriverParts {
             queue,
-            options,
-            tally,
+            options: stream.options,
+            tally: Tally::new(stream.commit_after.clone()),
             life,
             known,
-            letters,
-            handling,
+            letters: stream.letters.clone(),
+            handling: Arc::clone(&self.handling),
             running: Arc::default(),
             credit: Arc::clone(&stream.credit),
             registry: Arc::clone(&stream.registry),

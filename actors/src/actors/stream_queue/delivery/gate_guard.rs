@@ -1,4 +1,4 @@
-//! A stream's hold on a partition while it delivers records sequentially.
+//! Keeps a partition's gate entered while a stream delivers its records sequentially.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,21 +18,21 @@ pub(crate) type Delay = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 /// Waits until a fenced gate is worth checking again. A renewal ends the wait at once, because the first records of a
 /// broker-coordinated member often arrive just before its lease begins.
 #[cold]
-pub(crate) fn while_fenced(partition: &Arc<OwnedPartition>) -> Delay {
-    let partition = Arc::clone(partition);
+pub(crate) fn while_fenced(claim: &Arc<OwnedPartition>) -> Delay {
+    let claim = Arc::clone(claim);
     Box::pin(with_runtime(async move {
-        let _ = tokio::time::timeout(FENCED_RETRY, partition.gate.lease_renewed()).await;
+        let _ = tokio::time::timeout(FENCED_RETRY, claim.gate.lease_renewed()).await;
     }))
 }
 
 /// Permission to deliver a partition's records, from the first successful [`open`](Self::open) until
 /// [`release`](Self::release) or drop.
 ///
-/// One hold covers many records, because entering and leaving the gate are full memory barriers, which cost more than
-/// parsing a record. The gate is still checked before each record (INV-1). Closing the gate waits for the hold to end
-/// (`drained`, INV-2), so a stream releases it as soon as it finds the gate closed, and before it goes idle.
+/// The guard enters the gate once for many records, because entering and leaving are full memory barriers, which cost more
+/// than parsing a record. The gate is still checked before each record (INV-1). Closing the gate waits until the guard is
+/// released (`drained`, INV-2), so a stream releases it as soon as it finds the gate closed, and before it goes idle.
 pub(crate) struct GateGuard {
-    partition: Arc<OwnedPartition>,
+    claim: Arc<OwnedPartition>,
     /// The round of the chunk being read.
     round: Round,
     held: bool,
@@ -40,8 +40,8 @@ pub(crate) struct GateGuard {
 }
 
 impl GateGuard {
-    pub(crate) fn new(partition: Arc<OwnedPartition>, round: Round) -> Self {
-        Self { partition, round, held: false, checked: LeaseCheck::default() }
+    pub(crate) fn new(claim: Arc<OwnedPartition>, round: Round) -> Self {
+        Self { claim, round, held: false, checked: LeaseCheck::default() }
     }
 
     /// Checks whether the next record may be delivered. The previous record must have finished.
@@ -53,19 +53,20 @@ impl GateGuard {
     /// Whether the gate is still open, and [`opened_at`](Self::opened_at) is still the time.
     #[inline(always)]
     pub(crate) fn is_unchanged(&self) -> bool {
-        self.held && self.partition.gate.is_unchanged(self.round, &self.checked)
+        self.held && self.claim.gate.is_unchanged(self.round, &self.checked)
     }
 
     #[inline(never)]
     fn check(&mut self) -> Gate {
         if !self.held {
-            let gate = self.partition.gate.enter(self.round);
+            let gate = self.claim.gate.enter(self.round);
             if gate != Gate::Open {
                 return gate;
             }
             self.held = true;
         }
-        let gate = self.partition.gate.recheck(self.round, &mut self.checked);
+
+        let gate = self.claim.gate.recheck(self.round, &mut self.checked);
         if gate != Gate::Open {
             self.release();
         }
@@ -78,10 +79,11 @@ impl GateGuard {
         self.checked.tick()
     }
 
-    /// Ends the hold. No record may still be with the handler.
+    /// Leaves the gate. No record may still be with the handler.
     pub(crate) fn release(&mut self) {
-        if std::mem::take(&mut self.held) {
-            self.partition.gate.leave();
+        let was_held = std::mem::take(&mut self.held);
+        if was_held {
+            self.claim.gate.leave();
         }
     }
 }

@@ -23,3 +23,8 @@ pub(super) mod pull;
 pub(super) mod reader;
 pub(super) mod sequential;
 pub(super) mod target;
+
+use std::ops::Range;
+
+/// Selects every record of a claim, where a step of its `Progress` takes a range of inputs.
+const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;

@@ -40,7 +40,8 @@ impl Mode {
     /// Why the mode cannot work with its own limits, or with these settings of its subscription.
     pub(crate) fn refusal(self, in_flight: InFlight, flush_after: Option<Duration>) -> Option<&'static str> {
         let is_concurrent = !in_flight.is_one();
-        Some(match self {
+
+        let why = match self {
             Self::Batches if is_concurrent => {
                 "a batch handler cannot have several batches in flight; remove in_flight"
             }
@@ -65,6 +66,7 @@ impl Mode {
                 "a batch of 0 records or 0 bytes holds nothing; give Gather::records and bytes at least 1"
             }
             _ => return None,
-        })
+        };
+        Some(why)
     }
 }

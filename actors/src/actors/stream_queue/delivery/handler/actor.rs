@@ -51,7 +51,7 @@ pub(crate) fn start_actor<H: Actor<Context = Context<H>>>(
         Poll::Ready(())
     });
 
-    // `Context::run` would compile tokio's task again for each type of actor
+    // `Context::run` would compile tokio's task again for each type of actor.
     spawn_handler(Box::pin(ctx.into_future(make())));
 }
 
@@ -106,10 +106,10 @@ impl<H: Actor<Context = Context<H>>> Callee for InContext<'_, H> {
 
     #[inline]
     fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
-        let place: &mut ActorCall<H> = call.downcast_mut().expect("this actor has begun the call");
-        let future = place.as_mut().expect("a finished call is not polled");
+        let slot: &mut ActorCall<H> = call.downcast_mut().expect("this actor has begun the call");
+        let future = slot.as_mut().expect("a finished call is not polled");
         let result = ready!(future.as_mut().poll(self.actor, self.ctx, task));
-        *place = None;
+        *slot = None;
 
         let finished = std::mem::replace(call, Box::new(()));
         *self.spare = finished.downcast().ok();
@@ -134,9 +134,9 @@ where
             return Answer::Later(Later::Future(future));
         }
         if let Some(future) = take_as::<ResponseActFuture<H, HandlerResult>>(&mut response) {
-            let mut place = self.spare.take().unwrap_or_default();
-            *place = Some(future);
-            return Answer::Later(Later::Own(place));
+            let mut slot = self.spare.take().unwrap_or_default();
+            *slot = Some(future);
+            return Answer::Later(Later::Own(slot));
         }
 
         let (sender, receiver) = oneshot::channel();

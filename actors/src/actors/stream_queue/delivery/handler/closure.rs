@@ -94,7 +94,7 @@ where
         }
 
         self.current.set(Some((self.begin)(message)));
-        // a box without a size allocates nothing
+        // A box of `()` allocates nothing.
         Answer::Later(Later::Own(Box::new(())))
     }
 }
@@ -116,8 +116,8 @@ impl<H: Call<D::Message> + Unpin, D: Drive> Future for Driving<H, D> {
 }
 
 pin_project! {
-    /// A call whose panic is its error. A new instance would have the same closure, and the end of this one would cancel
-    /// the other calls.
+    /// A call whose panic becomes its error. Restarting the handler would not help, because the new instance would have
+    /// the same closure, and it would cancel the other calls.
     struct Caught<F> {
         #[pin]
         call: F,

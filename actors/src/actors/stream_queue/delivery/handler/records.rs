@@ -7,13 +7,13 @@ use super::{Call, Callee, Drive, Host, OwnCall};
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::Answer;
 use crate::actors::stream_queue::delivery::in_flight::decode;
-use crate::actors::stream_queue::delivery::sequential::feed::Feed;
+use crate::actors::stream_queue::delivery::sequential::callee::ChunkCallee;
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 
 /// A running handler of single records, with its decoder.
-pub(crate) trait RecordCallee: Feed {
+pub(crate) trait RecordCallee: ChunkCallee {
     /// Decodes a clone of the record, and begins its call. The call has a span if `traced` is set.
     ///
     /// # Errors

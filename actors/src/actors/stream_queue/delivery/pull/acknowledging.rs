@@ -1,4 +1,5 @@
-//! Explicit acknowledgements of pulled records. A pull *opens* its records, and the stream then passes them.
+//! Explicit acknowledgements of pulled records. A pull *opens* its records. The stream's acknowledged position then
+//! passes them, but commits do not until the application *closes* them with `ack` or a token.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,7 +11,8 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::progress::Attempt;
 use tokio::time::Instant;
 
-use super::seeking::TakenBack;
+use super::seeking::{NOTHING_HELD, TakenBack};
+use crate::actors::stream_queue::delivery::ALL_OFFSETS;
 use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
 use crate::data::registry::{Credit, Habit, OwnedPartition, Puller};
@@ -41,7 +43,9 @@ impl AckToken {
         offsets: Range<i64>,
     ) -> Result<Self, AckTokenError> {
         let (claim, attempt) = source.ok_or(AckTokenError)?;
-        claim.credit.puller.get().ok_or(AckTokenError)?.shows(Habit::Tokens);
+        let puller = claim.credit.puller.get().ok_or(AckTokenError)?;
+
+        puller.shows(Habit::Tokens);
         claim.tokens.fetch_add(1, SeqCst);
         Ok(Self { claim: Arc::downgrade(claim), offsets, attempt })
     }
@@ -63,8 +67,10 @@ impl AckToken {
     pub fn ack_with_earlier(self) {
         let Some(claim) = self.claim.upgrade() else { return };
 
-        // after an offset reset, the lower offsets belong to other records
-        if self.close_in(&claim) > 0 {
+        // A token whose record is no longer open must close no others. After an offset reset from 8 to 0, the token of
+        // the former record 7 would otherwise acknowledge the new records 0 to 6.
+        let closed = self.close_in(&claim);
+        if closed > 0 {
             claim.close_before(self.offsets.start);
         }
     }
@@ -119,10 +125,10 @@ pub(crate) struct OpenRecords {
     credit: Arc<Credit>,
     /// The claims that may have open records. The last one has the last record.
     claims: Vec<Weak<OwnedPartition>>,
-    /// The first offset of the last record or batch.
     last_pulled: Option<Pulled>,
 }
 
+/// Where a pulled record or batch begins.
 struct Pulled {
     claim: Weak<OwnedPartition>,
     offset: i64,
@@ -142,12 +148,19 @@ impl OpenRecords {
     pub(crate) fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
         let puller = self.puller();
         puller.waker.register(waker);
-        let (open, last) = (self.credit.open_records(), self.claims.last().and_then(Weak::upgrade));
+
+        let open = self.credit.open_records();
+        let last_claim = self.claims.last().and_then(Weak::upgrade);
         puller.warn_if_silent(open);
+
         let mut state = puller.state();
         state.busy_since = None;
-        // a transaction takes no output of open records
-        let is_full = last.as_ref().is_some_and(|it| it.is_transactional() && it.positions.is_out_of_room());
+
+        // An application that never acknowledges would wait for ever at either limit, so its pulls acknowledge from then
+        // on. The outbox can fill up because a transaction takes no output of open records.
+        let is_full = last_claim
+            .as_ref()
+            .is_some_and(|claim| claim.is_transactional() && claim.positions.is_out_of_room());
         if state.habit == Habit::Unknown && (open >= puller.max_open || is_full) {
             state.habit = Habit::Pulls;
             tracing::warn!(
@@ -156,23 +169,26 @@ impl OpenRecords {
                 "the stream has reached troupe.pull.max.open.records or troupe.output.max.bytes; until its first ack(), each pull acknowledges the earlier records; to prevent that, subscribe with pull_with_acks"
             );
         }
+
         let habit = state.habit;
         drop(state);
-        match (habit, last) {
+
+        match (habit, last_claim) {
             (Habit::Pulls, _) => self.close_all(),
-            (Habit::Unknown | Habit::Acks, Some(last)) => last.positions.succeed(i64::MIN..i64::MAX),
+            // Without tokens, a pull means that the attempt at the previous record has succeeded.
+            (Habit::Unknown | Habit::Acks, Some(claim)) => claim.positions.succeed(ALL_OFFSETS),
             _ => {}
         }
-        match self.puller().max_open.saturating_sub(self.credit.open_records()) {
-            0 => Poll::Pending,
-            room => Poll::Ready(room),
-        }
+
+        let room = self.puller().max_open.saturating_sub(self.credit.open_records());
+        if room == 0 { Poll::Pending } else { Poll::Ready(room) }
     }
 
+    /// Opens the records that a pull is about to return.
     pub(crate) fn open(&mut self, claim: &Arc<OwnedPartition>, offsets: impl IntoIterator<Item = i64>) {
-        let is_other = |it: &Weak<OwnedPartition>| it.as_ptr() != Arc::as_ptr(claim);
+        let is_other = |other: &Weak<OwnedPartition>| other.as_ptr() != Arc::as_ptr(claim);
         if self.claims.last().is_none_or(is_other) {
-            self.claims.retain(|it| is_other(it) && it.strong_count() > 0);
+            self.claims.retain(|other| is_other(other) && other.strong_count() > 0);
             self.claims.push(Arc::downgrade(claim));
         }
 
@@ -184,7 +200,7 @@ impl OpenRecords {
         if self.credit.open_records() == 0 {
             state.open_since = state.busy_since;
         }
-        claim.positions.progress(|it| it.open(offsets));
+        claim.positions.progress(|progress| progress.open(offsets));
     }
 
     /// Acknowledges all records pulled so far.
@@ -202,11 +218,14 @@ impl OpenRecords {
         self.claims.retain(is_other);
 
         let last_pulled = self.last_pulled.take_if(|pulled| !is_other(&pulled.claim));
-        Some(TakenBack { held_from: last_pulled.map_or(i64::MAX, |pulled| pulled.offset), claim })
+        let held_from = last_pulled.map_or(NOTHING_HELD, |pulled| pulled.offset);
+        Some(TakenBack { claim, held_from })
     }
 
     fn close_all(&mut self) {
-        self.claims.drain(..).filter_map(|it| it.upgrade()).for_each(|it| it.close_before(i64::MAX));
+        for claim in self.claims.drain(..).filter_map(|claim| claim.upgrade()) {
+            claim.close_before(ALL_OFFSETS.end);
+        }
     }
 }
 

@@ -67,8 +67,8 @@ pub struct BlockingStream {
 impl KafkaStream {
     /// Converts this stream to a [`BlockingStream`], for a thread without an async runtime.
     pub fn blocking(mut self) -> BlockingStream {
-        // this timer belongs to the previous runtime
-        self.paused = None;
+        // The delay's timer belongs to the previous runtime.
+        self.delay = None;
         BlockingStream { timeout: self.timeout, stream: self, runtime: None }
     }
 }
@@ -88,14 +88,18 @@ impl BlockingStream {
         runtime.block_on(call(&mut self.stream))
     }
 
+    /// Blocks until the next item arrives, or `consumer.timeout.ms` has passed.
     fn wait(&mut self) -> Option<Result<Record, PullError>> {
         let Some(limit) = self.timeout else {
-            return self.block_on(async |stream| stream.next().await).map(|item| Ok(item?));
+            let item = self.block_on(async |stream| stream.next().await)?;
+            return Some(item.map_err(PullError::from));
         };
-        let patience =
-            if std::mem::take(&mut self.stream.has_backlog) { limit.max(NEXT_TURN) } else { limit };
-        match self.block_on(async |stream| timeout(patience, stream.next()).await) {
-            Ok(item) => item.map(|item| Ok(item?)),
+
+        let has_backlog = std::mem::take(&mut self.stream.has_backlog);
+        let longest_wait = if has_backlog { limit.max(NEXT_TURN) } else { limit };
+
+        match self.block_on(async |stream| timeout(longest_wait, stream.next()).await) {
+            Ok(item) => item.map(|item| item.map_err(PullError::from)),
             Err(_) => Some(Err(PullError::TimedOut(limit))),
         }
     }
@@ -118,7 +122,7 @@ impl FusedIterator for BlockingStream {}
 impl Drop for BlockingStream {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // unlike a plain drop, this is allowed in async code
+            // Unlike a plain drop, this is allowed in async code.
             runtime.shutdown_background();
         }
     }

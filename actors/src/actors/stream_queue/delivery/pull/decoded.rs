@@ -35,14 +35,19 @@ impl<T: 'static> Stream for DecodedStream<T> {
 
     fn poll_next(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { stream, decoder } = self.get_mut();
+
         while let Some(record) = ready!(stream.poll_undecided(task)?) {
-            match record.decode_with(&**decoder).map_err(|error| stream.undecodable(error)) {
+            match record.decode_with(&**decoder) {
                 Ok(record) => {
                     stream.hand_out(|| [record.offset()]);
                     return Poll::Ready(Some(Ok(record)));
                 }
-                Err(Some(error)) => return Poll::Ready(Some(Err(error))),
-                Err(None) => {}
+                Err(error) => {
+                    // There is no error to report while the decoder is not ready. Another partition may have a record.
+                    if let Some(error) = stream.undecodable(error) {
+                        return Poll::Ready(Some(Err(error)));
+                    }
+                }
             }
         }
         Poll::Ready(None)

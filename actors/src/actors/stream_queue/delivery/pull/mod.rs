@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::gate_guard::{Delay, while_fenced};
-use super::reader::{ChunkReader, Step};
+use super::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::queue::scheduling::TurnEnded;
 use crate::actors::stream_queue::{
@@ -33,7 +33,8 @@ use crate::data::record::decoder::{DecodeError, Undecoded};
 use crate::data::record::{ConsumeError, Record};
 use seeking::StreamSeek;
 
-const PAUSE: Duration = Duration::from_millis(20);
+/// How long a stream waits before it asks a restarting queue again.
+const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 
 /// One stream of a subscription, as [`futures::Stream`](Stream): in order per partition. Partitions with a backlog
 /// take turns of 100 ms.
@@ -63,7 +64,7 @@ pub struct KafkaStream {
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     /// The backoff while the lease is expired or the queue is restarting.
-    pub(crate) paused: Option<Delay>,
+    pub(crate) delay: Option<Delay>,
     /// `consumer.timeout.ms`, which applies only to a [blocking](Self::blocking) iterator.
     pub(crate) timeout: Option<Duration>,
     /// The last turn ended with records left, so the next one needs no fetch.
@@ -88,7 +89,7 @@ impl KafkaStream {
             tally,
             open: None,
             decompressor: options.decompressor(),
-            paused: None,
+            delay: None,
             timeout,
             has_backlog: false,
             seeks: None,
@@ -113,66 +114,84 @@ impl KafkaStream {
 
     /// Acknowledges all records and batches that this stream has returned so far.
     pub fn ack(&mut self) {
-        self.pass();
-        self.open.iter_mut().for_each(OpenRecords::ack);
-    }
-
-    /// With explicit acknowledgements, opens the records that are about to be returned.
-    #[inline]
-    pub(crate) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl FnOnce() -> I) {
-        if let (Some(open), Some(reader)) = (&mut self.open, &self.reader) {
-            open.open(reader.partition(), offsets());
-            self.pass();
+        self.ack_and_release();
+        if let Some(open) = &mut self.open {
+            open.ack();
         }
     }
 
-    /// How many records may be returned.
-    fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
-        self.open.as_mut().map_or(Poll::Ready(usize::MAX), |open| open.poll_room(waker))
+    /// With explicit acknowledgements, opens the records that are about to be returned. The reader then passes them at
+    /// once, because the open records keep commits back until the application acknowledges them.
+    #[inline]
+    pub(crate) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl FnOnce() -> I) {
+        if let Some(open) = &mut self.open
+            && let Some(reader) = &self.reader
+        {
+            open.open(reader.claim(), offsets());
+            self.ack_and_release();
+        }
     }
 
-    fn pass(&mut self) {
-        self.handled();
+    /// Begins a pull, and returns how many records it may return.
+    fn poll_room(&mut self, waker: &Waker) -> Poll<usize> {
+        match &mut self.open {
+            Some(open) => open.poll_room(waker),
+            None => Poll::Ready(usize::MAX),
+        }
+    }
+
+    /// Acknowledges the last record or batch, and releases the partition's gate, so that a drain can finish.
+    fn ack_and_release(&mut self) {
+        self.ack_delivered();
         if let Some(reader) = &mut self.reader {
             reader.release();
         }
     }
 
+    /// Acknowledges the record or batch that the reader has delivered last, if it still holds one.
     #[inline]
-    fn handled(&mut self) {
-        if let Some(reader) = &mut self.reader {
-            match reader.handled() {
-                true => self.tally.add(),
-                false => self.tally.add_all(reader.portion_handled()),
-            }
+    fn ack_delivered(&mut self) {
+        let Some(reader) = &mut self.reader else { return };
+
+        let was_record = reader.ack_record();
+        if was_record {
+            self.tally.add();
+        } else {
+            let acked = reader.ack_batch();
+            self.tally.add_all(acked);
         }
     }
 
     /// Returns the next record if it is available without waiting. Needs no runtime.
     #[inline]
     pub(crate) fn next_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
-        self.next_usual().map(Ok).or_else(|| self.step_ready())
+        match self.ack_and_next_usual() {
+            Some(record) => Some(Ok(record)),
+            None => self.step_ready(),
+        }
     }
 
     #[inline(never)]
     fn step_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
-        self.handled();
-        if self.paused.is_some() || self.poll_room(Waker::noop()).is_pending() {
+        self.ack_delivered();
+        if self.delay.is_some() || self.poll_room(Waker::noop()).is_pending() {
             return None;
         }
-        match self.reader.as_mut()?.step(&mut self.decompressor, |record| record) {
-            Step::Delivered(record) => {
+
+        let reader = self.reader.as_mut()?;
+        match reader.step(&mut self.decompressor, |record| record) {
+            ReadStep::Delivered(record) => {
                 self.hand_out(|| [record.offset()]);
                 Some(Ok(record))
             }
-            Step::Failed(error) => Some(Err(self.failed(error))),
-            // `FailedBefore` does not apply: pulled streams count no failures
-            Step::Fenced | Step::FailedBefore => None,
-            Step::TurnOver => {
+            ReadStep::Failed(error) => Some(Err(self.block_partition(error))),
+            // `FailedBefore` does not occur, because pulled streams count no failures.
+            ReadStep::Fenced | ReadStep::FailedBefore => None,
+            ReadStep::TurnOver => {
                 self.end_turn();
                 None
             }
-            Step::End | Step::Closed => {
+            ReadStep::End | ReadStep::Closed => {
                 self.reader = None;
                 None
             }
@@ -182,52 +201,68 @@ impl KafkaStream {
     /// Polls for the next chunk. Returns an error while the queue is restarting.
     fn poll_chunk(&mut self, task: &mut Context<'_>) -> Poll<Result<Option<FetchedChunk>, MailboxError>> {
         if self.request.is_none() {
-            // an empty slot: the system has shut down
+            // The slot is empty once the system has shut down.
             let Some(queue) = self.queue.address() else { return Poll::Ready(Ok(None)) };
             self.request = Some(queue.send(NextChunk));
         }
+
         let Some(request) = &mut self.request else { return Poll::Pending };
         let answer = ready!(Pin::new(request).poll(task));
         self.request = None;
-        Poll::Ready(match answer {
-            // a panicking queue also yields `None`; the stream has ended only if the slot is empty
-            Ok(None) if self.queue.get().is_some() => Err(MailboxError::Closed),
-            answer => answer,
-        })
-    }
 
-    #[cold]
-    fn end_turn(&mut self) {
-        if let Some(chunk) = self.reader.take().map(|reader| reader.chunk().for_next_turn()) {
-            self.has_backlog = chunk.partition.positions.acked() < chunk.next_offset;
-            self.queue.do_send(TurnEnded(chunk));
+        match answer {
+            // A panicking queue also yields `None`. The stream has ended only if the slot is empty.
+            Ok(None) if self.queue.get().is_some() => Poll::Ready(Err(MailboxError::Closed)),
+            answer => Poll::Ready(answer),
         }
     }
 
-    /// Takes back the last record returned. Its partition waits for a decoder that is not ready, and is otherwise blocked
-    /// with the returned error.
+    /// Returns the rest of the chunk to the queue.
+    #[cold]
+    fn end_turn(&mut self) {
+        let Some(chunk) = self.take_rest_of_chunk() else { return };
+
+        self.has_backlog = chunk.partition.positions.acked() < chunk.next_offset;
+        self.queue.do_send(TurnEnded(chunk));
+    }
+
+    /// Drops the reader, which releases its gate, and returns its chunk for the partition's next turn.
+    fn take_rest_of_chunk(&mut self) -> Option<FetchedChunk> {
+        let reader = self.reader.take()?;
+        Some(reader.chunk().for_next_turn())
+    }
+
+    /// Takes back the last record returned. If its decoder is not ready, the partition waits for that, and there is no
+    /// error. Otherwise the partition is blocked with the returned error.
     #[cold]
     pub(crate) fn undecodable(&mut self, error: DecodeError) -> Option<ConsumeError> {
         if let Some(not_ready) = error.not_ready().cloned() {
-            let chunk = self.reader.take()?.chunk().for_next_turn();
+            let chunk = self.take_rest_of_chunk()?;
             self.queue.do_send(AwaitDecoder { chunk, offset: error.offset, not_ready });
             return None;
         }
+
+        // The status counts a delivered record as readable, so the delivered position must move back.
         if let Some(reader) = &self.reader {
-            // the status counts a delivered record as readable
-            reader.partition().positions.rewind();
+            reader.claim().positions.rewind();
         }
+
         let DecodeError { topic, partition, offset, why, .. } = error;
         let why = format!("cannot decode the value: {why}");
-        Some(self.failed(ConsumeError { topic, partition, offset, resume_at: offset + 1, why }))
+        let error = ConsumeError { topic, partition, offset, resume_at: offset + 1, why };
+        Some(self.block_partition(error))
     }
 
-    fn failed(&mut self, error: ConsumeError) -> ConsumeError {
+    /// Ends the turn at a record that cannot be read or decoded, and returns the error for the application.
+    fn block_partition(&mut self, error: ConsumeError) -> ConsumeError {
         if let Some(reader) = self.reader.take() {
-            let partition = Arc::clone(reader.partition());
-            // the application may seek before the queue has read its mailbox
-            partition.name(partition.blocking_input(error.offset..error.resume_at, &error.why, 1));
-            self.queue.do_send(ChunkFailed { partition, error: error.clone() });
+            let claim = Arc::clone(reader.claim());
+
+            // Name the input here, because the application may seek before the queue has read its mailbox.
+            let input = claim.blocking_input(error.offset..error.resume_at, &error.why, 1);
+            claim.name(input);
+
+            self.queue.do_send(ChunkFailed { partition: claim, error: error.clone() });
         }
         error
     }
@@ -242,40 +277,56 @@ impl KafkaStream {
     pub async fn next_batch(&mut self, most: usize) -> Option<Result<RecordBatch, ConsumeError>> {
         let item = poll_fn(|task| {
             let room = ready!(self.poll_room(task.waker()));
-            let most = u32::try_from(most.min(room)).unwrap_or(u32::MAX).max(1);
+            let max_records = u32::try_from(most.min(room)).unwrap_or(u32::MAX).max(1);
+
             self.poll_with(task, |reader, decompressor| {
-                let partition = Arc::clone(reader.partition());
-                reader.step_portion(decompressor, most, |portion| {
-                    Poll::Ready(Some(Ok(RecordBatch::new(
-                        partition,
-                        portion.undecoded(),
-                        Arc::new(Undecoded),
-                    ))))
+                let claim = Arc::clone(reader.claim());
+                reader.step_batch(decompressor, max_records, |contents| {
+                    let batch = RecordBatch::new(claim, contents.undecoded(), Arc::new(Undecoded));
+                    Poll::Ready(Some(Ok(batch)))
                 })
             })
         })
         .await?;
-        Some(item.inspect(|batch| self.hand_out(|| batch.records().map(|record| record.offset()))))
+
+        if let Ok(batch) = &item {
+            self.hand_out(|| batch.records().map(|record| record.offset()));
+        }
+        Some(item)
     }
 
     /// Acknowledges the previous record, and returns the next one if it follows on the fast path.
+    ///
+    /// With explicit acknowledgements this returns `None`, because [`hand_out`](Self::hand_out) leaves the reader no record.
     #[inline(always)]
-    fn next_usual(&mut self) -> Option<Record> {
+    fn ack_and_next_usual(&mut self) -> Option<Record> {
         let reader = self.reader.as_mut()?;
-        reader.handled().then(|| self.tally.add())?;
+
+        let has_acked = reader.ack_record();
+        if !has_acked {
+            return None;
+        }
+        self.tally.add();
+
         reader.next_usual()
     }
 
     #[inline(never)]
     fn poll_and_hand_out(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
         let item = ready!(self.poll_record(task));
-        Poll::Ready(item.map(|item| item.inspect(|record| self.hand_out(|| [record.offset()]))))
+        if let Some(Ok(record)) = &item {
+            self.hand_out(|| [record.offset()]);
+        }
+        Poll::Ready(item)
     }
 
     /// Polls for a record that the caller must [hand out](Self::hand_out) or [take back](Self::undecodable).
     #[inline(always)]
     pub(crate) fn poll_undecided(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
-        self.next_usual().map_or_else(|| self.poll_record(task), |record| Poll::Ready(Some(Ok(record))))
+        match self.ack_and_next_usual() {
+            Some(record) => Poll::Ready(Some(Ok(record))),
+            None => self.poll_record(task),
+        }
     }
 
     #[inline(never)]
@@ -291,38 +342,45 @@ impl KafkaStream {
     fn poll_with<T>(
         &mut self,
         task: &mut Context<'_>,
-        mut step: impl FnMut(&mut ChunkReader, &mut Decompressor) -> Step<PollItem<T>>,
+        mut step: impl FnMut(&mut ChunkReader, &mut Decompressor) -> ReadStep<PollItem<T>>,
     ) -> PollItem<T> {
-        self.handled();
+        self.ack_delivered();
+
         loop {
             if self.ended {
                 return Poll::Ready(None);
             }
-            if let Some(delay) = &mut self.paused {
+
+            if let Some(delay) = &mut self.delay {
                 ready!(delay.as_mut().poll(task));
-                self.paused = None;
+                self.delay = None;
             }
+
             if let Some(reader) = &mut self.reader {
                 match step(reader, &mut self.decompressor) {
-                    Step::Delivered(item) => return item,
-                    Step::Fenced => {
-                        self.paused = Some(while_fenced(reader.partition()));
+                    ReadStep::Delivered(item) => return item,
+                    ReadStep::Fenced => {
+                        self.delay = Some(while_fenced(reader.claim()));
                         continue;
                     }
-                    Step::Failed(error) => return Poll::Ready(Some(Err(self.failed(error)))),
-                    // does not apply: pulled streams count no failures
-                    Step::FailedBefore => {
-                        reader.again();
+                    ReadStep::Failed(error) => return Poll::Ready(Some(Err(self.block_partition(error)))),
+                    // This does not occur, because pulled streams count no failures.
+                    ReadStep::FailedBefore => {
+                        reader.redeliver_record();
                         continue;
                     }
-                    Step::TurnOver => self.end_turn(),
-                    Step::End | Step::Closed => self.reader = None,
+                    ReadStep::TurnOver => self.end_turn(),
+                    ReadStep::End | ReadStep::Closed => self.reader = None,
                 }
             }
+
             match ready!(self.poll_chunk(task)) {
                 Ok(Some(chunk)) => self.reader = Some(ChunkReader::new(chunk, &self.options)),
                 Ok(None) => self.ended = true,
-                Err(_) => self.paused = Some(Box::pin(with_runtime(async { sleep(PAUSE).await }))),
+                Err(_) => {
+                    let delay = with_runtime(async { sleep(QUEUE_RESTART_DELAY).await });
+                    self.delay = Some(Box::pin(delay));
+                }
             }
         }
     }
@@ -335,7 +393,7 @@ impl Stream for KafkaStream {
 
     #[inline(always)]
     fn poll_next(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        match self.next_usual() {
+        match self.ack_and_next_usual() {
             Some(record) => Poll::Ready(Some(Ok(record))),
             None => self.poll_and_hand_out(task),
         }
@@ -344,7 +402,7 @@ impl Stream for KafkaStream {
 
 impl fmt::Debug for KafkaStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = self.reader.as_ref().map(ChunkReader::place);
+        let at = self.reader.as_ref().map(ChunkReader::describe_position);
         f.debug_struct("KafkaStream").field("at", &at).field("ended", &self.ended).finish()
     }
 }

@@ -26,9 +26,12 @@ pub(crate) enum SeekTarget {
 #[derive(Clone)]
 pub(crate) struct TakenBack {
     pub(crate) claim: Arc<OwnedPartition>,
-    /// The first offset of that record or batch; `i64::MAX` if it belongs to another partition.
+    /// The first offset of that record or batch, or [`NOTHING_HELD`] if it belongs to another partition.
     pub(crate) held_from: i64,
 }
+
+/// The [`TakenBack::held_from`] of a claim whose records the caller does not hold. It lies after every offset.
+pub(super) const NOTHING_HELD: i64 = i64::MAX;
 
 /// A stream asks its member for a seek. This is an event, so that it takes effect even if the caller stops waiting.
 #[derive(Message)]
@@ -115,11 +118,14 @@ impl KafkaStream {
     }
 
     /// Closes the claim of the partition's unacknowledged records, so that neither a pull nor an `ack` can pass them.
+    ///
+    /// For example, the application fails to store record 5, seeks to 5, and drops the seek's future. If the claim stayed
+    /// open, the next pull would acknowledge 5, and a commit could pass it.
     fn take_back(&mut self, partition: &TopicPartition) -> Option<TakenBack> {
-        let reader = self.reader.take_if(|reader| reader.partition().topic_partition == *partition);
+        let reader = self.reader.take_if(|reader| reader.claim().topic_partition == *partition);
         let of_reader = reader.as_ref().map(|reader| TakenBack {
-            claim: Arc::clone(reader.partition()),
-            held_from: reader.first_held().unwrap_or(i64::MAX),
+            claim: Arc::clone(reader.claim()),
+            held_from: reader.first_held().unwrap_or(NOTHING_HELD),
         });
         let of_open_records = self.open.as_mut().and_then(|open| open.take_back(partition));
 
@@ -127,7 +133,8 @@ impl KafkaStream {
             taken_back.claim.gate.begin_drain();
         }
 
-        // The reader's chunk is gone, so its claim must be replaced. An older claim with open records has been replaced already.
+        // The reader's chunk is gone, so its claim must be replaced. An older claim with open records has been
+        // replaced already.
         match (of_reader, of_open_records) {
             (Some(read), Some(open)) if !Arc::ptr_eq(&read.claim, &open.claim) => Some(read),
             (read, open) => open.or(read),

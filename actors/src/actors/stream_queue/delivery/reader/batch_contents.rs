@@ -1,111 +1,141 @@
-//! Collects the unparsed records of one `RecordBatch`, called a portion to distinguish it from a producer batch. If a
-//! portion ends at an unreadable record, the next pull returns that error, even a pull of a single record.
+//! Collects the unparsed records of the batch that one call or pull receives, from one or more producer batches. If a
+//! batch ends at an unreadable record, the next pull returns that error, even a pull of a single record.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::records::RecordCursor;
 
-use super::{ChunkReader, Step, next_unusual};
+use super::{ChunkReader, OpenBatch, ReadStep, next_unusual};
 use crate::data::record::SharedBatch;
 use crate::data::record::batch::{BatchContents, Segment};
 use crate::data::record::decoder::DecodeError;
 use crate::data::record::findings::{End, Findings};
 use crate::data::registry::{Gate, NO_OFFSET};
 
-/// A portion ends early once it holds this many decompressed bytes.
-const MOST_BYTES: usize = 4 << 20;
+/// A batch ends early once it holds this many decompressed bytes.
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// A portion that is delivered but not yet acknowledged.
-pub(super) struct PortionInHand {
+/// A batch that is delivered but not yet acknowledged.
+pub(super) struct HeldBatch {
     pub(super) first: i64,
-    /// The end as it was gathered.
+    /// The end as it was collected. An undecodable record can make the batch [end](Self::end) earlier.
     whole: End,
     /// Includes the records' framing.
     bytes: u64,
     findings: Arc<Findings>,
 }
 
-impl PortionInHand {
-    /// Where the portion ends. Must not be called while the handler has it.
+impl HeldBatch {
+    /// Where the batch ends. Must not be called while the handler has it.
     pub(super) fn end(&self) -> End {
         self.findings.settle().unwrap_or(self.whole)
     }
 }
 
-/// A portion under construction.
-struct Gathered {
+/// A batch under construction.
+struct CollectedBatch {
     segments: Vec<Segment>,
+    /// The offset after the batch, which also lies past any producer batches that were filtered out.
     next: i64,
     records: u32,
     bytes: usize,
 }
 
 impl ChunkReader {
-    /// Delivers up to `most` records together; otherwise like [`step`](Self::step).
-    pub(crate) fn step_portion<T>(
+    /// Delivers up to `max_records` records together; otherwise like [`step`](Self::step).
+    pub(crate) fn step_batch<T>(
         &mut self,
         decompressor: &mut Decompressor,
-        most: u32,
+        max_records: u32,
         deliver: impl FnOnce(BatchContents) -> T,
-    ) -> Step<T> {
-        if let Some(error) = self.unread.take() {
-            return self.failed(&error);
+    ) -> ReadStep<T> {
+        if let Some(error) = self.pending_error.take() {
+            return self.unreadable(&error);
         }
-        match self.hold.open() {
-            Gate::Open if self.is_turn_over() => return Step::TurnOver,
+
+        match self.gate_guard.open() {
+            Gate::Open if self.is_turn_over() => return ReadStep::TurnOver,
             Gate::Open => {}
-            Gate::Fenced => return Step::Fenced,
-            Gate::Closed | Gate::Halted => return Step::Closed,
+            Gate::Fenced => return ReadStep::Fenced,
+            Gate::Closed | Gate::Halted => return ReadStep::Closed,
         }
-        // single records may have been pulled since the last portion
+
+        // Single records may have been pulled since the last batch.
         self.from = self.from.max(self.chunk.partition.positions.acked());
-        let most = self.chunk.partition.credit.unit_limit.records().min(most as usize) as u32;
-        let Some(Gathered { segments, next, records, bytes }) = self.gather_wanted(decompressor, most) else {
-            return Step::TurnOver;
+
+        let unit_limit = self.chunk.partition.credit.unit_limit.records();
+        let max_records = unit_limit.min(max_records as usize) as u32;
+        let Some(collected) = self.collect_deliverable(decompressor, max_records) else {
+            return ReadStep::TurnOver;
         };
+        let CollectedBatch { segments, next, records, bytes } = collected;
         let first = self.from;
+
         if records == 0 {
-            self.pass(next);
-            return self.unread.take().map_or(Step::End, |error| self.failed(&error));
+            self.advance_to(next);
+            return match self.pending_error.take() {
+                Some(error) => self.unreadable(&error),
+                None => ReadStep::End,
+            };
         }
+
         self.turn.start();
         self.chunk.partition.positions.advance_delivered(next);
-        let (whole, bytes, findings) = (End { next, records }, bytes as u64, Arc::default());
-        self.held_portion = Some(PortionInHand { first, whole, bytes, findings: Arc::clone(&findings) });
-        if first == self.known {
-            self.known = NO_OFFSET;
-            return Step::FailedBefore;
-        }
-        Step::Delivered(deliver(BatchContents {
-            segments,
+
+        let findings = Arc::default();
+        self.held_batch = Some(HeldBatch {
             first,
-            next,
-            records,
-            findings,
-            is_undecoded: false,
-        }))
+            whole: End { next, records },
+            bytes: bytes as u64,
+            findings: Arc::clone(&findings),
+        });
+
+        if first == self.stop_before {
+            self.stop_before = NO_OFFSET;
+            return ReadStep::FailedBefore;
+        }
+
+        let contents = BatchContents { segments, first, next, records, findings, is_undecoded: false };
+        ReadStep::Delivered(deliver(contents))
     }
 
-    /// Gathers a portion that begins after, or ends before, any record that is given up. Returns `None` if the partition
-    /// must first wait for such a record's letter.
-    fn gather_wanted(&mut self, decompressor: &mut Decompressor, mut most: u32) -> Option<Gathered> {
+    /// Collects a batch that contains no record that is given up. Returns `None` if the partition must first wait for
+    /// such a record's letter.
+    ///
+    /// For example, record 5 of 0 to 9 is given up. One call returns 0 to 4. The next acknowledges 5, and returns 6 to 9.
+    fn collect_deliverable(
+        &mut self,
+        decompressor: &mut Decompressor,
+        mut max_records: u32,
+    ) -> Option<CollectedBatch> {
         loop {
-            let limit = if self.from == self.known_batch.0 { most.min(self.known_batch.1) } else { most };
-            let (gathered, omitted) = (self.gather(decompressor, limit), self.omitted);
-            if gathered.next <= omitted {
-                return Some(gathered);
+            let is_retry = self.from == self.failed_batch.offset;
+            let limit = if is_retry { max_records.min(self.failed_batch.records) } else { max_records };
+            let collected = self.collect(decompressor, limit);
+
+            let omitted = self.next_omitted;
+            if collected.next <= omitted {
+                return Some(collected);
             }
-            let (before, readable) = self.records_between(decompressor, self.from, omitted);
-            // no iterator reaches a record behind an unreadable one
-            if before.len() >= gathered.records as usize || readable < omitted {
-                return Some(gathered);
+
+            // The batch can stay if all its records precede the omitted one. It can also stay if an unreadable record
+            // comes first, because no iterator gets past that.
+            let (before, readable_until) = self.records_between(decompressor, self.from, omitted);
+            if before.len() >= collected.records as usize || readable_until < omitted {
+                return Some(collected);
             }
-            if !before.is_empty() {
-                most = before.len() as u32;
-            } else if self.chunk.omits(omitted, &mut self.omitted) {
-                self.from = self.from.max(omitted + 1);
-                self.pass(self.from);
+
+            // Collect again: a batch that ends before the omitted record, or one that begins after it.
+            if before.is_empty() {
+                let is_given_up = self.chunk.omits(omitted, &mut self.next_omitted);
+                if is_given_up {
+                    self.from = self.from.max(omitted + 1);
+                    self.advance_to(self.from);
+                }
+            } else {
+                max_records = before.len() as u32;
             }
             self.restart_at(self.from);
 
@@ -115,39 +145,44 @@ impl ChunkReader {
         }
     }
 
-    /// Takes whole producer batches while they fit. Splits a batch only if it exceeds the limit by itself.
-    fn gather(&mut self, decompressor: &mut Decompressor, most: u32) -> Gathered {
-        let mut gathered = Gathered { segments: Vec::new(), next: self.from, records: 0, bytes: 0 };
-        while gathered.records < most && gathered.bytes < MOST_BYTES {
-            let Some((batch, cursor)) = self.current.take() else {
-                if self.decode_next(decompressor, &mut gathered.next) {
+    /// Takes whole producer batches while they fit. Splits one only if it exceeds the limit by itself.
+    fn collect(&mut self, decompressor: &mut Decompressor, max_records: u32) -> CollectedBatch {
+        let mut collected = CollectedBatch { segments: Vec::new(), next: self.from, records: 0, bytes: 0 };
+
+        while collected.records < max_records && collected.bytes < MAX_BATCH_BYTES {
+            let Some(OpenBatch { batch, cursor }) = self.open_batch.take() else {
+                let has_decoded = self.decode_next(decompressor, &mut collected.next);
+                if has_decoded {
                     continue;
-                } else {
-                    break;
-                };
+                }
+                break;
             };
-            let records = wanted(&cursor, &batch, self.from);
-            let left = most - gathered.records;
-            if records <= left {
-                gathered.next = batch.batch.next_offset;
-                gathered.add(batch, cursor, records);
-            } else if gathered.records == 0 {
-                self.cut(batch, cursor, left, &mut gathered);
+
+            let records = remaining_records(&cursor, &batch, self.from);
+            let room = max_records - collected.records;
+            if records <= room {
+                collected.next = batch.batch.next_offset;
+                collected.add(batch, cursor, records);
+            } else if collected.records == 0 {
+                self.collect_prefix(batch, cursor, room, &mut collected);
                 break;
             } else {
-                self.current = Some((batch, cursor));
+                self.open_batch = Some(OpenBatch { batch, cursor });
                 break;
             }
         }
-        gathered
+        collected
     }
 
-    /// Decodes one batch, and advances `next` past it if it is filtered out. Returns `false` at the end or on an error.
+    /// Decodes one producer batch, and opens it or, if it is filtered out, advances `next` past it. Returns `false` at the
+    /// end of the chunk or on an error.
     fn decode_next(&mut self, decompressor: &mut Decompressor, next: &mut i64) -> bool {
         match self.batches.next_batch(decompressor) {
-            Some(Ok(batch)) if self.is_wanted(&batch) => {
-                let (cursor, partition) = (batch.records(), Arc::clone(&self.chunk.partition));
-                self.current = Some((Arc::new(SharedBatch { batch, from: partition.into() }), cursor));
+            Some(Ok(batch)) if self.admit(&batch) => {
+                let cursor = batch.records();
+                let claim = Arc::clone(&self.chunk.partition);
+                let batch = Arc::new(SharedBatch { batch, from: claim.into() });
+                self.open_batch = Some(OpenBatch { batch, cursor });
                 true
             }
             Some(Ok(batch)) => {
@@ -155,7 +190,7 @@ impl ChunkReader {
                 true
             }
             Some(Err(error)) => {
-                self.unread = Some(error);
+                self.pending_error = Some(error);
                 false
             }
             None => {
@@ -165,97 +200,123 @@ impl ChunkReader {
         }
     }
 
-    /// Takes the first `left` records of a batch.
-    fn cut(&mut self, batch: Arc<SharedBatch>, mut cursor: RecordCursor, left: u32, gathered: &mut Gathered) {
+    /// Takes the next `max_records` records of a producer batch, and leaves it open for the others.
+    fn collect_prefix(
+        &mut self,
+        batch: Arc<SharedBatch>,
+        mut cursor: RecordCursor,
+        max_records: u32,
+        collected: &mut CollectedBatch,
+    ) {
         let start = cursor.clone();
         let mut records = 0;
-        while records < left {
+        while records < max_records {
             match cursor.next_usual() {
                 Some(_) => {}
                 None => match next_unusual(&mut cursor) {
                     Ok(Some(_)) => {}
                     Ok(None) => break,
                     Err(error) => {
-                        self.unread = Some(error);
+                        self.pending_error = Some(error);
                         break;
                     }
                 },
             }
             records += 1;
         }
-        gathered.next = self.unread.as_ref().map_or_else(|| cursor.position(), |error| error.offset);
-        gathered.add(Arc::clone(&batch), start, records);
-        // read nothing past an error
-        self.current = self.unread.is_none().then_some((batch, cursor));
+
+        collected.next = match &self.pending_error {
+            Some(error) => error.offset,
+            None => cursor.position(),
+        };
+        collected.add(Arc::clone(&batch), start, records);
+
+        // Nothing past an error is read.
+        self.open_batch = if self.pending_error.is_none() { Some(OpenBatch { batch, cursor }) } else { None };
     }
 
-    /// Acknowledges the delivered portion up to any unreadable or undecodable record, and returns its number of records.
-    pub(crate) fn portion_handled(&mut self) -> u32 {
-        let Some(portion) = self.held_portion.take() else { return 0 };
-        let End { next, records } = portion.end();
-        let bytes = portion.bytes * u64::from(records) / u64::from(portion.whole.records);
-        match portion.findings.fault.get() {
-            _ if next < portion.whole.next => self.resume_at(next),
-            None => {
-                self.chunk.partition.positions.ack(next);
-                self.from = self.from.max(next);
-            }
-            Some(error) => {
-                self.restart_at(error.offset);
-                self.pass(error.offset);
-                (self.unread, self.current) = (Some(error.clone()), None);
-            }
+    /// Acknowledges the delivered batch up to any unreadable or undecodable record, and returns its number of records.
+    ///
+    /// For example, 0 to 9 were collected, and the handler's iterator has ended before the undecodable record 5. The
+    /// handler's `Ok` then covers only 0 to 4, and the next batch begins at 5.
+    pub(crate) fn ack_batch(&mut self) -> u32 {
+        let Some(batch) = self.held_batch.take() else { return 0 };
+        let End { next, records } = batch.end();
+        let bytes = batch.bytes * u64::from(records) / u64::from(batch.whole.records);
+
+        if next < batch.whole.next {
+            self.resume_at(next);
+        } else if let Some(unreadable) = batch.findings.fault.get() {
+            self.restart_at(unreadable.offset);
+            self.advance_to(unreadable.offset);
+            self.pending_error = Some(unreadable.clone());
+            self.open_batch = None;
+        } else {
+            self.chunk.partition.positions.ack(next);
+            self.from = self.from.max(next);
         }
+
         self.chunk.partition.positions.count_all(records.into(), bytes);
         records
     }
 
-    /// Returns the half-open offset range that failed: the whole portion, or only the record at `place`, in which case
-    /// the records before it are acknowledged.
-    pub(crate) fn portion_failed(&mut self, place: Option<i64>) -> Option<(i64, i64)> {
-        let (first, next) = self.held_portion.as_ref().map(|portion| (portion.first, portion.end().next))?;
-        let Some(place) = place.filter(|place| (first..next).contains(place)) else {
-            return Some((first, next));
-        };
-        self.pass(place);
-        Some((place, place + 1))
+    /// Returns the offsets that have failed: those of the whole batch, or only the `blamed` one, in which case the records
+    /// before it are acknowledged. An offset outside the batch blames nothing.
+    pub(crate) fn fail_batch(&mut self, blamed: Option<i64>) -> Option<Range<i64>> {
+        let batch = self.held_batch.as_ref()?;
+        let offsets = batch.first..batch.end().next;
+
+        match blamed {
+            Some(offset) if offsets.contains(&offset) => {
+                self.advance_to(offset);
+                Some(offset..offset + 1)
+            }
+            _ => Some(offsets),
+        }
     }
 
-    /// The decode error at which the handler stopped iterating over the delivered portion.
+    /// The decode error at which the handler stopped iterating over the delivered batch.
     pub(crate) fn stopped_at(&self) -> Option<DecodeError> {
-        self.held_portion.as_ref()?.findings.stopped_at()
+        self.held_batch.as_ref()?.findings.stopped_at()
     }
 
-    /// The error of a decoder that was not ready, if the handler has met one in the delivered portion.
+    /// The error of a decoder that was not ready, if the handler has met one in the delivered batch.
     pub(crate) fn not_ready(&self) -> Option<DecodeError> {
-        self.held_portion.as_ref()?.findings.not_ready.get().cloned()
+        self.held_batch.as_ref()?.findings.not_ready.get().cloned()
     }
 
     /// Acknowledges the records before `offset`, and redelivers from there.
     pub(crate) fn resume_at(&mut self, offset: i64) {
-        self.held_portion = None;
-        self.pass(offset);
+        self.held_batch = None;
+        self.advance_to(offset);
         self.restart_at(offset);
     }
 }
 
-impl Gathered {
+impl CollectedBatch {
     fn add(&mut self, batch: Arc<SharedBatch>, cursor: RecordCursor, records: u32) {
-        if records > 0 {
-            let all = batch.batch.record_count.max(1);
-            self.bytes += cursor.payload().len() * records as usize / all as usize;
-            self.records += records;
-            self.segments.push(Segment { batch, cursor, records });
+        if records == 0 {
+            return;
         }
+
+        // The records are not parsed, so their size is estimated as their share of the payload.
+        let all_records = batch.batch.record_count.max(1);
+        self.bytes += cursor.payload().len() * records as usize / all_records as usize;
+        self.records += records;
+        self.segments.push(Segment { batch, cursor, records });
     }
 }
 
 /// How many records the cursor will yield. The header's count also includes records before `from`.
-fn wanted(cursor: &RecordCursor, batch: &SharedBatch, from: i64) -> u32 {
+fn remaining_records(cursor: &RecordCursor, batch: &SharedBatch, from: i64) -> u32 {
     if batch.batch.base_offset >= from {
         return cursor.remaining();
     }
+
     let mut ahead = cursor.clone();
-    // count an unreadable record too, so that an iterator reaches and reports it
-    ahead.next().map_or(0, |_| ahead.remaining() + 1)
+    match ahead.next() {
+        // An unreadable record counts too, so that an iterator reaches and reports it.
+        Some(_) => ahead.remaining() + 1,
+        None => 0,
+    }
 }

@@ -1,4 +1,7 @@
 //! Parses a chunk on the consumer's thread, and delivers its records singly or in batches.
+//!
+//! A *producer batch* is the unit in which the log stores records. A plain *batch* is what one call or pull receives. A
+//! record or batch is *held* from its delivery until it is acknowledged, skipped or rewound.
 
 mod batch_contents;
 
@@ -16,43 +19,64 @@ use crate::actors::stream_queue::{FetchedChunk, ReadOptions};
 use crate::base::clock::Tick;
 use crate::data::record::{ConsumeError, Record, SharedBatch, why_unreadable};
 use crate::data::registry::{Gate, NO_OFFSET, OwnedPartition};
-use batch_contents::PortionInHand;
+use batch_contents::HeldBatch;
 
 /// A cursor over one chunk, for one turn.
 pub(crate) struct ChunkReader {
     chunk: FetchedChunk,
     options: ReadOptions,
-    hold: GateGuard,
+    gate_guard: GateGuard,
     turn: Turn,
+    /// The producer batches that are not decoded yet.
     batches: RecordBatches,
     /// Set under `read_committed`.
     filter: Option<TransactionFilter>,
     /// The first offset to deliver.
     from: i64,
-    current: Option<(Arc<SharedBatch>, RecordCursor)>,
-    held: Option<InHand>,
-    held_portion: Option<PortionInHand>,
-    /// A read error after the last delivered portion, which the next step reports.
-    unread: Option<RecordsError>,
-    /// The offset of a record whose earlier failures the policy must see before it is delivered.
-    known: i64,
-    /// The next offset whose record may be given up.
-    omitted: i64,
-    /// The chunk may have such a record or a known failure, so the fast path does not apply.
+    open_batch: Option<OpenBatch>,
+    held_record: Option<HeldRecord>,
+    held_batch: Option<HeldBatch>,
+    /// A read error after the last delivered batch, which the next step reports.
+    pending_error: Option<RecordsError>,
+    /// The offset of a record whose earlier failures the policy must see before it is delivered, or [`NO_OFFSET`].
+    stop_before: i64,
+    /// The next offset whose record may be given up, and so is not to be delivered.
+    next_omitted: i64,
+    /// The chunk may have a record that is given up or has failed before, so the fast path does not apply.
     has_exceptions: bool,
-    /// The offset and length of a failed batch. A retry must not grow, or the policy could skip untried records.
-    pub(crate) known_batch: (i64, u32),
+    pub(crate) failed_batch: FailedBatch,
+}
+
+/// The decoded producer batch that is being read.
+struct OpenBatch {
+    batch: Arc<SharedBatch>,
+    cursor: RecordCursor,
+}
+
+/// A batch that has failed, whose retry must not be longer.
+///
+/// For example, the batch of offsets 0 to 4 has failed twice. If its last attempt covered 0 to 9, the policy could skip
+/// 5 to 9 without any retry.
+#[derive(Clone, Copy)]
+pub(crate) struct FailedBatch {
+    /// The first offset.
+    pub(crate) offset: i64,
+    pub(crate) records: u32,
+}
+
+impl FailedBatch {
+    const NONE: Self = Self { offset: NO_OFFSET, records: 0 };
 }
 
 /// A record that is delivered but not yet acknowledged.
 #[derive(Clone, Copy)]
-struct InHand {
+struct HeldRecord {
     offset: i64,
     size: u64,
 }
 
 /// The result of one step through a chunk.
-pub(crate) enum Step<T> {
+pub(crate) enum ReadStep<T> {
     /// A record or batch was delivered, with this result. The caller must acknowledge, retry or skip it.
     Delivered(T),
     /// The next record or batch has [failed before](ChunkReader::stop_before). The reader's state is as if it had just
@@ -72,34 +96,37 @@ pub(crate) enum Step<T> {
 
 impl ChunkReader {
     pub(crate) fn new(chunk: FetchedChunk, options: &ReadOptions) -> Self {
-        // not the delivered position: a record that failed in an earlier turn comes again
+        // Not the delivered position: if record 5 has failed in an earlier turn, that is 6, but 5 must come again.
         let from = chunk.fetch_offset.max(chunk.partition.positions.acked());
-        let filter = filter(&chunk, options);
-        // includes control batches before `from`: if the filter missed an abort marker, it would drop records that the
-        // same producer committed later
+
+        // `batches` includes the control batches before `from`. If the filter missed an abort marker at offset 2, it would
+        // also drop the records that the same producer has committed at 3 and 4.
+        let filter = transaction_filter(&chunk, options);
         let batches = RecordBatches::new(chunk.records.clone(), from, options.decode);
-        let hold = GateGuard::new(Arc::clone(&chunk.partition), chunk.round());
-        let omitted = chunk.partition.next_omitted(from);
+
+        let gate_guard = GateGuard::new(Arc::clone(&chunk.partition), chunk.round());
+        let next_omitted = chunk.partition.next_omitted(from);
+
         Self {
-            omitted,
-            has_exceptions: omitted < chunk.next_offset,
+            next_omitted,
+            has_exceptions: next_omitted < chunk.next_offset,
             chunk,
             options: *options,
-            hold,
+            gate_guard,
             turn: Turn::new(),
             batches,
             filter,
             from,
-            current: None,
-            held: None,
-            held_portion: None,
-            unread: None,
-            known: NO_OFFSET,
-            known_batch: (NO_OFFSET, 0),
+            open_batch: None,
+            held_record: None,
+            held_batch: None,
+            pending_error: None,
+            stop_before: NO_OFFSET,
+            failed_batch: FailedBatch::NONE,
         }
     }
 
-    pub(crate) fn partition(&self) -> &Arc<OwnedPartition> {
+    pub(crate) fn claim(&self) -> &Arc<OwnedPartition> {
         &self.chunk.partition
     }
 
@@ -110,37 +137,42 @@ impl ChunkReader {
     /// The coarse time at which the last delivery began.
     #[inline]
     pub(crate) fn delivered_at(&self) -> Tick {
-        self.hold.opened_at()
+        self.gate_guard.opened_at()
     }
 
     /// The partition and offset of the current or next record, for debug output.
-    pub(crate) fn place(&self) -> String {
-        let partition = &self.chunk.partition;
-        let offset = self.first_held().unwrap_or_else(|| partition.positions.delivered());
-        format!("{}@{offset}", partition.topic_partition)
+    pub(crate) fn describe_position(&self) -> String {
+        let claim = &self.chunk.partition;
+        let offset = self.first_held().unwrap_or_else(|| claim.positions.delivered());
+        format!("{}@{offset}", claim.topic_partition)
     }
 
-    /// Makes the reader return [`Step::FailedBefore`] once, before the record or batch at `offset`.
+    /// Makes the reader return [`ReadStep::FailedBefore`] once, before the record or batch at `offset`.
     pub(crate) fn stop_before(&mut self, offset: i64, records: u32) {
-        (self.known, self.known_batch) = (offset, (offset, records));
+        self.stop_before = offset;
+        self.failed_batch = FailedBatch { offset, records };
         self.has_exceptions = true;
     }
 
     /// The number of records in the unacknowledged delivery.
     pub(crate) fn records_held(&self) -> u32 {
-        self.held_portion.as_ref().map_or(1, |portion| portion.end().records)
+        self.held_batch.as_ref().map_or(1, |batch| batch.end().records)
     }
 
-    /// The offset after the unacknowledged delivery.
-    pub(crate) fn next_held(&self) -> Option<i64> {
-        let record = self.held.map(|record| record.offset + 1);
-        record.or_else(|| self.held_portion.as_ref().map(|portion| portion.end().next))
+    /// The offsets of the unacknowledged delivery. This fixes the end of a batch, so its handler must have finished.
+    pub(crate) fn offsets_held(&self) -> Option<Range<i64>> {
+        match self.held_record {
+            Some(record) => Some(record.offset..record.offset + 1),
+            None => self.held_batch.as_ref().map(|batch| batch.first..batch.end().next),
+        }
     }
 
     /// The first offset of the unacknowledged delivery.
     pub(crate) fn first_held(&self) -> Option<i64> {
-        let record = self.held.map(|record| record.offset);
-        record.or_else(|| self.held_portion.as_ref().map(|portion| portion.first))
+        match self.held_record {
+            Some(record) => Some(record.offset),
+            None => self.held_batch.as_ref().map(|batch| batch.first),
+        }
     }
 
     /// Passes the next record to `deliver`. The closure lets the record be built where the handler reads it.
@@ -150,140 +182,158 @@ impl ChunkReader {
         &mut self,
         decompressor: &mut Decompressor,
         deliver: impl FnOnce(Record) -> T,
-    ) -> Step<T> {
-        if self.current.is_none()
-            && let Some(end) = self.first_batch(decompressor)
+    ) -> ReadStep<T> {
+        if self.open_batch.is_none()
+            && let Some(end) = self.open_first_batch(decompressor)
         {
             return end;
         }
+
         loop {
-            match self.hold.open() {
-                Gate::Open if self.is_turn_over() => return Step::TurnOver,
+            match self.gate_guard.open() {
+                Gate::Open if self.is_turn_over() => return ReadStep::TurnOver,
                 Gate::Open => {}
-                Gate::Fenced => return Step::Fenced,
-                Gate::Closed | Gate::Halted => return Step::Closed,
+                Gate::Fenced => return ReadStep::Fenced,
+                Gate::Closed | Gate::Halted => return ReadStep::Closed,
             }
-            if let Some((batch, cursor)) = &mut self.current {
+
+            if let Some(OpenBatch { batch, cursor }) = &mut self.open_batch {
                 let raw = match cursor.next_usual() {
                     Some(raw) => Some(raw),
                     None => match next_unusual(cursor) {
                         Ok(raw) => raw,
-                        Err(error) => return self.failed(&error),
+                        Err(error) => return self.unreadable(&error),
                     },
                 };
+
                 if let Some(raw) = raw {
-                    if raw.offset >= self.omitted && self.chunk.omits(raw.offset, &mut self.omitted) {
-                        self.pass(raw.offset + 1);
-                        continue;
+                    if raw.offset >= self.next_omitted {
+                        let is_given_up = self.chunk.omits(raw.offset, &mut self.next_omitted);
+                        if is_given_up {
+                            self.advance_to(raw.offset + 1);
+                            continue;
+                        }
                     }
-                    self.held = Some(InHand { offset: raw.offset, size: raw.size() });
+
+                    self.held_record = Some(HeldRecord { offset: raw.offset, size: raw.size() });
                     self.chunk.partition.positions.advance_delivered(raw.offset + 1);
-                    if raw.offset == self.known {
-                        self.known = NO_OFFSET;
-                        return Step::FailedBefore;
+
+                    if raw.offset == self.stop_before {
+                        self.stop_before = NO_OFFSET;
+                        return ReadStep::FailedBefore;
                     }
-                    return Step::Delivered(deliver(Record::new(Arc::clone(batch), raw)));
+                    return ReadStep::Delivered(deliver(Record::new(Arc::clone(batch), raw)));
                 }
             }
-            if let Some(end) = self.next_batch(decompressor) {
+
+            if let Some(end) = self.open_next_batch(decompressor) {
                 return end;
             }
         }
     }
 
     /// The fast path of [`step`](Self::step), after a record that has been acknowledged. Returns `None` unless the next
-    /// record is a usual one of the same batch, and neither the gate nor the clock has changed; call `step` then.
+    /// record is a usual one of the same producer batch, and neither the gate nor the clock has changed; call `step` then.
     #[inline(always)]
     pub(crate) fn next_usual(&mut self) -> Option<Record> {
-        let partition = &*self.chunk.partition;
-        if !self.hold.is_unchanged() || partition.positions.is_full() || self.has_exceptions {
+        let claim = &*self.chunk.partition;
+        if !self.gate_guard.is_unchanged() || claim.positions.is_full() || self.has_exceptions {
             return None;
         }
-        let (batch, cursor) = self.current.as_mut()?;
-        // first, because an atomic operation waits for all earlier writes
+
+        let OpenBatch { batch, cursor } = self.open_batch.as_mut()?;
+        // Clone before parsing, because an atomic operation waits for all earlier writes.
         let batch = Arc::clone(batch);
         let raw = cursor.next_usual()?;
-        self.held = Some(InHand { offset: raw.offset, size: raw.size() });
-        partition.positions.advance_delivered(raw.offset + 1);
+
+        self.held_record = Some(HeldRecord { offset: raw.offset, size: raw.size() });
+        claim.positions.advance_delivered(raw.offset + 1);
         Some(Record::new(batch, raw))
     }
 
     #[inline(always)]
     fn is_turn_over(&self) -> bool {
-        self.turn.is_over_at(self.hold.opened_at()) || self.chunk.partition.positions.is_full()
+        self.turn.is_over_at(self.gate_guard.opened_at()) || self.chunk.partition.positions.is_full()
     }
 
+    /// Opens a producer batch while none is open. Returns the step to report if that is not possible.
     #[inline(never)]
-    fn first_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<Step<T>> {
-        // take the hold first, because `next_batch` acknowledges the batches that it filters out
-        match self.hold.open() {
+    fn open_first_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<ReadStep<T>> {
+        // Enter the gate first, because `open_next_batch` acknowledges the batches that it filters out.
+        match self.gate_guard.open() {
             Gate::Open => {}
-            Gate::Fenced => return Some(Step::Fenced),
-            Gate::Closed | Gate::Halted => return Some(Step::Closed),
+            Gate::Fenced => return Some(ReadStep::Fenced),
+            Gate::Closed | Gate::Halted => return Some(ReadStep::Closed),
         }
-        // an earlier portion ended at this error
-        if let Some(error) = self.unread.take() {
-            return Some(self.failed(&error));
+
+        if let Some(error) = self.pending_error.take() {
+            return Some(self.unreadable(&error));
         }
-        self.next_batch(decompressor)
+        self.open_next_batch(decompressor)
     }
 
-    /// Acknowledges the current batch and moves to the next. Returns the final step if there is none.
+    /// Acknowledges the open producer batch and opens the next. Returns the final step if there is none.
     #[inline(never)]
-    fn next_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<Step<T>> {
-        if let Some((batch, _)) = self.current.take() {
-            self.pass(batch.batch.next_offset);
+    fn open_next_batch<T>(&mut self, decompressor: &mut Decompressor) -> Option<ReadStep<T>> {
+        if let Some(OpenBatch { batch, .. }) = self.open_batch.take() {
+            self.advance_to(batch.batch.next_offset);
         }
+
         loop {
             match self.batches.next_batch(decompressor) {
-                Some(Ok(batch)) if self.is_wanted(&batch) => {
-                    // the cursor yields no records for a control batch
+                Some(Ok(batch)) if self.admit(&batch) => {
+                    // The cursor yields no records for a control batch.
                     let cursor = batch.records();
-                    let partition = Arc::clone(&self.chunk.partition);
-                    self.current = Some((Arc::new(SharedBatch { batch, from: partition.into() }), cursor));
+                    let claim = Arc::clone(&self.chunk.partition);
+                    let batch = Arc::new(SharedBatch { batch, from: claim.into() });
+                    self.open_batch = Some(OpenBatch { batch, cursor });
+
                     self.turn.start();
                     return None;
                 }
-                Some(Ok(batch)) => self.pass(batch.next_offset),
-                Some(Err(error)) => return Some(self.failed(&error)),
+                Some(Ok(batch)) => self.advance_to(batch.next_offset),
+                Some(Err(error)) => return Some(self.unreadable(&error)),
                 None => {
-                    self.pass(self.chunk.next_offset);
-                    return Some(Step::End);
+                    self.advance_to(self.chunk.next_offset);
+                    return Some(ReadStep::End);
                 }
             }
         }
     }
 
-    fn is_wanted(&mut self, batch: &RecordBatch) -> bool {
-        self.filter.as_mut().is_none_or(|filter| filter.admits(batch)) && batch.next_offset > self.from
+    /// Shows a producer batch to the transaction filter, which must see each one. Returns whether it is to be read.
+    fn admit(&mut self, batch: &RecordBatch) -> bool {
+        let is_visible = self.filter.as_mut().is_none_or(|filter| filter.admits(batch));
+        is_visible && batch.next_offset > self.from
     }
 
     /// Acknowledges everything before `next`, including control records, aborted records and compacted gaps.
-    pub(crate) fn pass(&self, next: i64) {
+    pub(crate) fn advance_to(&self, next: i64) {
         self.chunk.partition.positions.advance_delivered(next);
         self.chunk.partition.positions.ack(next);
     }
 
     /// Acknowledges the delivered record; returns whether there was one.
     #[inline(always)]
-    pub(crate) fn handled(&mut self) -> bool {
-        let Some(record) = self.held.take() else { return false };
+    pub(crate) fn ack_record(&mut self) -> bool {
+        let Some(record) = self.held_record.take() else { return false };
+
         self.chunk.partition.positions.ack(record.offset + 1);
         self.chunk.partition.positions.count(record.size);
         true
     }
 
     /// Rewinds so that the delivered record is delivered again.
-    pub(crate) fn again(&mut self) {
-        if let Some(record) = self.held.take() {
+    pub(crate) fn redeliver_record(&mut self) {
+        if let Some(record) = self.held_record.take() {
             self.restart_at(record.offset);
         }
     }
 
     /// Acknowledges the delivered record without counting it as handled.
-    pub(crate) fn skip(&mut self) {
-        if let Some(record) = self.held.take() {
-            self.pass(record.offset + 1);
+    pub(crate) fn skip_record(&mut self) {
+        if let Some(record) = self.held_record.take() {
+            self.advance_to(record.offset + 1);
         }
     }
 
@@ -296,41 +346,46 @@ impl ChunkReader {
         offset: i64,
         next: i64,
     ) -> (Vec<Record>, i64) {
-        // a chunk that was fetched again may end earlier than the one that failed
+        // A chunk that was fetched again may end earlier than the one that failed.
         let next = next.min(self.chunk.next_offset);
+        let starts_at_held_record = self.held_record.is_some_and(|held| held.offset == offset);
+
         let mut records = Vec::new();
         let mut keep = |record| records.push(record);
-        // decoding the batch again would cost more than all its records
-        let current = self.current.as_ref().filter(|(it, _)| {
-            self.held.is_some_and(|held| held.offset == offset) && next <= it.batch.next_offset
-        });
-        let end = match current {
-            Some((batch, _)) => visit_batch(batch, offset..next, &mut keep),
-            None => for_each_record(&self.chunk, &self.options, decompressor, offset..next, keep),
+        let end = match &self.open_batch {
+            // Decoding the producer batch again would cost more than all its records.
+            Some(OpenBatch { batch, .. }) if starts_at_held_record && next <= batch.batch.next_offset => {
+                visit_batch(batch, offset..next, &mut keep)
+            }
+            _ => for_each_record(&self.chunk, &self.options, decompressor, offset..next, keep),
         };
         (records, end)
     }
 
     /// Repositions the reader at `offset`.
     fn restart_at(&mut self, offset: i64) {
-        let restarted = RecordBatches::new(self.chunk.records.clone(), offset, self.options.decode);
-        (self.batches, self.from, self.current, self.unread) = (restarted, offset, None, None);
-        self.filter = filter(&self.chunk, &self.options);
+        self.batches = RecordBatches::new(self.chunk.records.clone(), offset, self.options.decode);
+        self.from = offset;
+        self.open_batch = None;
+        self.pending_error = None;
+        self.filter = transaction_filter(&self.chunk, &self.options);
     }
 
-    /// Releases the hold on the partition until the next step.
+    /// Releases the partition's gate until the next step.
     pub(crate) fn release(&mut self) {
-        self.hold.release();
+        self.gate_guard.release();
     }
 
+    /// The step that reports a read error. An error in a chunk of an ended round does not count.
     #[cold]
-    fn failed<T>(&self, error: &RecordsError) -> Step<T> {
-        let partition = &self.chunk.partition;
+    fn unreadable<T>(&self, error: &RecordsError) -> ReadStep<T> {
         if !self.chunk.is_current() {
-            return Step::Closed;
+            return ReadStep::Closed;
         }
+
+        let partition = &self.chunk.partition.topic_partition;
         let why = why_unreadable(&error.problem);
-        Step::Failed(ConsumeError::new(&partition.topic_partition, error.offset, error.resume_at, why))
+        ReadStep::Failed(ConsumeError::new(partition, error.offset, error.resume_at, why))
     }
 }
 
@@ -343,18 +398,22 @@ pub(crate) fn for_each_record(
     mut visit: impl FnMut(Record),
 ) -> i64 {
     let mut batches = RecordBatches::new(chunk.records.clone(), start, options.decode);
-    let mut filter = filter(chunk, options);
+    let mut filter = transaction_filter(chunk, options);
+
     while let Some(batch) = batches.next_batch(decompressor) {
         let batch = match batch {
             Ok(batch) if batch.base_offset < end => batch,
             Ok(_) => break,
             Err(error) => return end.min(error.offset),
         };
+
         let next = batch.next_offset;
-        if filter.as_mut().is_none_or(|filter| filter.admits(&batch)) && next > start {
+        let is_visible = filter.as_mut().is_none_or(|filter| filter.admits(&batch));
+        if is_visible && next > start {
             let batch = Arc::new(SharedBatch { batch, from: Arc::clone(&chunk.partition).into() });
             end = visit_batch(&batch, start..end, &mut visit);
         }
+
         if next >= end {
             break;
         }
@@ -362,11 +421,18 @@ pub(crate) fn for_each_record(
     end
 }
 
+/// Visits a producer batch's records at these offsets. Returns their end, or the first unreadable offset.
 fn visit_batch(batch: &Arc<SharedBatch>, offsets: Range<i64>, visit: &mut dyn FnMut(Record)) -> i64 {
-    // the cursor yields no records for a control batch
+    // The cursor yields no records for a control batch.
     let mut cursor = batch.batch.records();
+
     loop {
-        match cursor.next_usual().map_or_else(|| next_unusual(&mut cursor), |raw| Ok(Some(raw))) {
+        let next = match cursor.next_usual() {
+            Some(raw) => Ok(Some(raw)),
+            None => next_unusual(&mut cursor),
+        };
+
+        match next {
             Ok(Some(raw)) if raw.offset < offsets.start => {}
             Ok(Some(raw)) if raw.offset < offsets.end => visit(Record::new(Arc::clone(batch), raw)),
             Ok(_) => return offsets.end,
@@ -375,7 +441,7 @@ fn visit_batch(batch: &Arc<SharedBatch>, offsets: Range<i64>, visit: &mut dyn Fn
     }
 }
 
-fn filter(chunk: &FetchedChunk, options: &ReadOptions) -> Option<TransactionFilter> {
+fn transaction_filter(chunk: &FetchedChunk, options: &ReadOptions) -> Option<TransactionFilter> {
     options.read_committed.then(|| TransactionFilter::new(chunk.aborted.clone()))
 }
 

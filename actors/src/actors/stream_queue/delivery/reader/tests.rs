@@ -132,15 +132,15 @@ fn read(log: &Log, chunk: FetchedChunk, options: &ReadOptions) -> Vec<i64> {
     let (mut reader, mut delivered) = (ChunkReader::new(chunk, options), Vec::new());
     loop {
         match reader.step(&mut decompressor, |record| record.offset()) {
-            Step::Delivered(offset) => {
+            ReadStep::Delivered(offset) => {
                 assert!(
                     partition.positions.acked() >= log.base_of(offset),
                     "filtered batches must be acknowledged"
                 );
                 delivered.push(offset);
-                reader.handled();
+                reader.ack_record();
             }
-            Step::End => return delivered,
+            ReadStep::End => return delivered,
             _ => panic!("unexpected reader step"),
         }
     }
@@ -201,7 +201,8 @@ async fn the_fast_path_leaves_every_change_to_the_checked_step() {
         let chunk = FetchedChunk::new(Arc::clone(&partition), 0, next, records, aborted);
         let mut reader = ChunkReader::new(chunk, &options);
         assert!(
-            matches!(reader.step(&mut options.decompressor(), drop), Step::Delivered(())) && reader.handled()
+            matches!(reader.step(&mut options.decompressor(), drop), ReadStep::Delivered(()))
+                && reader.ack_record()
         );
         match change {
             "revoked" => partition.gate.begin_drain(),
@@ -221,14 +222,14 @@ async fn the_fast_path_leaves_every_change_to_the_checked_step() {
     }
 }
 
-fn single(batch: Bytes, next_offset: i64, options: &ReadOptions) -> Step<i64> {
+fn single(batch: Bytes, next_offset: i64, options: &ReadOptions) -> ReadStep<i64> {
     let chunk = FetchedChunk::new(claim(0), 0, next_offset, batch, Vec::new());
     ChunkReader::new(chunk, options).step(&mut options.decompressor(), |record| record.offset())
 }
 
-fn error(step: Step<i64>) -> ConsumeError {
+fn error(step: ReadStep<i64>) -> ConsumeError {
     match step {
-        Step::Failed(error) => error,
+        ReadStep::Failed(error) => error,
         _ => panic!("unexpected reader step"),
     }
 }
@@ -243,7 +244,7 @@ fn an_oversized_batch_error_names_the_property() {
     let block = [&[length, (length - 1) << 2][..], &payload].concat();
     let bytes = batch.finish_compressed(Compression::Snappy, &block).unwrap();
     let fits = ReadOptions { decompressed_batch_max_bytes: payload.len(), ..ReadOptions::default() };
-    assert!(matches!(single(bytes.clone(), 1, &fits), Step::Delivered(0)));
+    assert!(matches!(single(bytes.clone(), 1, &fits), ReadStep::Delivered(0)));
     let small = ReadOptions { decompressed_batch_max_bytes: payload.len() - 1, ..fits };
     let error = error(single(bytes, 1, &small)).to_string();
     assert!(error.contains("raise troupe.decompressed.batch.max.bytes"), "{error}");
@@ -261,5 +262,5 @@ fn corruption_is_detected_unless_crc_checks_are_off() {
     assert!(error.to_string().ends_with("; to skip it, seek(\"topic\", 0, 1)"), "{error}");
     let unchecked =
         ReadOptions { decode: DecodeOptions::default().check_crcs(false), ..ReadOptions::default() };
-    assert!(matches!(single(bytes.into(), 1, &unchecked), Step::Delivered(0)));
+    assert!(matches!(single(bytes.into(), 1, &unchecked), ReadStep::Delivered(0)));
 }

@@ -6,7 +6,7 @@ use std::task::{Context as Task, Poll};
 
 use actix::prelude::*;
 
-use super::feed::Unit;
+use super::callee::Unit;
 use super::{Driver, DriverParts};
 use crate::actors::stream_queue::delivery::handler::{
     Drive as _, RecordCallee, RecordDriver, RecordHost, Records, SharedClosure, is_cancellable, spawn_in,
@@ -108,7 +108,8 @@ impl RecordDriver for Attached {
 
 impl Drop for Attached {
     fn drop(&mut self) {
-        std::mem::take(&mut self.ending).explain_drop_of(self.driver.take());
+        let ending = std::mem::take(&mut self.ending);
+        ending.explain_drop_of(self.driver.take());
     }
 }
 
@@ -116,10 +117,12 @@ impl Drop for Attached {
 pub(crate) fn attach(actor: &Arc<dyn ExistingActor>, parts: DriverParts) {
     if actor.is_connected() {
         let unattached = Unattached(Some(parts));
-        return actor.attach(Box::new(move || unattached.into_driver()));
+        actor.attach(Box::new(move || unattached.into_driver()));
+        return;
     }
 
-    // without the known failures and the decoder, no policy can skip a record
+    // The stand-in gets neither the known failures nor the decoder. Either could make the policy skip a record that no
+    // actor has seen.
     let parts = DriverParts { known: KnownFailures::default(), ..parts };
     let stand_in = StandIn { driver: Driver::new(parts, Unit::Record), actor: Arc::clone(actor) };
     let refuse = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached.into()));

@@ -1,12 +1,14 @@
 //! Applies the failure policy when a sequential handler fails.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_troupe_proto::group::Decision;
 use tokio::time::Instant;
 
-use super::{Driver, State};
+use super::{Driver, DriverState};
 use crate::actors::stream_queue::Failure;
+use crate::actors::stream_queue::delivery::reader::FailedBatch;
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
@@ -14,43 +16,74 @@ use crate::base::failure_log::log_failure;
 use crate::data::record::{Detached, HandlerError};
 
 impl Driver {
+    /// Finds the records of the last delivery that `error` concerns, and applies the failure policy to them.
+    ///
+    /// For example, the batch of offsets 0 to 9 fails:
+    ///
+    /// | The error | Acknowledged | Next |
+    /// |---|---|---|
+    /// | Names no record | Nothing | The policy decides on 0 to 9 |
+    /// | Names record 5 | 0 to 4 | The policy decides on 5 |
+    /// | Comes from decoding record 5 | Nothing | 0 to 4 are [delivered again](Self::redeliver_before) |
     #[cold]
     pub(super) fn failed(&mut self, error: &HandlerError) {
         let Some(reader) = &self.reader else { return };
-        let partition = Arc::clone(reader.partition());
-        let key = &partition.topic_partition;
-        let stopped_at = reader.stopped_at().filter(|_| !error.is::<Detached>());
-        let undecodable = stopped_at.as_ref().map(|it| it.offset).or_else(|| error.undecodable_offset(key));
-        let named = error.named_offset(key);
-        if named.is_none() && undecodable.is_some_and(|offset| self.redeliver_before(offset)) {
-            return partition.positions.fail_delivered();
+        let claim = Arc::clone(reader.claim());
+
+        // The handler's error type may have dropped the decode error, so the reader is asked first.
+        let stopped_at = if error.is::<Detached>() { None } else { reader.stopped_at() };
+        let undecodable = match &stopped_at {
+            Some(decode_error) => Some(decode_error.offset),
+            None => error.undecodable_offset(&claim.topic_partition),
+        };
+        let named = error.named_offset(&claim.topic_partition);
+
+        if named.is_none()
+            && let Some(undecodable) = undecodable
+        {
+            let is_redelivered = self.redeliver_before(undecodable);
+            if is_redelivered {
+                claim.positions.fail_delivered();
+                return;
+            }
         }
+
         let Some(reader) = &mut self.reader else { return };
-        let (place, records, first) = (named.or(undecodable), reader.records_held(), reader.first_held());
-        let Some((offset, next)) = self.unit.failed(reader, place) else { return };
-        let has_closed_window = partition.positions.progress(|progress| progress.call_has_closed_window());
-        partition.positions.fail_delivered();
+        let blamed = named.or(undecodable);
+        let records = reader.records_held();
+        let first_delivered = reader.first_held();
+        let Some(Range { start: offset, end: next }) = self.unit.fail(reader, blamed) else { return };
+
+        // Ask first, because failing the attempt undoes what it has settled.
+        let has_closed_window = claim.positions.progress(|progress| progress.call_has_closed_window());
+        claim.positions.fail_delivered();
         if has_closed_window {
-            return self.end_actor(FailedWith::new(partition, offset, next, records), error);
+            self.end_actor(FailedWith::new(claim, offset, next, records), error);
+            return;
         }
-        if let Some(first) = first.filter(|first| *first < offset) {
-            let (handled, _) = reader.records_between(&mut self.decompressor, first, offset);
-            self.tally.add_all(u32::try_from(handled.len()).unwrap_or(u32::MAX));
+
+        // The records before a blamed one have just been acknowledged.
+        if let Some(first) = first_delivered
+            && first < offset
+        {
+            let (acked, _) = reader.records_between(&mut self.decompressor, first, offset);
+            self.tally.add_all(u32::try_from(acked.len()).unwrap_or(u32::MAX));
         }
-        // the handler's error type may have dropped the decode error
-        let cause = stopped_at.filter(|it| it.offset == offset).map(HandlerError::from);
-        if let Some(not_ready) = cause.as_ref().unwrap_or(error).not_ready() {
-            self.queue.do_send(AwaitDecoder { chunk: reader.chunk().for_next_turn(), offset, not_ready });
+
+        let decode_error = stopped_at.filter(|stopped| stopped.offset == offset).map(HandlerError::from);
+        let cause = decode_error.as_ref().unwrap_or(error);
+
+        // Waiting for the decoder counts as no attempt.
+        if let Some(not_ready) = cause.not_ready() {
+            let chunk = reader.chunk().for_next_turn();
+            self.queue.do_send(AwaitDecoder { chunk, offset, not_ready });
             self.resume_at(offset);
-            return self.ask();
+            self.ask_for_turn();
+            return;
         }
-        let failed = FailedWith::new(partition, offset, next, records);
-        let failed = failed.after(self.failing.as_ref());
-        self.carry_out(
-            Cause::Error(cause.as_ref().unwrap_or(error)),
-            failed,
-            (format!("{error:#}"), Instant::now()),
-        );
+
+        let failed = FailedWith::new(claim, offset, next, records).after(self.failing.as_ref());
+        self.apply_policy(Cause::Error(cause), failed, format!("{error:#}"), Instant::now());
     }
 
     /// Ends a partition's actor as a panic would. Its successor receives the deferred records again, and applies the failure
@@ -60,42 +93,49 @@ impl Driver {
     /// fails. The total is dropped with the call, so a retry in the same actor would leave those records in no total.
     fn end_actor(&mut self, failed: FailedWith, error: &HandlerError) {
         let mut failed = failed.after(self.failing.as_ref());
-        let place = (&failed.partition.topic_partition, failed.offset);
+        let partition = &failed.partition.topic_partition;
+        let place = (partition, failed.offset);
         failed.marks.add(&self.handling, place, failed.failures, error);
 
         let why = format!("{error:#}");
         let message =
             "a call has failed after it had settled deferred records; recreating the partition's actor";
-        log_failure!(self.handling.log, warn, message, &why, partition = %place.0, offset = failed.offset, why);
-        // the successor counts neither the error nor its retry
-        self.handling
-            .meter
-            .failed(Cause::Error(error), failed.marks.would_retry(&self.handling, place, failed.failures));
+        log_failure!(self.handling.log, warn, message, &why, partition = %partition, offset = failed.offset, why);
+
+        // The successor counts neither the error nor its retry.
+        let would_retry = failed.marks.would_retry(&self.handling, place, failed.failures);
+        self.handling.meter.failed(Cause::Error(error), would_retry);
 
         self.resume_at(failed.offset);
         self.failing = Some(FailedWith { last: Some((why, Instant::now())), ..failed });
-        self.state = State::Void;
+        self.state = DriverState::ActorInvalid;
     }
 
-    /// Redelivers the failed batch's records before an undecodable one as a shorter batch, because the handler has not
-    /// confirmed them. This counts as no attempt. Returns `false` if there are no such records.
+    /// Redelivers the failed batch's records before an undecodable one as a shorter batch. This counts as no attempt.
+    /// Returns `false` if there are no such records.
+    ///
+    /// For example, a handler collects records 0 to 4, and returns the decode error of record 5 before it has stored
+    /// them. Acknowledging 0 to 4 would lose them, so the handler must confirm them in a batch of their own.
     fn redeliver_before(&mut self, undecodable: i64) -> bool {
         let Some(reader) = &mut self.reader else { return false };
-        let held = reader.first_held().zip(reader.next_held());
-        let Some((offset, _)) = held.filter(|(first, next)| (first + 1..*next).contains(&undecodable)) else {
+        let Some(held) = reader.offsets_held() else { return false };
+        let offset = held.start;
+        if undecodable <= offset || undecodable >= held.end {
             return false;
-        };
+        }
+
         let (before, next) = reader.records_between(&mut self.decompressor, offset, undecodable);
         let records = u32::try_from(before.len()).unwrap_or(u32::MAX);
         if records == 0 {
             return false;
         }
-        // the failure carries the shorter length into the partition's next turn
-        let partition = Arc::clone(reader.partition());
-        let failed = FailedWith::new(partition, offset, next, records);
-        let failed = failed.after(self.failing.as_ref());
+
+        // The failure carries the shorter length into the partition's next turn.
+        let claim = Arc::clone(reader.claim());
+        let failed = FailedWith::new(claim, offset, next, records).after(self.failing.as_ref());
         self.failing = Some(FailedWith { failures: failed.failures - 1, ..failed });
-        reader.known_batch = (offset, records);
+
+        reader.failed_batch = FailedBatch { offset, records };
         self.unit.resume_at(reader, offset);
         true
     }
@@ -104,57 +144,71 @@ impl Driver {
     #[cold]
     pub(super) fn failed_before(&mut self) {
         let Some(reader) = &mut self.reader else { return };
-        let partition = Arc::clone(reader.partition());
-        let known = self.known.take(&partition);
-        let failures = known.as_ref().map_or(1, |known| known.failures);
+        let claim = Arc::clone(reader.claim());
+        let known = self.known.take(&claim);
         let records = reader.records_held();
-        let Some((offset, next)) = self.unit.failed(reader, None) else { return };
-        let failed = FailedWith::new(partition, offset, next, records);
+        let Some(offsets) = self.unit.fail(reader, None) else { return };
+
+        // No call has been made, so the number of failures stays.
+        let failures = known.as_ref().map_or(1, |known| known.failures);
+        let failed = FailedWith::new(claim, offsets.start, offsets.end, records);
         let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
+
         match known {
-            Some(FailedWith { last: Some(last), .. }) => self.carry_out(Cause::Inherited, failed, last),
+            Some(FailedWith { last: Some((why, failed_at)), .. }) => {
+                self.apply_policy(Cause::Inherited, failed, why, failed_at);
+            }
             known => {
                 let ending = known.map(|known| known.ending).unwrap_or_default();
-                self.carry_out(Cause::HandlerEnded, failed, (ending.reason(), Instant::now()));
+                self.apply_policy(Cause::HandlerEnded, failed, ending.reason(), Instant::now());
             }
         }
+
+        // The next turn looks for the next known failure.
         if self.reader.is_some() {
-            // the next turn looks for the next known failure
             self.end_turn();
         }
     }
 
-    fn carry_out(&mut self, cause: Cause<'_>, failed: FailedWith, (why, at): (String, Instant)) {
-        let FailedWith { ref partition, offset, next, failures, .. } = failed;
-        let mut failure = Failure { partition: Arc::clone(partition), offset, why, attempts: failures };
-        let failed = self.failing.insert(FailedWith { last: Some((failure.why.clone(), at)), ..failed });
-        // the status names only the first record, which an operator must not take for the cause
+    /// Lets the policy decide on a failure, and then retries, continues after the failed records, or ends the turn.
+    fn apply_policy(&mut self, cause: Cause<'_>, failed: FailedWith, why: String, failed_at: Instant) {
+        let FailedWith { partition: ref claim, offset, next, failures, .. } = failed;
+        let mut failure = Failure { partition: Arc::clone(claim), offset, why, attempts: failures };
+        let last = Some((failure.why.clone(), failed_at));
+        let failed = self.failing.insert(FailedWith { last, ..failed });
+
+        // The status names only the first record of a batch, which an operator must not take for the cause.
         let stops =
             matches!(self.handling.on_failure.give_up(), Decision::StopPartition | Decision::StopStream);
         if stops && failed.records > 1 && offset + 1 < next {
             failure.why += &format!("; any record of the batch up to offset {} may be the cause", next - 1);
         }
+
+        // The policy reads the records only if it needs them. That stops early at an unreadable record, which the
+        // reader reports later, so delivery must continue where the reading has ended.
         let Some(reader) = &self.reader else { return };
-        let (mut count, mut next) = (0, next);
-        // stops early at an unreadable record, which the reader reports later
-        let mut records = || {
-            let (records, end) = reader.records_between(&mut self.decompressor, offset, next);
-            (count, next) = (u32::try_from(records.len()).unwrap_or(u32::MAX), end);
+        let mut records_read = 0;
+        let mut read_until = next;
+        let mut read_records = || {
+            let (records, end) = reader.records_between(&mut self.decompressor, offset, read_until);
+            records_read = u32::try_from(records.len()).unwrap_or(u32::MAX);
+            read_until = end;
             records
         };
-        match self.policy.execute(failure, cause, &mut failed.marks, &mut records) {
-            FailureOutcome::RetryAfter(delay) => self.retry_after(delay.saturating_sub(at.elapsed())),
+
+        match self.policy.execute(failure, cause, &mut failed.marks, &mut read_records) {
+            FailureOutcome::RetryAfter(delay) => self.retry_after(delay.saturating_sub(failed_at.elapsed())),
             FailureOutcome::GivenUp => {
                 self.failing = None;
-                self.resume_at(next);
-                self.tally.add_all(count);
+                self.resume_at(read_until);
+                self.tally.add_all(records_read);
             }
-            // the queue halts the partition before it sees the next request
+            // The queue halts the partition before it sees the next request.
             FailureOutcome::PartitionStopped(_)
             | FailureOutcome::StreamStopped(_)
             | FailureOutcome::ActorEnded => {
                 self.failing = None;
-                self.ask();
+                self.ask_for_turn();
             }
         }
     }
@@ -166,15 +220,15 @@ impl Driver {
     }
 
     /// The record that is being handled or awaits a retry when the handler ends. An idle handler blames no record.
-    pub(super) fn ends_with(&self) -> Option<FailedWith> {
+    pub(super) fn failure_at_end(&self) -> Option<FailedWith> {
         let reader = self.reader.as_ref()?;
-        let partition = Arc::clone(reader.partition());
-        let failing = self.failing.as_ref().filter(|it| it.is_of(&partition));
-        let Some((offset, next)) = reader.first_held().zip(reader.next_held()) else {
+        let claim = Arc::clone(reader.claim());
+        let failing = self.failing.as_ref().filter(|failing| failing.is_of(&claim));
+
+        let Some(held) = reader.offsets_held() else {
             return failing.cloned();
         };
-        let records = reader.records_held();
-        let failed = FailedWith::new(partition, offset, next, records);
+        let failed = FailedWith::new(claim, held.start, held.end, reader.records_held());
         Some(failed.after(failing))
     }
 }

@@ -14,8 +14,9 @@ use futures_util::future::{Fuse, LocalBoxFuture};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::{Sleep, sleep};
 
-use super::feed::{Feed, Unit};
-use super::{Driver, DriverParts, State};
+use super::callee::{ChunkCallee, Unit};
+use super::{Driver, DriverParts, DriverState, Flow};
+use crate::actors::stream_queue::delivery::ALL_OFFSETS;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::delivery::handler::{Call, Decoding, start_actor};
@@ -68,7 +69,7 @@ where
 }
 
 /// The running actor of a partition, with its decoder.
-trait PartitionCallee: Feed {
+trait PartitionCallee: ChunkCallee {
     /// Begins a flush.
     fn flush(&mut self, flush: Flush) -> Answer;
 }
@@ -79,6 +80,23 @@ impl<D: Decoder, H: Call<Record<D::Output>> + Call<Flush>> PartitionCallee for D
     }
 }
 
+/// A flush that the actor has not answered yet.
+struct RunningFlush {
+    answer: Later,
+    flush: Flush,
+}
+
+/// How the attempt to flush an actor has ended.
+enum FlushOutcome {
+    Answered {
+        result: HandlerResult,
+        flush: Flush,
+    },
+    /// The actor must end without a flush.
+    Abandoned,
+}
+
+/// The driver of one partition's actor.
 pub(crate) struct Hosted {
     claim: Arc<OwnedPartition>,
     handle: PartitionClaim,
@@ -90,13 +108,14 @@ pub(crate) struct Hosted {
     ended: LocalBoxFuture<'static, ()>,
     flush_after: Duration,
     /// Runs from the first deferred record until the flush is due.
-    age: Option<Pin<Box<Sleep>>>,
+    flush_timer: Option<Pin<Box<Sleep>>>,
     /// Wakes the actor when the output of other partitions leaves no room for that of its deferred records.
-    crowded: Option<Delay>,
+    out_of_room: Option<Delay>,
     /// The flush's wait for the lease or for output.
     delay: Option<Delay>,
     /// The flush in progress. It holds the gate.
-    flushing: Option<(Later, Flush)>,
+    flushing: Option<RunningFlush>,
+    /// A flush has entered the gate. If it fails, the gate stays held until this driver is dropped.
     holds_gate: bool,
     /// Counts the handler as busy during a flush.
     busy: Option<Stay>,
@@ -114,20 +133,24 @@ impl Hosted {
         claim.gate.set_buffered(true);
         claim.actor.set_unflushed(true);
         claim.actor.set_address(Some(actor.address));
-        let (closing, ending) = (Arc::clone(&claim), Arc::clone(&claim));
+
+        let flush_after = match parts.handling.mode {
+            Mode::PerPartition { flush_after: Some(age) } => age,
+            _ => FLUSH_AFTER,
+        };
+        let closing = Arc::clone(&claim);
+        let ending = Arc::clone(&claim);
+
         Self {
             claim,
             handle,
-            flush_after: match parts.handling.mode {
-                Mode::PerPartition { flush_after: Some(age) } => age,
-                _ => FLUSH_AFTER,
-            },
+            flush_after,
             decompressor: Arc::clone(&parts.decompressor),
             driver: Driver::new(parts, Unit::Record),
             closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
             ended: Box::pin(async move { ending.gate.drain_ended().await }),
-            age: None,
-            crowded: None,
+            flush_timer: None,
+            out_of_room: None,
             delay: None,
             flushing: None,
             holds_gate: false,
@@ -136,169 +159,217 @@ impl Hosted {
         }
     }
 
-    fn is_flush_due(&mut self, task: &mut Task<'_>) -> bool {
+    /// Whether a flush is due. Also starts or stops the flush timer, and makes `task` wake when a flush becomes due.
+    fn poll_flush_due(&mut self, task: &mut Task<'_>) -> bool {
         let _ = self.closed.poll_unpin(task);
-        if !self.claim.positions.progress(|it| it.is_deferring()) {
-            self.age = None;
-        } else if self.age.is_none() {
-            self.age = Some(Box::pin(sleep(self.flush_after)));
+
+        let is_deferring = self.claim.positions.progress(|progress| progress.is_deferring());
+        if !is_deferring {
+            self.flush_timer = None;
+        } else if self.flush_timer.is_none() {
+            self.flush_timer = Some(Box::pin(sleep(self.flush_after)));
         }
-        // a transaction takes no output of deferred records and no letter after them, so only a flush helps
-        let is_stuck = self.age.is_some() && self.claim.is_transactional() && self.poll_full(task);
-        self.claim.gate.is_closed()
-            || is_stuck
-            || self.age.as_mut().is_some_and(|age| age.as_mut().poll(task).is_ready())
+
+        // A transaction takes no output of deferred records, and no letter after them. If record 3 is deferred and the
+        // output from 3 on fills the outbox, no commit makes room, and no record is delivered. Only a flush helps.
+        let is_stuck = is_deferring && self.claim.is_transactional() && self.poll_out_of_room(task);
+        if self.claim.gate.is_closed() || is_stuck {
+            return true;
+        }
+
+        match &mut self.flush_timer {
+            Some(timer) => timer.as_mut().poll(task).is_ready(),
+            None => false,
+        }
     }
 
-    fn poll_full(&mut self, task: &mut Task<'_>) -> bool {
-        let crowded = self.crowded.get_or_insert_with(|| {
+    /// Whether the outbox has no room, or an awaited letter follows the deferred records.
+    fn poll_out_of_room(&mut self, task: &mut Task<'_>) -> bool {
+        let out_of_room = self.out_of_room.get_or_insert_with(|| {
             let claim = Arc::clone(&self.claim);
             Box::pin(async move {
                 let positions = &claim.positions;
                 positions.until(|_| positions.is_out_of_room() || positions.letter_needs_flush()).await;
             })
         });
-        let is_full = crowded.as_mut().poll(task).is_ready();
-        self.crowded.take_if(|_| is_full);
+
+        let is_full = out_of_room.as_mut().poll(task).is_ready();
+        if is_full {
+            self.out_of_room = None;
+        }
         is_full
     }
 
     /// Whether the actor must end without a flush, because its state lacks records that are still deferred.
-    fn is_void(&self) -> bool {
-        matches!(self.driver.state, State::Void)
+    fn is_invalid(&self) -> bool {
+        matches!(self.driver.state, DriverState::ActorInvalid)
     }
 
     /// Lets the running call finish, and starts no other.
     fn finish_record(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
         let _ = self.driver.poll_call(callee, task);
         let _ = self.driver.rest(task);
+
         if self.claim.gate.is_held() { Poll::Pending } else { Poll::Ready(()) }
     }
 
-    /// Calls the actor once the lease is live. Returns `None` if the actor must end without a flush.
-    fn flush(
-        &mut self,
-        callee: &mut dyn PartitionCallee,
-        task: &mut Task<'_>,
-    ) -> Poll<Option<(HandlerResult, Flush)>> {
+    /// Flushes the actor once its running call has finished, its output is stored and the lease is live.
+    fn poll_flush(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<FlushOutcome> {
         loop {
-            if let Some((later, flush)) = &mut self.flushing {
-                return later.poll(callee, task).map(|result| Some((result, flush.clone())));
+            if let Some(RunningFlush { answer, flush }) = &mut self.flushing {
+                let result = ready!(answer.poll(callee, task));
+                return Poll::Ready(FlushOutcome::Answered { result, flush: flush.clone() });
             }
-            // a drain does not wait for an operator
-            if self.claim.gate.is_closed() && self.claim.positions.with(|it| it.is_blocked()) {
-                return self.finish_record(callee, task).map(|()| None);
+
+            if is_drain_blocked(&self.claim) {
+                ready!(self.finish_record(callee, task));
+                return Poll::Ready(FlushOutcome::Abandoned);
             }
+
             if let Some(delay) = &mut self.delay {
                 ready!(delay.as_mut().poll(task));
                 self.delay = None;
             }
+
             ready!(self.finish_record(callee, task));
-            if self.is_void() {
-                return Poll::Ready(None);
+            if self.is_invalid() {
+                return Poll::Ready(FlushOutcome::Abandoned);
             }
             if callee.is_waiting() {
-                // actix polls this future again when the wait is over, unless the actor is stopping
+                // Actix polls this future again when the wait is over, unless the actor is stopping.
                 task.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            // an offset that the actor stores must not pass unstored output either
+
+            // Like a commit, an offset that the actor stores must not pass unstored output. If it stored offset 10 before
+            // the output of record 7 is written, its successor would start at 10 after a crash, without that output.
             if self.claim.has_unstored_output() {
                 self.delay = Some(Box::pin(output_stored(Arc::clone(&self.claim))));
                 continue;
             }
+
             match self.claim.gate.enter_to_finish() {
                 Gate::Open => self.holds_gate = true,
                 Gate::Fenced => {
                     self.delay = Some(while_fenced(&self.claim));
                     continue;
                 }
-                // `ended` is about to wake the actor
+                // `ended` is about to wake the actor.
                 Gate::Closed | Gate::Halted => return Poll::Pending,
             }
-            let flush = Flush::new(self.claim.gate.is_closed(), self.claim.forces_flush().is_some());
+
+            let is_final = self.claim.gate.is_closed();
+            let is_forced = self.claim.forces_flush().is_some();
+            let flush = Flush::new(is_final, is_forced);
+
             self.busy = Some(self.driver.handling.meter.actor().begin_work());
             self.claim.actor.set_running_step(Some(ActorStep::Flush));
             match callee.flush(flush.clone()) {
-                Answer::Now(result) => return Poll::Ready(Some((result, flush))),
+                Answer::Now(result) => return Poll::Ready(FlushOutcome::Answered { result, flush }),
                 Answer::Later(later) => {
-                    self.flushing = Some((later.within(self.driver.handling.timeout), flush));
+                    let answer = later.within(self.driver.handling.timeout);
+                    self.flushing = Some(RunningFlush { answer, flush });
                 }
             }
         }
     }
 
-    /// Applies the result of a flush; returns whether the actor continues.
-    fn flushed(&mut self, mut result: HandlerResult, flush: &Flush) -> bool {
+    /// Applies the result of a flush, and returns whether the actor continues.
+    fn flushed(&mut self, mut result: HandlerResult, flush: &Flush) -> Flow {
         let OwnedPartition { actor, gate, positions, topic_partition: partition, .. } = &*self.claim;
-        (self.flushing, self.age) = (None, None);
+        self.flushing = None;
+        self.flush_timer = None;
         self.busy = None;
         actor.set_running_step(None);
-        let (is_final, keeps_open) = (flush.is_final, flush.is_kept_open());
+
+        // The partition cannot continue if a forced flush leaves records deferred, so that counts as a failure.
+        let keeps_open = flush.is_kept_open();
         if result.is_ok()
             && keeps_open
             && flush.is_forced
             && positions.finished() < positions.acked()
             && let Some(why) = self.claim.forces_flush()
         {
-            result = Err(
-                format!("the actor kept records open, but {why}; finish them if Flush::is_forced").into()
-            );
+            let error = format!("the actor kept records open, but {why}; finish them if Flush::is_forced");
+            result = Err(error.into());
         }
+
         if let Err(error) = result {
-            let (offset, why) = (positions.settled(), format!("the flush failed: {error:#}"));
+            let offset = positions.settled();
+            let why = format!("the flush failed: {error:#}");
             let message = "the partition's actor is dropped, and its uncommitted records will be redelivered";
             log_failure!(self.driver.handling.log, error, message, &why, %partition, offset, why);
             actor.failed(ActorStep::Flush, offset, why);
-            return false;
+            return Flow::End;
         }
+
         self.claim.flushed(keeps_open);
-        actor.set_unflushed(!is_final);
+        actor.set_unflushed(!flush.is_final);
+
         self.holds_gate = false;
         gate.leave();
-        !is_final
+        if flush.is_final { Flow::End } else { Flow::Continue }
     }
 
     /// Whether the running call is an `AtomicResponse`, which actix polls outside this future and before anything else.
-    fn runs_atomically(&mut self, callee: &dyn PartitionCallee) -> bool {
-        let State::Handling(later) = &mut self.driver.state else { return false };
-        self.answers_atomically
-            && callee.is_waiting()
-            && later.wake_on_answer(&Waker::from(Arc::new(EndOfCall(Arc::clone(&self.claim)))))
+    /// If so, this makes the call note its own end through an [`EndOfCall`].
+    fn watch_atomic_call(&mut self, callee: &dyn PartitionCallee) -> bool {
+        let DriverState::Handling(later) = &mut self.driver.state else { return false };
+        if !self.answers_atomically || !callee.is_waiting() {
+            return false;
+        }
+
+        let end_of_call = Arc::new(EndOfCall(Arc::clone(&self.claim)));
+        later.wake_on_answer(&Waker::from(end_of_call))
     }
 
-    fn run(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
+    fn deliver_and_flush(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
         if self.ended.as_mut().poll(task).is_ready() {
             return Poll::Ready(());
         }
-        if self.flushing.is_none() && !self.is_flush_due(task) {
+
+        if self.flushing.is_none() && !self.poll_flush_due(task) {
             let delivered = self.driver.poll(callee, task);
-            if self.is_void() {
+            if self.is_invalid() {
                 return Poll::Ready(());
             }
-            // the stream also ends the driver's request when the gate closes
-            if !self.is_flush_due(task) || (delivered.is_ready() && !self.claim.gate.is_closed()) {
+            if !self.poll_flush_due(task) {
+                return delivered;
+            }
+
+            // The stream also ends the driver's request when the gate closes. In that case the final flush must follow.
+            if delivered.is_ready() && !self.claim.gate.is_closed() {
                 return delivered;
             }
         }
-        let answer = ready!(self.flush(callee, task));
-        if !answer.is_some_and(|(result, flush)| self.flushed(result, &flush)) {
-            return Poll::Ready(());
+
+        let flow = match ready!(self.poll_flush(callee, task)) {
+            FlushOutcome::Answered { result, flush } => self.flushed(result, &flush),
+            FlushOutcome::Abandoned => Flow::End,
+        };
+        match flow {
+            Flow::End => Poll::Ready(()),
+            Flow::Continue => {
+                task.waker().wake_by_ref();
+                Poll::Pending
+            }
         }
-        task.waker().wake_by_ref();
-        Poll::Pending
     }
 
     /// Delivers records and flushes until the driver has to wait. Ready when the actor must end.
     fn poll(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
+        // The driver borrows the stream's buffers for this poll.
         let shared = lock(&self.decompressor).take().unwrap_or_else(|| self.driver.options.decompressor());
         let unused = replace(&mut self.driver.decompressor, shared);
+
         self.claim.actor.set_calling(true);
-        let polled = self.run(callee, task);
-        let is_calling = self.flushing.is_some() || self.runs_atomically(callee);
+        let polled = self.deliver_and_flush(callee, task);
+        let is_calling = self.flushing.is_some() || self.watch_atomic_call(callee);
         self.claim.actor.set_calling(is_calling);
+
         let shared = replace(&mut self.driver.decompressor, unused);
         *lock(&self.decompressor) = Some(shared);
+
         self.claim.actor.changed.notify_waiters();
         polled
     }
@@ -315,8 +386,12 @@ impl Wake for EndOfCall {
 
 /// Waits until the claim's released output is stored, or is blocked during a drain.
 async fn output_stored(claim: Arc<OwnedPartition>) {
-    let is_blocked = || claim.gate.is_closed() && claim.positions.with(|it| it.is_blocked());
-    claim.positions.until(|it| it.held_by_output().is_none() || is_blocked()).await;
+    claim.positions.until(|positions| positions.held_by_output().is_none() || is_drain_blocked(&claim)).await;
+}
+
+/// Whether the claim is closed while its output is blocked. Only an operator could help, and a drain does not wait for one.
+fn is_drain_blocked(claim: &OwnedPartition) -> bool {
+    claim.gate.is_closed() && claim.positions.with(|outbox| outbox.is_blocked())
 }
 
 /// The driver is dropped after this, and reports the actor's end to the stream.
@@ -326,13 +401,15 @@ impl Drop for Hosted {
         self.flushing = None;
         self.handle.set_running(Weak::new());
         actor.set_address(None);
-        // under a closed gate, the final commit or the seek must see what was not flushed
+
         if gate.is_closed() {
-            positions.progress(|it| it.fail(i64::MIN..i64::MAX));
+            // The positions stay, because the final commit or the seek must see what was not flushed.
+            positions.progress(|progress| progress.fail(ALL_OFFSETS));
         } else {
             positions.actor_ended();
             actor.set_unflushed(false);
         }
+
         actor.set_calling(false);
         gate.set_buffered(false);
         if self.holds_gate {

@@ -2,8 +2,8 @@
 //! the previous one has finished, which keeps acknowledgements and retries in order.
 
 pub(super) mod attach;
+pub(super) mod callee;
 mod failed;
-pub(super) mod feed;
 pub(super) mod hosted;
 mod waiting;
 
@@ -22,7 +22,7 @@ use super::answer::{Answer, Later};
 use super::factory::DriverParts;
 use super::gate_guard::{Delay, while_fenced};
 use super::handler::{Call, Callee, RecordCallee, RecordDriver};
-use super::reader::{ChunkReader, Step};
+use super::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::queue::scheduling::{NextTurn, TurnEnded};
@@ -37,14 +37,14 @@ use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 pub use attach::Attach;
 pub(crate) use attach::{Addressed, ExistingActor};
-use feed::{Feed, Unit};
+use callee::{ChunkCallee, Unit};
 pub(crate) use hosted::SharedDecompressor;
-use waiting::{Unfinished, Waiting};
+use waiting::{Backoff, UnresolvedFailure};
 
 /// How many records or batches are delivered before the handler's mailbox is served.
 const RECORDS_PER_POLL: u32 = 256;
 
-enum State {
+enum DriverState {
     /// Waiting for the next chunk.
     Asking(oneshot::Receiver<Option<FetchedChunk>>),
     /// Ready to deliver the next record of the chunk.
@@ -53,18 +53,37 @@ enum State {
     Handling(Later),
     /// The lease has expired and may be renewed.
     Fenced(Delay),
-    /// A failed call has left the partition's actor without results that it had settled, so the actor must end.
-    Void,
+    /// The partition's actor must end, because a call has settled deferred records and then failed. The actor no longer
+    /// has the results of those records. See [`Driver::end_actor`].
+    ActorInvalid,
 }
 
+/// How the driver may take the next record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextRead {
+    /// Only through [`Driver::read`], which makes every check.
+    Checked,
+    /// A delivery has just succeeded, so [`Driver::read_fast_path`] may follow.
+    FastPath,
+}
+
+/// Whether a driver has more to do.
+enum Flow {
+    Continue,
+    End,
+}
+
+/// Delivers a stream's records or batches to one instance of its handler, one call at a time.
 pub(crate) struct Driver {
     queue: Address<StreamQueue>,
+    /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
     life: u64,
-    /// The partition and the instance, if the handler is the actor of one partition.
-    place: Option<(TopicPartition, u64)>,
+    /// The partition and `life`, if the handler is the actor of one partition.
+    partition_actor: Option<(TopicPartition, u64)>,
     options: ReadOptions,
     handling: Arc<Handling>,
     unit: Unit,
+    /// The chunk of the current turn. `None` between turns.
     reader: Option<ChunkReader>,
     tally: Tally,
     stopwatch: Stopwatch,
@@ -72,15 +91,15 @@ pub(crate) struct Driver {
     busy: Option<Stay>,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
-    state: State,
+    state: DriverState,
     /// The unresolved failure of this turn's partition.
     failing: Option<FailedWith>,
     /// Failures inherited from earlier instances of the handler.
     known: KnownFailures,
-    /// The failed records of the other partitions.
-    unfinished: OrderedMap<TopicPartition, Unfinished>,
+    /// The unresolved failures of the other partitions. Each becomes `failing` when its partition has a turn.
+    other_failures: OrderedMap<TopicPartition, UnresolvedFailure>,
     /// The backoffs that partitions wait for.
-    waiting: FuturesUnordered<Waiting>,
+    backoffs: FuturesUnordered<Backoff>,
     policy: Executor,
     /// The stream ended normally. Otherwise, dropping the driver sends `HandlerGone`.
     ended: bool,
@@ -90,12 +109,14 @@ impl Driver {
     pub(super) fn new(parts: DriverParts, unit: Unit) -> Self {
         let policy = parts.executor();
         let DriverParts { queue, options, tally, life, known, handling, claim, .. } = parts;
-        let place = claim.map(|it| (it.topic_partition.clone(), life));
-        let state = State::Asking(NextTurn::ask(&queue, place.clone()));
+
+        let partition_actor = claim.map(|claim| (claim.topic_partition.clone(), life));
+        let first_turn = NextTurn::ask(&queue, partition_actor.clone());
+
         Self {
             queue,
             life,
-            place,
+            partition_actor,
             options,
             stopwatch: Stopwatch::new(&handling.meter),
             busy: None,
@@ -104,11 +125,11 @@ impl Driver {
             reader: None,
             tally,
             decompressor: options.decompressor(),
-            state,
+            state: DriverState::Asking(first_turn),
             failing: None,
             known,
-            unfinished: OrderedMap::new(),
-            waiting: FuturesUnordered::new(),
+            other_failures: OrderedMap::new(),
+            backoffs: FuturesUnordered::new(),
             policy,
             ended: false,
         }
@@ -119,34 +140,38 @@ impl Driver {
         if let Some(reader) = &self.reader {
             self.queue.do_send(TurnEnded(reader.chunk().for_next_turn()));
         }
-        self.ask();
+        self.ask_for_turn();
     }
 
-    fn ask(&mut self) {
+    /// Drops the chunk, which releases its gate, and asks for the next turn.
+    fn ask_for_turn(&mut self) {
         self.set_failure_aside();
         self.reader = None;
         self.busy = None;
-        self.state = State::Asking(NextTurn::ask(&self.queue, self.place.clone()));
+
+        let next_turn = NextTurn::ask(&self.queue, self.partition_actor.clone());
+        self.state = DriverState::Asking(next_turn);
     }
 
-    fn begin(&mut self, chunk: FetchedChunk) {
+    fn begin_turn(&mut self, chunk: FetchedChunk) {
         let mut reader = ChunkReader::new(chunk, &self.options);
-        if let Some(known) = self.known.of(reader.partition()) {
+        if let Some(known) = self.known.of(reader.claim()) {
             reader.stop_before(known.offset, known.records);
         }
         self.reader = Some(reader);
+
         self.start_reading();
         self.resume_failure();
     }
 
     fn start_reading(&mut self) {
         self.busy = Some(self.handling.meter.actor().begin_work());
-        self.state = State::Reading;
+        self.state = DriverState::Reading;
     }
 
-    /// Acknowledges the delivery or applies the failure policy. Returns whether the delivery has succeeded.
+    /// Acknowledges the delivery if it has succeeded, and otherwise applies the failure policy.
     #[inline(always)]
-    fn answered(&mut self, result: HandlerResult) -> bool {
+    fn answered(&mut self, result: HandlerResult) -> NextRead {
         match self.unit {
             Unit::Record => self.record_answered(result),
             Unit::Batch => self.batch_answered(result),
@@ -154,37 +179,54 @@ impl Driver {
     }
 
     #[inline(always)]
-    fn record_answered(&mut self, result: HandlerResult) -> bool {
+    fn record_answered(&mut self, result: HandlerResult) -> NextRead {
         if let Err(error) = result {
             self.failed(&error);
-            return false;
-        }
-
-        if let Some(reader) = &mut self.reader
-            && reader.handled()
-        {
-            self.tally.add();
-        }
-        if self.failing.is_some() {
-            self.forget_failure();
-        }
-        true
-    }
-
-    #[inline(never)]
-    fn batch_answered(&mut self, result: HandlerResult) -> bool {
-        // a handler that has ignored a decoder which was not ready has not seen all its records
-        let not_ready = || self.reader.as_ref()?.not_ready().map(HandlerError::from);
-        if let Some(error) = result.err().or_else(not_ready) {
-            self.failed(&error);
-            return false;
+            return NextRead::Checked;
         }
 
         if let Some(reader) = &mut self.reader {
-            self.tally.add_all(reader.portion_handled());
+            let has_acked = reader.ack_record();
+            if has_acked {
+                self.tally.add();
+            }
         }
+
+        if self.failing.is_some() {
+            self.forget_failure();
+        }
+        NextRead::FastPath
+    }
+
+    #[inline(never)]
+    fn batch_answered(&mut self, result: HandlerResult) -> NextRead {
+        let result = match result {
+            Ok(()) => self.check_decoder_was_ready(),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = result {
+            self.failed(&error);
+            return NextRead::Checked;
+        }
+
+        if let Some(reader) = &mut self.reader {
+            let acked = reader.ack_batch();
+            self.tally.add_all(acked);
+        }
+
         self.failing = None;
-        true
+        NextRead::FastPath
+    }
+
+    /// Fails if the handler has met a decoder that was not ready in the delivered batch.
+    ///
+    /// For example, the schema of record 5 is still being looked up. The handler ignores that error item, and returns
+    /// `Ok`. It has never seen record 5, so acknowledging the batch would lose that record.
+    fn check_decoder_was_ready(&self) -> HandlerResult {
+        match self.reader.as_ref().and_then(ChunkReader::not_ready) {
+            Some(error) => Err(HandlerError::from(error)),
+            None => Ok(()),
+        }
     }
 
     #[cold]
@@ -193,61 +235,67 @@ impl Driver {
     }
 
     /// Delivers records until the driver has to wait. Ready when the stream has ended.
-    pub(super) fn poll(&mut self, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<()> {
+    pub(super) fn poll(&mut self, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<()> {
         let mut left = RECORDS_PER_POLL;
         while left > 0 {
             match self.advance(&mut left, callee, task) {
-                Poll::Ready(Flow::GoOn) => {}
+                Poll::Ready(Flow::Continue) => {}
                 Poll::Ready(Flow::End) => {
                     self.ended = true;
                     return Poll::Ready(());
                 }
                 Poll::Pending => return self.rest(task),
             }
-            // deliver nothing while the handler is in `ctx.wait` or is stopping
+
+            // Deliver nothing while the handler is in `ctx.wait` or is stopping.
             if callee.is_waiting() {
                 break;
             }
         }
+
         task.waker().wake_by_ref();
         self.rest(task)
     }
 
-    /// Delivers the next record of the chunk, or requests another chunk. Returns whether a record has succeeded.
+    /// Delivers the next record or batch of the chunk, or requests another chunk.
     #[inline(never)]
-    fn read(&mut self, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<bool> {
+    fn read(&mut self, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<NextRead> {
         let Some(reader) = &mut self.reader else {
-            self.ask();
-            return Poll::Ready(false);
+            self.ask_for_turn();
+            return Poll::Ready(NextRead::Checked);
         };
-        let step = callee.step(reader, &mut self.decompressor, handler_span::if_wanted(&self.handling));
-        if let Step::Delivered(Ok(answer)) = step {
+
+        let traced = handler_span::if_wanted(&self.handling);
+        let step = callee.step(reader, &mut self.decompressor, traced);
+        if let ReadStep::Delivered(Ok(answer)) = step {
             self.stopwatch.called(reader.delivered_at());
-            let result = ready!(self.result_of(answer, callee, task));
+            let result = ready!(self.poll_answer(answer, callee, task));
             return Poll::Ready(self.answered(result));
         }
+
         match step {
-            Step::Delivered(Ok(_)) => {}
-            Step::Delivered(Err(error)) => self.failed(&error.into()),
-            Step::FailedBefore => self.failed_before(),
-            Step::Fenced => match &self.reader {
+            // Handled above.
+            ReadStep::Delivered(Ok(_)) => {}
+            ReadStep::Delivered(Err(undecodable)) => self.failed(&undecodable.into()),
+            ReadStep::FailedBefore => self.failed_before(),
+            ReadStep::Fenced => match &self.reader {
                 Some(reader) => {
                     self.busy = None;
-                    self.state = State::Fenced(while_fenced(reader.partition()));
+                    self.state = DriverState::Fenced(while_fenced(reader.claim()));
                 }
-                None => self.ask(),
+                None => self.ask_for_turn(),
             },
-            Step::TurnOver => self.end_turn(),
-            Step::Failed(error) => {
+            ReadStep::TurnOver => self.end_turn(),
+            ReadStep::Failed(error) => {
                 if let Some(reader) = &self.reader {
-                    let partition = Arc::clone(reader.partition());
-                    self.queue.do_send(ChunkFailed { partition, error });
+                    let claim = Arc::clone(reader.claim());
+                    self.queue.do_send(ChunkFailed { partition: claim, error });
                 }
-                self.ask();
+                self.ask_for_turn();
             }
-            Step::End | Step::Closed => self.ask(),
+            ReadStep::End | ReadStep::Closed => self.ask_for_turn(),
         }
-        Poll::Ready(false)
+        Poll::Ready(NextRead::Checked)
     }
 
     /// Continues after a record that has succeeded, while records succeed at once and `left` is above zero. Most records
@@ -255,7 +303,7 @@ impl Driver {
     ///
     /// This loop is compiled for each handler, so that the decoder and the handler can be inlined into it.
     #[inline(always)]
-    fn read_on<D: Decoder>(
+    fn read_fast_path<D: Decoder>(
         &mut self,
         left: &mut u32,
         decoder: &D,
@@ -268,30 +316,34 @@ impl Driver {
             && let Some(record) = reader.next_usual()
         {
             *left -= 1;
+
             let result = match record.decode_with(decoder) {
                 Ok(decoded) => {
                     let answer = handler.call(decoded);
                     self.stopwatch.called_again();
-                    ready!(self.result_of(answer, handler, task))
+                    ready!(self.poll_answer(answer, handler, task))
                 }
                 Err(error) => Err(error.into()),
             };
-            if !self.record_answered(result) {
+
+            let next_read = self.record_answered(result);
+            if next_read == NextRead::Checked {
                 break;
             }
         }
         Poll::Ready(())
     }
 
-    /// Polls a call's future for the first time, and keeps it if it is pending.
+    /// Polls a call's answer for the first time, and keeps it in [`DriverState::Handling`] if it is pending.
     #[inline(always)]
-    fn result_of<C: Callee + ?Sized>(
+    fn poll_answer<C: Callee + ?Sized>(
         &mut self,
         answer: Answer,
         callee: &mut C,
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
         let is_plain = |callee: &C| self.handling.timeout.is_none() && !callee.is_waiting();
+
         let pending = match answer {
             Answer::Now(result) => return Poll::Ready(result),
             Answer::Later(Later::Future(mut future)) if is_plain(callee) => {
@@ -305,16 +357,16 @@ impl Driver {
                 Poll::Ready(result) => return Poll::Ready(result),
                 Poll::Pending => Later::Own(call),
             },
-            Answer::Later(later) => return self.result_of_unusual(later, callee.as_callee(), task),
+            Answer::Later(later) => return self.poll_unusual_answer(later, callee.as_callee(), task),
         };
 
-        self.state = State::Handling(pending);
+        self.state = DriverState::Handling(pending);
         Poll::Pending
     }
 
-    /// Like [`result_of`](Self::result_of), for a call with a span, a time limit or a channel, or one that must wait.
+    /// Like [`poll_answer`](Self::poll_answer), for a call with a span, a time limit or a channel, or one that must wait.
     #[inline(never)]
-    fn result_of_unusual(
+    fn poll_unusual_answer(
         &mut self,
         later: Later,
         callee: &mut dyn Callee,
@@ -323,75 +375,84 @@ impl Driver {
         let mut later = later.within(self.handling.timeout);
 
         if callee.is_waiting() {
-            // nothing of the handler runs while it is in `ctx.wait` or is stopping
+            // Nothing of the handler runs while it is in `ctx.wait` or is stopping.
             task.waker().wake_by_ref();
         } else if let Poll::Ready(result) = later.poll(callee, task) {
             return Poll::Ready(result);
         }
 
-        self.state = State::Handling(later);
+        self.state = DriverState::Handling(later);
         Poll::Pending
     }
 
     /// Runs one step of the state machine, and the records that follow it directly.
-    fn advance(&mut self, left: &mut u32, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<Flow> {
+    fn advance(&mut self, left: &mut u32, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<Flow> {
         *left -= 1;
-        let has_succeeded = match self.state {
-            State::Reading => ready!(self.read(callee, task)),
-            State::Handling(_) => ready!(self.poll_call(callee, task)),
-            State::Asking(_) | State::Fenced(_) | State::Void => return self.wait(task),
+
+        let next_read = match self.state {
+            DriverState::Reading => ready!(self.read(callee, task)),
+            DriverState::Handling(_) => ready!(self.poll_call(callee, task)),
+            DriverState::Asking(_) | DriverState::Fenced(_) | DriverState::ActorInvalid => {
+                return self.wait(task);
+            }
         };
-        if has_succeeded && !handler_span::is_wanted() {
-            ready!(callee.read_on(self, left, task));
+
+        // The fast path makes no spans.
+        if next_read == NextRead::FastPath && !handler_span::is_wanted() {
+            ready!(callee.read_fast_path(self, left, task));
         }
-        Poll::Ready(Flow::GoOn)
+        Poll::Ready(Flow::Continue)
     }
 
-    /// Polls the pending call, if there is one. Returns whether a call has succeeded.
+    /// Polls the pending call, if there is one, and applies its result.
     #[inline(always)]
-    fn poll_call(&mut self, callee: &mut dyn Feed, task: &mut Task<'_>) -> Poll<bool> {
-        let State::Handling(later) = &mut self.state else { return Poll::Ready(false) };
+    fn poll_call(&mut self, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<NextRead> {
+        let DriverState::Handling(later) = &mut self.state else { return Poll::Ready(NextRead::Checked) };
         let result = ready!(later.poll_inline(callee, task));
+
         self.stopwatch.answered();
-        self.state = State::Reading;
+        self.state = DriverState::Reading;
         Poll::Ready(self.answered(result))
     }
 
+    /// Waits for the next turn or for the lease.
     #[inline(never)]
     fn wait(&mut self, task: &mut Task<'_>) -> Poll<Flow> {
         match &mut self.state {
-            State::Reading | State::Handling(_) => {}
-            State::Void => return Poll::Pending,
-            State::Asking(request) => match ready!(Pin::new(request).poll(task)) {
-                Ok(Some(chunk)) => self.begin(chunk),
-                _ => return Poll::Ready(Flow::End),
+            DriverState::Reading | DriverState::Handling(_) => {}
+            DriverState::ActorInvalid => return Poll::Pending,
+            DriverState::Asking(request) => match ready!(Pin::new(request).poll(task)) {
+                Ok(Some(chunk)) => self.begin_turn(chunk),
+                Ok(None) | Err(_) => return Poll::Ready(Flow::End),
             },
-            State::Fenced(delay) => {
+            DriverState::Fenced(delay) => {
                 ready!(delay.as_mut().poll(task));
                 self.start_reading();
             }
         }
-        Poll::Ready(Flow::GoOn)
+        Poll::Ready(Flow::Continue)
     }
 
-    /// Ends this poll. Releases the hold on the partition unless the handler is running, so that a drain can finish.
+    /// Ends this poll. Releases the partition's gate unless the handler is running, so that a drain can finish.
     fn rest(&mut self, task: &mut Task<'_>) -> Poll<()> {
-        self.stopwatch.rest(matches!(self.state, State::Handling(_)));
-        if !self.waiting.is_empty() {
-            self.poll_waiting(task);
+        self.stopwatch.rest(self.is_handling());
+
+        if !self.backoffs.is_empty() {
+            self.poll_backoffs(task);
         }
-        if !matches!(self.state, State::Handling(_))
+
+        if !self.is_handling()
             && let Some(reader) = &mut self.reader
         {
             reader.release();
         }
         Poll::Pending
     }
-}
 
-enum Flow {
-    GoOn,
-    End,
+    #[inline(always)]
+    fn is_handling(&self) -> bool {
+        matches!(self.state, DriverState::Handling(_))
+    }
 }
 
 impl RecordDriver for Driver {
@@ -402,11 +463,14 @@ impl RecordDriver for Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        let others = self.unfinished.values().map(|it| it.failed.clone());
-        let failed = self.ends_with().into_iter().chain(others).collect();
-        // release the holds first: the next instance starts at the unacknowledged record
+        let current = self.failure_at_end();
+        let others = self.other_failures.values().map(|unresolved| unresolved.failed.clone());
+        let failed = current.into_iter().chain(others).collect();
+
+        // Release the partitions before the queue hears of the end: the next instance starts at the unacknowledged record.
         self.reader = None;
-        self.waiting.clear();
+        self.backoffs.clear();
+
         if !self.ended {
             self.queue.do_send(HandlerGone::new(self.life, failed));
         }

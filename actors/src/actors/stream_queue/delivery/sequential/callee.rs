@@ -1,6 +1,7 @@
-//! The unit of delivery: one record or a batch.
+//! How the sequential driver calls a handler with one record or with a batch.
 
 use std::any::TypeId;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll};
 
@@ -10,27 +11,27 @@ use super::Driver;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::Answer;
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive};
-use crate::actors::stream_queue::delivery::reader::{ChunkReader, Step};
+use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Decoder, Undecoded};
 
 /// The answer of a call, unless the decoder has prevented the call.
-type Called = Result<Answer, DecodeError>;
+type CallOrDecodeError = Result<Answer, DecodeError>;
 
-/// A running handler with its decoder, which the sequential driver feeds from a chunk.
-pub(crate) trait Feed: Callee {
+/// A running handler with its decoder, which receives records directly from a chunk.
+pub(crate) trait ChunkCallee: Callee {
     /// Delivers the next record or batch. The call has a span if `traced` is set.
     fn step(
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
         traced: Option<&Handling>,
-    ) -> Step<Called>;
+    ) -> ReadStep<CallOrDecodeError>;
 
     /// Delivers up to `left` records that need none of the rarer work of [`step`](Self::step), and counts `left` down.
-    fn read_on(&mut self, driver: &mut Driver, left: &mut u32, task: &mut Task<'_>) -> Poll<()>;
+    fn read_fast_path(&mut self, driver: &mut Driver, left: &mut u32, task: &mut Task<'_>) -> Poll<()>;
 }
 
 /// What one call of the handler receives.
@@ -41,40 +42,40 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    /// Returns the half-open offset range that failed. If `place` names a record of the last delivery, the records
-    /// before it are acknowledged.
-    pub(super) fn failed(self, reader: &mut ChunkReader, place: Option<i64>) -> Option<(i64, i64)> {
+    /// Returns the offsets of the last delivery that have failed. If `blamed` names a record of a batch, only that one
+    /// has failed, and the records before it are acknowledged.
+    pub(super) fn fail(self, reader: &mut ChunkReader, blamed: Option<i64>) -> Option<Range<i64>> {
         match self {
-            Self::Record => reader.first_held().map(|offset| (offset, offset + 1)),
-            Self::Batch => reader.portion_failed(place),
+            Self::Record => reader.first_held().map(|offset| offset..offset + 1),
+            Self::Batch => reader.fail_batch(blamed),
         }
     }
 
     /// Continues at `offset` after a failure: skips the records before it, and redelivers the rest.
     pub(super) fn resume_at(self, reader: &mut ChunkReader, offset: i64) {
         match self {
-            Self::Record if reader.first_held().is_some_and(|failed| failed < offset) => reader.skip(),
-            Self::Record => reader.again(),
+            Self::Record if reader.first_held().is_some_and(|failed| failed < offset) => reader.skip_record(),
+            Self::Record => reader.redeliver_record(),
             Self::Batch => reader.resume_at(offset),
         }
     }
 }
 
-impl<D: Decoder, H: Call<Record<D::Output>>> Feed for Decoding<'_, &D, H> {
+impl<D: Decoder, H: Call<Record<D::Output>>> ChunkCallee for Decoding<'_, &D, H> {
     fn step(
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
         traced: Option<&Handling>,
-    ) -> Step<Called> {
+    ) -> ReadStep<CallOrDecodeError> {
         step_record(reader, decompressor, &mut |record| {
             let decoded = record.decode_with(self.decoder)?;
             Ok(handler_span::call(self.handler, decoded, traced))
         })
     }
 
-    fn read_on(&mut self, driver: &mut Driver, left: &mut u32, task: &mut Task<'_>) -> Poll<()> {
-        driver.read_on(left, self.decoder, self.handler, task)
+    fn read_fast_path(&mut self, driver: &mut Driver, left: &mut u32, task: &mut Task<'_>) -> Poll<()> {
+        driver.read_fast_path(left, self.decoder, self.handler, task)
     }
 }
 
@@ -82,8 +83,8 @@ impl<D: Decoder, H: Call<Record<D::Output>>> Feed for Decoding<'_, &D, H> {
 fn step_record(
     reader: &mut ChunkReader,
     decompressor: &mut Decompressor,
-    deliver: &mut dyn FnMut(Record) -> Called,
-) -> Step<Called> {
+    deliver: &mut dyn FnMut(Record) -> CallOrDecodeError,
+) -> ReadStep<CallOrDecodeError> {
     reader.step(decompressor, deliver)
 }
 
@@ -105,15 +106,15 @@ impl<T: 'static> Drive for InBatches<T> {
 pub(crate) struct BatchDecoder<T> {
     decoder: Arc<dyn Decoder<Output = T>>,
     is_undecoded: bool,
-    most: u32,
+    max_records: u32,
 }
 
 impl<T: 'static> BatchDecoder<T> {
-    pub(crate) fn new<D: Decoder<Output = T>>(decoder: D, most: usize) -> Self {
+    pub(crate) fn new<D: Decoder<Output = T>>(decoder: D, max_records: usize) -> Self {
         Self {
             decoder: Arc::new(decoder),
             is_undecoded: TypeId::of::<D>() == TypeId::of::<Undecoded>(),
-            most: u32::try_from(most).unwrap_or(u32::MAX).max(1),
+            max_records: u32::try_from(max_records).unwrap_or(u32::MAX).max(1),
         }
     }
 
@@ -122,27 +123,30 @@ impl<T: 'static> BatchDecoder<T> {
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
         deliver: &mut dyn FnMut(RecordBatch<T>) -> Answer,
-    ) -> Step<Called> {
-        let partition = Arc::clone(reader.partition());
-        reader.step_portion(decompressor, self.most, |portion| {
-            let portion = if self.is_undecoded { portion.undecoded() } else { portion };
-            let batch = RecordBatch::new(partition, portion, Arc::clone(&self.decoder));
-            Ok(deliver(if self.decoder.may_wait() { batch.when_ready()? } else { batch }))
+    ) -> ReadStep<CallOrDecodeError> {
+        let claim = Arc::clone(reader.claim());
+
+        reader.step_batch(decompressor, self.max_records, |contents| {
+            let contents = if self.is_undecoded { contents.undecoded() } else { contents };
+            let batch = RecordBatch::new(claim, contents, Arc::clone(&self.decoder));
+            let batch = if self.decoder.may_wait() { batch.when_ready()? } else { batch };
+            Ok(deliver(batch))
         })
     }
 }
 
-impl<T: 'static, H: Call<RecordBatch<T>>> Feed for Decoding<'_, &BatchDecoder<T>, H> {
+impl<T: 'static, H: Call<RecordBatch<T>>> ChunkCallee for Decoding<'_, &BatchDecoder<T>, H> {
     fn step(
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
         traced: Option<&Handling>,
-    ) -> Step<Called> {
+    ) -> ReadStep<CallOrDecodeError> {
         self.decoder.step(reader, decompressor, &mut |batch| handler_span::call(self.handler, batch, traced))
     }
 
-    fn read_on(&mut self, _: &mut Driver, _: &mut u32, _: &mut Task<'_>) -> Poll<()> {
+    /// Batches have no fast path.
+    fn read_fast_path(&mut self, _: &mut Driver, _: &mut u32, _: &mut Task<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }
