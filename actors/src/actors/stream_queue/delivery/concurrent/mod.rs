@@ -17,7 +17,9 @@ use tokio::time::{Sleep, sleep};
 use super::factory::DriverParts;
 use super::gate_guard::FENCED_RETRY;
 use super::handler::{RecordCallee, RecordDriver};
-use super::in_flight::{Attempts, Awaited, Intake, Memory, OVERHEAD, Outcome, Part, Pending, Run, Size};
+use super::in_flight::{
+    Attempts, Awaited, Intake, Memory, OVERHEAD, OnDrain, Outcome, Part, Pending, RecordRun, Size,
+};
 use crate::actors::stream_queue::queue::holding_back::{lacks_room, room_for_output};
 use crate::actors::stream_queue::queue::turn::{OwnTurns, TURN};
 use crate::data::record::{HandlerError, HandlerResult};
@@ -30,25 +32,44 @@ const STEPS_PER_POLL: u32 = 256;
 /// How long the only partition with queued records keeps its turn once its window is full.
 const WINDOW_WAIT: Duration = Duration::from_millis(10);
 
+/// Delivers a stream's records to one instance of its handler, which has up to `limit` of them at a time.
+///
+/// A *place* is room for one more call. It goes either to a *new* record, which comes from the turn's chunk, or to a *ready*
+/// one, whose wait for its key, a retry or the lease is over.
 pub(super) struct ConcurrentDriver {
     limit: InFlight,
     intake: Intake,
-    /// The records that are copied out of the turn's chunk, and how many of them are taken.
-    run: Option<(Run, usize)>,
+    run: Option<CurrentRun>,
     run_size: Size,
     /// Ends the turn if the partition's window stays full.
     window_timeout: Option<Pin<Box<Sleep>>>,
     windows: Windows,
     /// The next review of the windows, while they have records.
     review: Option<Pin<Box<Sleep>>>,
-    /// How many free places go to new records, if there are any, before the next ready one. Each ready record that starts
-    /// adds one, or the lanes of one partition could keep the whole window for as long as they last.
+    /// How many free places go to new records, if there are any, before the next ready one.
+    ///
+    /// Each ready record that starts adds one. Otherwise, each time a record finished, the next one of its key would take
+    /// the place, and the keys of one partition could shut out all others for as long as they have records.
     owed_to_new: usize,
     ready_turns: OwnTurns,
     /// The last step may have freed a place, which is filled before the next answer is read. The new call then reuses
     /// memory that is still in the processor's cache, and does not wait for thousands of other answers.
-    refills: bool,
+    should_refill: bool,
     pending: Pending<Box<Taken>>,
+}
+
+/// The records that were last copied out of the turn's chunk.
+struct CurrentRun {
+    run: RecordRun,
+    /// The index of the first record that is not taken yet.
+    next_index: usize,
+}
+
+impl CurrentRun {
+    #[inline]
+    fn is_exhausted(&self) -> bool {
+        self.next_index == self.run.size().records
+    }
 }
 
 impl ConcurrentDriver {
@@ -65,27 +86,39 @@ impl ConcurrentDriver {
             review: None,
             owed_to_new: 0,
             ready_turns: OwnTurns::default(),
-            refills: false,
+            should_refill: false,
         }
     }
 
     /// One step; pending when there is something to wait for.
     fn advance(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
-        let is_new = self.pending.has_new();
-        if self.windows.has_ready() && !is_new {
+        let has_unpolled = self.pending.has_new();
+        if self.windows.has_ready() && !has_unpolled {
             ready!(self.ready_turns.poll(task));
         }
+
         let has_place = self.pending.calls() < self.limit.most();
-        let refills = std::mem::take(&mut self.refills) && has_place;
-        if has_place && self.owed_to_new == 0 && self.begin_ready(callee) {
+        let should_refill = std::mem::take(&mut self.should_refill);
+
+        if has_place
+            && self.owed_to_new == 0
+            && let Some(taken) = self.windows.next_ready()
+        {
+            self.begin_ready(taken, callee);
             return Poll::Ready(());
         }
-        if refills && self.proceed(callee, task).is_ready() {
-            return Poll::Ready(());
+
+        if should_refill && has_place {
+            let polled = self.poll_new_record(callee, task);
+            if polled.is_ready() {
+                return Poll::Ready(());
+            }
         }
+
         if let Some(polled) = self.pending.poll_next(callee) {
-            // calls that end at once must not keep the older ones from being polled
-            self.refills = !is_new;
+            // No refill follows a first poll, or calls that end at once would keep the older ones from being polled.
+            self.should_refill = !has_unpolled;
+
             match polled {
                 Poll::Ready((taken, Outcome::Answer(result))) => self.answered(taken, result),
                 Poll::Ready((taken, Outcome::Time)) => self.windows.make_ready(taken),
@@ -94,55 +127,76 @@ impl ConcurrentDriver {
             }
             return Poll::Ready(());
         }
-        let has_moved = has_place && (self.proceed(callee, task).is_ready() || self.begin_ready(callee));
-        if has_moved { Poll::Ready(()) } else { Poll::Pending }
+
+        if !has_place {
+            return Poll::Pending;
+        }
+
+        let polled = self.poll_new_record(callee, task);
+        if polled.is_ready() {
+            return Poll::Ready(());
+        }
+
+        // No new record can start, so a ready one may take the place even if that is owed.
+        let Some(taken) = self.windows.next_ready() else { return Poll::Pending };
+        self.begin_ready(taken, callee);
+        Poll::Ready(())
     }
 
-    /// Delivers the next ready record; returns `false` if there is none.
+    /// Delivers a ready record, for which a later place is owed to a new one.
     #[inline]
-    fn begin_ready(&mut self, callee: &mut dyn RecordCallee) -> bool {
-        let Some(taken) = self.windows.next_ready() else { return false };
+    fn begin_ready(&mut self, taken: Box<Taken>, callee: &mut dyn RecordCallee) {
         self.owed_to_new = (self.owed_to_new + 1).min(self.limit.most());
         self.deliver(taken, callee);
-        true
     }
 
-    /// Starts the stream's next record, after waiting for a turn, the window or the lease as needed.
-    fn proceed(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+    /// Takes one step towards starting the stream's next record. Waits for a turn, the window or the lease as needed.
+    fn poll_new_record(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         if self.intake.turn().is_none() {
             return self.begin_turn(task);
         }
         if !self.windows.has_room() {
             return self.await_room(task);
         }
-        if !ready!(self.intake.poll_gate(task)) {
+
+        let may_take = ready!(self.intake.poll_gate(task));
+        if !may_take {
             return Poll::Ready(());
         }
-        if self.run.as_ref().is_none_or(|(run, taken)| *taken == run.size().records) {
-            // reading takes time, so the next step checks the gate again
-            self.run = self.intake.read(self.run_size).map(|run| (run, 0));
+
+        if self.run.as_ref().is_none_or(CurrentRun::is_exhausted) {
+            // Reading takes time, so no record starts before the next step has checked the gate again.
+            self.run = self.intake.read(self.run_size).map(|run| CurrentRun { run, next_index: 0 });
             self.pending.timer.interrupt();
-            self.refills = self.run.is_some();
-        } else if let Some(taken) = self.take() {
-            self.owed_to_new = self.owed_to_new.saturating_sub(1);
-            if taken.attempts.ended_handler || self.is_behind_letter(&taken) {
-                self.deliver(taken, callee);
-            } else {
-                self.intake.claims.called(taken.extent());
-                self.call(taken, callee);
-            }
+            self.should_refill = self.run.is_some();
+            return Poll::Ready(());
+        }
+
+        let Some(taken) = self.take() else {
+            self.pending.timer.interrupt();
+            return Poll::Ready(());
+        };
+        self.owed_to_new = self.owed_to_new.saturating_sub(1);
+
+        if taken.attempts.ended_handler || self.is_behind_letter(&taken) {
+            self.deliver(taken, callee);
         } else {
-            self.pending.timer.interrupt();
+            // The gate was found open just above.
+            self.intake.claims.called(taken.extent());
+            self.call(taken, callee);
         }
         Poll::Ready(())
     }
 
     fn begin_turn(&mut self, task: &mut Task<'_>) -> Poll<()> {
-        (self.run, self.window_timeout) = (None, None);
+        self.run = None;
+        self.window_timeout = None;
         ready!(self.intake.poll_turn(task));
-        if let Some((claim, origin)) = self.intake.turn() {
-            let stale = self.windows.begin_turn(claim, origin);
-            stale.into_iter().for_each(|extent| self.intake.forget(extent));
+
+        if let Some(turn) = self.intake.turn() {
+            for stale in self.windows.begin_turn(turn.claim, turn.origin) {
+                self.intake.forget(stale);
+            }
         }
         Poll::Ready(())
     }
@@ -150,42 +204,50 @@ impl ConcurrentDriver {
     /// Ends the turn of a partition whose window is full. The next turn decodes its first batch again, so a partition whose
     /// window may soon have room keeps the turn briefly, if no other partition wants it.
     fn await_room(&mut self, task: &mut Task<'_>) -> Poll<()> {
-        let is_alone = self.intake.turn().is_some_and(|(it, _)| it.credit.used().1 <= it.queue.bytes());
-        if is_alone && !self.intake.is_turn_over() {
+        let has_all_queued_bytes = self.intake.turn().is_some_and(|turn| {
+            let (_, stream_bytes) = turn.claim.credit.used();
+            stream_bytes <= turn.claim.queue.bytes()
+        });
+
+        if has_all_queued_bytes && !self.intake.is_turn_over() {
             if self.windows.has_ready() {
                 return Poll::Pending;
             }
             if self.windows.expects_room() {
-                ready!(
-                    self.window_timeout
-                        .get_or_insert_with(|| Box::pin(sleep(WINDOW_WAIT)))
-                        .as_mut()
-                        .poll(task)
-                );
+                let timeout = self.window_timeout.get_or_insert_with(|| Box::pin(sleep(WINDOW_WAIT)));
+                ready!(timeout.as_mut().poll(task));
             }
         }
-        self.windows.wait_for_room(self.intake.suspend_turn());
+
+        let wait = self.intake.suspend_turn();
+        self.windows.wait_for_room(wait);
         Poll::Ready(())
     }
 
     /// Takes the run's next record, and returns it if it can start now.
     #[inline]
     fn take(&mut self) -> Option<Box<Taken>> {
-        let (run, index) = self.run.as_mut()?;
+        let CurrentRun { run, next_index } = self.run.as_mut()?;
         let mut taken = Box::new(Taken {
-            record: run.record(*index),
+            record: run.record(*next_index),
             origin: run.origin,
             window: self.windows.current(),
             lane: None,
-            weight: run.bytes_of(*index) + OVERHEAD,
+            weight: run.bytes_of(*next_index) + OVERHEAD,
             attempts: Attempts::default(),
         });
-        *index += 1;
+        *next_index += 1;
+
         let offset = taken.record.offset();
-        self.intake.claims.take(taken.extent(), offset + 1, false).then_some(())?;
+        let is_tracked = self.intake.claims.take(taken.extent(), offset + 1, OnDrain::Drop);
+        if !is_tracked {
+            return None;
+        }
+
         if let Some(known) = self.intake.known.take_at(&run.claim, offset) {
             taken.attempts = Attempts::inherit(&known);
         }
+
         taken.lane = self.limit.lane(&run.claim.topic_partition, taken.record.key());
         self.windows.take(taken)
     }
@@ -196,9 +258,14 @@ impl ConcurrentDriver {
         self.limit.is_by_key() && taken.claim().positions.is_behind_letter(taken.record.offset())
     }
 
+    /// Checks the gate, and calls the handler unless the record must wait, meet the failure policy or be dropped.
     fn deliver(&mut self, mut taken: Box<Taken>, callee: &mut dyn RecordCallee) {
-        let (extent, round, offset) = (taken.extent(), taken.origin.round, taken.record.offset());
-        let awaited = match self.intake.claims.open(extent, false) {
+        let extent = taken.extent();
+        let round = taken.origin.round;
+        let offset = taken.record.offset();
+
+        // An open gate counts the record as running, so each branch without a call reports it as answered.
+        let awaited = match self.intake.claims.open(extent, OnDrain::Drop) {
             Gate::Halted | Gate::Closed => return self.retire(&taken),
             Gate::Fenced => Awaited::after(FENCED_RETRY, taken.claim(), round),
             Gate::Open if taken.attempts.ended_handler => {
@@ -208,23 +275,29 @@ impl ConcurrentDriver {
             Gate::Open if self.is_behind_letter(&taken) => {
                 self.intake.claims.answered(extent);
                 let claim = Arc::clone(taken.claim());
-                let is_safe = async move { claim.positions.until(|now| !now.is_behind_letter(offset)).await };
+                let is_safe = async move {
+                    claim.positions.until(|positions| !positions.is_behind_letter(offset)).await
+                };
                 Awaited::event(is_safe, taken.claim(), round)
             }
-            // the stream withholds a full partition's turns, but a record that has waited for its key needs none
+            // A partition with too much output gets no turns. That does not stop a record that has waited for its key,
+            // because it is delivered without a turn.
             Gate::Open if self.limit.is_by_key() && lacks_room(taken.claim(), offset) => {
                 self.intake.claims.answered(extent);
-                Awaited::event(room_for_output(Arc::clone(taken.claim()), offset), taken.claim(), round)
+                let has_room = room_for_output(Arc::clone(taken.claim()), offset);
+                Awaited::event(has_room, taken.claim(), round)
             }
             Gate::Open => return self.call(taken, callee),
         };
-        taken.renew();
+
+        taken.copy_for_next_attempt();
         self.pending.wait(taken, awaited);
     }
 
     #[inline]
     fn call(&mut self, taken: Box<Taken>, callee: &mut dyn RecordCallee) {
         self.windows.delivered(&taken);
+
         let answer =
             self.pending.call(taken, callee, |callee, taken, traced| callee.call_with(&taken.record, traced));
         if let Some((taken, result)) = answer {
@@ -235,26 +308,34 @@ impl ConcurrentDriver {
     /// Releases or discards what the handler has emitted for the record, and applies the result.
     #[inline]
     fn answered(&mut self, taken: Box<Taken>, result: HandlerResult) {
-        let (extent, claim, offset) = (taken.extent(), taken.claim(), taken.record.offset());
+        let extent = taken.extent();
+        let claim = taken.claim();
+        let offset = taken.record.offset();
         self.windows.answered(&taken);
         self.intake.claims.answered(extent);
+
         if let Err(error) = result {
-            claim.positions.progress(|it| it.fail(offset..offset + 1));
-            return self.failed(taken, Some(&error));
+            claim.positions.progress(|progress| progress.fail(offset..offset + 1));
+            self.failed(taken, Some(&error));
+            return;
         }
+
         claim.positions.succeed(offset..offset + 1);
         if taken.attempts.failures > 0 {
-            // clear the retry explicitly: earlier records in flight may hold back the acknowledged position
+            // If the retry of record 7 succeeds while 5 is in flight, the acknowledged position does not pass 7 yet. The
+            // status would go on reporting the retry.
             claim.problems.clear_retry(offset);
         }
+
         self.intake.finish(extent, taken.record.size());
         self.retire(&taken);
     }
 
     #[cold]
     fn failed(&mut self, mut taken: Box<Taken>, error: Option<&HandlerError>) {
-        taken.renew();
+        taken.copy_for_next_attempt();
         self.pending.timer.interrupt();
+
         match self.intake.failed(&taken.record, taken.extent(), &mut taken.attempts, error) {
             Some(awaited) => self.pending.wait(taken, awaited),
             None => self.retire(&taken),
@@ -270,12 +351,18 @@ impl ConcurrentDriver {
 
     /// Ends this poll, and reviews the windows once per turn's length.
     fn rest(&mut self, task: &mut Task<'_>) -> Poll<()> {
-        while !self.windows.is_empty()
-            && self.review.get_or_insert_with(|| Box::pin(sleep(TURN))).as_mut().poll(task).is_ready()
-        {
+        while !self.windows.is_empty() {
+            let timer = self.review.get_or_insert_with(|| Box::pin(sleep(TURN)));
+            if timer.as_mut().poll(task).is_pending() {
+                break;
+            }
+
             self.review = None;
-            self.windows.review().into_iter().for_each(|extent| self.intake.forget(extent));
+            for stale in self.windows.review() {
+                self.intake.forget(stale);
+            }
         }
+
         self.intake.rest();
         self.pending.timer.interrupt();
         Poll::Pending
@@ -285,6 +372,7 @@ impl ConcurrentDriver {
 impl RecordDriver for ConcurrentDriver {
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         self.pending.register(task.waker());
+
         for _ in 0..STEPS_PER_POLL {
             if self.advance(callee, task).is_pending() {
                 self.pending.rest();
@@ -293,25 +381,36 @@ impl RecordDriver for ConcurrentDriver {
             if self.intake.has_ended() {
                 return Poll::Ready(());
             }
+
             // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget, every timer and
             // socket would be pending, and its record would need another poll.
             if callee.is_waiting() || !has_budget_remaining() {
                 break;
             }
         }
+
         task.waker().wake_by_ref();
         self.rest(task)
     }
 }
 
 impl Drop for ConcurrentDriver {
+    /// Tells the handler's next instance about the record that has ended this one, and those that have failed before.
     fn drop(&mut self) {
-        let pending = self.pending.cancel().into_iter().map(|(taken, part)| (taken, part == Part::Cause));
-        let ready = std::iter::from_fn(|| self.windows.next_ready()).map(|taken| (taken, false));
-        let failed =
-            pending.chain(ready).filter(|(taken, is_cause)| *is_cause || taken.attempts.failures > 0);
-        let failed =
-            failed.map(|(it, is_cause)| it.attempts.bequeath(it.claim(), it.record.offset(), is_cause));
-        self.intake.close(failed.collect());
+        let mut failed = Vec::new();
+        let mut note = |taken: Box<Taken>, is_cause: bool| {
+            if is_cause || taken.attempts.failures > 0 {
+                failed.push(taken.attempts.for_next_instance(taken.claim(), taken.record.offset(), is_cause));
+            }
+        };
+
+        for (taken, part) in self.pending.cancel() {
+            note(taken, part == Part::Cause);
+        }
+        while let Some(taken) = self.windows.next_ready() {
+            note(taken, false);
+        }
+
+        self.intake.close(failed);
     }
 }

@@ -6,12 +6,13 @@ use crate::actors::stream_queue::delivery::in_flight::{Attempts, Extent, Origin}
 use crate::data::record::Record;
 use crate::data::registry::OwnedPartition;
 
-/// The driver keeps it in a box, because it moves often.
+/// A record in flight. The driver keeps it in a box, because it moves often.
 pub(super) struct Taken {
     pub(super) record: Record,
     pub(super) origin: Origin,
     /// The key of its partition's window.
     pub(super) window: usize,
+    /// The number that is derived from its key, if records of one key must stay in order.
     pub(super) lane: Option<u64>,
     /// The memory that the record is charged with.
     pub(super) weight: usize,
@@ -30,7 +31,7 @@ impl Taken {
     }
 
     /// Gives the record its own memory for its next attempt, so that it does not keep its run while it waits.
-    pub(super) fn renew(&mut self) {
+    pub(super) fn copy_for_next_attempt(&mut self) {
         self.record = self.record.copied(self.claim());
     }
 }

@@ -9,7 +9,7 @@ use kafka_troupe_proto::group::{InFlight, Lanes};
 use slab::Slab;
 
 use super::taken::Taken;
-use crate::actors::stream_queue::delivery::in_flight::{Extent, Load, Memory, Origin};
+use crate::actors::stream_queue::delivery::in_flight::{Extent, HeldBytes, Memory, Origin};
 use crate::actors::stream_queue::queue::turn::Wait;
 use crate::data::registry::OwnedPartition;
 
@@ -17,7 +17,8 @@ pub(super) struct Windows {
     limit: InFlight,
     /// The windows that have records, and the current one.
     windows: Slab<Window>,
-    /// By partition and not by claim: a key also waits for its record of an earlier claim.
+    /// The key of each partition's window. A window outlives a claim, because a record must also wait for one with the same
+    /// key that the handler still has under an earlier claim.
     keys: BTreeMap<TopicPartition, usize>,
     /// The window of the partition that has had the last turn.
     current: usize,
@@ -28,26 +29,44 @@ pub(super) struct Windows {
 
 struct Window {
     lanes: Lanes<Box<Taken>>,
+    /// Records with the handler.
     unanswered: usize,
-    load: Load,
-    /// Where the records that wait in `lanes` come from.
-    source: (Arc<OwnedPartition>, Origin),
+    load: HeldBytes,
+    /// The claim of the records that wait in `lanes`.
+    claim: Arc<OwnedPartition>,
+    /// Their origin.
+    origin: Origin,
     /// The partition sits out its turns until the window has room.
     waits: Vec<Wait>,
-    /// Above this load, only a review ends the waits. A turn for each finished record would decode its batch each time.
+    /// While more bytes than this are held, only a review ends the waits. Otherwise each finished record would cause a turn,
+    /// and each turn decodes its first producer batch again.
     resume_at: usize,
 }
 
 impl Window {
+    fn new(limit: InFlight, claim: &Arc<OwnedPartition>, origin: Origin) -> Self {
+        Self {
+            lanes: Lanes::new(limit),
+            unanswered: 0,
+            load: HeldBytes::default(),
+            claim: Arc::clone(claim),
+            origin,
+            waits: Vec::new(),
+            resume_at: 0,
+        }
+    }
+
     #[inline]
     fn has_room(&self, memory: &Memory) -> bool {
         self.lanes.in_flight() == 0 || (self.lanes.has_place() && memory.admits(self.load))
     }
 
+    /// Removes and returns the records that wait for another of their key.
     fn take_waiting(&mut self, memory: &mut Memory) -> Vec<Extent> {
         if self.lanes.waiting() == 0 {
             return Vec::new();
         }
+
         let waiting = self.lanes.take_waiting();
         let weight: usize = waiting.iter().map(|taken| taken.weight).sum();
         memory.change(&mut self.load, |load| load.held -= weight);
@@ -74,26 +93,20 @@ impl Windows {
     /// Makes a claim's window the current one. Removes and returns its waiting records of another origin.
     pub(super) fn begin_turn(&mut self, claim: &Arc<OwnedPartition>, origin: Origin) -> Vec<Extent> {
         self.remove_if_empty(self.current);
-        let source = || (Arc::clone(claim), origin);
-        self.current = *self.keys.entry(claim.topic_partition.clone()).or_insert_with(|| {
-            let (lanes, load) = (Lanes::new(self.limit), Load::default());
-            self.windows.insert(Window {
-                lanes,
-                unanswered: 0,
-                load,
-                source: source(),
-                waits: Vec::new(),
-                resume_at: 0,
-            })
-        });
+
+        let key = self.keys.entry(claim.topic_partition.clone());
+        self.current = *key.or_insert_with(|| self.windows.insert(Window::new(self.limit, claim, origin)));
+
         let window = &mut self.windows[self.current];
-        let (_, earlier) = std::mem::replace(&mut window.source, source());
+        window.claim = Arc::clone(claim);
+        let earlier = std::mem::replace(&mut window.origin, origin);
         if earlier == origin { Vec::new() } else { window.take_waiting(&mut self.memory) }
     }
 
     fn remove_if_empty(&mut self, key: usize) {
         if self.windows.get(key).is_some_and(|window| window.lanes.in_flight() == 0) {
-            self.keys.remove(&self.windows.remove(key).source.0.topic_partition);
+            let window = self.windows.remove(key);
+            self.keys.remove(&window.claim.topic_partition);
         }
     }
 
@@ -116,7 +129,10 @@ impl Windows {
     /// Holds `wait` until the current window has room.
     pub(super) fn wait_for_room(&mut self, wait: Option<Wait>) {
         let window = &mut self.windows[self.current];
-        window.resume_at = if self.memory.admits(window.load) { usize::MAX } else { window.load.held / 2 };
+
+        // A window that lacks only a place resumes at any load. One that lacks memory waits until its load has halved.
+        let has_memory = self.memory.admits(window.load);
+        window.resume_at = if has_memory { usize::MAX } else { window.load.held / 2 };
         window.waits.extend(wait);
     }
 
@@ -125,7 +141,7 @@ impl Windows {
     pub(super) fn take(&mut self, taken: Box<Taken>) -> Option<Box<Taken>> {
         let window = &mut self.windows[taken.window];
         self.memory.change(&mut window.load, |load| load.held += taken.weight);
-        window.lanes.take_or(taken.lane, taken, |waiting| waiting.renew())
+        window.lanes.take_or(taken.lane, taken, |waiting| waiting.copy_for_next_attempt())
     }
 
     /// Removes a record from its window, and makes the next one of its key ready.
@@ -133,12 +149,15 @@ impl Windows {
     pub(super) fn finish(&mut self, taken: &Taken) {
         let window = &mut self.windows[taken.window];
         self.memory.change(&mut window.load, |load| load.held -= taken.weight);
+
         if let Some(next) = window.lanes.finish(taken.lane) {
             self.ready.push_back(next);
         }
+
         if !window.waits.is_empty() && window.load.held <= window.resume_at && window.has_room(&self.memory) {
             window.waits.clear();
         }
+
         if taken.window != self.current {
             self.remove_if_empty(taken.window);
         }
@@ -148,12 +167,14 @@ impl Windows {
     /// a hung call would otherwise keep for ever.
     pub(super) fn review(&mut self) -> Vec<Extent> {
         self.memory.forget_share();
+
         let mut stale = Vec::new();
         for (_, window) in &mut self.windows {
-            let (claim, origin) = &window.source;
-            if !claim.gate.is_current(origin.round) && !claim.gate.is_draining() {
+            let gate = &window.claim.gate;
+            if !gate.is_current(window.origin.round) && !gate.is_draining() {
                 stale.append(&mut window.take_waiting(&mut self.memory));
             }
+
             if !window.waits.is_empty() && window.has_room(&self.memory) {
                 window.waits.clear();
             }

@@ -13,80 +13,123 @@ use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::Gather;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::piece::Piece;
+use super::queued_run::QueuedRun;
 use crate::actors::stream_queue::delivery::in_flight::{Memory, Size};
 use crate::actors::stream_queue::queue::turn::Wait;
 use crate::data::registry::{OwnedPartition, Round};
 
+/// The records that have been read, and are neither in a batch nor handled alone.
 pub(super) struct Backlog {
     limits: Gather,
     memory: Memory,
-    /// The pieces that the next batches take, in order. No deadline is earlier than one before it.
-    queue: VecDeque<Piece>,
-    queued: Size,
-    /// By partition and not by claim: records also wait for a call under an earlier claim.
+    /// The runs that the next batches take, in order. No deadline is earlier than one before it.
+    queue: VecDeque<QueuedRun>,
+    queue_size: Size,
+    /// The runs that no batch may take yet. The key is a partition and not a claim, because records also wait for a call
+    /// under an earlier claim.
     blocked: OrderedMap<TopicPartition, Blocked>,
-    /// The records in `blocked` for each [`Blocker`].
-    behind: [Size; 2],
+    blocked_sizes: BlockedSizes,
+    /// Runs until the first deadline in `queue`.
     timer: Option<Pin<Box<Sleep>>>,
     /// The latest round of each claim that has had records, by the claim's address.
     rounds: OrderedMap<usize, Round>,
     /// The ends of those rounds. Each future keeps its claim, so that no other can have that address.
-    ends: FuturesUnordered<LocalBoxFuture<'static, (usize, Round)>>,
+    ends: FuturesUnordered<LocalBoxFuture<'static, EndedRound>>,
+}
+
+struct EndedRound {
+    claim_address: usize,
+    round: Round,
 }
 
 /// Why no batch may take the records of a partition.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Blocker {
+pub(super) enum BlockedBy {
     /// A batch in flight has earlier records.
     Batch,
     /// An earlier record is handled alone, and may wait for a retry or a letter.
     Record,
 }
 
+/// The runs of a partition that no batch may take yet.
 struct Blocked {
-    by: Blocker,
-    pieces: VecDeque<Piece>,
+    by: BlockedBy,
+    runs: VecDeque<QueuedRun>,
     size: Size,
     /// The partition sits out its turns.
     waits: Vec<Wait>,
 }
 
+/// The blocked records of all partitions, for each [`BlockedBy`].
+#[derive(Default)]
+struct BlockedSizes {
+    by_batch: Size,
+    by_record: Size,
+}
+
+impl BlockedSizes {
+    fn get_mut(&mut self, by: BlockedBy) -> &mut Size {
+        match by {
+            BlockedBy::Batch => &mut self.by_batch,
+            BlockedBy::Record => &mut self.by_record,
+        }
+    }
+}
+
 impl Backlog {
     pub(super) fn new(limits: Gather, memory: Memory) -> Self {
-        let (queue, queued, blocked, behind, timer, rounds, ends) = Default::default();
-        Self { limits, memory, queue, queued, blocked, behind, timer, rounds, ends }
+        Self {
+            limits,
+            memory,
+            queue: VecDeque::new(),
+            queue_size: Size::default(),
+            blocked: OrderedMap::default(),
+            blocked_sizes: BlockedSizes::default(),
+            timer: None,
+            rounds: OrderedMap::default(),
+            ends: FuturesUnordered::new(),
+        }
     }
 
     /// The size of this many full batches.
-    pub(super) fn batches(&self, count: usize) -> Size {
-        let (records, bytes) = (self.limits.most_records(), self.limits.most_bytes());
-        Size { records: records.saturating_mul(count), bytes: bytes.saturating_mul(count) }
+    pub(super) fn size_of_batches(&self, count: usize) -> Size {
+        Size {
+            records: self.limits.most_records().saturating_mul(count),
+            bytes: self.limits.most_bytes().saturating_mul(count),
+        }
     }
 
     /// What the next batch lacks, unless it is full.
     pub(super) fn room(&self) -> Option<Size> {
-        self.room_after(self.queued)
+        self.room_after(self.queue_size)
     }
 
-    /// Each partition that fails can set batches aside, so batches shrink to a partition's share once such records crowd
-    /// the memory.
+    /// What a batch lacks after `gathered`, unless it is full.
     fn room_after(&self, gathered: Size) -> Option<Size> {
-        let room = self.batches(1).after(gathered)?;
-        if self.memory.is_crowded_by(self.behind[Blocker::Record as usize].weight()) {
-            return (gathered.weight() <= self.memory.share()).then_some(Size { records: 1, ..room });
+        let room = self.size_of_batches(1).after(gathered)?;
+        if !self.memory.is_crowded_by(self.blocked_sizes.by_record.weight()) {
+            return Some(room);
         }
-        Some(room)
+
+        // Each partition that fails can leave whole batches waiting behind its failed record. Once those crowd the memory,
+        // a batch grows record by record, and only up to a partition's share.
+        if gathered.weight() > self.memory.share() {
+            return None;
+        }
+        Some(Size { records: 1, ..room })
     }
 
-    /// How much of a partition may be read now. Behind a batch in flight, the next one gathers.
+    /// How much of a partition may be read now. While it has a batch in flight, its next batch is gathered.
     pub(super) fn room_for(&self, partition: &TopicPartition) -> Option<Size> {
-        match self.blocked.get(partition) {
-            None => self.room(),
-            Some(Blocked { by: Blocker::Record, .. }) => None,
-            Some(Blocked { by, size, .. }) => {
-                self.batches(self.limits.most_in_flight()).after(self.behind[*by as usize])?;
-                self.room_after(*size)
+        let Some(blocked) = self.blocked.get(partition) else { return self.room() };
+
+        match blocked.by {
+            BlockedBy::Record => None,
+            BlockedBy::Batch => {
+                // All partitions together gather at most one further batch for each that can be in flight.
+                let limit_of_all = self.size_of_batches(self.limits.most_in_flight());
+                limit_of_all.after(self.blocked_sizes.by_batch)?;
+                self.room_after(blocked.size)
             }
         }
     }
@@ -98,43 +141,56 @@ impl Backlog {
         }
     }
 
-    /// Appends a piece. Those before it wait no longer than it does.
-    pub(super) fn push(&mut self, piece: Piece) {
-        let pieces = self.admit(&piece);
-        let later = pieces.iter_mut().rev().take_while(|it| it.deadline > piece.deadline);
-        later.for_each(|it| it.deadline = piece.deadline);
-        pieces.push_back(piece);
+    /// Appends a run. Those before it wait no longer than it does.
+    pub(super) fn push(&mut self, queued: QueuedRun) {
+        let runs = self.admit(&queued);
+
+        for earlier in runs.iter_mut().rev() {
+            if earlier.deadline <= queued.deadline {
+                break;
+            }
+            earlier.deadline = queued.deadline;
+        }
+        runs.push_back(queued);
     }
 
-    /// Returns the rest of the piece that was just [popped](Self::pop).
-    pub(super) fn push_front(&mut self, piece: Piece) {
-        self.admit(&piece).push_front(piece);
+    /// Returns the rest of the run that was just [popped](Self::pop).
+    pub(super) fn push_front(&mut self, queued: QueuedRun) {
+        self.admit(&queued).push_front(queued);
     }
 
-    /// Returns pieces to the front, where they are due. Each stays behind the earlier records of its claim, which another
-    /// batch may have returned.
-    pub(super) fn put_back(&mut self, returned: impl DoubleEndedIterator<Item = Piece>) {
-        for piece in returned.rev() {
-            let (may_overtake, extent) = (self.limits.allows_reordering(), piece.run.extent());
-            let pieces = self.admit(&piece);
-            let is_earlier =
-                |it: &Piece| it.run.origin == extent.origin && it.run.range().start < extent.first;
-            let earlier = may_overtake.then(|| pieces.iter().rposition(is_earlier)).flatten();
-            pieces.insert(earlier.map_or(0, |at| at + 1), Piece { deadline: None, ..piece });
+    /// Returns runs to the front, where they are due. Each stays behind the earlier records of its claim.
+    ///
+    /// For example, the batches of 0 to 4 and of 5 to 9 are in flight together, and fail in that order. The second must
+    /// not get ahead of the first.
+    pub(super) fn put_back(&mut self, returned: impl DoubleEndedIterator<Item = QueuedRun>) {
+        let may_overtake = self.limits.allows_reordering();
+
+        for queued in returned.rev() {
+            let extent = queued.run.extent();
+            let runs = self.admit(&queued);
+
+            let is_earlier = |other: &QueuedRun| {
+                other.run.origin == extent.origin && other.run.range().start < extent.first
+            };
+            let last_earlier = if may_overtake { runs.iter().rposition(is_earlier) } else { None };
+            let position = last_earlier.map_or(0, |index| index + 1);
+
+            runs.insert(position, QueuedRun { deadline: None, ..queued });
         }
     }
 
-    /// Counts a piece, and returns the queue that it must be added to.
-    fn admit(&mut self, piece: &Piece) -> &mut VecDeque<Piece> {
-        let size = piece.run.size();
-        match self.blocked.get_mut(piece.partition()) {
+    /// Counts a run, and returns the queue that it must be added to.
+    fn admit(&mut self, queued: &QueuedRun) -> &mut VecDeque<QueuedRun> {
+        let size = queued.run.size();
+        match self.blocked.get_mut(queued.partition()) {
             Some(blocked) => {
                 blocked.size += size;
-                self.behind[blocked.by as usize] += size;
-                &mut blocked.pieces
+                *self.blocked_sizes.get_mut(blocked.by) += size;
+                &mut blocked.runs
             }
             None => {
-                self.queued += size;
+                self.queue_size += size;
                 &mut self.queue
             }
         }
@@ -142,94 +198,119 @@ impl Backlog {
 
     /// How many records the next batch has at most.
     pub(super) fn next_length(&self) -> usize {
-        self.queue
-            .front()
-            .map_or(0, |first| first.limit.min(self.queued.records).min(self.limits.most_records()))
+        let Some(first) = self.queue.front() else { return 0 };
+        first.limit.min(self.queue_size.records).min(self.limits.most_records())
     }
 
-    pub(super) fn pop(&mut self) -> Option<Piece> {
-        self.queue.pop_front().inspect(|piece| self.queued -= piece.run.size())
+    pub(super) fn pop(&mut self) -> Option<QueuedRun> {
+        let queued = self.queue.pop_front()?;
+        self.queue_size -= queued.run.size();
+        Some(queued)
     }
 
-    pub(super) fn pieces(&self) -> impl Iterator<Item = &Piece> {
-        self.queue.iter().chain(self.blocked.values().flat_map(|blocked| &blocked.pieces))
+    /// All runs, including the blocked ones.
+    pub(super) fn runs(&self) -> impl Iterator<Item = &QueuedRun> {
+        self.queue.iter().chain(self.blocked.values().flat_map(|blocked| &blocked.runs))
     }
 
-    /// Keeps the partitions of these pieces, which have just left the queue, out of other batches.
-    pub(super) fn block(&mut self, pieces: &[Piece], by: Blocker) {
-        for piece in pieces {
-            let blocked =
-                || Blocked { by, pieces: VecDeque::new(), size: Size::default(), waits: Vec::new() };
-            self.blocked.entry(piece.partition().clone()).or_insert_with(blocked);
+    /// Keeps the partitions of these runs, which have just left the queue, out of other batches.
+    pub(super) fn block(&mut self, runs: &[QueuedRun], by: BlockedBy) {
+        for queued in runs {
+            let blocked = || Blocked { by, runs: VecDeque::new(), size: Size::default(), waits: Vec::new() };
+            self.blocked.entry(queued.partition().clone()).or_insert_with(blocked);
         }
         self.memory.forget_share();
-        self.take_queue().into_iter().for_each(|piece| self.push(piece));
+
+        // Pushing the queued runs again moves those of the blocked partitions aside.
+        for queued in self.take_queue() {
+            self.push(queued);
+        }
     }
 
-    /// Lets batches take the partition's records again. Those behind a lone record have waited long enough, and a drain may
-    /// be waiting for those of an ended round.
+    /// Lets batches take the partition's records again.
     pub(super) fn unblock(&mut self, partition: &TopicPartition) {
-        let Some(Blocked { by, pieces, size, .. }) = self.blocked.remove(partition) else { return };
-        self.behind[by as usize] -= size;
+        let Some(Blocked { by, runs, size, .. }) = self.blocked.remove(partition) else { return };
+        *self.blocked_sizes.get_mut(by) -= size;
+
         match by {
-            Blocker::Record => self.put_back(pieces.into_iter()),
-            Blocker::Batch => {
-                for piece in pieces {
-                    self.push(Piece { deadline: piece.deadline.filter(|_| piece.run.is_current()), ..piece });
+            // The records behind a lone record have waited long enough.
+            BlockedBy::Record => self.put_back(runs.into_iter()),
+            BlockedBy::Batch => {
+                for mut queued in runs {
+                    // A drain may be waiting for the records of an ended round.
+                    if queued.deadline.is_some() && !queued.run.is_current() {
+                        queued.deadline = None;
+                    }
+                    self.push(queued);
                 }
             }
         }
     }
 
-    /// Removes and returns the queued pieces whose rounds have ended.
-    pub(super) fn take_ended(&mut self) -> Vec<Piece> {
+    /// Removes and returns the queued runs whose rounds have ended.
+    pub(super) fn take_ended(&mut self) -> Vec<QueuedRun> {
         let (current, ended): (Vec<_>, _) =
-            self.take_queue().into_iter().partition(|piece| piece.run.is_current());
-        current.into_iter().for_each(|piece| self.push(piece));
+            self.take_queue().into_iter().partition(|queued| queued.run.is_current());
+
+        for queued in current {
+            self.push(queued);
+        }
         ended
     }
 
-    fn take_queue(&mut self) -> VecDeque<Piece> {
-        self.queued = Size::default();
+    fn take_queue(&mut self) -> VecDeque<QueuedRun> {
+        self.queue_size = Size::default();
         std::mem::take(&mut self.queue)
     }
 
     /// Ready when a batch is full, or its first record has waited long enough.
     pub(super) fn poll_due(&mut self, task: &mut Task<'_>) -> Poll<()> {
         let Some(first) = self.queue.front() else { return Poll::Pending };
-        let Some(deadline) = first.deadline.filter(|it| self.room().is_some() && *it > Instant::now()) else {
+        let Some(deadline) = first.deadline else { return Poll::Ready(()) };
+        if self.room().is_none() || deadline <= Instant::now() {
             return Poll::Ready(());
-        };
-        self.timer.take_if(|timer| timer.deadline() != deadline);
-        self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(task)
+        }
+
+        if self.timer.as_ref().is_some_and(|timer| timer.deadline() != deadline) {
+            self.timer = None;
+        }
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        timer.as_mut().poll(task)
     }
 
     /// Makes [`poll_ends`](Self::poll_ends) report the end of this round.
     pub(super) fn watch(&mut self, claim: &Arc<OwnedPartition>, round: Round) {
-        let address = Arc::as_ptr(claim).addr();
-        if self.rounds.insert(address, round) != Some(round) {
-            self.memory.forget_share();
-            let claim = Arc::clone(claim);
-            self.ends.push(Box::pin(async move {
-                claim.gate.round_ended(round).await;
-                (address, round)
-            }));
+        let claim_address = Arc::as_ptr(claim).addr();
+        let watched = self.rounds.insert(claim_address, round);
+        if watched == Some(round) {
+            return;
         }
+
+        self.memory.forget_share();
+
+        let claim = Arc::clone(claim);
+        self.ends.push(Box::pin(async move {
+            claim.gate.round_ended(round).await;
+            EndedRound { claim_address, round }
+        }));
     }
 
     /// Makes the queued records due if a round of any of them has just ended, because a drain may be waiting for them.
     /// Returns whether it did.
     pub(super) fn poll_ends(&mut self, task: &mut Task<'_>) -> bool {
         let mut has_ended = false;
-        while let Poll::Ready(Some((address, round))) = self.ends.poll_next_unpin(task) {
+        while let Poll::Ready(Some(ended)) = self.ends.poll_next_unpin(task) {
             has_ended = true;
-            if self.rounds.get(&address) == Some(&round) {
-                self.rounds.remove(&address);
+            if self.rounds.get(&ended.claim_address) == Some(&ended.round) {
+                self.rounds.remove(&ended.claim_address);
             }
         }
-        let is_due = has_ended && self.queue.iter().any(|piece| !piece.run.is_current());
+
+        let is_due = has_ended && self.queue.iter().any(|queued| !queued.run.is_current());
         if is_due {
-            self.queue.iter_mut().for_each(|piece| piece.deadline = None);
+            for queued in &mut self.queue {
+                queued.deadline = None;
+            }
         }
         is_due
     }

@@ -2,6 +2,9 @@
 //!
 //! A failed batch returns to the front of the backlog, and its records are limited to batches of half that size. A record
 //! whose limit is 1 is handled *alone*, and meets the failure policy. The later records of its partition wait for it.
+//!
+//! For example, record 2 makes the batch of 0 to 7 fail. Then 0 to 3 fail, 0 and 1 succeed, and 2 and 3 fail. Record 2 is
+//! now alone, and 3 to 7 wait until it has succeeded or is given up.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,12 +14,14 @@ use std::time::Duration;
 use kafka_troupe_proto::group::Gather;
 use tokio::time::{Instant, sleep};
 
-use super::backlog::{Backlog, Blocker};
-use super::piece::Piece;
+use super::backlog::{Backlog, BlockedBy};
+use super::queued_run::{QueuedRun, SplitAtFailure};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::gate_guard::{Delay, while_fenced};
-use crate::actors::stream_queue::delivery::in_flight::{Awaited, Intake, Memory, Part, Run, Size};
+use crate::actors::stream_queue::delivery::in_flight::{
+    Awaited, Intake, Memory, OnDrain, Part, RecordRun, Size,
+};
 use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome, Marks};
 use crate::base::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
@@ -27,23 +32,32 @@ const LONGEST_WAIT: Duration = Duration::from_secs(365 * 86_400);
 
 /// The records of a call or a wait.
 pub(super) enum Work {
-    Batch(Vec<Piece>),
-    Alone(Box<Piece>),
+    Batch(Vec<QueuedRun>),
+    Alone(Box<QueuedRun>),
 }
 
 /// The decoded records of the batch that is being formed.
 pub(super) trait Decoded {
     fn len(&self) -> usize;
     /// Appends the records of a run, up to the first that cannot be decoded.
-    fn extend(&mut self, run: &Run) -> HandlerResult;
+    fn extend(&mut self, run: &RecordRun) -> HandlerResult;
     fn remove(&mut self, records: std::ops::Range<usize>);
 }
 
+/// Where a record is in a batch.
+struct RecordIndex {
+    /// The index of its run.
+    run: usize,
+    /// Its index in that run.
+    record: usize,
+}
+
+/// The records of a gathering driver that are not with the handler.
 pub(super) struct Batches {
     pub(super) intake: Intake,
     pub(super) limits: Gather,
     /// The records that are handled alone as soon as the handler has room.
-    pub(super) ready: VecDeque<Box<Piece>>,
+    pub(super) ready: VecDeque<Box<QueuedRun>>,
     backlog: Backlog,
     /// The backoff after a transient error, or the wait for the lease.
     delay: Option<Delay>,
@@ -51,8 +65,8 @@ pub(super) struct Batches {
 
 impl Batches {
     pub(super) fn new(parts: DriverParts, limits: Gather) -> Self {
-        let backlog =
-            Backlog::new(limits, Memory::new(Arc::clone(&parts.credit), Arc::clone(&parts.registry)));
+        let memory = Memory::new(Arc::clone(&parts.credit), Arc::clone(&parts.registry));
+        let backlog = Backlog::new(limits, memory);
         Self { intake: Intake::new(parts), limits, ready: VecDeque::new(), backlog, delay: None }
     }
 
@@ -61,39 +75,60 @@ impl Batches {
         if self.backlog.room().is_none() {
             return Poll::Pending;
         }
-        let Some((claim, _)) = self.intake.turn() else {
+
+        let Some(turn) = self.intake.turn() else {
             ready!(self.intake.poll_turn(task));
-            self.intake.turn().inspect(|(claim, origin)| self.backlog.watch(claim, origin.round));
+            if let Some(turn) = self.intake.turn() {
+                self.backlog.watch(turn.claim, turn.origin.round);
+            }
             return Poll::Ready(());
         };
-        let Some(mut room) = self.backlog.room_for(&claim.topic_partition) else {
-            let partition = claim.topic_partition.clone();
-            self.backlog.suspend(&partition, self.intake.suspend_turn());
+
+        let Some(mut room) = self.backlog.room_for(&turn.claim.topic_partition) else {
+            let partition = turn.claim.topic_partition.clone();
+            let wait = self.intake.suspend_turn();
+            self.backlog.suspend(&partition, wait);
             return Poll::Ready(());
         };
-        if self.intake.known.has_undelivered(claim) {
+
+        // A known failure is looked up by a run's first offset, so its record must have a run of its own.
+        if self.intake.known.has_undelivered(turn.claim) {
             room.records = 1;
         }
-        if ready!(self.intake.poll_gate(task))
-            && let Some(run) = self.intake.read(room)
-            && self.intake.claims.take(run.extent(), run.range().end, true)
-        {
-            let known = self.intake.known.take_at(&run.claim, run.range().start);
-            let mut piece = Piece::new(run, Instant::now() + self.limits.longest_wait().min(LONGEST_WAIT));
-            known.inspect(|known| piece.inherit(known));
-            self.backlog.push(piece);
+
+        let may_take = ready!(self.intake.poll_gate(task));
+        if may_take && let Some(run) = self.intake.read(room) {
+            self.enqueue(run);
         }
         Poll::Ready(())
     }
 
+    /// Adds a run that was just read to the backlog, unless its round has ended.
+    fn enqueue(&mut self, run: RecordRun) {
+        let is_tracked = self.intake.claims.take(run.extent(), run.range().end, OnDrain::Deliver);
+        if !is_tracked {
+            return;
+        }
+
+        let known = self.intake.known.take_at(&run.claim, run.range().start);
+        let deadline = Instant::now() + self.limits.longest_wait().min(LONGEST_WAIT);
+        let mut queued = QueuedRun::new(run, deadline);
+        if let Some(known) = known {
+            queued.inherit(&known);
+        }
+
+        self.backlog.push(queued);
+    }
+
     /// Ready when the next batch may be formed.
     pub(super) fn poll_due(&mut self, task: &mut Task<'_>) -> Poll<()> {
-        if !self.backlog.poll_ends(task)
-            && let Some(delay) = &mut self.delay
-        {
+        // The end of a round cuts the delay short, because a drain may be waiting.
+        let has_round_ended = self.backlog.poll_ends(task);
+        if !has_round_ended && let Some(delay) = &mut self.delay {
             ready!(delay.as_mut().poll(task));
         }
         self.delay = None;
+
         self.backlog.poll_due(task)
     }
 
@@ -103,81 +138,105 @@ impl Batches {
     }
 
     /// Forms the next batch, which may turn out empty, and decodes its records into `decoded`.
-    pub(super) fn form(&mut self, decoded: &mut dyn Decoded) -> Vec<Piece> {
-        let cut = self.cut(decoded);
-        let batch = self.open(cut, decoded);
+    pub(super) fn form(&mut self, decoded: &mut dyn Decoded) -> Vec<QueuedRun> {
+        let candidates = self.take_and_decode(decoded);
+        let batch = self.open_gates(candidates, decoded);
+
         if self.blocks_partitions() {
-            self.backlog.block(&batch, Blocker::Batch);
+            self.backlog.block(&batch, BlockedBy::Batch);
         }
         batch
     }
 
+    /// Whether a batch in flight must keep the later records of its partitions out of other batches.
     fn blocks_partitions(&self) -> bool {
         self.limits.most_in_flight() > 1 && !self.limits.allows_reordering()
     }
 
     /// Whether the records must wait for the letter of an earlier one that was not delivered, such as an operator's letter.
-    pub(super) fn is_behind_letter(&self, piece: &Piece) -> bool {
+    pub(super) fn is_behind_letter(&self, queued: &QueuedRun) -> bool {
         !self.limits.allows_reordering()
-            && piece.run.claim.positions.is_behind_letter(piece.run.range().start)
+            && queued.run.claim.positions.is_behind_letter(queued.run.range().start)
     }
 
-    /// A batch ends before a record that must be alone, which becomes ready if it is the first.
-    fn cut(&mut self, decoded: &mut dyn Decoded) -> Vec<Piece> {
-        let (mut batch, mut most, mut size) = (Vec::new(), self.backlog.batches(1), Size::default());
-        while let Some(mut piece) = self.backlog.pop() {
-            let limit = if self.is_behind_letter(&piece) { 1 } else { piece.limit };
-            most.records = most.records.min(limit).min(piece.run.claim.credit.unit_limit.records());
-            let fitting = most.after(size).map_or(0, |room| piece.run.fitting(room));
+    /// Takes the runs of the next batch from the backlog, and decodes them. The batch ends before a record that must be
+    /// alone. If that record is the first, it becomes ready, and the batch is empty.
+    fn take_and_decode(&mut self, decoded: &mut dyn Decoded) -> Vec<QueuedRun> {
+        let mut batch = Vec::new();
+        let mut max_size = self.backlog.size_of_batches(1);
+        let mut size = Size::default();
+
+        while let Some(mut queued) = self.backlog.pop() {
+            // The limit of any run applies to the whole batch.
+            let limit = if self.is_behind_letter(&queued) { 1 } else { queued.limit };
+            let unit_limit = queued.run.claim.credit.unit_limit.records();
+            max_size.records = max_size.records.min(limit).min(unit_limit);
+
+            let fitting = max_size.after(size).map_or(0, |room| queued.run.fitting(room));
             if fitting == 0 && !batch.is_empty() {
-                self.backlog.push_front(piece);
+                self.backlog.push_front(queued);
                 break;
             }
-            if let Some(rest) = piece.split_off(fitting.max(1), &mut self.intake) {
+
+            // An empty batch takes one record of any size.
+            if let Some(rest) = queued.split_off(fitting.max(1), &mut self.intake) {
                 self.backlog.push_front(rest);
             }
+
             if limit == 1 {
-                self.backlog.block(std::slice::from_ref(&piece), Blocker::Record);
-                self.ready.push_back(Box::new(piece));
+                self.backlog.block(std::slice::from_ref(&queued), BlockedBy::Record);
+                self.ready.push_back(Box::new(queued));
                 break;
             }
-            if let Err(error) = decoded.extend(&piece.run) {
-                let [earlier, failed, later] =
-                    piece.blame(decoded.len() - size.records, error, &mut self.intake);
-                later.into_iter().for_each(|later| self.backlog.push_front(later));
-                self.backlog.put_back(failed.into_iter());
+
+            if let Err(error) = decoded.extend(&queued.run) {
+                let undecodable = decoded.len() - size.records;
+                let SplitAtFailure { earlier, failed, later } =
+                    queued.blame(undecodable, error, &mut self.intake);
+
+                if let Some(later) = later {
+                    self.backlog.push_front(later);
+                }
+                self.backlog.put_back(std::iter::once(failed));
                 batch.extend(earlier);
                 break;
             }
-            size += piece.run.size();
-            batch.push(piece);
+
+            size += queued.run.size();
+            batch.push(queued);
         }
         batch
     }
 
     /// Checks the gates just before the call (INV-1), and keeps the records that may be delivered.
-    fn open(&mut self, cut: Vec<Piece>, decoded: &mut dyn Decoded) -> Vec<Piece> {
-        let (mut batch, mut length, mut cut) = (Vec::with_capacity(cut.len()), 0, cut.into_iter());
-        while let Some(piece) = cut.next() {
-            match self.intake.claims.open(piece.run.extent(), true) {
+    fn open_gates(&mut self, candidates: Vec<QueuedRun>, decoded: &mut dyn Decoded) -> Vec<QueuedRun> {
+        let mut batch = Vec::with_capacity(candidates.len());
+        // The records of `batch`, which are the first ones of `decoded`.
+        let mut length = 0;
+
+        let mut candidates = candidates.into_iter();
+        while let Some(queued) = candidates.next() {
+            match self.intake.claims.open(queued.run.extent(), OnDrain::Deliver) {
                 Gate::Open => {
-                    length += piece.len();
-                    batch.push(piece);
+                    length += queued.len();
+                    batch.push(queued);
                 }
                 Gate::Halted | Gate::Closed => {
-                    decoded.remove(length..length + piece.len());
-                    self.intake.forget(piece.run.extent());
+                    decoded.remove(length..length + queued.len());
+                    self.intake.forget(queued.run.extent());
                 }
                 Gate::Fenced => {
-                    let (claim, round) = (Arc::clone(&piece.run.claim), piece.run.origin.round);
+                    let claim = Arc::clone(&queued.run.claim);
+                    let round = queued.run.origin.round;
                     self.delay = Some(Box::pin(async move {
-                        // each further attempt would decode the batch again
+                        // Wait until the lease is back, because each further attempt would decode the batch again.
                         while claim.gate.check(round) == Gate::Fenced {
                             while_fenced(&claim).await;
                         }
                     }));
+
                     decoded.remove(length..decoded.len());
-                    self.backlog.put_back(std::iter::once(piece).chain(cut.by_ref()));
+                    self.backlog.put_back(std::iter::once(queued).chain(candidates.by_ref()));
                 }
             }
         }
@@ -185,122 +244,194 @@ impl Batches {
     }
 
     /// Releases or discards what the handler has emitted for these records, and acknowledges them after a success.
-    pub(super) fn end_attempt(&mut self, pieces: &mut [Piece], has_succeeded: bool) {
-        // before any acknowledgement, because the output of one record may summarise the earlier ones
-        for Piece { run, .. } in &mut *pieces {
+    pub(super) fn end_attempt(&mut self, runs: &mut [QueuedRun], has_succeeded: bool) {
+        // All attempts end before any record is acknowledged. The output of record 9 may be the total of 0 to 9, so it
+        // must hold commits back before they can pass record 0.
+        for QueuedRun { run, .. } in &mut *runs {
             self.intake.claims.answered(run.extent());
             if has_succeeded {
                 run.claim.positions.succeed(run.range());
             } else {
-                run.claim.positions.progress(|it| it.fail(run.range()));
-                run.renew();
+                run.claim.positions.progress(|progress| progress.fail(run.range()));
+                run.copy_for_next_attempt();
             }
         }
-        // the first piece acknowledges all of its partition's, so that no transaction ends among them
-        for Piece { run, attempts, outages, .. } in pieces.iter().rev().filter(|_| has_succeeded) {
+
+        if !has_succeeded {
+            return;
+        }
+
+        // The runs finish in reverse. With runs of 0 to 4 and 5 to 9, the position then moves from 0 to 10 in one step, and
+        // no transaction can end at 5.
+        for QueuedRun { run, attempts, transient_failures, .. } in runs.iter().rev() {
             self.intake.finish(run.extent(), run.payload_bytes());
-            if attempts.failures > 0 || *outages > 0 {
+            if attempts.failures > 0 || *transient_failures > 0 {
                 run.claim.problems.clear_retry(run.range().start);
             }
         }
     }
 
-    pub(super) fn answered(&mut self, mut batch: Vec<Piece>, result: HandlerResult) {
+    /// Applies the handler's result for a batch.
+    pub(super) fn answered(&mut self, mut batch: Vec<QueuedRun>, result: HandlerResult) {
         self.end_attempt(&mut batch, result.is_ok());
+
         if self.blocks_partitions() {
-            batch.iter().for_each(|piece| self.unblock(piece));
+            for queued in &batch {
+                self.unblock(queued);
+            }
         }
+
         match result {
-            Ok(()) => batch.iter().for_each(|piece| self.intake.forget(piece.run.extent())),
+            Ok(()) => {
+                for queued in &batch {
+                    self.intake.forget(queued.run.extent());
+                }
+            }
             Err(error) => self.failed(batch, error),
         }
     }
 
     /// Returns the records to the backlog, with the limits of their next batches.
     #[cold]
-    fn failed(&mut self, mut batch: Vec<Piece>, error: HandlerError) {
-        let count: usize = batch.iter().map(Piece::len).sum();
-        let outages =
-            batch.iter_mut().map(|piece| std::mem::take(&mut piece.outages)).max().unwrap_or_default();
-        let at_fault = batch.iter().enumerate().find_map(|(at, piece)| {
-            let named =
-                error.named_offset(piece.partition()).or_else(|| error.undecodable_offset(piece.partition()));
-            Some((at, piece.run.offsets().position(|offset| count == 1 || named == Some(offset))?))
-        });
-        if let Some((at, index)) = at_fault {
-            let parts = batch.remove(at).blame(index, error, &mut self.intake);
-            batch.splice(at..at, parts.into_iter().flatten());
+    fn failed(&mut self, mut batch: Vec<QueuedRun>, error: HandlerError) {
+        let count: usize = batch.iter().map(QueuedRun::len).sum();
+
+        // Only another transient error continues the count.
+        let mut transient_failures = 0;
+        for queued in &mut batch {
+            transient_failures = transient_failures.max(queued.transient_failures);
+            queued.transient_failures = 0;
+        }
+
+        if let Some(at_fault) = record_at_fault(&batch, count, &error) {
+            let queued = batch.remove(at_fault.run);
+            let SplitAtFailure { earlier, failed, later } =
+                queued.blame(at_fault.record, error, &mut self.intake);
+            batch.splice(at_fault.run..at_fault.run, [earlier, Some(failed), later].into_iter().flatten());
         } else if self.intake.handling.kind_of(&error) == Some(ErrorKind::Transient) {
-            return self.retry(batch, count, &error, outages.saturating_add(1));
+            self.retry(batch, count, &error, transient_failures.saturating_add(1));
+            return;
         } else {
-            batch.iter_mut().for_each(|piece| piece.limit = count.div_ceil(2));
+            for queued in &mut batch {
+                queued.limit = count.div_ceil(2);
+            }
+
             let failure = failure(&batch[0], format!("{error:#}"), 0);
-            let (message, why) = ("a batch could not be handled; splitting it", &failure.why);
+            let message = "a batch could not be handled; splitting it";
+            let why = &failure.why;
             log_failure!(self.intake.handling.log, warn, message, why, records = count, why);
             self.intake.handling.meter.failed(Cause::Error(&error), true);
         }
+
         self.backlog.put_back(batch.into_iter());
     }
 
     /// Retries the whole batch after a backoff, and reports the first record of each partition as retried.
-    fn retry(&mut self, mut batch: Vec<Piece>, count: usize, error: &HandlerError, outages: u32) {
-        batch.iter_mut().for_each(|piece| (piece.limit, piece.outages) = (count, outages));
-        let failure = failure(&batch[0], format!("in a batch of {count} records: {error:#}"), outages);
-        let mut partitions = BTreeSet::new();
-        for first in batch.iter().filter(|piece| partitions.insert(piece.partition())).skip(1) {
-            first.run.claim.problems.set_retry(first.run.range().start, outages, &failure.why);
+    fn retry(
+        &mut self,
+        mut batch: Vec<QueuedRun>,
+        count: usize,
+        error: &HandlerError,
+        transient_failures: u32,
+    ) {
+        for queued in &mut batch {
+            queued.limit = count;
+            queued.transient_failures = transient_failures;
         }
-        let verdict =
+
+        let why = format!("in a batch of {count} records: {error:#}");
+        let failure = failure(&batch[0], why, transient_failures);
+
+        // The policy reports the batch's first record, so only the other partitions are left.
+        let mut partitions = BTreeSet::new();
+        for (index, queued) in batch.iter().enumerate() {
+            let is_first_of_partition = partitions.insert(queued.partition());
+            if is_first_of_partition && index > 0 {
+                queued.run.claim.problems.set_retry(
+                    queued.run.range().start,
+                    transient_failures,
+                    &failure.why,
+                );
+            }
+        }
+
+        let outcome =
             self.intake.policy.execute(failure, Cause::Error(error), &mut Marks::default(), &mut Vec::new);
-        if let FailureOutcome::RetryAfter(delay) = verdict {
+        if let FailureOutcome::RetryAfter(delay) = outcome {
             self.delay = Some(Box::pin(sleep(delay)));
         }
         self.backlog.put_back(batch.into_iter());
-        // a drain does not wait for a backoff
-        self.backlog.take_ended().iter().for_each(|piece| self.intake.forget(piece.run.extent()));
+
+        // A drain does not wait for a backoff.
+        for ended in &self.backlog.take_ended() {
+            self.intake.forget(ended.run.extent());
+        }
     }
 
     /// Applies the policy to a record that is alone. See [`Intake::failed`].
     pub(super) fn record_failed(
         &mut self,
-        piece: &mut Piece,
+        alone: &mut QueuedRun,
         error: Option<&HandlerError>,
     ) -> Option<Awaited> {
-        self.intake.failed(&piece.run.record(0), piece.run.extent(), &mut piece.attempts, error)
+        self.intake.failed(&alone.run.record(0), alone.run.extent(), &mut alone.attempts, error)
     }
 
     /// Ends the handling of a record that is alone.
-    pub(super) fn retire(&mut self, piece: &Piece) {
-        self.intake.forget(piece.run.extent());
-        self.unblock(piece);
+    pub(super) fn retire(&mut self, alone: &QueuedRun) {
+        self.intake.forget(alone.run.extent());
+        self.unblock(alone);
     }
 
-    fn unblock(&mut self, piece: &Piece) {
-        self.backlog.unblock(piece.partition());
-        // a drain does not wait for the backoff of other partitions
-        self.delay.take_if(|_| piece.run.claim.gate.is_draining());
+    fn unblock(&mut self, queued: &QueuedRun) {
+        self.backlog.unblock(queued.partition());
+
+        // A drain does not wait for the backoff of other partitions.
+        if self.delay.is_some() && queued.run.claim.gate.is_draining() {
+            self.delay = None;
+        }
     }
 
     /// Leaves the failures to the next handler instance. A batch that may have ended this one is split, but a single record
     /// is blamed only if no other call can be the cause.
     pub(super) fn close(&mut self, cancelled: &[(Work, Part)]) {
-        let waiting = self.backlog.pieces().chain(self.ready.iter().map(Box::as_ref));
-        let mut failed: Vec<_> = waiting.flat_map(|piece| piece.bequeath(None)).collect();
-        let suspects = cancelled.iter().filter(|(_, part)| *part == Part::Suspect).count();
+        let waiting = self.backlog.runs().chain(self.ready.iter().map(Box::as_ref));
+        let mut failed: Vec<_> = waiting.flat_map(|queued| queued.for_next_instance(None)).collect();
+
+        let possible_causes = cancelled.iter().filter(|(_, part)| *part == Part::Suspect).count();
         for (work, part) in cancelled {
-            let pieces = match work {
-                Work::Batch(pieces) => &pieces[..],
-                Work::Alone(piece) => std::slice::from_ref(&**piece),
+            let runs = match work {
+                Work::Batch(runs) => &runs[..],
+                Work::Alone(alone) => std::slice::from_ref(&**alone),
             };
-            let count: usize = pieces.iter().map(Piece::len).sum();
-            let is_only_batch = suspects == 1 && matches!(work, Work::Batch(_));
-            let is_fatal = *part == Part::Cause || (*part == Part::Suspect && (count > 1 || is_only_batch));
-            failed.extend(pieces.iter().flat_map(|piece| piece.bequeath(is_fatal.then_some(count))));
+            let count: usize = runs.iter().map(QueuedRun::len).sum();
+
+            let is_only_batch = possible_causes == 1 && matches!(work, Work::Batch(_));
+            let is_fatal = match part {
+                Part::Cause => true,
+                Part::Suspect => count > 1 || is_only_batch,
+                Part::Bystander => false,
+            };
+            let fatal_batch = is_fatal.then_some(count);
+            failed.extend(runs.iter().flat_map(|queued| queued.for_next_instance(fatal_batch)));
         }
+
         self.intake.close(failed);
     }
 }
 
-fn failure(piece: &Piece, why: String, attempts: u32) -> Failure {
-    Failure { partition: Arc::clone(&piece.run.claim), offset: piece.run.range().start, why, attempts }
+/// The record that `error` names, or the only one of a batch whose `count` of records is 1.
+fn record_at_fault(batch: &[QueuedRun], count: usize, error: &HandlerError) -> Option<RecordIndex> {
+    batch.iter().enumerate().find_map(|(run, queued)| {
+        let partition = queued.partition();
+        let named = error.named_offset(partition).or_else(|| error.undecodable_offset(partition));
+
+        let record = queued.run.offsets().position(|offset| count == 1 || named == Some(offset))?;
+        Some(RecordIndex { run, record })
+    })
+}
+
+/// The failure of a batch, under the first record of its `first` run.
+fn failure(first: &QueuedRun, why: String, attempts: u32) -> Failure {
+    Failure { partition: Arc::clone(&first.run.claim), offset: first.run.range().start, why, attempts }
 }

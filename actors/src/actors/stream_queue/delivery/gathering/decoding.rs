@@ -9,7 +9,7 @@ use super::batches::Decoded;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::Answer;
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive};
-use crate::actors::stream_queue::delivery::in_flight::{Run, decode};
+use crate::actors::stream_queue::delivery::in_flight::{RecordRun, decode};
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerResult, Record};
@@ -61,7 +61,7 @@ impl<D: Decoder> Decoded for NextBatch<'_, D> {
         self.records.len()
     }
 
-    fn extend(&mut self, run: &Run) -> HandlerResult {
+    fn extend(&mut self, run: &RecordRun) -> HandlerResult {
         decode(|| {
             for record in run.records() {
                 self.records.push(record.decode_with(self.decoder)?);

@@ -1,11 +1,11 @@
 //! Drives a handler of gathered batches. `backlog.rs` queues the records, and `batches.rs` forms and settles the batches.
 //!
-//! All books are kept for a [piece](Piece), which is a run of records, and only a limit or a failure divides one.
+//! Records are queued, tracked and acknowledged in [runs](QueuedRun). Only a limit or a failure divides one.
 
 mod backlog;
 mod batches;
 mod decoding;
-mod piece;
+mod queued_run;
 
 use std::task::{Context as Task, Poll, ready};
 
@@ -14,22 +14,24 @@ use tokio::task::coop::has_budget_remaining;
 
 use super::factory::DriverParts;
 use super::gate_guard::FENCED_RETRY;
-use super::in_flight::{Awaited, Outcome, Pending};
+use super::in_flight::{Awaited, OnDrain, Outcome, Pending};
 use crate::actors::stream_queue::queue::turn::OwnTurns;
 use crate::data::record::HandlerError;
 use crate::data::registry::Gate;
 use batches::{Batches, Work};
 use decoding::GatheredCallee;
 pub(super) use decoding::Gathering;
-use piece::Piece;
+use queued_run::QueuedRun;
 
 /// How many steps and records pass before the handler's mailbox is served.
 const WORK_PER_POLL: usize = 256;
 
+/// Delivers batches of all partitions of a stream to one instance of its handler.
 pub(super) struct GatheringDriver {
     batches: Batches,
     pending: Pending<Work>,
-    /// Lone records and batches take turns, or the retries of a few slow records would stop every partition.
+    /// A lone record has begun since the last batch. The two take turns, or the retries of a few slow records would
+    /// stop every partition.
     is_batch_owed: bool,
     ready_turns: OwnTurns,
 }
@@ -50,11 +52,13 @@ impl GatheringDriver {
             if self.batches.intake.has_ended() {
                 return Poll::Ready(());
             }
+
             work += 1 + records;
             let is_spent = work >= WORK_PER_POLL || !has_budget_remaining();
-            // deliver nothing while the handler is in `ctx.wait` or is stopping
+
+            // Deliver nothing while the handler is in `ctx.wait` or is stopping.
             if is_spent || callee.is_waiting() {
-                // the handler stays busy, because work is left
+                // The handler stays busy, because work is left.
                 task.waker().wake_by_ref();
                 self.batches.intake.rest();
                 return Poll::Pending;
@@ -66,38 +70,46 @@ impl GatheringDriver {
         Poll::Pending
     }
 
-    /// One step, which returns the records of the batch that it has begun. Reading comes before a batch, so that the batch
-    /// takes every record that has arrived.
+    /// One step, which returns the number of records in the batch that it has begun, if any. Reading comes before a batch,
+    /// so that the batch takes every record that has arrived.
     fn advance(&mut self, callee: &mut dyn GatheredCallee, task: &mut Task<'_>) -> Poll<usize> {
         let has_place = self.pending.calls() < self.batches.limits.most_in_flight();
+
         if !self.batches.ready.is_empty() && !self.pending.has_new() {
             ready!(self.ready_turns.poll(task));
-            if has_place
-                && !(self.is_batch_owed && self.batches.poll_due(task).is_ready())
-                && let Some(piece) = self.batches.ready.pop_front()
-            {
-                self.is_batch_owed = true;
-                self.begin_alone(piece, callee);
-                return Poll::Ready(0);
+
+            if has_place {
+                let is_batch_first = self.is_batch_owed && self.batches.poll_due(task).is_ready();
+                if !is_batch_first && let Some(alone) = self.batches.ready.pop_front() {
+                    self.is_batch_owed = true;
+                    self.begin_alone(alone, callee);
+                    return Poll::Ready(0);
+                }
             }
         }
+
         let polled = self.pending.poll_next(callee);
         if let Some(Poll::Ready((work, outcome))) = polled {
             self.ended(work, outcome);
             return Poll::Ready(0);
         }
-        // a call that keeps waking itself must not keep other batches from being read and begun
+
+        // This step goes on even if it has polled a call. Otherwise a call that keeps waking itself would keep other batches
+        // from being read and begun.
         if self.batches.poll_read(task).is_ready() {
-            Poll::Ready(0)
-        } else if has_place && self.batches.poll_due(task).is_ready() {
-            Poll::Ready(self.begin_batch(callee))
-        } else if polled.is_some() {
-            Poll::Ready(0)
-        } else {
-            Poll::Pending
+            return Poll::Ready(0);
         }
+
+        if has_place && self.batches.poll_due(task).is_ready() {
+            let records = self.begin_batch(callee);
+            return Poll::Ready(records);
+        }
+
+        // Further calls may have been woken.
+        if polled.is_some() { Poll::Ready(0) } else { Poll::Pending }
     }
 
+    /// Forms the next batch and calls the handler, unless the batch is empty. Returns its number of records.
     fn begin_batch(&mut self, callee: &mut dyn GatheredCallee) -> usize {
         self.is_batch_owed = false;
         let decoded = callee.new_batch(self.batches.next_length());
@@ -110,32 +122,40 @@ impl GatheringDriver {
         length
     }
 
-    fn begin_alone(&mut self, mut piece: Box<Piece>, callee: &mut dyn GatheredCallee) {
-        let is_behind_letter = self.batches.is_behind_letter(&piece);
-        let (claims, extent) = (&mut self.batches.intake.claims, piece.run.extent());
-        match claims.open(extent, piece.attempts.failures == 0) {
-            Gate::Halted | Gate::Closed => self.batches.retire(&piece),
+    /// Checks the gate, and calls the handler with one record unless that must wait, meet the failure policy or be dropped.
+    fn begin_alone(&mut self, mut alone: Box<QueuedRun>, callee: &mut dyn GatheredCallee) {
+        let is_behind_letter = self.batches.is_behind_letter(&alone);
+        let extent = alone.run.extent();
+
+        // A drain does not wait for a retry.
+        let on_drain = if alone.attempts.failures == 0 { OnDrain::Deliver } else { OnDrain::Drop };
+
+        // An open gate counts the record as running, so each branch must lead to its being reported as answered.
+        let claims = &mut self.batches.intake.claims;
+        match claims.open(extent, on_drain) {
+            Gate::Halted | Gate::Closed => self.batches.retire(&alone),
             Gate::Fenced => {
-                let lease = Awaited::after(FENCED_RETRY, &piece.run.claim, extent.origin.round);
-                self.pending.wait(Work::Alone(piece), lease);
+                let lease = Awaited::after(FENCED_RETRY, &alone.run.claim, extent.origin.round);
+                self.pending.wait(Work::Alone(alone), lease);
             }
             Gate::Open if is_behind_letter => {
                 claims.answered(extent);
-                let letters = Awaited::earlier_letters(&piece.run.claim, piece.run.range().start);
-                self.pending.wait(Work::Alone(piece), letters);
+                let letters = Awaited::earlier_letters(&alone.run.claim, alone.run.range().start);
+                self.pending.wait(Work::Alone(alone), letters);
             }
-            Gate::Open if piece.attempts.ended_handler => {
+            Gate::Open if alone.attempts.ended_handler => {
                 claims.answered(extent);
-                self.failed(piece, None);
+                self.failed(alone, None);
             }
             Gate::Open => {
-                let decoded = match piece.error.take() {
+                // A record that a batch's error has blamed meets the policy with that error, without another call.
+                let decoded = match alone.error.take() {
                     Some(error) => Err(error),
-                    None => callee.new_batch(1).extend(&piece.run),
+                    None => callee.new_batch(1).extend(&alone.run),
                 };
                 match decoded {
-                    Ok(()) => self.call(Work::Alone(piece), callee),
-                    Err(error) => self.ended(Work::Alone(piece), Outcome::Answer(Err(error))),
+                    Ok(()) => self.call(Work::Alone(alone), callee),
+                    Err(error) => self.ended(Work::Alone(alone), Outcome::Answer(Err(error))),
                 }
             }
         }
@@ -150,34 +170,36 @@ impl GatheringDriver {
         }
     }
 
+    /// Continues after a call or a wait.
     fn ended(&mut self, work: Work, outcome: Outcome) {
         match (work, outcome) {
             (Work::Batch(batch), Outcome::Answer(result)) => self.batches.answered(batch, result),
             (Work::Batch(_), Outcome::Time | Outcome::Letter) => {
                 unreachable!("a batch waits only for its call")
             }
-            (Work::Alone(piece), Outcome::Time) => self.batches.ready.push_back(piece),
-            (Work::Alone(piece), Outcome::Letter) => self.batches.retire(&piece),
-            (Work::Alone(mut piece), Outcome::Answer(result)) => {
-                self.batches.end_attempt(std::slice::from_mut(&mut piece), result.is_ok());
+            (Work::Alone(alone), Outcome::Time) => self.batches.ready.push_back(alone),
+            (Work::Alone(alone), Outcome::Letter) => self.batches.retire(&alone),
+            (Work::Alone(mut alone), Outcome::Answer(result)) => {
+                self.batches.end_attempt(std::slice::from_mut(&mut alone), result.is_ok());
                 match result {
-                    Ok(()) => self.batches.retire(&piece),
-                    Err(error) => self.failed(piece, Some(&error)),
+                    Ok(()) => self.batches.retire(&alone),
+                    Err(error) => self.failed(alone, Some(&error)),
                 }
             }
         }
     }
 
-    fn failed(&mut self, mut piece: Box<Piece>, error: Option<&HandlerError>) {
-        match self.batches.record_failed(&mut piece, error) {
-            Some(awaited) => self.pending.wait(Work::Alone(piece), awaited),
-            None => self.batches.retire(&piece),
+    fn failed(&mut self, mut alone: Box<QueuedRun>, error: Option<&HandlerError>) {
+        match self.batches.record_failed(&mut alone, error) {
+            Some(awaited) => self.pending.wait(Work::Alone(alone), awaited),
+            None => self.batches.retire(&alone),
         }
     }
 }
 
 impl Drop for GatheringDriver {
     fn drop(&mut self) {
-        self.batches.close(&self.pending.cancel());
+        let cancelled = self.pending.cancel();
+        self.batches.close(&cancelled);
     }
 }

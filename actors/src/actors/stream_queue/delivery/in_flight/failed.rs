@@ -41,7 +41,7 @@ impl Attempts {
 
     /// What the next handler instance must know. A record that only awaits a retry needs this too, or a handler that returns
     /// an error and then stops would never exhaust its retries.
-    pub(crate) fn bequeath(
+    pub(crate) fn for_next_instance(
         &self,
         claim: &Arc<OwnedPartition>,
         offset: i64,
@@ -77,25 +77,42 @@ impl Intake {
         attempts: &mut Attempts,
         error: Option<&HandlerError>,
     ) -> Option<Awaited> {
-        let (claim, round, offset) = (record.claim()?, extent.origin.round, record.offset());
+        let claim = record.claim()?;
+        let round = extent.origin.round;
+        let offset = record.offset();
+
+        // Waiting for the decoder counts as no attempt.
         if let Some(not_ready) = error.and_then(HandlerError::not_ready) {
-            let ready =
-                || Awaited::Time(Box::pin(until_ready(not_ready, claim, round, offset, self.queue.clone())));
-            // a drain does not wait for the decoder
-            return claim.gate.is_current(round).then(ready);
+            // A drain does not wait for the decoder.
+            if !claim.gate.is_current(round) {
+                return None;
+            }
+            let ready = until_ready(not_ready, claim, round, offset, self.queue.clone());
+            return Some(Awaited::Time(Box::pin(ready)));
         }
-        attempts.failures = attempts.failures.saturating_add(error.is_some().into());
+
+        // An attempt that has ended the handler is already counted.
+        if error.is_some() {
+            attempts.failures = attempts.failures.saturating_add(1);
+        }
         attempts.ended_handler = false;
         let ending = attempts.ending.take().unwrap_or_default();
-        let why = error.map_or_else(|| ending.reason(), |error| format!("{error:#}"));
+
+        let why = match error {
+            Some(error) => format!("{error:#}"),
+            None => ending.reason(),
+        };
         let failure = Failure { partition: Arc::clone(claim), offset, why, attempts: attempts.failures };
-        // a record that was rewound meanwhile is delivered again
+
+        // A record that was rewound meanwhile is delivered again, so the policy must not skip it or write its letter.
         let is_current = self.claims.is_current(extent.origin);
-        let mut records = || is_current.then(|| record.clone()).into_iter().collect();
+        let mut records = || if is_current { vec![record.clone()] } else { Vec::new() };
+
         match self.policy.execute(failure, Cause::of(error), &mut attempts.marks, &mut records) {
             FailureOutcome::RetryAfter(delay) => return Some(Awaited::after(delay, claim, round)),
             FailureOutcome::GivenUp => {
                 self.finish(extent, record.size());
+
                 if is_current && matches!(self.handling.mode, Mode::Concurrent(_)) {
                     return Awaited::letter_of_key(claim, offset, round);
                 }
@@ -104,15 +121,19 @@ impl Intake {
                 }
             }
             FailureOutcome::PartitionStopped(failure) => halt(&failure),
-            // the record will be redelivered under a new claim, so the stream continues
+            // The record will be redelivered under a new claim, so the stream continues.
             FailureOutcome::StreamStopped(_) | FailureOutcome::ActorEnded if claim.gate.is_closed() => {}
             FailureOutcome::ActorEnded => {
-                self.claims.partitions().for_each(|partition| halt_for_ended_actor(partition, ACTOR_ENDED));
+                for claim in self.claims.iter() {
+                    halt_for_ended_actor(claim, ACTOR_ENDED);
+                }
             }
             FailureOutcome::StreamStopped(failure) => {
                 halt(&failure);
-                let others = self.claims.partitions().filter(|it| !Arc::ptr_eq(it, claim));
-                others.for_each(|it| it.gate.halt(HaltReason::Failed, Halt::now(&stopped_with(&failure))));
+
+                for other in self.claims.iter().filter(|other| !Arc::ptr_eq(other, claim)) {
+                    other.gate.halt(HaltReason::Failed, Halt::now(&stopped_with(&failure)));
+                }
             }
         }
         None
@@ -121,7 +142,7 @@ impl Intake {
 
 /// Halts the partition before the queue reads its mailbox, so that no other record starts meanwhile.
 fn halt(failure: &Failure) {
-    let Failure { partition, offset, why, attempts } = failure;
+    let Failure { partition: claim, offset, why, attempts } = failure;
     let halt = Halt { offset: Some(*offset), attempts: *attempts, ..Halt::now(why) };
-    partition.gate.halt(HaltReason::Failed, halt);
+    claim.gate.halt(HaltReason::Failed, halt);
 }

@@ -16,31 +16,32 @@ pub(crate) const OVERHEAD: usize = 512;
 
 /// The bytes of some unfinished records.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Load {
+pub(crate) struct HeldBytes {
     pub(crate) held: usize,
     /// The part of `held` that is with the handler.
     pub(crate) running: usize,
 }
 
-impl Load {
+impl HeldBytes {
     fn waiting(self) -> usize {
         self.held - self.running
     }
 }
 
+/// The budget of one stream for the copies of its records.
 pub(crate) struct Memory {
     credit: Arc<Credit>,
     registry: Arc<TopicRegistry>,
     /// Computed on demand, because counting the stream's partitions visits all those of the member.
     share: OnceCell<usize>,
-    total: Load,
+    total: HeldBytes,
     /// What calls may keep of records that have finished.
     reserved: usize,
 }
 
 impl Memory {
     pub(crate) fn new(credit: Arc<Credit>, registry: Arc<TopicRegistry>) -> Self {
-        Self { credit, registry, share: OnceCell::new(), total: Load::default(), reserved: 0 }
+        Self { credit, registry, share: OnceCell::new(), total: HeldBytes::default(), reserved: 0 }
     }
 
     /// Returns the size of the runs for a handler with this many calls. Each call keeps its whole run, so a sixteenth of the
@@ -48,9 +49,14 @@ impl Memory {
     pub(crate) fn reserve_for_runs(&mut self, calls: usize) -> Size {
         /// The most bytes of a record's lengths and deltas.
         const FRAMING: usize = 40;
-        let each = (self.credit.max_bytes() / 16 / calls).min(8 << 10);
-        self.reserved = each * calls;
-        Size { records: each / 4 / FRAMING, bytes: each / 4 * 3 }
+        const MAX_BYTES_PER_CALL: usize = 8 << 10;
+
+        let per_call = (self.credit.max_bytes() / 16 / calls).min(MAX_BYTES_PER_CALL);
+        self.reserved = per_call * calls;
+
+        // A quarter is for the framing, and the rest for keys, values and headers.
+        let quarter = per_call / 4;
+        Size { records: quarter / FRAMING, bytes: quarter * 3 }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -58,20 +64,24 @@ impl Memory {
     }
 
     /// Applies a change to the load of a partition and to that of the stream.
-    pub(crate) fn change(&mut self, partition: &mut Load, change: impl Fn(&mut Load)) {
+    pub(crate) fn change(&mut self, partition: &mut HeldBytes, change: impl Fn(&mut HeldBytes)) {
         change(partition);
         change(&mut self.total);
     }
 
     /// Whether a partition with this load may take another record.
     #[inline]
-    pub(crate) fn admits(&self, load: Load) -> bool {
+    pub(crate) fn admits(&self, load: HeldBytes) -> bool {
         let held = self.total.held + self.reserved;
         let left = self.credit.max_bytes().saturating_sub(self.total.waiting());
         let may_wait = load.waiting() < left || load.waiting() < self.share();
-        // shares shrink when partitions are added, but what a partition holds does not
-        let has_share = || load.held < self.share() && held < self.half().saturating_mul(4);
-        (may_wait && held < self.half().saturating_mul(3)) || has_share()
+        if may_wait && held < self.half().saturating_mul(3) {
+            return true;
+        }
+
+        // Even a share is subject to the limit of 2 B. Shares shrink when partitions are added, but what the others already
+        // hold does not.
+        load.held < self.share() && held < self.half().saturating_mul(4)
     }
 
     /// Whether waiting records take half of the stream's bytes.
@@ -82,7 +92,7 @@ impl Memory {
     /// The bytes that each partition may hold whatever the others do.
     pub(crate) fn share(&self) -> usize {
         *self.share.get_or_init(|| {
-            let partitions = self.registry.matching(|it| Arc::ptr_eq(&it.credit, &self.credit)).len();
+            let partitions = self.registry.matching(|claim| Arc::ptr_eq(&claim.credit, &self.credit)).len();
             self.half() / partitions.max(1)
         })
     }

@@ -1,18 +1,18 @@
-//! What the drivers share whose records outlast their partition's turn: those of concurrent calls and of gathered batches.
+//! The common parts of the concurrent and the gathering driver, whose records outlast their partition's turn.
 //!
-//! - Records are copied out of their chunk in [runs](Run), so a chunk returns its credit as soon as it is read, and a call
-//!   that hangs keeps no fetch response. `memory.rs` bounds the copies.
-//! - `claims.rs` keeps each partition's acknowledgements and hold. The gate is checked before every call, including retries
-//!   (INV-1).
+//! - Records are copied out of their chunk in [runs](RecordRun), so a chunk returns its credit as soon as it is read,
+//!   and a call that hangs keeps no fetch response. `memory.rs` bounds the copies.
+//! - `claims.rs` keeps each partition's acknowledgements, and enters and leaves its gate. The gate is checked before every
+//!   call, including retries (INV-1).
 //! - A result has no effect if its partition was released, lost or rewound meanwhile.
 
+mod chunk_cursor;
 mod claims;
 mod failed;
 mod memory;
 mod pending;
 mod run;
 mod slots;
-mod walk;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,13 +32,13 @@ use crate::actors::stream_queue::{
 use crate::base::clock;
 use crate::base::mailbox::{Address, Reply};
 use crate::data::registry::{Gate, OwnedPartition};
-use claims::Claims;
-pub(super) use claims::{Extent, Origin};
+use chunk_cursor::{ChunkCursor, ChunkItem};
+use claims::{ChunkStart, Claims, GateCheck};
+pub(super) use claims::{Extent, OnDrain, Origin};
 pub(crate) use failed::{Attempts, decode};
-pub(super) use memory::{Load, Memory, OVERHEAD};
+pub(super) use memory::{HeldBytes, Memory, OVERHEAD};
 pub(crate) use pending::{Awaited, Outcome, Part, Pending};
-pub(super) use run::{Run, Size};
-use walk::{Walk, Walked};
+pub(super) use run::{RecordRun, Size};
 
 /// Takes a stream's records from its chunks, one turn at a time, and settles them.
 pub(super) struct Intake {
@@ -48,6 +48,7 @@ pub(super) struct Intake {
     pub(super) known: KnownFailures,
     pub(super) policy: Executor,
     queue: Address<StreamQueue>,
+    /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
     life: u64,
     options: ReadOptions,
     tally: Tally,
@@ -61,15 +62,23 @@ pub(super) struct Intake {
 /// Where the next record comes from.
 enum Source {
     Asking(Reply<Option<FetchedChunk>>),
-    Reading(Box<Walk>),
+    Reading(Box<ChunkCursor>),
     /// The stream has ended normally.
     Ended,
+}
+
+/// The claim whose turn it is.
+#[derive(Clone, Copy)]
+pub(super) struct CurrentTurn<'a> {
+    pub(super) claim: &'a Arc<OwnedPartition>,
+    pub(super) origin: Origin,
 }
 
 impl Intake {
     pub(super) fn new(parts: DriverParts) -> Self {
         let policy = parts.executor();
         let DriverParts { queue, options, tally, life, known, handling, running, .. } = parts;
+
         Self {
             handling,
             claims: Claims::new(running),
@@ -85,14 +94,11 @@ impl Intake {
         }
     }
 
-    /// The claim whose turn it is.
+    /// The claim that is being read, or `None` between turns.
     #[inline]
-    pub(super) fn turn(&self) -> Option<(&Arc<OwnedPartition>, Origin)> {
-        if let Source::Reading(walk) = &self.source {
-            Some((&walk.chunk.partition, walk.origin))
-        } else {
-            None
-        }
+    pub(super) fn turn(&self) -> Option<CurrentTurn<'_>> {
+        let Source::Reading(cursor) = &self.source else { return None };
+        Some(CurrentTurn { claim: &cursor.chunk.partition, origin: cursor.origin })
     }
 
     #[inline]
@@ -103,14 +109,17 @@ impl Intake {
     /// Waits for the stream's answer, which begins a turn unless its chunk is stale or the stream has ended.
     pub(super) fn poll_turn(&mut self, task: &mut Task<'_>) -> Poll<()> {
         let Source::Asking(request) = &mut self.source else { return Poll::Ready(()) };
-        match ready!(Pin::new(request).poll(task)) {
-            Ok(Some(chunk)) => match self.claims.register(&chunk) {
-                Some((origin, from)) => {
-                    self.source = Source::Reading(Box::new(Walk::new(chunk, origin, from, &self.options)));
-                }
-                None => self.ask(),
-            },
-            _ => self.source = Source::Ended,
+        let Ok(Some(chunk)) = ready!(Pin::new(request).poll(task)) else {
+            self.source = Source::Ended;
+            return Poll::Ready(());
+        };
+
+        match self.claims.register(&chunk) {
+            Some(ChunkStart { origin, from }) => {
+                let cursor = ChunkCursor::new(chunk, origin, from, &self.options);
+                self.source = Source::Reading(Box::new(cursor));
+            }
+            None => self.ask_for_turn(),
         }
         Poll::Ready(())
     }
@@ -118,26 +127,26 @@ impl Intake {
     /// Whether the turn's time is over, or its partition has too much output.
     #[inline]
     pub(super) fn is_turn_over(&self) -> bool {
-        let Source::Reading(walk) = &self.source else { return false };
-        walk.turn.is_over_at(clock::tick()) || walk.chunk.partition.positions.is_full()
+        let Source::Reading(cursor) = &self.source else { return false };
+        cursor.is_turn_over_at(clock::tick())
     }
 
     /// Returns the rest of the chunk, and asks for the next turn.
     pub(super) fn end_turn(&mut self) {
-        if let Source::Reading(walk) = &self.source {
-            self.queue.do_send(TurnEnded(walk.chunk.for_next_turn()));
+        if let Source::Reading(cursor) = &self.source {
+            self.queue.do_send(TurnEnded(cursor.chunk.for_next_turn()));
         }
-        self.ask();
+        self.ask_for_turn();
     }
 
-    /// Ends the turn. Its partition gets no other while the result lives.
+    /// Ends the turn. Its partition gets no other until the returned [`Wait`] is dropped.
     pub(super) fn suspend_turn(&mut self) -> Option<Wait> {
-        let wait = self.turn().map(|(claim, _)| Wait::begin(claim, &self.queue));
+        let wait = self.turn().map(|turn| Wait::begin(turn.claim, &self.queue));
         self.end_turn();
         wait
     }
 
-    fn ask(&mut self) {
+    fn ask_for_turn(&mut self) {
         self.fenced = None;
         self.source = Source::Asking(self.queue.send(NextChunk));
     }
@@ -149,33 +158,36 @@ impl Intake {
             ready!(fenced.as_mut().poll(task));
             self.fenced = None;
         }
-        let Source::Reading(walk) = &self.source else { return Poll::Ready(false) };
-        match self.claims.gate(walk.origin) {
-            (Gate::Open, now) if walk.turn.is_over_at(now) || walk.chunk.partition.positions.is_full() => {
-                self.end_turn();
-            }
-            (Gate::Open, _) => return Poll::Ready(true),
-            (Gate::Closed | Gate::Halted, _) => self.ask(),
-            (Gate::Fenced, _) => self.fenced = Some(while_fenced(&walk.chunk.partition)),
+
+        let Source::Reading(cursor) = &self.source else { return Poll::Ready(false) };
+        let GateCheck { gate, now } = self.claims.check_gate(cursor.origin);
+        match gate {
+            Gate::Open if cursor.is_turn_over_at(now) => self.end_turn(),
+            Gate::Open => return Poll::Ready(true),
+            Gate::Closed | Gate::Halted => self.ask_for_turn(),
+            Gate::Fenced => self.fenced = Some(while_fenced(&cursor.chunk.partition)),
         }
         Poll::Ready(false)
     }
 
     /// Reads the next run of at least one record, unless something else comes next in the chunk. The caller must
     /// [take](Claims::take) all its records before it reads on in the same turn.
-    pub(super) fn read(&mut self, most: Size) -> Option<Run> {
-        let Source::Reading(walk) = &mut self.source else { return None };
-        let origin = walk.origin;
-        match walk.next(&mut self.decompressor, most) {
-            Walked::Run(run) => return Some(run),
-            Walked::Passed(next) => self.claims.pass(origin, next),
-            Walked::End(next) => {
-                self.claims.pass(origin, next);
-                self.ask();
+    pub(super) fn read(&mut self, limit: Size) -> Option<RecordRun> {
+        let Source::Reading(cursor) = &mut self.source else { return None };
+        let origin = cursor.origin;
+
+        match cursor.next(&mut self.decompressor, limit) {
+            ChunkItem::Run(run) => return Some(run),
+            ChunkItem::Skipped(next) => self.claims.skip_to(origin, next),
+            ChunkItem::End(next) => {
+                self.claims.skip_to(origin, next);
+                self.ask_for_turn();
             }
-            Walked::Failed(error) => {
-                self.claims.unreadable(origin, error).into_iter().for_each(|it| self.queue.do_send(it));
-                self.ask();
+            ChunkItem::Unreadable(error) => {
+                if let Some(failed) = self.claims.unreadable(origin, error) {
+                    self.queue.do_send(failed);
+                }
+                self.ask_for_turn();
             }
         }
         None
@@ -196,13 +208,13 @@ impl Intake {
         }
     }
 
-    /// Ends a poll, and releases the holds on idle partitions.
+    /// Ends a poll, and leaves the gates of idle partitions.
     pub(super) fn rest(&mut self) {
-        let reading = self.turn().map(|(_, origin)| origin);
+        let reading = self.turn().map(|turn| turn.origin);
         self.claims.rest(reading);
     }
 
-    /// Releases all holds when the handler ends. Its calls must be cancelled first, because the next instance redelivers
+    /// Leaves all gates when the handler ends. Its calls must be cancelled first, because the next instance redelivers
     /// their records.
     pub(super) fn close(&mut self, failed: Vec<FailedWith>) {
         self.claims.clear();

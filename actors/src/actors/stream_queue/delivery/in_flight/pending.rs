@@ -46,8 +46,8 @@ impl Awaited {
         Self::event(sleep(delay), claim, round)
     }
 
-    /// Keeps the place and the key of the record at `offset` until its letter is safe, while the partition's other records
-    /// continue. Returns `None` if no record has to wait for that letter.
+    /// Keeps the record at `offset` in its window and its lane until its letter is safe, while the partition's other
+    /// records continue. Returns `None` if no record has to wait for that letter.
     pub(super) fn letter_of_key(claim: &Arc<OwnedPartition>, offset: i64, round: Round) -> Option<Self> {
         let held = HeldKey::new(claim, offset)?;
 
@@ -79,11 +79,12 @@ impl Awaited {
     /// Waits until the partition's letters are safe, or its claim has ended.
     pub(super) fn letter(claim: &Arc<OwnedPartition>) -> Self {
         let claim = Arc::clone(claim);
+
         Self::Letter(Box::pin(async move {
             tokio::select! {
                 biased;
                 () = claim.gate.drain_ended() => {}
-                () = claim.positions.until(|it| !it.with(|outbox| outbox.awaits_letter())) => {}
+                () = claim.positions.until(|positions| !positions.with(|outbox| outbox.awaits_letter())) => {}
             }
         }))
     }
@@ -116,17 +117,27 @@ pub(crate) enum Outcome {
     Letter,
 }
 
-enum State {
+/// A call or a wait, with its records.
+struct Entry<T> {
+    records: T,
+    state: EntryState,
+}
+
+enum EntryState {
     /// The handler's method is running.
     Calling,
-    /// The call began at this time of the lease's clock.
-    Called(Later, u64),
+    /// The handler's method has returned a pending result.
+    Called {
+        later: Later,
+        /// When the call began, by the lease's clock.
+        began: u64,
+    },
     Waiting(Awaited),
 }
 
 /// Calls and waits, each with a `T` that holds its records. Only those that were woken are polled.
 pub(crate) struct Pending<T> {
-    slots: Slots<(T, State)>,
+    slots: Slots<Entry<T>>,
     handling: Arc<Handling>,
     pub(crate) timer: CallTimer,
     calls: usize,
@@ -174,8 +185,9 @@ impl<T> Pending<T> {
     /// The records of each unanswered call, and when it began.
     #[cfg(feature = "share")]
     pub(crate) fn running(&self) -> impl Iterator<Item = (&T, u64)> {
-        self.slots.values().filter_map(|(records, state)| {
-            if let State::Called(_, began) = state { Some((records, *began)) } else { None }
+        self.slots.values().filter_map(|entry| match entry.state {
+            EntryState::Called { began, .. } => Some((&entry.records, began)),
+            EntryState::Calling | EntryState::Waiting(_) => None,
         })
     }
 
@@ -195,28 +207,29 @@ impl<T> Pending<T> {
         callee: &mut C,
         begin: impl FnOnce(&mut C, &T, Option<&Handling>) -> Result<Answer, HandlerError>,
     ) -> Option<(T, HandlerResult)> {
-        let slot = self.slots.insert((records, State::Calling));
+        // The records enter their slot first, so that `cancel` finds them if the handler panics.
+        let slot = self.slots.insert(Entry { records, state: EntryState::Calling });
         let began = self.timer.begin();
-        let ((records, state), waker) = self.slots.get_mut(slot);
+        let (Entry { records, state }, waker) = self.slots.get_mut(slot);
 
         self.active = Some(slot);
         let answer = match begin(callee, records, handler_span::if_wanted(&self.handling)) {
             Ok(answer) => answer,
             Err(undecodable) => {
                 self.active = None;
-                return Some((self.slots.take(slot).0, Err(undecodable)));
+                return Some((self.slots.take(slot).records, Err(undecodable)));
             }
         };
 
         let polled = match answer {
             Answer::Now(result) => Poll::Ready(result),
             Answer::Later(later) => {
-                *state = State::Called(later.within(self.handling.timeout), began);
+                *state = EntryState::Called { later: later.within(self.handling.timeout), began };
                 match state {
-                    State::Called(later, _) if !callee.is_waiting() => {
+                    EntryState::Called { later, .. } if !callee.is_waiting() => {
                         later.poll_inline(callee, &mut Task::from_waker(waker))
                     }
-                    // nothing of the handler runs while it is in `ctx.wait` or is stopping
+                    // Nothing of the handler runs while it is in `ctx.wait` or is stopping.
                     _ => {
                         self.slots.poll_soon(slot);
                         Poll::Pending
@@ -225,12 +238,13 @@ impl<T> Pending<T> {
             }
         };
         self.active = None;
+
         let Poll::Ready(result) = polled else {
             self.calls += 1;
             return None;
         };
         self.timer.end(began);
-        Some((self.slots.take(slot).0, result))
+        Some((self.slots.take(slot).records, result))
     }
 
     /// Continues a call that the caller has begun, and takes `records` only if the result is pending. Otherwise the caller
@@ -247,14 +261,18 @@ impl<T> Pending<T> {
             Answer::Now(result) => return Some(result),
             Answer::Later(later) => later.within(self.handling.timeout),
         };
+
         let may_run = !callee.is_waiting();
-        if may_run
-            && let Poll::Ready(result) =
-                later.poll_inline(callee, &mut Task::from_waker(self.slots.next_waker()))
-        {
-            return Some(result);
+        if may_run {
+            let task = &mut Task::from_waker(self.slots.next_waker());
+            if let Poll::Ready(result) = later.poll_inline(callee, task) {
+                return Some(result);
+            }
         }
-        let slot = self.slots.insert((records.take()?, State::Called(later, self.timer.begin())));
+
+        let records = records.take()?;
+        let began = self.timer.begin();
+        let slot = self.slots.insert(Entry { records, state: EntryState::Called { later, began } });
         if !may_run {
             self.slots.poll_soon(slot);
         }
@@ -269,8 +287,9 @@ impl<T> Pending<T> {
         handler_span::if_wanted(&self.handling)
     }
 
-    pub(crate) fn wait(&mut self, records: T, what: Awaited) {
-        let slot = self.slots.insert((records, State::Waiting(what)));
+    /// Keeps `records` until `awaited` has happened.
+    pub(crate) fn wait(&mut self, records: T, awaited: Awaited) {
+        let slot = self.slots.insert(Entry { records, state: EntryState::Waiting(awaited) });
         self.slots.poll_soon(slot);
     }
 
@@ -278,40 +297,53 @@ impl<T> Pending<T> {
     #[inline]
     pub(crate) fn poll_next(&mut self, callee: &mut (impl Callee + ?Sized)) -> Option<Poll<(T, Outcome)>> {
         let slot = self.slots.next_woken()?;
-        let ((_, state), waker) = self.slots.get_mut(slot);
+        let (entry, waker) = self.slots.get_mut(slot);
         let task = &mut Task::from_waker(waker);
         self.timer.interrupt();
+
         self.active = Some(slot);
-        let outcome = match state {
-            State::Called(later, began) => later.poll_inline(callee, task).map(|result| {
-                self.timer.end(*began);
-                self.calls -= 1;
-                Outcome::Answer(result)
-            }),
-            State::Waiting(Awaited::Time(time)) => time.as_mut().poll(task).map(|()| Outcome::Time),
-            State::Waiting(Awaited::Letter(letter)) => letter.as_mut().poll(task).map(|()| Outcome::Letter),
-            State::Calling => Poll::Pending,
+        let polled = match &mut entry.state {
+            EntryState::Called { later, began } => match later.poll_inline(callee, task) {
+                Poll::Ready(result) => {
+                    self.timer.end(*began);
+                    self.calls -= 1;
+                    Poll::Ready(Outcome::Answer(result))
+                }
+                Poll::Pending => Poll::Pending,
+            },
+            EntryState::Waiting(Awaited::Time(time)) => time.as_mut().poll(task).map(|()| Outcome::Time),
+            EntryState::Waiting(Awaited::Letter(letter)) => {
+                letter.as_mut().poll(task).map(|()| Outcome::Letter)
+            }
+            EntryState::Calling => Poll::Pending,
         };
         self.active = None;
-        Some(outcome.map(|outcome| (self.slots.take(slot).0, outcome)))
+
+        let Poll::Ready(outcome) = polled else { return Some(Poll::Pending) };
+        let records = self.slots.take(slot).records;
+        Some(Poll::Ready((records, outcome)))
     }
 
-    /// Cancels everything when the handler has ended. Returns the records.
+    /// Cancels everything when the handler has ended. Returns the records, with their part in that end.
     pub(crate) fn cancel(&mut self) -> Vec<(T, Part)> {
-        let is_alone = self.slots.len() == 1;
-        let cancel = |(slot, (records, state))| {
-            if let State::Called(_, began) = state {
+        let slots = std::mem::take(&mut self.slots);
+        let is_alone = slots.len() == 1;
+
+        let mut cancelled = Vec::with_capacity(slots.len());
+        for (slot, Entry { records, state }) in slots.into_values() {
+            if let EntryState::Called { began, .. } = state {
                 self.timer.end(began);
             }
+
             let part = match (self.active, state) {
                 (Some(active), _) if active == slot => Part::Cause,
-                (None, State::Called(..)) if is_alone => Part::Cause,
-                (None, State::Called(..)) => Part::Suspect,
+                (None, EntryState::Called { .. }) if is_alone => Part::Cause,
+                (None, EntryState::Called { .. }) => Part::Suspect,
                 _ => Part::Bystander,
             };
-            (records, part)
-        };
-        std::mem::take(&mut self.slots).into_values().map(cancel).collect()
+            cancelled.push((records, part));
+        }
+        cancelled
     }
 }
 
@@ -322,5 +354,6 @@ pub(crate) enum Part {
     Cause,
     /// The call was pending, and no cause is known.
     Suspect,
+    /// It was a wait, or another call is the cause.
     Bystander,
 }

@@ -45,7 +45,7 @@ impl SubAssign for Size {
 }
 
 /// One or more records without any deliverable record between them.
-pub(crate) struct Run {
+pub(crate) struct RecordRun {
     pub(crate) claim: Arc<OwnedPartition>,
     pub(crate) origin: Origin,
     batch: Arc<SharedBatch>,
@@ -53,13 +53,14 @@ pub(crate) struct Run {
     bytes: usize,
 }
 
-impl Run {
+impl RecordRun {
     /// Copies records of `batch`, which have `bytes` in all.
     pub(super) fn copy(
         batch: &RecordBatch,
         mut records: Vec<RawRecord>,
         bytes: usize,
-        (claim, origin): (&Arc<OwnedPartition>, Origin),
+        claim: &Arc<OwnedPartition>,
+        origin: Origin,
     ) -> Self {
         let batch = SharedBatch::copied(batch, &mut records, claim);
         Self { claim: Arc::clone(claim), origin, batch, records, bytes }
@@ -79,7 +80,9 @@ impl Run {
     }
 
     pub(crate) fn range(&self) -> Range<i64> {
-        self.records[0].offset..self.records[self.records.len() - 1].offset + 1
+        let first = &self.records[0];
+        let last = &self.records[self.records.len() - 1];
+        first.offset..last.offset + 1
     }
 
     pub(crate) fn offsets(&self) -> impl Iterator<Item = i64> {
@@ -108,20 +111,29 @@ impl Run {
 
     /// How many of the first records fit in `room`.
     pub(crate) fn fitting(&self, room: Size) -> usize {
-        let (most, mut bytes) = (self.records.len().min(room.records), 0);
-        let fits = |index: &usize| {
-            bytes += self.bytes_of(*index);
-            bytes <= room.bytes
-        };
-        if self.bytes <= room.bytes { most } else { (0..most).take_while(fits).count() }
+        let max_records = self.records.len().min(room.records);
+        if self.bytes <= room.bytes {
+            return max_records;
+        }
+
+        let mut bytes = 0;
+        for index in 0..max_records {
+            bytes += self.bytes_of(index);
+            if bytes > room.bytes {
+                return index;
+            }
+        }
+        max_records
     }
 
     /// Keeps `count` records, and returns the others. Neither part may be empty.
     pub(crate) fn split_off(&mut self, count: usize) -> Self {
         let bytes = (count..self.records.len()).map(|index| self.bytes_of(index)).sum();
         self.bytes -= bytes;
+
         let records = self.records.split_off(count);
         self.records.shrink_to_fit();
+
         Self {
             claim: Arc::clone(&self.claim),
             origin: self.origin,
@@ -132,7 +144,7 @@ impl Run {
     }
 
     /// Copies the records for their next attempt, which also frees the bytes of those that were split off.
-    pub(crate) fn renew(&mut self) {
+    pub(crate) fn copy_for_next_attempt(&mut self) {
         self.batch = SharedBatch::copied(&self.batch.batch, &mut self.records, &self.claim);
     }
 }
@@ -140,6 +152,10 @@ impl Run {
 /// The bytes of a record's key, value and headers. A header has two length fields, even if it is empty.
 #[inline]
 pub(super) fn bytes_of(raw: &RawRecord, payload: &[u8]) -> usize {
-    let headers = || raw.headers(payload).map(|it| 2 + it.key.len() + it.value.map_or(0, <[u8]>::len)).sum();
-    raw.size() as usize + if raw.header_count == 0 { 0 } else { headers() }
+    let header_bytes = if raw.header_count == 0 {
+        0
+    } else {
+        raw.headers(payload).map(|header| 2 + header.key.len() + header.value.map_or(0, <[u8]>::len)).sum()
+    };
+    raw.size() as usize + header_bytes
 }

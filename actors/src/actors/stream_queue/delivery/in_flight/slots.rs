@@ -49,10 +49,13 @@ impl Wake for SlotWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let mut woken = lock(&self.shared.woken);
-        if !std::mem::replace(&mut woken.is_queued[self.slot], true) {
+
+        let was_queued = std::mem::replace(&mut woken.is_queued[self.slot], true);
+        if !was_queued {
             woken.slots.push_back(self.slot);
             self.shared.has_woken.store(true, Relaxed);
         }
+
         if let Some(task) = woken.task.take() {
             drop(woken);
             task.wake();
@@ -62,15 +65,24 @@ impl Wake for SlotWaker {
 
 impl<S> Default for Slots<S> {
     fn default() -> Self {
-        let (wakers, new, due, shared) = Default::default();
-        Self { values: Slab::new(), wakers, new, due, shared }
+        Self {
+            values: Slab::new(),
+            wakers: Vec::new(),
+            new: VecDeque::new(),
+            due: VecDeque::new(),
+            shared: Arc::default(),
+        }
     }
 }
 
 impl<S> Slots<S> {
     /// Registers the task to wake when any slot is woken. Call it at the start of each poll.
     pub(super) fn register(&self, task: &Waker) {
-        lock(&self.shared.woken).task.get_or_insert_with(|| task.clone()).clone_from(task);
+        let mut woken = lock(&self.shared.woken);
+        match &mut woken.task {
+            Some(registered) => registered.clone_from(task),
+            None => woken.task = Some(task.clone()),
+        }
     }
 
     #[inline]
@@ -93,7 +105,9 @@ impl<S> Slots<S> {
     fn provide_waker(&mut self, slot: usize) {
         if slot == self.wakers.len() {
             lock(&self.shared.woken).is_queued.push(false);
-            self.wakers.push(Arc::new(SlotWaker { slot, shared: Arc::clone(&self.shared) }).into());
+
+            let waker = Arc::new(SlotWaker { slot, shared: Arc::clone(&self.shared) });
+            self.wakers.push(waker.into());
         }
     }
 
@@ -113,6 +127,7 @@ impl<S> Slots<S> {
         if let Some(slot) = self.new.pop_front() {
             return Some(slot);
         }
+
         loop {
             if self.due.is_empty() && self.shared.has_woken.load(Relaxed) {
                 let mut woken = lock(&self.shared.woken);
@@ -122,6 +137,7 @@ impl<S> Slots<S> {
                     self.due.push_back(slot);
                 }
             }
+
             let slot = self.due.pop_front()?;
             if self.values.contains(slot) {
                 return Some(slot);

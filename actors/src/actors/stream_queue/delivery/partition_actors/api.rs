@@ -29,11 +29,14 @@ pub struct PartitionClaim {
 
 impl PartitionClaim {
     pub(super) fn new(claim: &OwnedPartition) -> Self {
-        let offset = Some(claim.positions.acked()).filter(|offset| *offset != NO_OFFSET);
+        let acked = claim.positions.acked();
+        let offset = if acked == NO_OFFSET { None } else { Some(acked) };
+
         let topic_id = match claim.evidence.stamp().and_then(|stamp| stamp.topic) {
             Some(TopicIdentity::Id(id)) => Some(id),
             Some(TopicIdentity::Node(_)) | None => None,
         };
+
         Self {
             partition: claim.topic_partition.clone(),
             topic_id,
@@ -106,7 +109,7 @@ impl PartitionClaim {
     /// # Errors
     /// Fails like [`Output::emit`], and if the actor has not started or has ended.
     pub fn emit(&self, output: &Output, record: Outgoing<'_>) -> Result<(), OutputError> {
-        // the lock keeps the actor from ending meanwhile
+        // The lock keeps the actor from ending meanwhile.
         let running = lock(&self.running);
         output.emit_unbound(running.upgrade().as_ref(), record)
     }
@@ -119,15 +122,24 @@ impl PartitionClaim {
     /// its successor receives the first deferred record and all later ones again.
     #[inline]
     pub fn defer<T>(&self, record: &Record<T>) -> Receipt {
-        let (offset, TopicPartition { topic, partition, .. }) = (record.offset(), &self.partition);
-        let is_own = |it: &TopicPartition| {
-            it.partition == *partition && (Arc::ptr_eq(&it.topic, topic) || it.topic == *topic)
-        };
-        let Some((claim, attempt)) = record.source().filter(|(it, _)| is_own(&it.topic_partition)) else {
-            return Receipt { claim: Weak::new(), attempt: Attempt::default(), offset };
-        };
-        claim.positions.defer(offset, attempt, claim.actor.caller());
-        Receipt { claim: Arc::downgrade(claim), attempt, offset }
+        let offset = record.offset();
+
+        match record.source() {
+            Some((claim, attempt)) if self.is_for(&claim.topic_partition) => {
+                claim.positions.defer(offset, attempt, claim.actor.caller());
+                Receipt { claim: Arc::downgrade(claim), attempt, offset }
+            }
+            // A record from anywhere else gets a receipt without effect.
+            _ => Receipt { claim: Weak::new(), attempt: Attempt::default(), offset },
+        }
+    }
+
+    /// Whether this is the claim of `other`. Equal addresses spare the comparison of the topics' names.
+    #[inline]
+    fn is_for(&self, other: &TopicPartition) -> bool {
+        let own = &self.partition;
+        other.partition == own.partition
+            && (Arc::ptr_eq(&other.topic, &own.topic) || other.topic == own.topic)
     }
 }
 
@@ -147,7 +159,9 @@ impl Receipt {
     /// recreated without a flush, and its successor receives the deferred records again.
     pub fn acknowledge(self) {
         if let Some(claim) = self.claim.upgrade() {
-            claim.positions.progress(|it| it.receipt(self.offset, self.attempt, claim.actor.caller()));
+            claim
+                .positions
+                .progress(|progress| progress.receipt(self.offset, self.attempt, claim.actor.caller()));
         }
     }
 }

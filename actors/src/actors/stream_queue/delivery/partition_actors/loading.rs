@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::sleep;
 
-use super::{Loaded, PartitionClaim};
+use super::{Admission, Loaded, PartitionClaim};
 use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::gate_guard::{GateGuard, while_fenced};
@@ -18,50 +18,63 @@ use crate::base::panics::message_of;
 use crate::data::record::HandlerError;
 use crate::data::registry::{ActorStep, OwnedPartition};
 
-/// A load that lasts longer holds its partition, so that it can be reported as stuck. An earlier hold would make the
-/// offset reset of a new partition fail its first attempt.
-const QUICK: Duration = Duration::from_secs(1);
+/// A load that lasts longer enters its partition's gate, so that it can be reported as stuck. Entering earlier would make
+/// the offset reset of a new partition fail its first attempt.
+const SLOW_LOAD: Duration = Duration::from_secs(1);
 
 /// The application's factory, whose actor is hidden in the function that starts it.
 pub(crate) type Load =
     dyn Fn(PartitionClaim) -> LocalBoxFuture<'static, Result<StartActor, HandlerError>> + Send + Sync;
 
+/// An actor that its factory has returned.
+struct LoadedActor {
+    start_actor: StartActor,
+    handle: PartitionClaim,
+    /// The start offset that the factory has chosen, unless that is to be ignored.
+    start: Option<i64>,
+}
+
 /// Loads an actor, and runs it with its driver. The end of the claim cancels the load.
 pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
-    let (Some(claim), life) = (parts.claim.clone(), parts.life) else { return };
+    let Some(claim) = parts.claim.clone() else { return };
+    let life = parts.life;
+
     let loaded = tokio::select! {
         biased;
         () = claim.gate.closed() => return,
-        loaded = loaded(&claim, &*load) => loaded,
+        loaded = load_actor(&claim, &*load) => loaded,
     };
-    let (start_actor, handle, start) = match loaded {
+    let LoadedActor { start_actor, handle, start } = match loaded {
         Ok(loaded) => loaded,
         Err(why) => {
             report(&parts.handling.log, &claim, why);
-            return parts.queue.do_send(HandlerGone::new(life, Vec::new()));
+            parts.queue.do_send(HandlerGone::new(life, Vec::new()));
+            return;
         }
     };
+
+    // The stream answers with another claim if it has moved the partition to the start offset.
     let loaded = Loaded { partition: claim.topic_partition.clone(), life, start };
-    let Ok(Some((claim, known))) = parts.queue.send(loaded).await else { return };
+    let Ok(Some(Admission { claim, known })) = parts.queue.send(loaded).await else { return };
     claim.actor.succeeded(ActorStep::Load);
-    (parts.claim, parts.known) = (Some(Arc::clone(&claim)), known);
+
+    parts.claim = Some(Arc::clone(&claim));
+    parts.known = known;
     start_actor(Box::new(move |actor| Hosted::new(parts, claim, handle, actor)));
 }
 
-/// Returns the actor, its handle, and the start offset that applies to it.
-async fn loaded(
-    claim: &Arc<OwnedPartition>,
-    load: &Load,
-) -> Result<(StartActor, PartitionClaim, Option<i64>), String> {
-    // a factory may write to its store, for example to fence the former owner
+/// Runs the application's factory under the lease, and checks the start offset that it has chosen.
+async fn load_actor(claim: &Arc<OwnedPartition>, load: &Load) -> Result<LoadedActor, String> {
+    // A factory may write to its store, for example to fence the former owner.
     while !claim.gate.is_leased() {
         while_fenced(claim).await;
     }
+
     let handle = PartitionClaim::new(claim);
-    let hold_if_slow = async {
-        sleep(QUICK).await;
-        let mut hold = GateGuard::new(Arc::clone(claim), claim.gate.round());
-        hold.open();
+    let enter_gate_if_slow = async {
+        sleep(SLOW_LOAD).await;
+        let mut guard = GateGuard::new(Arc::clone(claim), claim.gate.round());
+        guard.open();
         std::future::pending().await
     };
 
@@ -69,38 +82,50 @@ async fn loaded(
     let loaded = tokio::select! {
         biased;
         loaded = AssertUnwindSafe(async { load(handle.clone()).await }).catch_unwind() => loaded,
-        never = hold_if_slow => never,
+        never = enter_gate_if_slow => never,
     };
     claim.actor.set_running_step(None);
 
-    let loaded = loaded.map_err(|panic| {
-        let message = message_of(&*panic);
-        claim.credit.handler_meter.count_panic(message.clone());
-        format!("the factory panicked: {message}")
-    })?;
-    let actor = loaded.map_err(|error| format!("{error:#}"))?;
-    match handle.chosen_start() {
+    let start_actor = match loaded {
+        Ok(Ok(start_actor)) => start_actor,
+        Ok(Err(error)) => return Err(format!("{error:#}")),
+        Err(panic) => {
+            let message = message_of(&*panic);
+            claim.credit.handler_meter.count_panic(message.clone());
+            return Err(format!("the factory panicked: {message}"));
+        }
+    };
+
+    let start = match handle.chosen_start() {
         Some(offset) if offset < 0 => {
-            Err(format!("invalid start offset {offset}; pass 0 or higher to start_at"))
+            return Err(format!("invalid start offset {offset}; pass 0 or higher to start_at"));
         }
         Some(offset) if claim.may_be_of_old_log(offset) => {
             tracing::warn!(partition = %claim.topic_partition, offset, why = "the topic was recreated", "ignored the start offset of the partition's actor");
-            Ok((actor, handle, None))
+            None
         }
         Some(offset) if !handle.is_sought() => {
-            // without transactions another start offset ends the claim, and with it the last actor's unstored output
+            // Without transactions, another start offset ends the claim, and with it the last actor's unstored output. If
+            // the output of record 7 is unstored, a start at 10 would lose it. A start at 7 or earlier produces it again.
             if !claim.is_transactional() && offset != claim.positions.acked() {
-                claim.positions.until(|it| it.held_by_output().is_none_or(|held| offset <= held)).await;
+                claim
+                    .positions
+                    .until(|positions| positions.held_by_output().is_none_or(|held| offset <= held))
+                    .await;
             }
-            Ok((actor, handle, Some(offset)))
+            Some(offset)
         }
-        _ => Ok((actor, handle, None)),
-    }
+        _ => None,
+    };
+
+    Ok(LoadedActor { start_actor, handle, start })
 }
 
+/// Reports in the log and the status that the claim's actor did not start.
 pub(super) fn report(log: &FailureLog, claim: &OwnedPartition, why: String) {
     let message = "the partition's actor did not start; retrying";
     log_failure!(log, error, message, &why, partition = %claim.topic_partition, why);
+
     let why = format!("the partition's actor did not start: {why}");
     claim.actor.failed(ActorStep::Load, claim.positions.settled(), why);
 }

@@ -47,53 +47,74 @@ pub(crate) struct Place {
 #[rtype(result = "()")]
 pub(crate) struct Claimed(pub(crate) TopicPartition);
 
-/// An actor has loaded its state. The reply is the claim to run it under, with the failures of its records, or `None`
-/// if the actor must be dropped.
+/// An actor has loaded its state. The reply is `None` if the actor must be dropped.
 #[derive(Message)]
-#[rtype(result = "Option<(Arc<OwnedPartition>, KnownFailures)>")]
+#[rtype(result = "Option<Admission>")]
 struct Loaded {
     partition: TopicPartition,
     life: u64,
+    /// The offset at which the actor wants to start.
     start: Option<i64>,
 }
 
-type Go = Option<(Arc<OwnedPartition>, KnownFailures)>;
+/// The stream's permission to run an actor that has loaded.
+struct Admission {
+    /// The claim to run it under.
+    claim: Arc<OwnedPartition>,
+    /// The failures of its records under earlier actors.
+    known: KnownFailures,
+}
+
+impl Place {
+    /// Whether this instance of the actor is the current one, and its claim has not ended.
+    fn is_current(&self, life: u64) -> bool {
+        self.life == life && !self.claim.gate.is_closed()
+    }
+}
 
 impl StreamQueue {
     pub(crate) fn has_partition_actors(&self) -> bool {
-        self.parts.handler.as_ref().is_some_and(|it| it.handling().mode.is_per_partition())
+        self.parts.handler.as_ref().is_some_and(|factory| factory.handling().mode.is_per_partition())
     }
 
     /// Starts an actor if the partition's current claim is this stream's and has none.
-    pub(crate) fn place_actor(&mut self, key: &TopicPartition, ctx: &mut Context<Self>) {
+    pub(crate) fn place_actor(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
         if !self.has_partition_actors() {
             return;
         }
-        match self.places.get(key) {
-            Some(place) if place.is_seeking || !place.claim.gate.is_closed() => return,
-            Some(place) => self.known.forget(&place.claim),
-            None => {}
+
+        if let Some(place) = self.places.get(partition) {
+            if place.is_seeking || !place.claim.gate.is_closed() {
+                return;
+            }
+            self.known.forget(&place.claim);
         }
-        self.places.remove(key);
-        let is_own = |it: &Arc<OwnedPartition>| Arc::ptr_eq(&it.credit, &self.parts.credit);
-        let may_load =
-            |claim: &Arc<OwnedPartition>| is_own(claim) && !claim.gate.is_closed() && !claim.is_starting();
-        if let Some(claim) = self.parts.registry.get(key).filter(may_load) {
-            let (budget, loading) = (RestartBudget::default(), Some(Wait::begin(&claim, &Address::of(ctx))));
-            self.places.insert(
-                key.clone(),
-                Place { claim, life: 0, waiting: None, is_seeking: false, loading, budget },
-            );
-            self.launch_actor(key, ctx);
+        self.places.remove(partition);
+
+        if let Some(claim) = self.parts.registry.get(partition)
+            && Arc::ptr_eq(&claim.credit, &self.parts.credit)
+            && !claim.gate.is_closed()
+            && !claim.is_starting()
+        {
+            let budget = RestartBudget::default();
+            let loading = Some(Wait::begin(&claim, &Address::of(ctx)));
+            let place = Place { claim, life: 0, waiting: None, is_seeking: false, loading, budget };
+            self.places.insert(partition.clone(), place);
+            self.launch_actor(partition, ctx);
         }
-        // an actor that hangs keeps its chunks, which cannot be evicted
+
+        // Each partition gets only its share, because an actor that hangs keeps its chunks, which cannot be evicted.
         self.parts.credit.divide_among(self.places.len());
     }
 
-    fn launch_actor(&mut self, key: &TopicPartition, ctx: &mut Context<Self>) {
-        let (Some(place), Some(factory)) = (self.places.get_mut(key), &self.parts.handler) else { return };
+    /// Begins to load a new instance of the partition's actor.
+    fn launch_actor(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
+        let Some(place) = self.places.get_mut(partition) else { return };
+        let Some(factory) = &self.parts.handler else { return };
+
         self.life += 1;
         place.life = self.life;
+
         let mut parts = factory.parts(Address::of(ctx), &self.parts, self.life, KnownFailures::default());
         parts.claim = Some(Arc::clone(&place.claim));
         parts.decompressor = Arc::clone(&self.decompressor);
@@ -101,60 +122,94 @@ impl StreamQueue {
     }
 
     /// Replaces the claim with one at `offset`, as a seek does. No record has been delivered under it since the load.
-    fn seek(&mut self, claim: Arc<OwnedPartition>, offset: i64) -> ResponseActFuture<Self, Go> {
+    fn seek_to_start(
+        &mut self,
+        claim: Arc<OwnedPartition>,
+        offset: i64,
+    ) -> ResponseActFuture<Self, Option<Admission>> {
         claim.gate.close();
         self.drop_stale();
-        let sought = self.committer.send(CommitStart(CommitSeek { claim: Arc::clone(&claim), offset }));
-        Box::pin(sought.into_actor(self).map(move |sought, this, ctx| {
-            let key = &claim.topic_partition;
-            let (new, error) = match sought.unwrap_or(Err(CommitError::NotRunning)) {
-                Ok(sought) => (sought, None),
-                Err(error) => {
-                    let renewed = Arc::new(claim.renewed());
-                    (this.parts.registry.renew(&claim, Arc::clone(&renewed)).then_some(renewed), Some(error))
-                }
-            };
-            let place = this.places.get_mut(key)?;
-            place.is_seeking = false;
-            let Some(new) = new.filter(|it| !it.gate.is_closed()) else {
-                this.place_actor(key, ctx);
-                return None;
-            };
-            (place.claim, place.loading) = (Arc::clone(&new), None);
-            let (life, known) = (place.life, this.known.carry_over(&claim, &new));
-            new.problems.inherit_retries(&claim.problems);
-            // unlike the application's seek, this one does not resume a partition that the policy has stopped
-            if let Some(halt) = claim.gate.halted_for(HaltReason::Failed) {
-                new.gate.halt(HaltReason::Failed, halt);
-            }
-            match new.gate.is_halted() {
-                true => this.proceed(&new, ctx),
-                false => this.fetch_anew([Arc::clone(&new)], ctx),
-            }
-            let Some(error) = error else {
-                tracing::info!(partition = %key, old = claim.positions.settled(), new = offset, why = "start_at", "position set");
-                return Some((new, known));
-            };
-            let why = format!("the start offset {offset} was not stored: {error}");
-            loading::report(&this.failure_log(), &new, why);
-            this.last_ending = Ending::Unknown;
-            this.actor_gone(life, Vec::new(), ctx);
-            None
+
+        let commit = self.committer.send(CommitStart(CommitSeek { claim: Arc::clone(&claim), offset }));
+        Box::pin(commit.into_actor(self).map(move |reply, this, ctx| {
+            let committed = reply.unwrap_or(Err(CommitError::NotRunning));
+            this.finish_seek_to_start(&claim, offset, committed, ctx)
         }))
+    }
+
+    /// Continues under the claim that replaces `old`, once the commit of the start `offset` has succeeded or failed.
+    fn finish_seek_to_start(
+        &mut self,
+        old: &Arc<OwnedPartition>,
+        offset: i64,
+        committed: Result<Option<Arc<OwnedPartition>>, CommitError>,
+        ctx: &mut Context<Self>,
+    ) -> Option<Admission> {
+        let partition = &old.topic_partition;
+
+        let (new, error) = match committed {
+            Ok(new) => (new, None),
+            Err(error) => {
+                // The old claim is closed, so the next attempt needs a new one too.
+                let renewed = Arc::new(old.renewed());
+                let is_renewed = self.parts.registry.renew(old, Arc::clone(&renewed));
+                (is_renewed.then_some(renewed), Some(error))
+            }
+        };
+
+        let place = self.places.get_mut(partition)?;
+        place.is_seeking = false;
+        let Some(new) = new.filter(|new| !new.gate.is_closed()) else {
+            self.place_actor(partition, ctx);
+            return None;
+        };
+        place.claim = Arc::clone(&new);
+        place.loading = None;
+        let life = place.life;
+
+        let known = self.known.carry_over(old, &new);
+        new.problems.inherit_retries(&old.problems);
+
+        // Unlike the application's seek, this one does not resume a partition that the policy has stopped.
+        if let Some(halt) = old.gate.halted_for(HaltReason::Failed) {
+            new.gate.halt(HaltReason::Failed, halt);
+        }
+        if new.gate.is_halted() {
+            self.proceed(&new, ctx);
+        } else {
+            self.fetch_anew([Arc::clone(&new)], ctx);
+        }
+
+        if let Some(error) = error {
+            let why = format!("the start offset {offset} was not stored: {error}");
+            loading::report(&self.failure_log(), &new, why);
+
+            self.last_ending = Ending::Unknown;
+            self.actor_gone(life, Vec::new(), ctx);
+            return None;
+        }
+
+        tracing::info!(%partition, old = old.positions.settled(), new = offset, why = "start_at", "position set");
+        Some(Admission { claim: new, known })
     }
 
     /// Recreates an actor that has ended or has failed to load, after a backoff.
     pub(crate) fn actor_gone(&mut self, life: u64, failed: Vec<FailedWith>, ctx: &mut Context<Self>) {
-        let place = self.places.values_mut().find(|it| it.life == life && !it.claim.gate.is_closed());
-        let Some(place) = place else { return };
-        (place.waiting, place.loading) = (None, Some(Wait::begin(&place.claim, &Address::of(ctx))));
+        let Some(place) = self.places.values_mut().find(|place| place.is_current(life)) else { return };
+        let loading = Wait::begin(&place.claim, &Address::of(ctx));
+        place.waiting = None;
+        place.loading = Some(loading);
         let claim = Arc::clone(&place.claim);
+
         let delay = restart_delay(&self.known, &failed, &mut place.budget);
         self.note_restart(failed, delay, claim.actor_failure().is_some());
-        if claim.restart_delivery() {
+
+        let has_restarted = claim.restart_delivery();
+        if has_restarted {
             self.fetch_anew([Arc::clone(&claim)], ctx);
         }
         self.drop_stale();
+
         ctx.run_later(delay, move |this, ctx| {
             if !claim.gate.is_closed() {
                 this.launch_actor(&claim.topic_partition, ctx);
@@ -169,7 +224,7 @@ impl Handler<Claimed> for StreamQueue {
     fn handle(&mut self, Claimed(partition): Claimed, ctx: &mut Self::Context) {
         self.place_actor(&partition, ctx);
 
-        // unlike `HaltsChanged`, this does not resume a stream that the failure policy has stopped
+        // Unlike `HaltsChanged`, this does not resume a stream that the failure policy has stopped.
         if let Some(claim) = self.parts.registry.get(&partition)
             && Arc::ptr_eq(&claim.credit, &self.parts.credit)
             && claim.gate.is_halted()
@@ -181,44 +236,55 @@ impl Handler<Claimed> for StreamQueue {
 }
 
 impl Handler<Loaded> for StreamQueue {
-    type Result = ResponseActFuture<Self, Go>;
+    type Result = ResponseActFuture<Self, Option<Admission>>;
 
     fn handle(&mut self, Loaded { partition, life, start }: Loaded, ctx: &mut Self::Context) -> Self::Result {
-        let place =
-            self.places.get_mut(&partition).filter(|it| it.life == life && !it.claim.gate.is_closed());
+        let place = self.places.get_mut(&partition).filter(|place| place.is_current(life));
         let Some(place) = place else { return Box::pin(fut::ready(None)) };
+
         let claim = Arc::clone(&place.claim);
         let acked = claim.positions.acked();
         let start = start.map(|offset| first_wanted(&claim, offset, acked)).filter(|offset| *offset != acked);
-        // with transactions, only a claim without a position commits its start offset
-        place.is_seeking = start.is_some() && claim.rewind_position().is_none();
+
+        // With transactions, only a claim without a position commits its start offset.
+        let is_seeking = start.is_some() && claim.rewind_position().is_none();
+        place.is_seeking = is_seeking;
         place.loading = None;
-        let (is_seeking, delivered) = (place.is_seeking, self.delivered());
+
+        let delivered = self.delivered();
         self.report.lock().endings.made(delivered, None);
+
         match start {
-            Some(offset) if is_seeking => return self.seek(claim, offset),
+            Some(offset) if is_seeking => return self.seek_to_start(claim, offset),
             Some(offset) if offset > acked => {
                 tracing::warn!(%partition, offset, committed = acked, why = "troupe.exactly.once", "the output before the actor's start offset is not committed; starting at the committed offset");
             }
-            Some(offset) if claim.replay(acked, offset) => {
+            Some(offset) => {
+                let is_replaying = claim.replay(acked, offset);
+                if !is_replaying {
+                    // An offset reset has moved the claim, so the actor must load again.
+                    self.last_ending = Ending::Unknown;
+                    self.actor_gone(life, Vec::new(), ctx);
+                    return Box::pin(fut::ready(None));
+                }
+
                 tracing::info!(%partition, old = acked, new = offset, why = "start_at", "position set");
                 self.drop_stale();
                 self.fetch_anew([Arc::clone(&claim)], ctx);
             }
-            // an offset reset has moved the claim
-            Some(_) => {
-                self.last_ending = Ending::Unknown;
-                self.actor_gone(life, Vec::new(), ctx);
-                return Box::pin(fut::ready(None));
-            }
             None => {}
         }
+
         claim.actor.set_loaded();
-        Box::pin(fut::ready(Some((Arc::clone(&claim), self.known.carry_over(&claim, &claim)))))
+        let known = self.known.carry_over(&claim, &claim);
+        Box::pin(fut::ready(Some(Admission { claim, known })))
     }
 }
 
 /// Moves a start offset past the records before `acked` that are given up, so that it does not undo their commit.
+///
+/// For example, an actor has stored offset 5, and record 5 was then skipped, so that 6 is committed. Its successor asks for
+/// 5, and starts at 6.
 fn first_wanted(claim: &OwnedPartition, mut offset: i64, acked: i64) -> i64 {
     while offset < acked
         && let Some(next) = claim.omits(offset)
