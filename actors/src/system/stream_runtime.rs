@@ -28,11 +28,13 @@ use crate::base::sync::lock;
 /// and only the tasks of `tokio::spawn` continue. The runtime has worker threads of its own, one per core, so a handler that
 /// blocks its stream delays no other user of the pool. Any number of members can use it, at once or in turn.
 #[derive(Clone, Default)]
-pub struct StreamRuntime(Arc<Started>);
+pub struct StreamRuntime(Arc<LazyRuntime>);
 
-/// Empty until the first handler needs the runtime.
 #[derive(Default)]
-struct Started(Mutex<Option<Arc<Runtime>>>);
+struct LazyRuntime {
+    /// Empty until the first handler needs the runtime.
+    started: Mutex<Option<Arc<Runtime>>>,
+}
 
 impl StreamRuntime {
     /// Creates the runtime. Its threads start with the first member that has a handler.
@@ -42,20 +44,23 @@ impl StreamRuntime {
 
     /// Returns tokio's runtime, and starts it if necessary.
     pub(super) fn started(&self) -> io::Result<Arc<Runtime>> {
-        let mut started = lock(&self.0.0);
+        let mut started = lock(&self.0.started);
         if let Some(runtime) = &*started {
             return Ok(Arc::clone(runtime));
         }
 
         let runtime = Builder::new_multi_thread().thread_name("troupe-runtime").enable_all().build()?;
-        Ok(Arc::clone(started.insert(Arc::new(runtime))))
+        let runtime = Arc::new(runtime);
+
+        *started = Some(Arc::clone(&runtime));
+        Ok(runtime)
     }
 }
 
-impl Drop for Started {
+impl Drop for LazyRuntime {
     fn drop(&mut self) {
         // If a stream's thread is still busy, it has the last reference and ends the runtime later.
-        let runtime = lock(&self.0).take().and_then(Arc::into_inner);
+        let runtime = lock(&self.started).take().and_then(Arc::into_inner);
 
         // unlike a plain drop, this is allowed in async code
         if let Some(runtime) = runtime {

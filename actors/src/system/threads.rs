@@ -21,15 +21,18 @@ pub(super) const HOST: &str = "troupe-system";
 pub(super) const PRODUCER: &str = "troupe-producer";
 pub(super) const STREAM: &std::ffi::CStr = c"troupe-stream";
 
+/// How often a join looks whether its deadline has moved.
+const DEADLINE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A handle for stopping and joining a thread.
 pub(super) struct Thread {
     name: String,
-    kind: Kind,
+    kind: ThreadKind,
     /// Disconnects when all of the thread's actors have been dropped.
     alive: Receiver<()>,
 }
 
-enum Kind {
+enum ThreadKind {
     /// A `System` of our own.
     Own(System, JoinHandle<()>),
     /// The arbiter of a handler.
@@ -41,17 +44,21 @@ impl Thread {
     /// thread's actors have been dropped.
     pub(super) fn own(name: &str, at_end: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (tell, told) = channel();
-        let (living, alive) = channel();
+        let (system_sender, system_receiver) = channel();
+        let (alive_sender, alive) = channel();
+
         let run = move || {
             enter_for_good(&runtime);
-            run_system(runtime, &tell);
+            run_system(runtime, &system_sender);
             at_end();
-            drop(living);
+            drop(alive_sender);
         };
         let thread = Builder::new().name(name.to_owned()).spawn(run)?;
-        let system = told.recv().map_err(|_| io::Error::other("the thread exited during startup"))?;
-        Ok(Self { name: name.to_owned(), kind: Kind::Own(system, thread), alive })
+
+        let Ok(system) = system_receiver.recv() else {
+            return Err(io::Error::other("the thread exited during startup"));
+        };
+        Ok(Self { name: name.to_owned(), kind: ThreadKind::Own(system, thread), alive })
     }
 
     /// An arbiter for code of the application, which `name` describes. Its `System::current()` is the application's, but
@@ -61,17 +68,17 @@ impl Thread {
         application: System,
         shared: Option<&StreamRuntime>,
     ) -> io::Result<Self> {
-        let (living, alive) = channel();
+        let (alive_sender, alive) = channel();
         let shared = shared.map(StreamRuntime::started).transpose()?;
 
         let arbiter = detached_arbiter(move || {
             platform::name_thread(STREAM);
             let runtime = match shared {
                 Some(runtime) => {
-                    DROPPED_AT_EXIT.set(Some(living));
+                    DROPPED_AT_EXIT.set(Some(alive_sender));
                     runtime
                 }
-                None => Arc::new(runtime_holding(living)?),
+                None => Arc::new(runtime_holding(alive_sender)?),
             };
 
             enter_for_good(&runtime);
@@ -79,33 +86,40 @@ impl Thread {
         })?;
 
         arbiter.spawn_fn(|| System::set_current(application));
-        Ok(Self { name, kind: Kind::Handler(arbiter), alive })
+        Ok(Self { name, kind: ThreadKind::Handler(arbiter), alive })
     }
 
     pub(super) fn arbiter(&self) -> ArbiterHandle {
         match &self.kind {
-            Kind::Own(system, _) => system.arbiter().clone(),
-            Kind::Handler(arbiter) => arbiter.handle(),
+            ThreadKind::Own(system, _) => system.arbiter().clone(),
+            ThreadKind::Handler(arbiter) => arbiter.handle(),
         }
     }
 
     /// Asks the thread to stop after its current work.
     pub(super) fn stop(&self) {
         match &self.kind {
-            Kind::Own(system, _) => system.stop(),
-            Kind::Handler(arbiter) => drop(arbiter.stop()),
+            ThreadKind::Own(system, _) => system.stop(),
+            ThreadKind::Handler(arbiter) => {
+                arbiter.stop();
+            }
         }
     }
 
     /// Waits for the thread to end, or returns its name at the deadline, which may move meanwhile.
     pub(super) fn join(self, deadline: impl Fn() -> Instant) -> Result<(), String> {
-        while !has_ended(&self.alive, deadline().min(Instant::now() + Duration::from_millis(50))) {
+        loop {
+            let next_look = deadline().min(Instant::now() + DEADLINE_POLL_INTERVAL);
+            if has_ended(&self.alive, next_look) {
+                break;
+            }
             if Instant::now() >= deadline() {
                 return Err(self.name);
             }
         }
+
         // a handler's thread is not joined: it may still wait for the application's blocking tasks
-        if let Kind::Own(_, thread) = self.kind {
+        if let ThreadKind::Own(_, thread) = self.kind {
             // the thread's actors report any panic
             let _ = thread.join();
         }
@@ -120,8 +134,8 @@ impl Thread {
     /// The `System` that the thread runs, unless it is a handler's.
     pub(super) fn system(&self) -> Option<System> {
         match &self.kind {
-            Kind::Own(system, _) => Some(system.clone()),
-            Kind::Handler(_) => None,
+            ThreadKind::Own(system, _) => Some(system.clone()),
+            ThreadKind::Handler(_) => None,
         }
     }
 }
@@ -131,14 +145,18 @@ thread_local! {
     static DROPPED_AT_EXIT: Cell<Option<Sender<()>>> = const { Cell::new(None) };
 }
 
-/// A runtime for one handler's thread. It drops `living` after the arbiter's local tasks, so after every `Actor::stopped`,
-/// but before it waits for the application's blocking tasks.
-fn runtime_holding(living: Sender<()>) -> io::Result<Runtime> {
+/// Creates a runtime for one handler's thread, which drops `alive_sender` as it ends.
+///
+/// That happens after the arbiter's local tasks have been dropped, and so after every `Actor::stopped`. It happens before
+/// the runtime waits for the application's blocking tasks, so those do not delay a join.
+fn runtime_holding(alive_sender: Sender<()>) -> io::Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+
     tasks::spawn_on(runtime.handle(), async move {
-        let _living = living;
+        let _alive_sender = alive_sender;
         std::future::pending::<()>().await;
     });
+
     Ok(runtime)
 }
 
@@ -161,7 +179,12 @@ fn detached_arbiter(
         let _system = System::with_tokio_rt(|| own);
         Arbiter::try_with_tokio_rt(runtime)
     };
-    Builder::new().spawn(create)?.join().map_err(|_| io::Error::other("creating an arbiter panicked"))?
+
+    let creator = Builder::new().spawn(create)?;
+    match creator.join() {
+        Ok(created) => created,
+        Err(_) => Err(io::Error::other("creating an arbiter panicked")),
+    }
 }
 
 /// Waits for the sender to be dropped; returns `false` at the deadline.
@@ -170,14 +193,18 @@ pub(super) fn has_ended(alive: &Receiver<()>, until: Instant) -> bool {
     !matches!(alive.recv_timeout(left), Err(RecvTimeoutError::Timeout))
 }
 
-fn run_system(runtime: Runtime, tell: &Sender<System>) {
+/// Creates a `System` on `runtime`, sends it to the thread's creator, and runs it until it is stopped.
+fn run_system(runtime: Runtime, system_sender: &Sender<System>) {
     let runtime = Arc::new(runtime);
     let shared = Arc::clone(&runtime);
     let runner = System::with_tokio_rt(move || shared);
+
     // cannot fail: `Thread::own` is waiting
-    let _ = tell.send(System::current());
+    let _ = system_sender.send(System::current());
+
     // only the member stops this `System`, so the exit code carries no information
     let _ = runner.run();
+
     if let Some(runtime) = Arc::into_inner(runtime) {
         // do not wait for a slow DNS lookup
         runtime.shutdown_background();

@@ -14,57 +14,77 @@ use crate::services::admin::group::brokers::Brokers;
 use crate::services::admin::group::nodes::Nodes;
 use crate::services::admin::group::reading::{Known, Reading, TopicsFrom};
 
-pub(super) struct MembersReading {
+pub(super) struct ViewReader {
     config: Arc<ConsumerConfig>,
     consumer_id: String,
     reading: Reading,
     brokers: Brokers,
 }
 
-impl MembersReading {
+impl ViewReader {
     pub(super) fn new(parts: ReaderParts) -> (Self, ExitGuard) {
         let ReaderParts { config, consumer_id, session, metadata, brokers, connect, guard } = parts;
+
+        let topics_from = if config.bootstrap_servers.is_empty() {
+            TopicsFrom::ZooKeeper
+        } else {
+            TopicsFrom::Metadata(metadata)
+        };
         let reading = Reading {
             group: config.group_id.clone(),
             nodes: Nodes::new(&config.group_id, Arc::new(session)),
             kept_out: config.kept_out_topics(),
-            topics_from: match config.bootstrap_servers.is_empty() {
-                true => TopicsFrom::ZooKeeper,
-                false => TopicsFrom::Metadata(metadata),
-            },
+            topics_from,
             shows_left_offsets: false,
         };
-        let brokers = Brokers::new(&config, ClusterClient::new(&brokers, connect).routine());
+
+        let client = ClusterClient::new(&brokers, connect).routine();
+        let brokers = Brokers::new(&config, client);
+
         (Self { config, consumer_id, reading, brokers }, guard)
     }
 
     /// Fails only if the members cannot be listed. Other errors are part of the view.
     pub(super) async fn read(&self) -> Result<GroupView, GroupViewError> {
-        let (taking, group) = (Taking::begun(), &self.config.group_id);
+        let taking = Taking::begun();
+        let group = &self.config.group_id;
         let kafka = &self.brokers.admin;
+
         let read = match self.config.zookeeper() {
             Some(_) => self.reading.read(BTreeMap::new(), Some(kafka)).await,
             None if self.config.coordination == Coordination::Share => self.reading.read_share(kafka).await,
             None => self.reading.read_without_nodes(kafka).await,
         };
         let (mut found, known) = read.map_err(|why| GroupViewError::new(group, why))?;
-        self.ask_brokers(&known, &mut found).await;
-        Ok(GroupView { consumer_id: self.consumer_id.clone(), ..taking.ended(group, found, &known) })
+        self.add_broker_offsets(&known, &mut found).await;
+
+        let view = taking.ended(group, found, &known);
+        Ok(GroupView { consumer_id: self.consumer_id.clone(), ..view })
     }
 
     /// Adds a share group's start offsets and lags, or the reasons why they are missing.
-    async fn ask_share_progress(&self, found: &mut Found) {
+    async fn add_share_progress(&self, found: &mut Found) {
         let partitions = match self.brokers.admin.share_progress(&self.config.group_id).await {
             Ok(partitions) => partitions,
-            Err(error) => return found.errors.push(error.to_string()),
+            Err(error) => {
+                found.errors.push(error.to_string());
+                return;
+            }
         };
+
         let mut first_error = None;
         for (key, progress) in partitions {
             match progress {
-                Ok(progress) => _ = found.share_progress.insert(key, progress),
-                Err(why) => _ = first_error.get_or_insert_with(|| format!("start offset of {key}: {why}")),
+                Ok(progress) => {
+                    found.share_progress.insert(key, progress);
+                }
+                Err(why) if first_error.is_none() => {
+                    first_error = Some(format!("start offset of {key}: {why}"));
+                }
+                Err(_) => {}
             }
         }
+
         found.errors.extend(first_error);
     }
 
@@ -74,16 +94,18 @@ impl MembersReading {
     }
 
     /// Adds log end offsets and offsets committed to Kafka, or the reasons why they are missing.
-    async fn ask_brokers(&self, known: &Known, found: &mut Found) {
+    async fn add_broker_offsets(&self, known: &Known, found: &mut Found) {
         let keys = known.existing(&found.partitions);
         if keys.is_empty() {
             return;
         }
+
         let is_share = self.config.coordination == Coordination::Share;
         if is_share {
             // before the log ends, so that no start offset lies beyond its end
-            self.ask_share_progress(found).await;
+            self.add_share_progress(found).await;
         }
+
         let in_kafka = async {
             match self.config.offsets_storage {
                 OffsetsStorage::Kafka if !is_share => self.brokers.committed(&keys).await,
@@ -91,6 +113,7 @@ impl MembersReading {
             }
         };
         let ((ends, errors), in_kafka) = tokio::join!(self.brokers.log_ends(&keys), in_kafka);
+
         found.log_ends = ends;
         found.errors.extend(errors);
         match in_kafka {

@@ -36,8 +36,9 @@ use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::KnownBrokers;
+use crate::services::admin::group::assembled::with_own;
 use crate::services::topic_metadata::TopicMetadata;
-use member::MembersReading;
+use member::ViewReader;
 
 /// How long a view is cached.
 pub const FRESH: Duration = Duration::from_secs(1);
@@ -98,22 +99,25 @@ pub struct ReaderParts {
     pub guard: ExitGuard,
 }
 
-/// The last read, and when it ended.
-type Last = Option<(Instant, Result<GroupView, GroupViewError>)>;
+/// The result of the last read. A failure is cached too.
+struct CachedView {
+    ended_at: Instant,
+    view: Result<GroupView, GroupViewError>,
+}
 
 /// The actor that reads and caches the view of a group. See the [module documentation](self).
 pub struct GroupReader {
-    reading: Arc<MembersReading>,
+    reader: Arc<ViewReader>,
     /// Locked during a read, so that concurrent requests share its result.
-    last: Arc<tokio::sync::Mutex<Last>>,
+    cache: Arc<tokio::sync::Mutex<Option<CachedView>>>,
     guard: ExitGuard,
 }
 
 impl GroupReader {
     /// Creates the actor without starting it.
     pub fn new(parts: ReaderParts) -> Self {
-        let (reading, guard) = MembersReading::new(parts);
-        Self { reading: Arc::new(reading), last: Arc::default(), guard }
+        let (reader, guard) = ViewReader::new(parts);
+        Self { reader: Arc::new(reader), cache: Arc::default(), guard }
     }
 }
 
@@ -127,19 +131,24 @@ impl Handler<ReadGroup> for GroupReader {
     type Result = ResponseFuture<Result<GroupView, GroupViewError>>;
 
     fn handle(&mut self, ReadGroup { own }: ReadGroup, _: &mut Self::Context) -> Self::Result {
-        let (reading, last) = (Arc::clone(&self.reading), Arc::clone(&self.last));
+        let reader = Arc::clone(&self.reader);
+        let cache = Arc::clone(&self.cache);
+
         Box::pin(async move {
-            let mut last = last.lock().await;
-            let view = match &*last {
-                Some((at, view)) if at.elapsed() < FRESH => view.clone(),
+            let mut cache = cache.lock().await;
+
+            let view = match &*cache {
+                Some(cached) if cached.ended_at.elapsed() < FRESH => cached.view.clone(),
                 _ => {
-                    let view = tokio::time::timeout(PATIENCE, reading.read()).await;
-                    let view = view.unwrap_or_else(|_| Err(reading.took_too_long()));
-                    *last = Some((Instant::now(), view.clone()));
+                    let view = tokio::time::timeout(PATIENCE, reader.read()).await;
+                    let view = view.unwrap_or_else(|_| Err(reader.took_too_long()));
+
+                    *cache = Some(CachedView { ended_at: Instant::now(), view: view.clone() });
                     view
                 }
             };
-            view.map(|view| crate::services::admin::group::assembled::with_own(view, &own))
+
+            view.map(|view| with_own(view, &own))
         })
     }
 }

@@ -16,11 +16,14 @@ pub(super) struct Admission {
     buffer: Arc<Buffer>,
     /// `max.block.ms`.
     limit: Duration,
+    /// The number of callers that wait for room. While there is one, a new record waits too, even if it would fit:
+    /// otherwise it would overtake theirs.
     waiters: AtomicUsize,
-    /// Held by the first waiter. Tokio's mutex is fair.
-    turn: Mutex<()>,
+    /// Held by the first waiter. Tokio's mutex is fair, so the others get it in the order of their arrival.
+    front_of_queue: Mutex<()>,
 }
 
+/// Takes a caller out of the count of waiters, even if its future is dropped.
 struct Waiter<'a>(&'a AtomicUsize);
 
 impl Drop for Waiter<'_> {
@@ -31,7 +34,7 @@ impl Drop for Waiter<'_> {
 
 impl Admission {
     pub(super) fn new(buffer: Arc<Buffer>, limit: Duration) -> Self {
-        Self { buffer, limit, waiters: AtomicUsize::new(0), turn: Mutex::new(()) }
+        Self { buffer, limit, waiters: AtomicUsize::new(0), front_of_queue: Mutex::new(()) }
     }
 
     #[inline]
@@ -62,11 +65,14 @@ impl Admission {
     async fn wait(&self, record: &Outgoing<'_>) -> Result<Delivery, OutputProblem> {
         self.waiters.fetch_add(1, SeqCst);
         let _waiter = Waiter(&self.waiters);
+
         let admitted = async {
-            // without a budget, the lock would not note the caller's place
-            let _turn = unconstrained(self.turn.lock()).await;
+            // If the task had used up tokio's cooperative budget, the lock would yield without queueing the caller, and a
+            // later caller could take its place.
+            let _front = unconstrained(self.front_of_queue.lock()).await;
             self.buffer.until(|| self.buffer.try_enqueue(record, false)).await
         };
+
         timeout(self.limit, admitted).await.unwrap_or(Err(OutputProblem::buffer_full(self.limit)))
     }
 }

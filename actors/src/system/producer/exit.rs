@@ -11,53 +11,59 @@ use super::supervisor::Shared;
 use crate::base::sync::lock;
 use crate::base::tasks;
 
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) struct Exit {
     shared: Arc<Shared>,
     /// `troupe.shutdown.timeout.ms`.
     limit: Duration,
     /// The runtime in which the producer was started has ended.
-    has_begun: AtomicBool,
+    has_runtime_ended: AtomicBool,
 }
 
 impl Exit {
-    /// Puts a task on `runtime` that is dropped when that ends.
+    /// Watches for the end of `runtime`. A runtime drops its tasks when it ends, so a task holds a guard that flushes.
     pub(super) fn watch(shared: Arc<Shared>, limit: Duration, runtime: &tokio::runtime::Handle) -> Arc<Self> {
-        let exit = Arc::new(Self { shared, limit, has_begun: AtomicBool::new(false) });
-        let guard = Guard(Arc::clone(&exit));
+        let exit = Arc::new(Self { shared, limit, has_runtime_ended: AtomicBool::new(false) });
+
+        let guard = FlushOnDrop(Arc::clone(&exit));
         tasks::spawn_on(runtime, async move {
             guard.0.shared.ended().await;
             drop(guard);
         });
+
         exit
     }
 
     /// Blocks until the enqueued records have their outcomes, if the runtime has ended.
     pub(super) fn flush(&self) {
-        if !self.has_begun.load(SeqCst) {
+        if !self.has_runtime_ended.load(SeqCst) {
             return;
         }
-        let (buffer, began) = (&self.shared.buffer, Instant::now());
+
+        let buffer = &self.shared.buffer;
+        let began = Instant::now();
         let end = buffer.flush();
         while !buffer.is_settled(end) && began.elapsed() < self.limit {
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
+
         buffer.give_up(
             &mut lock(&self.shared.writer.ledger),
             end,
             "troupe.shutdown.timeout.ms has passed at exit",
         );
-        // that has also moved later records into the writer
+
+        // Giving up has also moved the records after `end` into the writer, so those must be sent.
         buffer.flush();
     }
 }
 
-struct Guard(Arc<Exit>);
+struct FlushOnDrop(Arc<Exit>);
 
-impl Drop for Guard {
+impl Drop for FlushOnDrop {
     fn drop(&mut self) {
-        self.0.has_begun.store(true, SeqCst);
+        self.0.has_runtime_ended.store(true, SeqCst);
         self.0.flush();
     }
 }

@@ -55,18 +55,19 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 /// ```
 pub struct Producer {
     running: Arc<Running>,
-    /// The failures that preceded this clone, or that its flushes have returned.
-    reported: Mutex<Undelivered>,
+    /// The failures that this clone's next flush leaves out: those that preceded the clone, or that its flushes have
+    /// returned.
+    reported_failures: Mutex<Undelivered>,
 }
 
-/// Dropped with the last clone.
+/// What all clones of a producer share. It is dropped with the last of them, which closes the producer.
 struct Running {
     shared: Arc<Shared>,
     admission: Admission,
     config: ProducerConfig,
     supervisor: Addr<Supervisor>,
-    /// The failures that a flush of any clone has returned.
-    reported: Mutex<Undelivered>,
+    /// The failures that a flush of any clone has returned, and that a close therefore leaves out.
+    reported_failures: Mutex<Undelivered>,
     /// All failures up to the end of the last close, if there was one.
     closed_with: Mutex<Option<Undelivered>>,
     /// `None` if the actors run on the caller's thread.
@@ -114,12 +115,14 @@ impl Producer {
     /// # Errors
     /// Fails if there is no runtime, a property is invalid, or a security setting is unusable.
     pub async fn spawn(config: impl TryInto<ProducerConfig, Error: Display>) -> Result<Self, StartError> {
-        let config = checked(config)?;
+        let config = checked_config(config)?;
         let runtime = tokio::runtime::Handle::try_current().map_err(|_| StartError::NoSystem)?;
         let shared = prepare(&config, Transport::default()).await?;
+
         let thread = Thread::own(PRODUCER, || {}).map_err(StartError::Thread)?;
         let supervisor = Supervisor::new(Arc::clone(&shared), thread.system());
         let supervisor = Supervisor::start_in_arbiter(&thread.arbiter(), |_| supervisor);
+
         let exit = Exit::watch(Arc::clone(&shared), config.client().shutdown_timeout, &runtime);
         Ok(Self::new(shared, config, supervisor, Some(exit)))
     }
@@ -131,14 +134,14 @@ impl Producer {
         config: impl TryInto<ProducerConfig, Error: Display>,
         brokers: crate::clients::broker_connection::memory::MemoryBrokers,
     ) -> Result<Self, StartError> {
-        let config = checked(config)?;
+        let config = checked_config(config)?;
         if !System::is_registered() {
             return Err(StartError::OutsideTestkit);
         }
 
-        let shared =
-            prepare(&config, Transport::Memory { brokers, client: config.client().client_id.clone() })
-                .await?;
+        let transport = Transport::Memory { brokers, client: config.client().client_id.clone() };
+        let shared = prepare(&config, transport).await?;
+
         let supervisor = Supervisor::new(Arc::clone(&shared), None).start();
         Self::new(shared, config, supervisor, None).connected().await
     }
@@ -150,24 +153,27 @@ impl Producer {
         exit: Option<Arc<Exit>>,
     ) -> Self {
         let admission = Admission::new(Arc::clone(&shared.buffer), config.max_block());
-        Self {
-            running: Arc::new(Running {
-                shared,
-                admission,
-                config,
-                supervisor,
-                reported: Mutex::default(),
-                closed_with: Mutex::default(),
-                exit,
-            }),
-            reported: Mutex::default(),
-        }
+        let running = Running {
+            shared,
+            admission,
+            config,
+            supervisor,
+            reported_failures: Mutex::default(),
+            closed_with: Mutex::default(),
+            exit,
+        };
+
+        Self { running: Arc::new(running), reported_failures: Mutex::default() }
     }
 
+    /// Waits until a broker has responded, or has refused the security settings.
     async fn connected(self) -> Result<Self, StartError> {
         let limit = self.running.config.client().socket_timeout.min(START_LIMIT);
         let mut contacts = self.running.shared.contact.subscribe();
-        let _ = timeout(limit, contacts.wait_for(|it| !matches!(it, Contact::Unreached(_)))).await;
+        let responded = contacts.wait_for(|contact| !matches!(contact, Contact::Unreached(_)));
+        // after a timeout, the last contact says what went wrong
+        let _ = timeout(limit, responded).await;
+
         let config = self.running.config.client();
         let servers =
             if config.finds_brokers_in_zookeeper() { "zookeeper.connect" } else { "bootstrap.servers" };
@@ -187,18 +193,27 @@ impl Producer {
     }
 }
 
-fn checked(config: impl TryInto<ProducerConfig, Error: Display>) -> Result<ProducerConfig, StartError> {
+fn checked_config(
+    config: impl TryInto<ProducerConfig, Error: Display>,
+) -> Result<ProducerConfig, StartError> {
     config.try_into().map_err(|error| StartError::Output(error.to_string()))
 }
 
+/// Creates the buffer and the writer's setup, without starting an actor.
 async fn prepare(config: &ProducerConfig, transport: Transport) -> Result<Arc<Shared>, StartError> {
-    let (delivery_timeout, config) = (config.delivery_timeout(), config.client());
-    config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
+    let delivery_timeout = config.delivery_timeout();
+    let config = config.client();
+
+    for notice in config.unreported() {
+        tracing::warn!("{notice}");
+    }
     let settings = Settings::of(config).map_err(StartError::Output)?;
+
     let mut connect = ConnectOptions::from(config);
     connect.transport = transport;
     connect.prepare().await.map_err(StartError::Security)?;
     let brokers = cluster_of(config, Arc::new(ZooKeeperAsync));
+
     let limits = Limits {
         linger: config.output_linger,
         max_bytes: config.output_max_bytes as usize,
@@ -206,7 +221,9 @@ async fn prepare(config: &ProducerConfig, transport: Transport) -> Result<Arc<Sh
         expiry: "delivery.timeout.ms has passed",
     };
     let buffer = Buffer::new(Slot::default(), limits);
-    let writer = WriterSetup::of(&buffer, ClusterClient::new(&brokers, connect), settings);
+
+    let client = ClusterClient::new(&brokers, connect);
+    let writer = WriterSetup::of(&buffer, client, settings);
     Ok(Shared::new(buffer, writer))
 }
 
@@ -246,8 +263,10 @@ impl Producer {
     pub fn try_enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
         self.prepare_record(&mut record)?;
 
-        let is_full = || Err(OutputProblem::buffer_full(Duration::ZERO));
-        let admitted = self.running.admission.try_enqueue(&record, false).unwrap_or_else(is_full);
+        let admitted = match self.running.admission.try_enqueue(&record, false) {
+            Some(admitted) => admitted,
+            None => Err(OutputProblem::buffer_full(Duration::ZERO)),
+        };
         admitted.map_err(|problem| OutputError::new(record.topic(), problem))
     }
 
@@ -274,15 +293,19 @@ impl Producer {
     /// Counts the failed records whose [`Delivery`] was dropped, since this clone was made or last flushed. Tasks that
     /// flush independently therefore each need their own clone.
     pub async fn flush(&self) -> Result<(), Undelivered> {
-        let earlier = lock(&self.reported).clone();
+        let earlier = lock(&self.reported_failures).clone();
         self.running.shared.flushed().await;
+
         let failed = self.running.shared.buffer.unobserved();
-        lock(&self.reported).clone_from(&failed);
-        // a younger clone does not return the failures that preceded it
-        let mut by_any = lock(&self.running.reported);
-        if by_any.covers(&earlier) {
-            by_any.clone_from(&failed);
+        lock(&self.reported_failures).clone_from(&failed);
+
+        // A clone does not return the failures that preceded it. If no other flush has returned those either, the shared
+        // count must stay, so that `close` still returns them.
+        let mut reported_by_any = lock(&self.running.reported_failures);
+        if reported_by_any.covers(&earlier) {
+            reported_by_any.clone_from(&failed);
         }
+
         failed.since(&earlier).into_result()
     }
 
@@ -293,9 +316,12 @@ impl Producer {
     /// Counts the records that fail meanwhile, and earlier failures that no [`Delivery`], flush or close has returned. That
     /// includes a failure whose `Delivery` the program still holds, and has not awaited.
     pub async fn close(&self, within: Duration) -> Result<(), Undelivered> {
-        let Running { shared, reported, closed_with, .. } = &*self.running;
+        let Running { shared, reported_failures, closed_with, .. } = &*self.running;
         let earlier_close = lock(closed_with).clone();
-        let seen = earlier_close.unwrap_or_else(|| shared.buffer.observed_failures().and(&lock(reported)));
+        let seen = match earlier_close {
+            Some(failures) => failures,
+            None => shared.buffer.observed_failures().and(&lock(reported_failures)),
+        };
 
         self.running.close(within);
         shared.ended().await;
@@ -311,6 +337,7 @@ impl Producer {
         let output = lock(&writer.ledger).describe();
         let contact = if output.records > 0 { Contact::Made } else { contact.borrow().clone() };
         let Undelivered { not_stored, in_doubt, .. } = buffer.failures();
+
         ProducerStatus {
             client_id: self.running.config.client().client_id.clone(),
             output,
@@ -320,7 +347,10 @@ impl Producer {
             restarts: restarts.load(Relaxed),
             has_connected: contact == Contact::Made,
             is_closed: buffer.is_closed(),
-            problem: if let Contact::Refused(why) = contact { Some(why) } else { buffer.problem() },
+            problem: match contact {
+                Contact::Refused(why) => Some(why),
+                Contact::Unreached(_) | Contact::Made => buffer.problem(),
+            },
         }
     }
 
@@ -334,7 +364,8 @@ impl Producer {
 
 impl Clone for Producer {
     fn clone(&self) -> Self {
-        Self { running: Arc::clone(&self.running), reported: self.running.shared.buffer.unobserved().into() }
+        let earlier_failures = self.running.shared.buffer.unobserved();
+        Self { running: Arc::clone(&self.running), reported_failures: Mutex::new(earlier_failures) }
     }
 }
 
@@ -356,6 +387,9 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.close(self.config.client().shutdown_timeout);
-        self.exit.iter().for_each(|exit| exit.flush());
+
+        if let Some(exit) = &self.exit {
+            exit.flush();
+        }
     }
 }

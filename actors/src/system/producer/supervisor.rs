@@ -19,8 +19,12 @@ use crate::base::supervise::{ChildExited, ExitGuard, RestartBudget};
 use crate::clients::brokers::{ClusterClient, MEMORY, check_security};
 use crate::services::writer::{Buffer, WriterSetup};
 
-/// The time between attempts to reach a first broker, and after one has refused the security settings.
-const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+/// The time between attempts to reach a first broker.
+const DELAY_WHILE_UNREACHED: Duration = Duration::from_millis(500);
+/// The time until the next attempt, after a broker has refused the security settings.
+const DELAY_AFTER_REFUSAL: Duration = Duration::from_secs(30);
+/// The delay of each restart of the writer once its budget is used up. A producer never stops restarting it.
+const LATE_RESTART_DELAY: Duration = Duration::from_secs(5);
 
 /// Whether a broker has responded since the start.
 #[derive(Clone, PartialEq, Eq)]
@@ -61,7 +65,7 @@ impl Shared {
     /// Waits until the producer is closed and every record has its outcome.
     pub(super) async fn ended(&self) {
         // cannot fail: `self` holds the sender
-        let _ = self.has_ended.subscribe().wait_for(|it| *it).await;
+        let _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
     }
 }
 
@@ -93,23 +97,30 @@ impl Actor for Supervisor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.start_writer(ctx);
+
         let shared = Arc::clone(&self.shared);
-        ctx.spawn(fut::wrap_future(async move {
-            loop {
-                let client = &shared.writer.client;
-                let contact = Box::pin(probe(client)).await;
-                shared.contact.send_replace(contact.clone());
-                let (why, delay) = match contact {
-                    Contact::Made => return,
-                    Contact::Unreached(why) => (why, PROBE_INTERVALS.0),
-                    Contact::Refused(why) => (why, PROBE_INTERVALS.1),
-                };
-                if client.cluster.is_news("bootstrap", &why, MEMORY) {
-                    tracing::warn!(why, "the producer has not connected yet");
-                }
-                sleep(delay).await;
-            }
-        }));
+        ctx.spawn(fut::wrap_future(make_contact(shared)));
+    }
+}
+
+/// Tries the brokers until one has responded, and publishes the result of each attempt.
+async fn make_contact(shared: Arc<Shared>) {
+    let client = &shared.writer.client;
+
+    loop {
+        let contact = Box::pin(probe(client)).await;
+        shared.contact.send_replace(contact.clone());
+
+        let (why, delay) = match contact {
+            Contact::Made => return,
+            Contact::Unreached(why) => (why, DELAY_WHILE_UNREACHED),
+            Contact::Refused(why) => (why, DELAY_AFTER_REFUSAL),
+        };
+        if client.cluster.is_news("bootstrap", &why, MEMORY) {
+            tracing::warn!(why, "the producer has not connected yet");
+        }
+
+        sleep(delay).await;
     }
 }
 
@@ -117,16 +128,21 @@ async fn probe(client: &ClusterClient) -> Contact {
     if let Err(why) = check_security(&client.candidates(), &client.options).await {
         return Contact::Refused(why);
     }
+
     let connected = client.ask_any(client.candidates(), |_| async { Ok(()) }).await;
-    connected.map_or_else(|why| Contact::Unreached(why.into()), |_| Contact::Made)
+    match connected {
+        Ok(_) => Contact::Made,
+        Err(why) => Contact::Unreached(why.into()),
+    }
 }
 
 impl Handler<ChildExited> for Supervisor {
     type Result = ();
 
     fn handle(&mut self, ChildExited { child, .. }: ChildExited, ctx: &mut Self::Context) {
-        let delay = self.budget.next_delay().unwrap_or(Duration::from_secs(5));
+        let delay = self.budget.next_delay().unwrap_or(LATE_RESTART_DELAY);
         let restarts = self.shared.restarts.fetch_add(1, Relaxed) + 1;
+
         tracing::error!(child, ?delay, restarts, why = "it ended unexpectedly", "restarting actor");
         ctx.run_later(delay, Self::start_writer);
     }
@@ -147,7 +163,10 @@ impl Drop for Supervisor {
         self.shared.buffer.close(OutputProblem::Closed);
         self.shared.writer.stop("the producer was closed");
         self.shared.writer.client.cluster.close_idle_connections();
+
         self.shared.has_ended.send_replace(true);
-        self.system.iter().for_each(System::stop);
+        if let Some(system) = &self.system {
+            system.stop();
+        }
     }
 }

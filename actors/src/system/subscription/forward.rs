@@ -1,8 +1,11 @@
 //! The handler that forwards records to an existing actor and returns its replies.
 //!
 //! When that actor ends, nothing shows whether a record was the cause. A record that always ends it must still meet the
-//! failure policy, or each new actor would end in turn. So each record that was with an actor when it ended is a *suspect*.
-//! The next actor receives a suspect alone, and only an ending in such a call counts as the record's failure.
+//! failure policy, or each new actor would end in turn. So the next actor receives each unanswered record alone, and only
+//! an ending in such a call counts as the record's failure.
+//!
+//! Suppose that an actor has the records 5, 6 and 7 in its mailbox, and panics at 5. None of them gets a reply, and none
+//! is blamed yet. The next actor has only 5 when it panics, so that ending counts against 5.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,25 +21,28 @@ use crate::data::record::{Detached, HandlerError, HandlerResult, Record};
 
 /// A record or a batch.
 pub(super) trait Forwarded: Message<Result = HandlerResult> + Send + 'static {
-    /// The partition and the offset of the first record.
-    fn place(&self) -> Place;
+    fn first_record(&self) -> FirstRecord;
 }
 
+/// Identifies a forwarded message by the partition and the offset of its first record.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct FirstRecord {
     partition: TopicPartition,
     offset: i64,
 }
 
 impl<T: Send + 'static> Forwarded for Record<T> {
-    fn place(&self) -> Place {
-        Place { partition: TopicPartition::new(self.topic(), self.partition()), offset: self.offset() }
+    fn first_record(&self) -> FirstRecord {
+        FirstRecord { partition: TopicPartition::new(self.topic(), self.partition()), offset: self.offset() }
     }
 }
 
 impl<T: Send + 'static> Forwarded for RecordBatch<T> {
-    fn place(&self) -> Place {
-        Place { partition: TopicPartition::new(self.topic(), self.partition()), offset: self.first_offset() }
+    fn first_record(&self) -> FirstRecord {
+        FirstRecord {
+            partition: TopicPartition::new(self.topic(), self.partition()),
+            offset: self.first_offset(),
+        }
     }
 }
 
@@ -45,15 +51,17 @@ pub(super) fn to<M: Forwarded>(
     target: Arc<Target<Recipient<M>>>,
     policy: FailurePolicy,
 ) -> impl AsyncFn(M) -> HandlerResult + Send + Sync + 'static {
-    let suspects = Suspects { policy, known: Mutex::default() };
-    let turns = RwLock::new(());
+    let unanswered = UnansweredRecords { policy, records: Mutex::default() };
+    // A call that must be alone with the actor holds this lock for writing, and every other call for reading.
+    let exclusion = RwLock::new(());
 
     async move |message: M| {
-        let place = message.place();
-        let is_suspect = suspects.check(&place, target.current().generation)?;
+        let first_record = message.first_record();
+        let sending = unanswered.decide(&first_record, target.current().generation)?;
 
-        let _alone = if is_suspect { Some(turns.write().await) } else { None };
-        let _together = if is_suspect { None } else { Some(turns.read().await) };
+        let is_alone = sending == Sending::Alone;
+        let _exclusive = if is_alone { Some(exclusion.write().await) } else { None };
+        let _shared = if is_alone { None } else { Some(exclusion.read().await) };
 
         // This is a clone. A full mailbox parks each sender separately, so concurrent calls must not share one.
         let Current { mailbox, generation } = target.current();
@@ -62,65 +70,77 @@ pub(super) fn to<M: Forwarded>(
         }
 
         let Ok(result) = mailbox.send(message).await else {
-            suspects.note_ending(place, generation, is_suspect);
+            unanswered.note_ending(first_record, generation, is_alone);
             if mailbox.connected() {
                 return Err("the handler stopped while handling the record".into());
             }
             return Err(Detached.into());
         };
 
-        suspects.acquit(&place);
+        unanswered.note_reply(&first_record);
         result
     }
 }
 
+/// Whether the actor may have other records while it handles this one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sending {
+    WithOthers,
+    Alone,
+}
+
 /// The records whose last call has ended without a reply.
-struct Suspects {
+struct UnansweredRecords {
     policy: FailurePolicy,
-    known: Mutex<BTreeMap<Place, Suspect>>,
+    records: Mutex<BTreeMap<FirstRecord, Unanswered>>,
 }
 
 #[derive(Default)]
-struct Suspect {
+struct Unanswered {
     /// The generation of the actor that did not reply.
     generation: u64,
     /// How many actors have ended while they had only this record.
     endings_alone: u32,
 }
 
-impl Suspects {
-    /// Whether the actor of this generation must receive the record alone. An actor that a `Supervisor` restarts keeps its
-    /// generation, and its calls meet the policy as ordinary errors.
+impl UnansweredRecords {
+    /// Decides how the actor of this generation receives a record: alone, if an earlier actor has left it unanswered.
+    ///
+    /// An actor that a `Supervisor` restarts keeps its generation, and its calls meet the policy as ordinary errors.
     ///
     /// # Errors
     /// A permanent error, if the record has ended more actors than the policy has retries.
-    fn check(&self, place: &Place, generation: u64) -> Result<bool, HandlerError> {
-        let mut known = lock(&self.known);
-        let Some(suspect) = known.get(place).filter(|suspect| suspect.generation < generation) else {
-            return Ok(false);
+    fn decide(&self, first_record: &FirstRecord, generation: u64) -> Result<Sending, HandlerError> {
+        let mut records = lock(&self.records);
+        let endings = match records.get(first_record) {
+            Some(record) if record.generation < generation => record.endings_alone,
+            _ => return Ok(Sending::WithOthers),
         };
 
-        let endings = suspect.endings_alone;
         if endings == 0 || matches!(self.policy.decide(endings, false), Decision::RetryAfter(_)) {
-            return Ok(true);
+            return Ok(Sending::Alone);
         }
 
-        known.remove(place);
+        records.remove(first_record);
+
+        // The first actor that left the record unanswered did not have it alone.
         let actors = endings + 1;
         Err(HandlerError::permanent(format!(
             "{actors} actors in a row have ended while they handled the record; the log has their panics"
         )))
     }
 
-    fn note_ending(&self, place: Place, generation: u64, was_alone: bool) {
-        let mut known = lock(&self.known);
-        let suspect = known.entry(place).or_default();
+    fn note_ending(&self, first_record: FirstRecord, generation: u64, was_alone: bool) {
+        let mut records = lock(&self.records);
+        let record = records.entry(first_record).or_default();
 
-        suspect.generation = generation;
-        suspect.endings_alone += u32::from(was_alone);
+        record.generation = generation;
+        if was_alone {
+            record.endings_alone += 1;
+        }
     }
 
-    fn acquit(&self, place: &Place) {
-        lock(&self.known).remove(place);
+    fn note_reply(&self, first_record: &FirstRecord) {
+        lock(&self.records).remove(first_record);
     }
 }

@@ -77,9 +77,11 @@ pub struct Subscription<D = Undecoded> {
 
 impl<D> fmt::Debug for Subscription<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = f.debug_struct("Subscription");
-        shown.field("topics", &self.topics).field("streams", &self.streams).field("handling", &self.handling);
-        shown.finish_non_exhaustive()
+        f.debug_struct("Subscription")
+            .field("topics", &self.topics)
+            .field("streams", &self.streams)
+            .field("handling", &self.handling)
+            .finish_non_exhaustive()
     }
 }
 
@@ -134,12 +136,14 @@ impl<D: Decoder> Subscription<D> {
     /// retried every 10 s until it succeeds. A policy that is set here, even [`FailurePolicy::default`], makes no further
     /// attempt after it has stopped a partition, unless it has [`FailurePolicy::keep_retrying`].
     pub fn on_failure(mut self, policy: FailurePolicy) -> Self {
-        (self.handling.on_failure, self.handling.has_policy) = (policy, true);
+        self.handling.on_failure = policy;
+        self.handling.has_policy = true;
         self
     }
 
     /// Limits the time of one call of the handler (default: no limit). When the time is up, the call's future is dropped,
-    /// and the call counts as a failed attempt, unless the policy has [`FailurePolicy::transient_timeouts`]. A call that blocks its thread is not interrupted.
+    /// and the call counts as a failed attempt, unless the policy has [`FailurePolicy::transient_timeouts`]. A call that
+    /// blocks its thread is not interrupted.
     ///
     /// The handler must be async: a closure, or an actor that returns `ResponseFuture` or `ResponseActFuture`. `start`
     /// rejects other result types and [`send_to`](Self::send_to), whose calls cannot be cancelled, and a limit of zero.
@@ -168,6 +172,7 @@ impl<D: Decoder> Subscription<D> {
         if handling.has_policy || handling.timeout.is_some() || !in_flight.is_one() {
             tracing::warn!(%topics, "on_failure, timeout and in_flight do not apply to a pulled stream; remove them, or use handle_async or pull_with_replies (which has no timeout)");
         }
+
         let decoder: Arc<dyn Decoder<Output = D::Output>> = Arc::new(decoder);
         let decoder = Some((Box::new(decoder) as _, std::any::type_name::<D::Output>()));
         Subscribed { decoder, ..Subscribed::new(topics, streams) }
@@ -246,8 +251,7 @@ impl<D: Decoder> Subscription<D> {
 
     /// Gathers the records of all partitions of a stream into batches, and handles them with actors created as in
     /// [`handle`](Self::handle). The handler has one batch, or [several](Gather::in_flight), while the next gathers.
-    /// A revocation or a shutdown delivers
-    /// the gathered records at once, within `troupe.drain.timeout.ms`.
+    /// A revocation or a shutdown delivers the gathered records at once, within `troupe.drain.timeout.ms`.
     ///
     /// `Ok` acknowledges the whole batch. After an error nothing is acknowledged, so store a batch in one transaction, or
     /// in a way that tolerates repeats.
@@ -388,6 +392,7 @@ impl<D: Decoder> Subscription<D> {
     fn one_by_one(self, host: impl Host<Record<D::Output>>) -> Subscribed {
         let mode = if self.in_flight.is_one() { Mode::Sequential } else { Mode::Concurrent(self.in_flight) };
         let handling = self.handling_in(mode);
+
         let host = RecordHost::new(self.decoder, host);
         Subscribed::new(self.topics, self.streams).one_by_one(host, handling)
     }

@@ -53,17 +53,23 @@ impl<D: Decoder<Output: Send>> Subscription<D> {
     /// reply before it delivers another record, unless you set [`in_flight`](Self::in_flight). `start` rejects a
     /// [`timeout`](Self::timeout).
     pub fn pull_with_replies(mut self) -> (Subscribed, ReplyStream<D::Output>) {
-        // the in-flight limit bounds the channel
-        let (records, stream) = mpsc::unbounded_channel();
         self.handling.uncancellable = true;
+
+        // the in-flight limit bounds the channel
+        let (sender, receiver) = mpsc::unbounded_channel();
         let subscribed = self.handle_async(async move |record| {
             let (reply, result) = oneshot::channel();
-            // a failed send drops the reply
-            drop(records.send((record, Reply(reply))));
-            let dropped =
-                "the record's Reply or the ReplyStream was dropped; call Reply::send for each record";
-            result.await.unwrap_or_else(|_| Err(HandlerError::transient(dropped)))
+            // If the stream is gone, the failed send drops the `Reply`, which ends the wait below.
+            let _ = sender.send((record, Reply(reply)));
+
+            match result.await {
+                Ok(result) => result,
+                Err(_) => Err(HandlerError::transient(
+                    "the record's Reply or the ReplyStream was dropped; call Reply::send for each record",
+                )),
+            }
         });
-        (subscribed, ReplyStream(stream))
+
+        (subscribed, ReplyStream(receiver))
     }
 }

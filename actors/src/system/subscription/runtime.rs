@@ -46,12 +46,19 @@ where
     E: Into<HandlerError>,
 {
     let handler = Arc::new(handler);
+
     async move |message| {
         let handler = Arc::clone(&handler);
         let call = async move { handler(message).await.map_err(Into::into) };
         let outcome = Call::spawn(&runtime, Box::pin(call.in_current_span())).await;
+
         // A runtime that shuts down also makes running calls fail or panic, by ending the tasks that they depend on.
-        let is_shut_down = !matches!(outcome, Ok(Ok(()))) && runtime.spawn(async {}).await.is_err();
+        // That is not the record's fault, so after any failure an empty task tests whether the runtime still works.
+        let is_shut_down = match outcome {
+            Ok(Ok(())) => false,
+            _ => runtime.spawn(async {}).await.is_err(),
+        };
+
         match outcome {
             Ok(result) if !is_shut_down => result,
             Err(error) if error.is_panic() && !is_shut_down => resume_unwind(error.into_panic()),
@@ -89,8 +96,11 @@ where
 
 type CallFuture = Pin<Box<dyn Future<Output = HandlerResult> + Send>>;
 
-/// A call that runs as a task. Aborting a task does not wait for it, so the future is shared with the task, which polls it
-/// under the lock. The call has ended when this is dropped, unless a driver has taken over the wait.
+/// A call of the handler that runs as a task.
+///
+/// A call that has timed out must have ended before the next attempt at its record begins, but aborting a task does not wait
+/// for it. So the task does not own the future: it polls it under a lock, and dropping the `Call` drops the future under the
+/// same lock. If the task is polling it just then, the stream's driver takes over the wait, or else the drop blocks.
 struct Call<'a> {
     runtime: &'a Handle,
     future: Arc<Mutex<Option<CallFuture>>>,
@@ -101,10 +111,14 @@ struct Call<'a> {
 impl<'a> Call<'a> {
     fn spawn(runtime: &'a Handle, future: CallFuture) -> Self {
         let future = Arc::new(Mutex::new(Some(future)));
+
         let shared = Arc::clone(&future);
-        let task = runtime.spawn(poll_fn(move |task| {
-            lock(&shared).as_mut().map_or(Poll::Pending, |it| it.as_mut().poll(task))
+        let task = runtime.spawn(poll_fn(move |task| match &mut *lock(&shared) {
+            Some(future) => future.as_mut().poll(task),
+            // the `Call` was dropped, and has aborted this task
+            None => Poll::Pending,
         }));
+
         Self { runtime, future, task: Some(task) }
     }
 
@@ -124,7 +138,8 @@ impl Future for Call<'_> {
     type Output = Result<HandlerResult, JoinError>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(self.task.as_mut().expect("only dropping takes the task")).poll(task)
+        let handle = self.task.as_mut().expect("only dropping takes the task");
+        Pin::new(handle).poll(task)
     }
 }
 
@@ -133,18 +148,21 @@ impl Drop for Call<'_> {
         let Some(task) = self.task.take() else { return };
         task.abort();
 
-        if !self.try_drop_future() {
-            let runtime = self.runtime.clone();
-            let future = Arc::clone(&self.future);
-            let remainder = async move {
-                // the call has timed out, whatever its result is
-                let _ = task.await;
-                drop_call(&runtime, &future);
-            };
+        if self.try_drop_future() {
+            return;
+        }
 
-            if !leave_to_driver(Box::pin(remainder)) {
-                drop_call(self.runtime, &self.future);
-            }
+        let runtime = self.runtime.clone();
+        let future = Arc::clone(&self.future);
+        let remainder = async move {
+            // the call has timed out, whatever its result is
+            let _ = task.await;
+            drop_call(&runtime, &future);
+        };
+
+        let driver_waits = leave_to_driver(Box::pin(remainder));
+        if !driver_waits {
+            drop_call(self.runtime, &self.future);
         }
     }
 }

@@ -115,54 +115,71 @@ pub(crate) fn check(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), Stri
         return Err("no topic is subscribed to; add a subscription before calling start".to_owned());
     }
     check_topics(all, uses_zookeeper)?;
+
     for Subscribed { topics, streams, handler, .. } in all {
-        let handling = handler.as_ref().map(HandlerFactory::handling);
-        if let Some(why) = handling.and_then(|handling| handling.refusal) {
-            return Err(format!("{topics}: {why}"));
-        }
-        if handling.is_some_and(|handling| handling.timeout.is_some_and(|limit| limit.is_zero())) {
-            return Err(format!(
-                "{topics}: a timeout of zero fails every call; set a positive timeout, or none"
-            ));
-        }
-        if handling.is_some_and(|handling| handling.timeout.is_some() && handling.uncancellable) {
-            return Err(format!(
-                "{topics}: a timeout cannot cancel this handler's calls; remove timeout, or use an async closure, or \
-                 use handle or attach_to with an actor that returns ResponseFuture or ResponseActFuture"
-            ));
-        }
-        if handling.is_some_and(|handling| *handling.on_failure.on_rejection() == Then::StopStream) {
-            return Err(format!(
-                "{topics}: rejected output stops only its own partition; pass Then::StopPartition, Skip or DeadLetter \
-                 to rejected_output"
-            ));
-        }
-        let limit = handling.and_then(|handling| handling.on_failure.limit());
-        if let Some((records, of)) = limit.filter(|(records, of)| !(1..*of).contains(records)) {
-            return Err(format!(
-                "{topics}: give_up_at_most({records}, {of}) is no share of the records; pass at least 1, and fewer than \
-                 the second number"
-            ));
+        if let Some(handler) = handler {
+            check_handling(topics, handler.handling())?;
         }
         if *streams == 0 {
             return Err(format!("{topics}: at least one stream is needed"));
         }
     }
+
     // other members normalize the filter again, and none can rebalance if the result does not compile
-    registered(all).topic_filter().transpose().map_err(|error| error.to_string())?;
+    if let Some(Err(error)) = registered(all).topic_filter() {
+        return Err(error.to_string());
+    }
+    Ok(())
+}
+
+fn check_handling(topics: &Topics, handling: &Handling) -> Result<(), String> {
+    if let Some(why) = handling.refusal {
+        return Err(format!("{topics}: {why}"));
+    }
+
+    if handling.timeout.is_some_and(|limit| limit.is_zero()) {
+        return Err(format!("{topics}: a timeout of zero fails every call; set a positive timeout, or none"));
+    }
+    if handling.timeout.is_some() && handling.uncancellable {
+        return Err(format!(
+            "{topics}: a timeout cannot cancel this handler's calls; remove timeout, or use an async closure, or \
+             use handle or attach_to with an actor that returns ResponseFuture or ResponseActFuture"
+        ));
+    }
+
+    if *handling.on_failure.on_rejection() == Then::StopStream {
+        return Err(format!(
+            "{topics}: rejected output stops only its own partition; pass Then::StopPartition, Skip or DeadLetter \
+             to rejected_output"
+        ));
+    }
+    if let Some((records, of)) = handling.on_failure.limit()
+        && !(1..of).contains(&records)
+    {
+        return Err(format!(
+            "{topics}: give_up_at_most({records}, {of}) is no share of the records; pass at least 1, and fewer than \
+             the second number"
+        ));
+    }
+
     Ok(())
 }
 
 fn check_topics(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> {
-    let (mut named, mut has_filter) = (BTreeSet::new(), false);
+    let mut named = BTreeSet::new();
+    let mut has_filter = false;
+
     for Subscribed { topics, .. } in all {
         match topics {
             Topics::Named(names) if names.is_empty() => {
                 return Err("Subscription::topics has an empty list; name at least one topic".to_owned());
             }
             Topics::Named(names) => {
-                if let Some(name) = names.iter().find(|name| !named.insert(*name)) {
-                    return Err(format!("topic {name} is subscribed to twice"));
+                for name in names {
+                    let is_new = named.insert(name);
+                    if !is_new {
+                        return Err(format!("topic {name} is subscribed to twice"));
+                    }
                 }
             }
             Topics::Matching(_) if uses_zookeeper && all.len() > 1 => {
@@ -179,14 +196,18 @@ fn check_topics(all: &[Subscribed], uses_zookeeper: bool) -> Result<(), String> 
             Topics::Matching(_) => has_filter = true,
         }
     }
+
     Ok(())
 }
 
-/// Checks that the subscriptions work with `troupe.exactly.once`. A retried batch could enclose another of its partition,
-/// and a transaction would then take only a part of its output.
+/// Checks that the subscriptions work with `troupe.exactly.once`.
+///
+/// Gathered batches must keep their order. Otherwise the offsets of a retried batch could enclose those of another batch
+/// of the same partition, and a transaction would then take only a part of a batch's output.
 pub(crate) fn check_transactional(all: &[Subscribed]) -> Result<(), String> {
     for Subscribed { topics, handler, .. } in all {
-        if let Some(Mode::Gathered(gather)) = handler.as_ref().map(|it| it.handling().mode)
+        if let Some(handler) = handler
+            && let Mode::Gathered(gather) = handler.handling().mode
             && gather.allows_reordering()
         {
             return Err(format!(
@@ -217,21 +238,24 @@ pub(crate) fn refusal_without_headers(all: &[Subscribed]) -> Option<String> {
 
 /// The topics to which the subscriptions' failure policies may write dead letters, each once.
 pub(crate) fn dead_letter_topics(all: &[Subscribed]) -> Vec<String> {
-    let handlers = all.iter().filter_map(|it| it.handler.as_ref());
+    let handlers = all.iter().filter_map(|subscribed| subscribed.handler.as_ref());
     let topics = handlers.flat_map(|handler| handler.handling().on_failure.dead_letter_topics());
-    topics.map(ToString::to_string).collect_tree::<BTreeSet<_>>().into_iter().collect()
+
+    let distinct: BTreeSet<_> = topics.map(ToString::to_string).collect_tree();
+    distinct.into_iter().collect()
 }
 
 /// The subscription as it is registered in ZooKeeper. Named topics beside a filter are known only to the streams.
 pub(crate) fn registered(all: &[Subscribed]) -> Subscription {
-    let mut topics = Vec::new();
-    for Subscribed { topics: its, streams, .. } in all {
-        match its {
-            Topics::Named(names) => topics.extend(names.iter().map(|name| (name.clone(), *streams))),
+    let mut stream_counts = Vec::new();
+    for Subscribed { topics, streams, .. } in all {
+        match topics {
+            Topics::Named(names) => stream_counts.extend(names.iter().map(|name| (name.clone(), *streams))),
             Topics::Matching(filter) => return Subscription::matching(filter, *streams),
         }
     }
-    Subscription::Static(topics)
+
+    Subscription::Static(stream_counts)
 }
 
 #[cfg(test)]
