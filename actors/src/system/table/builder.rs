@@ -9,7 +9,7 @@ use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel, OffsetReset};
 use tokio::sync::watch;
 
 use super::following::{Follower, Shared};
-use super::loading::{Changes, Load};
+use super::loading::{ChangeDecoder, Loader};
 use super::served::{Served, Settings};
 use super::{Running, Table, TableError, TableProblem};
 use crate::data::record::decoder::Decoder;
@@ -18,10 +18,10 @@ use crate::system::subscription::{Subscribed, Subscription};
 
 const DEFAULT_MAX_BYTES: usize = 256 << 20;
 /// The records that are applied between two turns of the follower's task.
-const BATCH: usize = 4_096;
-/// A table that keeps up is as stale as the pause between its checks, plus their requests.
+const BATCH_RECORDS: usize = 4_096;
+/// The lowest `max_staleness`. Even a table that keeps up is as stale as the pause between its checks, plus their requests.
 const LEAST_STALENESS: Duration = Duration::from_secs(5);
-/// Each check waits for a fetch.
+/// The longest that a broker may hold a fetch. Each check waits for a fetch, so this time adds to the staleness.
 const LONGEST_FETCH_WAIT: Duration = Duration::from_secs(1);
 
 type Subscribe<K, V> = Box<dyn FnOnce(Arc<Shared<K, V>>) -> Subscribed + Send>;
@@ -32,7 +32,7 @@ pub struct TableBuilder<K, V> {
     config: ConsumerConfig,
     settings: Settings,
     subscribe: Subscribe<K, V>,
-    member: Box<dyn FnOnce(ConsumerConfig) -> Builder + Send>,
+    member_builder: Box<dyn FnOnce(ConsumerConfig) -> Builder + Send>,
 }
 
 impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilder<K, V> {
@@ -48,21 +48,21 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         config.fetch_wait_max = config.fetch_wait_max.min(LONGEST_FETCH_WAIT);
         // the id tells the members of one process apart in metrics
         config.consumer_id = config.consumer_id.map(|id| format!("{id}.{topic}"));
-        let subscription = Subscription::topic(topic).decoder(Changes(keys, values));
-        Self {
-            config,
-            settings: Settings {
-                topic: topic.into(),
-                max_bytes: DEFAULT_MAX_BYTES,
-                max_load_bytes: None,
-                max_staleness: None,
-                delete_retention: None,
-            },
-            subscribe: Box::new(|shared| {
-                subscription.handle_batches(BATCH, move || Follower(Arc::clone(&shared)))
-            }),
-            member: Box::new(ConsumerSystem::builder),
-        }
+
+        let settings = Settings {
+            topic: topic.into(),
+            max_bytes: DEFAULT_MAX_BYTES,
+            max_load_bytes: None,
+            max_staleness: None,
+            delete_retention: None,
+        };
+
+        let subscription = Subscription::topic(topic).decoder(ChangeDecoder { keys, values });
+        let subscribe: Subscribe<K, V> = Box::new(|shared| {
+            subscription.handle_batches(BATCH_RECORDS, move || Follower::new(Arc::clone(&shared)))
+        });
+
+        Self { config, settings, subscribe, member_builder: Box::new(ConsumerSystem::builder) }
     }
 
     /// Limits the size of the table's live keys (default 256 MiB). A key counts with its record's key and value bytes, plus
@@ -109,7 +109,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     /// Replaces [`ConsumerSystem::builder`], for the testkit.
     #[doc(hidden)]
     pub fn with_member(self, member: impl FnOnce(ConsumerConfig) -> Builder + Send + 'static) -> Self {
-        Self { member: Box::new(member), ..self }
+        Self { member_builder: Box::new(member), ..self }
     }
 
     /// Starts the table, and waits until it has every record that the topic holds now. A failure or a dropped future
@@ -133,32 +133,43 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     }
 
     async fn begin(self, needs_broker: bool) -> Result<Table<K, V>, TableError> {
-        let Self { config, settings, subscribe, member } = self;
-        if let Some(limit) = settings.max_staleness.filter(|limit| *limit < LEAST_STALENESS) {
+        let Self { config, settings, subscribe, member_builder } = self;
+        if let Some(limit) = settings.max_staleness
+            && limit < LEAST_STALENESS
+        {
             let why = format!(
                 "a max_staleness of {limit:?} would expire between two checks; set at least {LEAST_STALENESS:?}"
             );
             return Err(settings.error(TableProblem::Ended, why));
         }
+
+        // The follower needs the handle of its own member, which exists only after the start.
+        let (member_sender, member_receiver) = watch::channel(None);
         let (publisher, served) = watch::channel(Served::new(settings.clone()));
-        let (spawned, awaited) = watch::channel(None);
-        let (load, hurry) = (Mutex::new(Load::new(&publisher)), Arc::default());
+        let loader = Loader::new(&publisher);
+        let hurry = Arc::default();
         let shared = Shared {
             settings: settings.clone(),
-            load,
+            loader: Mutex::new(loader),
             served: publisher,
-            member: awaited,
+            member: member_receiver,
             hurry: Arc::clone(&hurry),
         };
-        let builder = member(config).subscription(subscribe(Arc::new(shared)));
-        let member = if needs_broker { builder.start().await } else { builder.spawn().await };
-        let member = member.map_err(|error| settings.error(TableProblem::Ended, error))?;
-        spawned.send_replace(Some(member.clone()));
+
+        let builder = member_builder(config).subscription(subscribe(Arc::new(shared)));
+        let started = if needs_broker { builder.start().await } else { builder.spawn().await };
+        let member = started.map_err(|error| settings.error(TableProblem::Ended, error))?;
+        member_sender.send_replace(Some(member.clone()));
+
+        // The member must not keep the table alive, because it is the table's drop that shuts the member down.
         let running = Arc::new(Running { member, served, hurry });
         let weak = Arc::downgrade(&running);
         running.member.add_to_status(move |status| {
-            weak.upgrade().iter().for_each(|it| it.served.borrow().add_to(status));
+            if let Some(running) = weak.upgrade() {
+                running.served.borrow().add_to(status);
+            }
         });
+
         Ok(Table(running))
     }
 }

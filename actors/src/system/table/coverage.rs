@@ -1,7 +1,11 @@
 //! Tracks whether a map has seen every record of its topic. No I/O.
 //!
-//! A map is right if it has read each partition in one [`ReadEpoch`] from the start of its log. Whatever moves a position, such
-//! as a recreation, a truncation or retention, begins another pass, and so makes the map void.
+//! A map is right if it has read each partition in one [`ReadEpoch`] from the start of its log. Whatever moves a
+//! position, such as a recreation, a truncation or retention, begins another epoch, and the map must then be replaced.
+//!
+//! A map can also miss a tombstone within one epoch. Suppose that it has read key `a` at offset 3, and then falls behind.
+//! A tombstone for `a` is written at offset 8, and the cleaner removes it after `delete.retention.ms`. The map then reads 7
+//! and 9, and would keep `a` for ever. The only trace is the offset without a record, so gaps are tracked too.
 
 use kafka_troupe_proto::collections::OrderedMap;
 
@@ -15,12 +19,13 @@ pub(super) struct Coverage {
     behind_since: Option<BootInstant>,
 }
 
-/// The latest pass of one partition.
+/// How far the latest read epoch of one partition has come.
 pub(super) struct Cursor {
-    pass: ReadEpoch,
-    /// Whether the current map has all records of the pass so far.
+    epoch: ReadEpoch,
+    /// Whether the current map has all records of the epoch so far. A cursor outlives its map, so that the next map ignores
+    /// the rest of an epoch whose beginning it lacks.
     is_in_map: bool,
-    next: i64,
+    next_offset: i64,
     /// An offset had no record since the map last caught up, so the cleaner may have removed a tombstone.
     has_gap: bool,
 }
@@ -29,69 +34,85 @@ impl Cursor {
     /// Moves past a record. Returns `false` if the map has it already.
     #[inline]
     pub(super) fn advance(&mut self, offset: i64) -> bool {
-        let is_new = offset >= self.next;
-        if is_new {
-            self.has_gap |= offset > self.next;
-            self.next = offset + 1;
+        if offset < self.next_offset {
+            return false;
         }
-        is_new
+
+        self.has_gap |= offset > self.next_offset;
+        self.next_offset = offset + 1;
+        true
     }
 }
 
 impl Coverage {
-    /// Whether the map has read an earlier pass of the partition.
-    pub(super) fn is_broken_by(&self, partition: i32, pass: ReadEpoch) -> bool {
-        self.cursors.get(&partition).is_some_and(|it| it.is_in_map && it.pass.number < pass.number)
+    /// Whether the map has read an earlier epoch of the partition.
+    pub(super) fn is_broken_by(&self, partition: i32, epoch: ReadEpoch) -> bool {
+        let Some(cursor) = self.cursors.get(&partition) else { return false };
+        cursor.is_in_map && cursor.epoch.number < epoch.number
     }
 
-    /// Begins a new map, which needs a new pass of each partition.
+    /// Begins a new map, which needs a new epoch of each partition.
     pub(super) fn restart(&mut self) {
-        self.cursors.values_mut().for_each(|it| it.is_in_map = false);
+        for cursor in self.cursors.values_mut() {
+            cursor.is_in_map = false;
+        }
         self.behind_since = None;
     }
 
-    /// Takes a pass into the map if it is a new one, and returns whether it is.
-    pub(super) fn admit(&mut self, partition: i32, pass: ReadEpoch) -> bool {
-        let is_new = self.cursors.get(&partition).is_none_or(|it| it.pass.number < pass.number);
+    /// Takes an epoch into the map if it is a new one, and returns whether it is.
+    pub(super) fn admit(&mut self, partition: i32, epoch: ReadEpoch) -> bool {
+        let is_new = self.cursors.get(&partition).is_none_or(|cursor| cursor.epoch.number < epoch.number);
+
         if is_new {
-            self.cursors.insert(partition, Cursor { pass, is_in_map: true, next: pass.from, has_gap: false });
+            let cursor = Cursor { epoch, is_in_map: true, next_offset: epoch.from, has_gap: false };
+            self.cursors.insert(partition, cursor);
         }
         is_new
     }
 
-    /// The cursor for records of this pass, unless the map must ignore them.
-    pub(super) fn cursor(&mut self, partition: i32, pass: ReadEpoch) -> Option<&mut Cursor> {
-        let cursor =
-            self.cursors.get_mut(&partition).filter(|it| it.is_in_map && it.pass.number == pass.number)?;
-        self.behind_since.get_or_insert_with(BootInstant::now);
+    /// The cursor for records of this epoch, unless the map must ignore them.
+    pub(super) fn cursor(&mut self, partition: i32, epoch: ReadEpoch) -> Option<&mut Cursor> {
+        let cursor = self.cursors.get_mut(&partition)?;
+        if !cursor.is_in_map || cursor.epoch.number != epoch.number {
+            return None;
+        }
+
+        if self.behind_since.is_none() {
+            self.behind_since = Some(BootInstant::now());
+        }
         Some(cursor)
     }
 
-    /// The offset from which the map has read a partition; `None` if the partition needs a new pass.
+    /// The offset from which the map has read a partition; `None` if the partition needs a new epoch.
     pub(super) fn start_of(&self, partition: i32) -> Option<i64> {
-        self.cursors.get(&partition).filter(|it| it.is_in_map).map(|it| it.pass.from)
+        let cursor = self.cursors.get(&partition)?;
+        cursor.is_in_map.then_some(cursor.epoch.from)
     }
 
     /// The number of partitions in the map.
     pub(super) fn partitions(&self) -> usize {
-        self.cursors.values().filter(|it| it.is_in_map).count()
+        self.cursors.values().filter(|cursor| cursor.is_in_map).count()
     }
 
-    /// Notes that all records before `offset` were delivered.
+    /// Notes that all records before `offset` were delivered. This finds a gap at the end of a log, which no record follows.
     pub(super) fn reached(&mut self, partition: i32, offset: i64) {
         if let Some(cursor) = self.cursors.get_mut(&partition) {
-            cursor.has_gap |= offset > cursor.next;
+            cursor.has_gap |= offset > cursor.next_offset;
         }
     }
 
     /// Since when the cleaner has had the chance to remove a tombstone unread; `None` if no offset was without a record.
     pub(super) fn exposed_since(&self) -> Option<BootInstant> {
-        self.behind_since.filter(|_| self.cursors.values().any(|it| it.is_in_map && it.has_gap))
+        let behind_since = self.behind_since?;
+        let has_gap = self.cursors.values().any(|cursor| cursor.is_in_map && cursor.has_gap);
+        has_gap.then_some(behind_since)
     }
 
     /// Notes that the map has all records that existed `at` that time.
     pub(super) fn caught_up(&mut self, at: BootInstant) {
-        self.cursors.values_mut().for_each(|it| it.has_gap = false);
+        for cursor in self.cursors.values_mut() {
+            cursor.has_gap = false;
+        }
         self.behind_since = Some(at);
     }
 }

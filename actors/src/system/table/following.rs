@@ -1,9 +1,9 @@
 //! # Follower: the handler of a table's member
 //!
-//! - *Mailbox*: the topic's batches, which go to the [`Load`].
-//! - *State*: a task that waits in *rounds* until the member has caught up, and then publishes the map. It shares the
-//!   thread with the batches, so the map changes only while the task awaits.
-//! - *Supervision*: recreated by its stream after a panic. The `Load` survives.
+//! - *Mailbox*: the topic's batches, which go to the [`Loader`].
+//! - *State*: a task that repeats a *check*: it waits until the member has caught up, and then publishes the map. It shares
+//!   the thread with the batches, so the map changes only while the task awaits.
+//! - *Supervision*: recreated by its stream after a panic. The `Loader` survives.
 //! - *Talks to*: the member's `ConsumerSystem` (log ends, the topic's settings, seeks).
 
 use std::hash::Hash;
@@ -15,7 +15,7 @@ use kafka_troupe_proto::health::GRACE;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::loading::{Change, Load};
+use super::loading::{Change, Loader};
 use super::retention::{LEAST_OUTAGE, Retention};
 use super::served::{Served, Settings};
 use super::{TableError, TableProblem};
@@ -23,16 +23,16 @@ use crate::base::sync::lock;
 use crate::data::lease::BootInstant;
 use crate::data::record::HandlerResult;
 use crate::data::record::batch::RecordBatch;
-use crate::system::consumer_system::catching_up::{Goal, POLL, Reminder, Scope, Wait};
+use crate::system::consumer_system::catching_up::{Goal, POLL_INTERVAL, Reminder, Scope, Wait};
 use crate::system::consumer_system::{CatchUpError, ConsumerHandle};
 
-/// The pause between two rounds.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The pause between two checks of a map that lookups use.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the successive actors of one table share.
 pub(super) struct Shared<K, V> {
     pub(super) settings: Settings,
-    pub(super) load: Mutex<Load<K, V>>,
+    pub(super) loader: Mutex<Loader<K, V>>,
     pub(super) served: watch::Sender<Served<K, V>>,
     /// Set once the member has been spawned.
     pub(super) member: watch::Receiver<Option<ConsumerHandle>>,
@@ -40,22 +40,35 @@ pub(super) struct Shared<K, V> {
     pub(super) hurry: Arc<Notify>,
 }
 
-pub(super) struct Follower<K, V>(pub(super) Arc<Shared<K, V>>);
+pub(super) struct Follower<K, V> {
+    shared: Arc<Shared<K, V>>,
+}
+
+impl<K, V> Follower<K, V> {
+    pub(super) fn new(shared: Arc<Shared<K, V>>) -> Self {
+        Self { shared }
+    }
+}
 
 impl<K: Eq + Hash + 'static, V: 'static> Actor for Follower<K, V> {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
-        let shared = Arc::clone(&self.0);
-        ctx.spawn(fut::wrap_future(async move {
-            let member = shared.member.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-            if let Some(member) = member {
-                let retention = Retention::default();
-                let rounds = Rounds { shared, member, retention, slow_loads: 0, has_warned_of_topic: false };
+        let shared = Arc::clone(&self.shared);
 
-                // the only error is the end of the member
-                let _ = rounds.run().await;
-            }
+        ctx.spawn(fut::wrap_future(async move {
+            let member = match shared.member.clone().wait_for(Option::is_some).await {
+                Ok(member) => member.clone(),
+                // the member has failed to start
+                Err(_) => None,
+            };
+            let Some(member) = member else { return };
+
+            let retention = Retention::default();
+            let checker = Checker { shared, member, retention, slow_loads: 0, has_warned_of_topic: false };
+
+            // the only error is the end of the member
+            let _ = checker.run().await;
         }));
     }
 }
@@ -64,11 +77,12 @@ impl<K: Eq + Hash + 'static, V: 'static> Handler<RecordBatch<Change<K, V>>> for 
     type Result = HandlerResult;
 
     fn handle(&mut self, batch: RecordBatch<Change<K, V>>, _: &mut Context<Self>) -> HandlerResult {
-        lock(&self.0.load).apply(batch)
+        lock(&self.shared.loader).apply(batch)
     }
 }
 
-struct Rounds<K, V> {
+/// The follower's task, which checks again and again that the map has caught up with its topic.
+struct Checker<K, V> {
     shared: Arc<Shared<K, V>>,
     member: ConsumerHandle,
     retention: Retention,
@@ -82,39 +96,60 @@ enum Review {
     /// The map has all that the claims have delivered.
     Sound,
     /// The map is not ready to be judged. These partitions must return to the starts of their logs.
-    Unsettled(Vec<(i32, i64)>),
-    /// The map was replaced or is full, so the round is over.
-    Void,
+    Unsettled(Vec<Rewind>),
+    /// The map was replaced or is full, so the check is over.
+    Discarded,
 }
 
-impl<K: Eq + Hash + 'static, V: 'static> Rounds<K, V> {
+/// A seek to the start of a partition's log.
+struct Rewind {
+    partition: i32,
+    log_start: i64,
+}
+
+impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
     async fn run(mut self) -> Result<(), CatchUpError> {
-        while !lock(&self.shared.load).is_full() {
-            self.round().await?;
-            let pause = if lock(&self.shared.load).is_served() { PAUSE } else { POLL };
+        while !lock(&self.shared.loader).is_full() {
+            self.check().await?;
+
+            let is_served = lock(&self.shared.loader).is_served();
+            let pause = if is_served { CHECK_INTERVAL } else { POLL_INTERVAL };
             let _ = timeout(pause, self.shared.hurry.notified()).await;
         }
+
         // the table reports that it is full, so a failure to pause only wastes fetches
         let _ = self.member.pause_topic(&*self.shared.settings.topic).await;
         Ok(())
     }
 
-    async fn round(&mut self) -> Result<(), CatchUpError> {
-        let (began, number) = (BootInstant::now(), lock(&self.shared.load).number());
-        let (mut goal, mut reminder) = (Goal::new(&self.member, Scope::Stage(0)), Reminder::new());
+    /// Waits until the map has all records that exist now, and then publishes or replaces it. Returns early if the map is
+    /// discarded meanwhile.
+    async fn check(&mut self) -> Result<(), CatchUpError> {
+        let began = BootInstant::now();
+        let map_number = lock(&self.shared.loader).map_number();
+        let mut goal = Goal::new(&self.member, Scope::Stage(0));
+        let mut reminder = Reminder::new();
         let mut has_read_retention = false;
+
         loop {
             goal.list_if_due().await?;
             self.judge_missing_topic(&mut goal);
 
             let waits = goal.waits();
-            match (self.review(&goal, number), Wait::chief(&waits)) {
-                (Review::Void, _) => return Ok(()),
+            let review = self.review(&goal, map_number);
+
+            match (review, Wait::chief(&waits)) {
+                (Review::Discarded, _) => return Ok(()),
                 (Review::Unsettled(rewinds), wait) => {
-                    wait.filter(|_| rewinds.is_empty()).into_iter().for_each(|wait| self.report(wait, began));
-                    for (partition, start) in rewinds {
+                    if let Some(wait) = wait
+                        && rewinds.is_empty()
+                    {
+                        self.report(wait, began);
+                    }
+
+                    for Rewind { partition, log_start } in rewinds {
                         // the next review repeats a seek that has failed
-                        let _ = self.member.seek(&self.shared.settings.topic, partition, start).await;
+                        let _ = self.member.seek(&self.shared.settings.topic, partition, log_start).await;
                     }
                 }
                 (Review::Sound, Some(wait)) => {
@@ -123,29 +158,34 @@ impl<K: Eq + Hash + 'static, V: 'static> Rounds<K, V> {
                 }
                 (Review::Sound, None) => {
                     let exposed = self.exposure(&goal);
-                    if has_read_retention || (self.retention.is_known() && exposed < LEAST_OUTAGE) {
+                    let is_safe_under_any_retention = self.retention.is_known() && exposed < LEAST_OUTAGE;
+                    if has_read_retention || is_safe_under_any_retention {
                         self.conclude(began, exposed);
                         return Ok(());
                     }
+
+                    // The map can change during this request, so it is reviewed again afterwards.
                     self.retention.read(&self.member, &self.shared.settings).await;
                     has_read_retention = true;
                     continue;
                 }
             }
-            sleep(POLL).await;
+
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Applies `troupe.allow.missing.topics` only to a topic that has never existed. An empty map for a deleted topic
     /// would deny keys that the application has just read.
     fn judge_missing_topic(&mut self, goal: &mut Goal) {
-        let mut load = lock(&self.shared.load);
-        load.has_seen_topic |= goal.logs().next().is_some();
-        if load.has_seen_topic {
+        let mut loader = lock(&self.shared.loader);
+        loader.has_seen_topic |= goal.logs().next().is_some();
+        if loader.has_seen_topic {
             goal.require_topics();
         }
 
-        if goal.tolerates_missing_topic() && !std::mem::replace(&mut self.has_warned_of_topic, true) {
+        if goal.tolerates_missing_topic() && !self.has_warned_of_topic {
+            self.has_warned_of_topic = true;
             tracing::warn!(
                 topic = %self.shared.settings.topic,
                 "the table's topic does not exist, or an ACL hides it, and troupe.allow.missing.topics=true makes every \
@@ -154,66 +194,95 @@ impl<K: Eq + Hash + 'static, V: 'static> Rounds<K, V> {
         }
     }
 
-    /// Compares the claims with the map of this `number`. A partition without records shows its new pass only here.
-    fn review(&self, goal: &Goal, number: u64) -> Review {
-        let mut load = lock(&self.shared.load);
-        let (mut rewinds, mut is_unsettled) = (Vec::new(), false);
+    /// Compares the claims with the map that had `map_number` when the check began.
+    ///
+    /// A partition without records delivers no batch, so only this review notices its new read epoch.
+    fn review(&self, goal: &Goal, map_number: u64) -> Review {
+        let mut loader = lock(&self.shared.loader);
+        let mut rewinds = Vec::new();
+        let mut is_unsettled = false;
+
         for (key, log) in goal.logs() {
             let Ok(log) = log else { continue };
-            let Some(pass) = log.claim.map(|claim| claim.read_epoch()).filter(|pass| pass.from >= 0) else {
-                is_unsettled = true;
-                continue;
+
+            let epoch = match log.claim.map(|claim| claim.read_epoch()) {
+                Some(epoch) if epoch.from >= 0 => epoch,
+                // the partition has no claim yet, or its claim has no position
+                _ => {
+                    is_unsettled = true;
+                    continue;
+                }
             };
-            is_unsettled |= load.observe(key.partition, pass);
-            match load.coverage.start_of(key.partition) {
+            let is_new_epoch = loader.observe(key.partition, epoch);
+            is_unsettled |= is_new_epoch;
+
+            match loader.coverage.start_of(key.partition) {
                 // a new leader can report an earlier start, which does not make a loaded map wrong
-                Some(from) if from <= log.start || load.is_served() => {}
-                Some(_) => load.restart("a partition was not read from its start"),
-                None => rewinds.push((key.partition, log.start)),
+                Some(from) if from <= log.start || loader.is_served() => {}
+                Some(_) => loader.restart("a partition was not read from its start"),
+                None => rewinds.push(Rewind { partition: key.partition, log_start: log.start }),
             }
         }
-        match () {
-            () if load.number() != number || load.is_full() => Review::Void,
-            () if is_unsettled || !rewinds.is_empty() => Review::Unsettled(rewinds),
-            () => Review::Sound,
+
+        if loader.map_number() != map_number || loader.is_full() {
+            Review::Discarded
+        } else if is_unsettled || !rewinds.is_empty() {
+            Review::Unsettled(rewinds)
+        } else {
+            Review::Sound
         }
     }
 
     /// For how long the cleaner could remove tombstones that a map which has just caught up had not read.
     fn exposure(&self, goal: &Goal) -> Duration {
-        let coverage = &mut lock(&self.shared.load).coverage;
+        let mut loader = lock(&self.shared.loader);
         for (key, log) in goal.logs() {
-            log.iter().for_each(|log| coverage.reached(key.partition, log.goal));
+            if let Ok(log) = log {
+                loader.coverage.reached(key.partition, log.goal);
+            }
         }
-        coverage.exposed_since().map_or(Duration::ZERO, |since| BootInstant::now().since(since))
+
+        match loader.coverage.exposed_since() {
+            Some(since) => BootInstant::now().since(since),
+            None => Duration::ZERO,
+        }
     }
 
     /// Publishes or replaces a map that has caught up.
     fn conclude(&mut self, began: BootInstant, exposed: Duration) {
-        let mut load = lock(&self.shared.load);
-        if self.member.partition_count(&self.shared.settings.topic) < load.coverage.partitions() {
-            load.restart("partitions of the topic have disappeared");
-        } else if exposed > self.retention.limit(load.is_served()) {
-            self.slow_loads += u32::from(!load.is_served());
-            load.restart(
+        let mut loader = lock(&self.shared.loader);
+
+        if self.member.partition_count(&self.shared.settings.topic) < loader.coverage.partitions() {
+            loader.restart("partitions of the topic have disappeared");
+        } else if exposed > self.retention.limit(loader.is_served()) {
+            if !loader.is_served() {
+                self.slow_loads += 1;
+            }
+            loader.restart(
                 "the table was behind for longer than delete.retention.ms, so it may have missed tombstones",
             );
         } else {
             self.slow_loads = 0;
-            load.publish(began);
+            loader.publish(began);
         }
     }
 
+    /// Shows lookups and the status what the check waits for.
     fn report(&self, wait: &Wait, began: BootInstant) {
-        let (failure, bytes) = (self.failure(wait), lock(&self.shared.load).bytes());
+        let failure = self.failure(wait);
+        let bytes = lock(&self.shared.loader).bytes();
+
         self.shared.served.send_modify(|served| {
             served.is_recovering |= failure.is_some();
-            (served.failure, served.waiting_for, served.bytes) = (failure, Some(wait.to_string()), bytes);
-            served.is_held_up =
-                matches!(wait, Wait::Transaction(..)) && BootInstant::now().since(began) >= GRACE;
+            served.failure = failure;
+            served.waiting_for = Some(wait.to_string());
+            served.bytes = bytes;
+            served.is_held_by_transaction =
+                matches!(wait, Wait::Transaction { .. }) && BootInstant::now().since(began) >= GRACE;
         });
     }
 
+    /// The error for lookups, if the table cannot follow its topic at present.
     fn failure(&self, wait: &Wait) -> Option<TableError> {
         let why = match wait {
             Wait::Failed(error) => error.to_string(),
@@ -224,6 +293,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Rounds<K, V> {
             ),
             _ => return None,
         };
+
         Some(self.shared.settings.error(TableProblem::Blocked, why))
     }
 }

@@ -5,7 +5,7 @@
 //! | `rows` | which record of a key a map keeps, and its bytes |
 //! | `coverage` | whether a map has seen every record |
 //! | `retention` | how long a map may be behind |
-//! | `loading` | applies records, and replaces a void map |
+//! | `loading` | applies records, and replaces a map that may have missed some |
 //! | `following` | the handler, which finds out when the map has caught up |
 //! | `served` | what lookups and the status see |
 
@@ -54,6 +54,7 @@ pub struct Table<K, V>(Arc<Running<K, V>>);
 struct Running<K, V> {
     member: ConsumerHandle,
     served: watch::Receiver<Served<K, V>>,
+    /// Makes the follower begin its next check at once.
     hurry: Arc<Notify>,
 }
 
@@ -123,17 +124,20 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
     /// # Errors
     /// See [`get`](Self::get).
     pub fn for_each(&self, mut each: impl FnMut(&K, &V)) -> Result<(), TableError> {
-        self.map()?.iter().for_each(|row| each(row.key(), &row.value));
+        let map = self.map()?;
+        for row in map.iter() {
+            each(row.key(), &row.value);
+        }
         Ok(())
     }
 
     fn map(&self) -> Result<Arc<Map<K, V>>, TableError> {
         let served = self.served();
         if !self.0.member.address().connected() {
-            return Err(served
-                .settings
-                .error(TableProblem::Ended, "its member has ended; start the table again"));
+            let why = "its member has ended; start the table again";
+            return Err(served.settings.error(TableProblem::Ended, why));
         }
+
         served.map().cloned()
     }
 
@@ -160,20 +164,26 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
     pub async fn caught_up(&self) -> Result<(), TableError> {
         let now = BootInstant::now();
         self.0.hurry.notify_one();
-        self.until(|served| served.loaded.as_ref().is_some_and(|(_, as_of)| *as_of > now)).await
+
+        self.until(|served| served.loaded.as_ref().is_some_and(|loaded| loaded.complete_as_of > now)).await
     }
 
-    async fn until(&self, holds: impl Fn(&Served<K, V>) -> bool) -> Result<(), TableError> {
-        let mut served = self.0.served.clone();
+    /// Waits until `condition` holds. Fails if the table has a failure by then, or its member has ended.
+    async fn until(&self, condition: impl Fn(&Served<K, V>) -> bool) -> Result<(), TableError> {
+        let mut updates = self.0.served.clone();
         let decided = async {
-            served.wait_for(|it| it.failure.is_some() || holds(it)).await.map(|it| it.failure.clone())
+            let served = updates.wait_for(|served| served.failure.is_some() || condition(served)).await;
+            served.map(|served| served.failure.clone())
         };
-        let why = tokio::select! {
+
+        tokio::select! {
             biased;
-            ended = self.0.member.why_ended() => ended,
-            Ok(failure) = decided => return failure.map_or(Ok(()), Err),
-        };
-        Err(self.served().settings.error(TableProblem::Ended, why))
+            why = self.0.member.why_ended() => Err(self.served().settings.error(TableProblem::Ended, why)),
+            Ok(failure) = decided => match failure {
+                Some(error) => Err(error),
+                None => Ok(()),
+            },
+        }
     }
 
     /// The member that reads the topic. Add it to the application's probes, metrics and dashboard: it is ready only while

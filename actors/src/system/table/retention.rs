@@ -8,10 +8,11 @@ use crate::system::consumer_system::ConsumerHandle;
 use crate::system::consumer_system::catching_up::ReadTopicSetting;
 
 /// Kafka's default of `delete.retention.ms`.
-const DEFAULT: Duration = Duration::from_secs(86_400);
-/// A served map that is behind for less than this is trusted under any retention, or it would be replaced at each check.
+const DEFAULT_RETENTION: Duration = Duration::from_secs(86_400);
+/// A served map that is behind for less than this is trusted under any retention. Otherwise a very short retention would
+/// replace it at each check.
 pub(super) const LEAST_OUTAGE: Duration = Duration::from_secs(3);
-/// Likewise for a load, which would otherwise never succeed.
+/// A load that takes less than this is trusted under any retention. Otherwise a very short retention would let none succeed.
 const LEAST_LOAD: Duration = Duration::from_secs(60);
 
 /// The topic's `delete.retention.ms`, once it has been asked for.
@@ -25,20 +26,25 @@ impl Retention {
 
     /// How long a map may be behind before it could miss a tombstone.
     pub(super) fn limit(&self, is_served: bool) -> Duration {
-        self.0.unwrap_or(DEFAULT).max(if is_served { LEAST_OUTAGE } else { LEAST_LOAD })
+        let retention = self.0.unwrap_or(DEFAULT_RETENTION);
+        let least = if is_served { LEAST_OUTAGE } else { LEAST_LOAD };
+        retention.max(least)
     }
 
     /// Reads the topic's settings. The first read warns of those under which a table can differ from its topic.
     pub(super) async fn read(&mut self, member: &ConsumerHandle, settings: &Settings) {
         let topic = &settings.topic;
-        let read =
-            async |key| member.address().send(ReadTopicSetting(Arc::clone(topic), key)).await.ok().flatten();
-        let reported =
-            read("delete.retention.ms").await.and_then(|it| it.parse().ok()).map(Duration::from_millis);
+
+        let reported = read_setting(member, topic, "delete.retention.ms").await;
+        let reported = reported.and_then(|millis| millis.parse().ok()).map(Duration::from_millis);
         let retention = reported.or(self.0).or(settings.delete_retention);
-        if self.0.replace(retention.unwrap_or(DEFAULT)).is_some() {
+
+        let was_known = self.is_known();
+        self.0 = Some(retention.unwrap_or(DEFAULT_RETENTION));
+        if was_known {
             return;
         }
+
         match retention {
             None => {
                 tracing::warn!(%topic, "the table assumes that its topic keeps tombstones for a day; grant DescribeConfigs on the topic, or set TableBuilder::delete_retention");
@@ -48,8 +54,16 @@ impl Retention {
             }
             Some(_) => {}
         }
-        if read("cleanup.policy").await.is_some_and(|policy| policy.contains("delete")) {
+
+        let cleanup_policy = read_setting(member, topic, "cleanup.policy").await;
+        if cleanup_policy.is_some_and(|policy| policy.contains("delete")) {
             tracing::warn!(%topic, "retention deletes records of the topic, but their keys stay in the table until its next load; set cleanup.policy=compact");
         }
     }
+}
+
+/// Returns `None` if the brokers do not report the setting, or the member has ended.
+async fn read_setting(member: &ConsumerHandle, topic: &Arc<str>, key: &'static str) -> Option<String> {
+    let request = ReadTopicSetting { topic: Arc::clone(topic), key };
+    member.address().send(request).await.ok().flatten()
 }

@@ -32,13 +32,24 @@ impl Source {
     }
 }
 
+/// A deleted key that is still remembered.
+#[derive(Clone, Copy)]
+struct Tombstone {
+    source: Source,
+    /// The value of [`Rows::catch_ups`] when the tombstone was read.
+    catch_ups: u64,
+}
+
 /// The writing side of a map.
 pub(super) struct Rows<K, V> {
     map: Arc<Map<K, V>>,
-    /// The deleted keys of which another partition may still deliver an older value, each with the value of `rounds`.
-    tombstones: HashMap<K, (Source, u64)>,
+    /// The deleted keys of which another partition may still deliver an older value.
+    ///
+    /// A key was set in partition 0, and deleted in partition 2 after partitions were added. If partition 2 is read first,
+    /// only this entry keeps the older value from bringing the key back.
+    tombstones: HashMap<K, Tombstone>,
     /// How often all partitions have caught up.
-    rounds: u64,
+    catch_ups: u64,
     /// The size of the rows in the map.
     bytes: usize,
     tombstone_bytes: usize,
@@ -46,7 +57,7 @@ pub(super) struct Rows<K, V> {
 
 impl<K: Eq + Hash, V> Rows<K, V> {
     pub(super) fn new() -> Self {
-        Self { map: Arc::default(), tombstones: HashMap::new(), rounds: 0, bytes: 0, tombstone_bytes: 0 }
+        Self { map: Arc::default(), tombstones: HashMap::new(), catch_ups: 0, bytes: 0, tombstone_bytes: 0 }
     }
 
     pub(super) fn map(&self) -> &Arc<Map<K, V>> {
@@ -69,14 +80,16 @@ impl<K: Eq + Hash, V> Rows<K, V> {
     /// Applies a record, which is a tombstone if it has no value.
     #[inline]
     pub(super) fn apply(&mut self, key: K, value: Option<V>, source: Source) {
-        let is_loaded = self.rounds > 0;
-        if let Some(&(deleted, _)) = self.tombstones.get(&key) {
+        let is_loaded = self.catch_ups > 0;
+
+        if let Some(&Tombstone { source: deleted, .. }) = self.tombstones.get(&key) {
             if !source.replaces(deleted, is_loaded) {
                 return;
             }
             self.tombstones.remove(&key);
             self.tombstone_bytes -= Self::cost(deleted);
         }
+
         let entry = self.map.entry(key);
         if let Entry::Occupied(old) = &entry {
             if !source.replaces(old.get().source, is_loaded) {
@@ -94,15 +107,19 @@ impl<K: Eq + Hash, V> Rows<K, V> {
             (Entry::Occupied(old), None) => old.remove_entry().0,
             (Entry::Vacant(absent), None) => absent.into_key(),
         };
+
         self.tombstone_bytes += Self::cost(source);
-        self.tombstones.insert(deleted, (source, self.rounds));
+        self.tombstones.insert(deleted, Tombstone { source, catch_ups: self.catch_ups });
     }
 
     /// Notes that all partitions have caught up, and forgets the tombstones that were read before that wait began.
     pub(super) fn caught_up(&mut self) {
-        let expired = self.tombstones.extract_if(|_, (_, round)| *round < self.rounds);
-        self.tombstone_bytes -= expired.map(|(_, (source, _))| Self::cost(source)).sum::<usize>();
+        let expired = self.tombstones.extract_if(|_, tombstone| tombstone.catch_ups < self.catch_ups);
+        for (_, tombstone) in expired {
+            self.tombstone_bytes -= Self::cost(tombstone.source);
+        }
         self.tombstones.shrink_to_fit();
-        self.rounds += 1;
+
+        self.catch_ups += 1;
     }
 }

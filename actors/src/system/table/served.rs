@@ -4,11 +4,12 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe_proto::health::{Fault, FaultKind};
+
 use super::rows::Map;
 use super::{TableError, TableProblem};
 use crate::data::lease::BootInstant;
 use crate::system::consumer_system::{Status, TableStatus};
-use kafka_troupe_proto::health::{Fault, FaultKind};
 
 /// The staleness up to which a table is merely between two checks.
 const USUAL_STALENESS: Duration = Duration::from_secs(5);
@@ -36,17 +37,24 @@ impl Settings {
     }
 }
 
+/// A map that has caught up at least once.
+pub(super) struct LoadedMap<K, V> {
+    pub(super) map: Arc<Map<K, V>>,
+    /// The map has every record that existed at this time.
+    pub(super) complete_as_of: BootInstant,
+}
+
 pub(super) struct Served<K, V> {
     pub(super) settings: Settings,
-    /// The last map that has loaded, and the time up to which it has every record.
-    pub(super) loaded: Option<(Arc<Map<K, V>>, BootInstant)>,
+    /// The last map that has loaded.
+    pub(super) loaded: Option<LoadedMap<K, V>>,
     /// Why the table cannot follow its topic.
     pub(super) failure: Option<TableError>,
     /// The table has failed since it last caught up.
     pub(super) is_recovering: bool,
     pub(super) waiting_for: Option<String>,
-    /// Whether that is a transaction which has been open for long.
-    pub(super) is_held_up: bool,
+    /// Whether the table waits for a transaction that has been open for long.
+    pub(super) is_held_by_transaction: bool,
     pub(super) bytes: usize,
     pub(super) loads: u64,
 }
@@ -59,51 +67,67 @@ impl<K: Eq + Hash, V> Served<K, V> {
             failure: None,
             is_recovering: false,
             waiting_for: None,
-            is_held_up: false,
+            is_held_by_transaction: false,
             bytes: 0,
             loads: 0,
         }
     }
 
     pub(super) fn staleness(&self) -> Option<Duration> {
-        self.loaded.as_ref().map(|(_, as_of)| BootInstant::now().since(*as_of))
+        let loaded = self.loaded.as_ref()?;
+        Some(BootInstant::now().since(loaded.complete_as_of))
     }
 
     /// The map, if its answers can be trusted.
     pub(super) fn map(&self) -> Result<&Arc<Map<K, V>>, TableError> {
-        let behind = |problem, state: &str| {
-            let cause = self.waiting_for.as_deref().unwrap_or("the brokers have not responded yet");
-            Err(self.settings.error(problem, format!("{state}: {cause}")))
-        };
-        match (&self.failure, &self.loaded, self.settings.max_staleness) {
-            (Some(failure), ..) => Err(failure.clone()),
-            (_, None, _) => behind(TableProblem::Loading, "still loading"),
-            _ if self.is_recovering => behind(TableProblem::Loading, "catching up after a failure"),
-            (.., Some(limit)) if self.staleness() > Some(limit) => {
-                behind(TableProblem::Stale, &format!("further behind than its max_staleness of {limit:?}"))
-            }
-            (_, Some((map, _)), _) => Ok(map),
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
         }
+
+        let Some(loaded) = &self.loaded else {
+            return Err(self.behind(TableProblem::Loading, "still loading"));
+        };
+        if self.is_recovering {
+            return Err(self.behind(TableProblem::Loading, "catching up after a failure"));
+        }
+
+        if let Some(limit) = self.settings.max_staleness
+            && self.staleness() > Some(limit)
+        {
+            let state = format!("further behind than its max_staleness of {limit:?}");
+            return Err(self.behind(TableProblem::Stale, &state));
+        }
+
+        Ok(&loaded.map)
+    }
+
+    /// The error of a table that is behind its topic, with what the table waits for.
+    fn behind(&self, problem: TableProblem, state: &str) -> TableError {
+        let cause = self.waiting_for.as_deref().unwrap_or("the brokers have not responded yet");
+        self.settings.error(problem, format!("{state}: {cause}"))
     }
 
     pub(super) fn status(&self) -> TableStatus {
         let staleness = self.staleness();
+        let is_behind = staleness.is_none_or(|staleness| staleness > USUAL_STALENESS);
+
         TableStatus {
             topic: self.settings.topic.to_string(),
-            keys: self.loaded.as_ref().map_or(0, |(map, _)| map.len()),
+            keys: self.loaded.as_ref().map_or(0, |loaded| loaded.map.len()),
             bytes: self.bytes,
             max_bytes: self.settings.max_bytes,
             staleness,
             loads: self.loads,
-            waiting_for: self.waiting_for.clone().filter(|_| staleness.is_none_or(|it| it > USUAL_STALENESS)),
+            waiting_for: if is_behind { self.waiting_for.clone() } else { None },
         }
     }
 
     /// Makes the table's member ready only while lookups succeed.
     pub(super) fn add_to(&self, status: &mut Status) {
         status.table = Some(self.status());
+
         match self.map() {
-            Err(error) if error.problem() != TableProblem::Loading || self.is_held_up => {
+            Err(error) if error.problem() != TableProblem::Loading || self.is_held_by_transaction => {
                 status.faults.push(Fault::of_member(FaultKind::TableUnavailable, error.to_string()));
             }
             Err(_) if status.phase != "leaving" => status.snapshot.phase = "loading".to_owned(),

@@ -1,12 +1,14 @@
 //! The offsets that a member must reach to have caught up, and what it still waits for.
 //!
-//! * A log's goal is its high watermark at the first listing, also under `read_committed`: an acknowledged record can lie
-//!   behind an open transaction.
+//! * A log's goal is its high watermark at the first listing, also under `read_committed`. Suppose that a transaction is
+//!   open at offset 10, and another producer has had offset 12 acknowledged. The last stable offset is 10, so a member that
+//!   stopped there would lack a record that its writer knows to be stored.
 //! * The position is compared, not the last record's offset, because a log can end in a marker or a gap.
 //! * A position counts only once a fetch has confirmed it. A stored offset may be beyond the log, and await its reset.
 //! * The listing is repeated, because a truncated or recreated log never reaches its former end.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,17 +25,21 @@ use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 use crate::system::consumer_system::ConsumerHandle;
 
 /// The interval between comparisons of the positions, which need no request.
-pub(crate) const POLL: Duration = Duration::from_millis(50);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between listings.
-const RELIST: Duration = Duration::from_secs(1);
+const LISTING_INTERVAL: Duration = Duration::from_secs(1);
 
+/// One wait of a member for the ends of its logs.
 pub(crate) struct Goal {
     member: ConsumerHandle,
     scope: Scope,
     began: Instant,
+    /// Each log's high watermark when it was first listed. It has an entry for every log with bounds in `listing`.
     first_ends: OrderedMap<TopicPartition, i64>,
+    /// The last listing, or why it failed.
     listing: Result<Listing, String>,
     listing_due: Instant,
+    /// Since when every successful listing has lacked a topic or a partition that the application has named.
     missing_since: Option<Instant>,
     allows_missing_topics: bool,
 }
@@ -63,7 +69,10 @@ impl Log {
 pub(crate) enum Wait {
     /// Waiting does not help.
     Failed(CatchUpError),
-    Transaction(TopicPartition, i64),
+    Transaction {
+        partition: TopicPartition,
+        offset: i64,
+    },
     Other(String),
     Behind {
         partition: TopicPartition,
@@ -76,7 +85,7 @@ impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed(error) => error.fmt(f),
-            Self::Transaction(partition, offset) => write!(
+            Self::Transaction { partition, offset } => write!(
                 f,
                 "{partition} has an open transaction at offset {offset}, which hides the later records until its \
                  producer ends it or it times out"
@@ -93,7 +102,7 @@ impl Wait {
     fn rank(&self) -> u8 {
         match self {
             Self::Failed(_) => 0,
-            Self::Transaction(..) => 1,
+            Self::Transaction { .. } => 1,
             Self::Other(_) => 2,
             Self::Behind { .. } => 3,
         }
@@ -147,74 +156,94 @@ impl Goal {
         let Ok(listing) = self.member.system.send(ListLogs(self.scope.clone())).await else {
             return Err(self.member.why_ended().await);
         };
-        // a member that has just started soon knows more
-        self.listing_due = Instant::now() + self.began.elapsed().clamp(POLL, RELIST);
+
+        // A member that has just started soon knows its partitions, so the first listings follow each other quickly.
+        self.listing_due = Instant::now() + self.began.elapsed().clamp(POLL_INTERVAL, LISTING_INTERVAL);
+
         if let Ok(listing) = &listing {
             for (key, bounds) in listing.logs.iter() {
                 if let Ok(bounds) = bounds {
                     self.first_ends.entry(key.clone()).or_insert(bounds.end);
                 }
             }
-            self.missing_since =
-                listing.missing.as_ref().map(|_| self.missing_since.unwrap_or_else(Instant::now));
+
+            if listing.missing.is_none() {
+                self.missing_since = None;
+            } else if self.missing_since.is_none() {
+                self.missing_since = Some(Instant::now());
+            }
+
             if listing.assigned.is_some() {
-                self.listing_due = Instant::now() + RELIST;
+                self.listing_due = Instant::now() + LISTING_INTERVAL;
             }
         }
+
         self.listing = listing;
         Ok(())
     }
 
     pub(super) fn has_later_stage(&self) -> bool {
-        self.listing.as_ref().is_ok_and(|it| it.has_later_stage)
+        self.listing.as_ref().is_ok_and(|listing| listing.has_later_stage)
     }
 
     /// Each log of the last listing, including those of other members, or why its bounds are unknown.
     pub(crate) fn logs(&self) -> impl Iterator<Item = (&TopicPartition, Result<Log, &String>)> {
         self.listing.iter().flat_map(move |listing| {
             listing.logs.iter().map(move |(key, bounds)| {
-                let log = bounds.as_ref().map(|bounds| {
-                    let goal = self.first_ends[key].min(bounds.end);
-                    let tail = listing.tails.get(key).filter(|tail| tail.start < goal && goal <= tail.end);
-                    let needed = tail.map_or(goal, |tail| tail.start);
-                    Log {
-                        start: bounds.start,
-                        goal,
-                        end: bounds.end,
-                        needed,
-                        claim: self.member.registry.get(key),
-                    }
-                });
+                let log = bounds.as_ref().map(|bounds| self.log(listing, key, bounds));
                 (key, log)
             })
         })
     }
 
+    fn log(&self, listing: &Listing, key: &TopicPartition, bounds: &Range<i64>) -> Log {
+        // a truncated or recreated log may never reach its first end
+        let goal = self.first_ends[key].min(bounds.end);
+
+        // If the goal is 100, and the cleaner has removed all batches from 95 on, no position will pass 95.
+        let needed = match listing.tails.get(key) {
+            Some(tail) if tail.start < goal && goal <= tail.end => tail.start,
+            _ => goal,
+        };
+
+        Log { start: bounds.start, goal, end: bounds.end, needed, claim: self.member.registry.get(key) }
+    }
+
+    /// What the member's own partitions wait for, by the last listing. The result is empty if the member has caught up.
     pub(crate) fn waits(&self) -> Vec<Wait> {
-        let (assigned, missing) = match &self.listing {
-            Ok(Listing { assigned: Some(assigned), missing, .. }) => (assigned, missing),
-            Ok(_) => return vec![Wait::Other("a rebalance is in progress".to_owned())],
+        let listing = match &self.listing {
+            Ok(listing) => listing,
             Err(why) => return vec![Wait::Other(why.clone())],
         };
+        let Some(assigned) = &listing.assigned else {
+            return vec![Wait::Other("a rebalance is in progress".to_owned())];
+        };
+
         if let Scope::Partition(key) = &self.scope
             && !assigned.contains(key)
         {
             return vec![Wait::Failed(CatchUpError::NotOwned(key.clone()))];
         }
-        let missing =
-            missing.clone().filter(|_| !self.allows_missing_topics).map(CatchUpError::Missing).map(|error| {
-                // a topic may have been created just now, or be about to be recreated
-                match self.missing_since.is_some_and(|since| since.elapsed() >= GRACE) {
-                    true => Wait::Failed(error),
-                    false => Wait::Other(error.to_string()),
-                }
-            });
-        let own = self.logs().filter_map(|(key, log)| self.wait_in(key, log, assigned.contains(key)));
+
+        let missing = self.wait_for_missing(listing);
+        let own = self.logs().filter_map(|(key, log)| self.wait_in_log(key, log, assigned.contains(key)));
         own.chain(missing).collect()
     }
 
-    /// Returns why each of the member's partitions with work left needs an operator, or `None` if any other has work left
-    /// too. A partition that is stopped is in neither case.
+    /// The wait for a topic or a partition that does not exist, unless that is allowed.
+    fn wait_for_missing(&self, listing: &Listing) -> Option<Wait> {
+        if self.allows_missing_topics {
+            return None;
+        }
+        let error = CatchUpError::Missing(listing.missing.clone()?);
+
+        // a topic may have been created just now, or be about to be recreated
+        let is_overdue = self.missing_since.is_some_and(|since| since.elapsed() >= GRACE);
+        if is_overdue { Some(Wait::Failed(error)) } else { Some(Wait::Other(error.to_string())) }
+    }
+
+    /// Returns an obstacle for each of the member's partitions that has work left. Returns `None` if one of them has no
+    /// obstacle, and so may still finish without an operator. Stopped partitions are left out.
     pub(super) fn obstacles(&self) -> Option<Vec<Obstacle>> {
         let listing = self.listing.as_ref().ok()?;
         let mut obstacles = Vec::new();
@@ -222,12 +251,16 @@ impl Goal {
         for (key, log) in self.logs() {
             let is_uncommitted = log.as_ref().is_ok_and(Log::is_uncommitted);
             let offset_refusal = listing.offset_refusals.get(key);
-            // a rebalance does not end while an offset cannot be read
-            let is_assigned =
-                listing.assigned.as_ref().map_or(offset_refusal.is_some(), |all| all.contains(key));
+            let is_assigned = match &listing.assigned {
+                Some(assigned) => assigned.contains(key),
+                // a rebalance does not end while an offset cannot be read
+                None => offset_refusal.is_some(),
+            };
 
-            let wait = self.wait_in(key, log, is_assigned);
-            if matches!(wait, Some(Wait::Failed(_))) || (wait.is_none() && !is_uncommitted) {
+            let wait = self.wait_in_log(key, log, is_assigned);
+            let is_stopped = matches!(wait, Some(Wait::Failed(_)));
+            let is_finished = wait.is_none() && !is_uncommitted;
+            if is_stopped || is_finished {
                 continue;
             }
 
@@ -239,61 +272,80 @@ impl Goal {
                 None => return None,
             }
         }
+
         Some(obstacles)
     }
 
-    fn wait_in(&self, key: &TopicPartition, log: Result<Log, &String>, is_assigned: bool) -> Option<Wait> {
+    fn wait_in_log(
+        &self,
+        key: &TopicPartition,
+        log: Result<Log, &String>,
+        is_assigned: bool,
+    ) -> Option<Wait> {
         match log {
-            Ok(Log { claim: Some(claim), needed, .. }) => self.wait_of(&claim, needed),
+            Ok(Log { claim: Some(claim), needed, .. }) => self.wait_of_claim(&claim, needed),
             _ if !is_assigned => None,
             Ok(_) => Some(Wait::Other(format!("{key} has not started"))),
             Err(why) => Some(Wait::Other(format!("the end of {key} is unknown: {why}"))),
         }
     }
 
-    fn wait_of(&self, claim: &OwnedPartition, goal: i64) -> Option<Wait> {
+    /// What a claim waits for, or `None` if it has handled the records before `goal` and their output is stored.
+    fn wait_of_claim(&self, claim: &OwnedPartition, goal: i64) -> Option<Wait> {
         let partition = claim.topic_partition.clone();
-        // in this order, so that neither a reset nor the release of output falls between the reads unseen
+
+        // Other threads change the claim meanwhile. In this order, neither a reset nor the release of output can fall
+        // between the reads unseen.
         let is_confirmed = self.is_confirmed(claim);
         let handled = claim.positions.handled();
-        let position = claim.positions.held_by_output().map_or(handled, |held| held.min(handled));
+        let position = match claim.positions.held_by_output() {
+            Some(held) => held.min(handled),
+            None => handled,
+        };
         if is_confirmed && position >= goal {
             return None;
         }
-        match claim.halts().pop() {
-            Some((HaltReason::Paused | HaltReason::TopicPaused, _)) => {
-                return Some(Wait::Other(format!("{partition} is paused")));
-            }
-            Some((HaltReason::Starting, _)) => {
-                return Some(Wait::Other(format!("{partition} waits for on_assigned")));
-            }
-            Some((_, Halt { offset, why, .. })) => {
-                return Some(Wait::Failed(CatchUpError::Stopped {
-                    partition,
-                    offset: offset.unwrap_or(position),
-                    why,
-                }));
-            }
-            None => {}
+
+        if let Some((reason, Halt { offset, why, .. })) = claim.halts().pop() {
+            let wait = match reason {
+                HaltReason::Paused | HaltReason::TopicPaused => Wait::Other(format!("{partition} is paused")),
+                HaltReason::Starting => Wait::Other(format!("{partition} waits for on_assigned")),
+                _ => {
+                    Wait::Failed(CatchUpError::Stopped { partition, offset: offset.unwrap_or(position), why })
+                }
+            };
+            return Some(wait);
         }
+
+        // Under `read_committed`, the claim's high watermark is the last stable offset. If that lies before the goal,
+        // an open transaction begins there.
         let is_at_stable_end = self.member.config.isolation_level == IsolationLevel::ReadCommitted
             && is_confirmed
             && position == claim.log.high_watermark();
-        Some(match claim.problems.fetch_failure() {
+
+        let wait = match claim.problems.fetch_failure() {
             Some((_, why)) => Wait::Other(format!("{partition} cannot be fetched: {why}")),
-            None if is_at_stable_end && self.began.elapsed() > RELIST => {
-                Wait::Transaction(partition, position)
+            None if is_at_stable_end && self.began.elapsed() > LISTING_INTERVAL => {
+                Wait::Transaction { partition, offset: position }
             }
             None => Wait::Behind { partition, position, goal },
-        })
+        };
+        Some(wait)
     }
 
-    /// Whether a broker has accepted the position: since the wait began, or at all if the claim has no room for a fetch.
+    /// Whether a broker has accepted the claim's position.
+    ///
+    /// That takes a fetch since the wait began. An earlier fetch is enough if the claim may have no room for another.
     fn is_confirmed(&self, claim: &OwnedPartition) -> bool {
-        let is_resting =
-            || claim.gate.is_halted() || claim.positions.has_unhandled() || claim.due_in().is_some();
-        !claim.commits.incarnation.is_outdated()
-            && !claim.gate.is_closed()
-            && claim.log.last_fetch().is_some_and(|at| at > self.began || is_resting())
+        if claim.commits.incarnation.is_outdated() || claim.gate.is_closed() {
+            return false;
+        }
+
+        let Some(last_fetch) = claim.log.last_fetch() else { return false };
+        if last_fetch > self.began {
+            return true;
+        }
+
+        claim.gate.is_halted() || claim.positions.has_unhandled() || claim.due_in().is_some()
     }
 }

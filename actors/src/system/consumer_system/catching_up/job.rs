@@ -14,17 +14,17 @@ use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, Health};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::goal::Log;
-use super::obstacles::Patience;
-use super::{CatchUpError, Goal, POLL, Reminder, Scope, Wait, outcome};
+use super::obstacles::ObstacleTimer;
+use super::{CatchUpError, Goal, POLL_INTERVAL, Reminder, Scope, Wait, next_wait};
 use crate::base::sync::lock;
 use crate::base::tasks::with_runtime;
 use crate::data::record::{HandlerError, HandlerResult};
 use crate::system::consumer_system::{ConsumerHandle, ShutdownOutcome};
 
-/// The interval between the commits of a member that has finished its share, and between its reads of the group.
-const RECHECK: Duration = Duration::from_secs(1);
+/// The interval between the commits of a member that has finished its partitions, and between its reads of the group.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-type Commit = Box<dyn FnMut() -> BoxFuture<'static, HandlerResult> + Send>;
+type ManualCommit = Box<dyn FnMut() -> BoxFuture<'static, HandlerResult> + Send>;
 
 impl ConsumerHandle {
     /// Runs the member as a job: waits until every record that the subscribed topics hold now is handled and committed,
@@ -62,7 +62,7 @@ pub struct Job {
     member: ConsumerHandle,
     limit: Option<Duration>,
     /// Locked, because added members share it.
-    commit: Option<tokio::sync::Mutex<Commit>>,
+    commit: Option<tokio::sync::Mutex<ManualCommit>>,
 }
 
 impl Job {
@@ -82,7 +82,7 @@ impl Job {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<HandlerError>,
     {
-        let erased: Commit = Box::new(move || {
+        let erased: ManualCommit = Box::new(move || {
             let committed = commit();
             Box::pin(async move { committed.await.map_err(Into::into) })
         });
@@ -108,11 +108,13 @@ impl Job {
             let finished = self.finish_in_time(&members).await;
             let outcome = member.leave(None, "the job has ended").await;
 
-            match finished?.contains(&Share::Open) && !outcome.is_complete() {
-                true => Err(CatchUpError::NotCommitted(outcome.cut_off.join("; "))),
-                false => Ok(outcome),
+            let needed_final_commit = finished?.contains(&OwnOffsets::Open);
+            if needed_final_commit && !outcome.is_complete() {
+                return Err(CatchUpError::NotCommitted(outcome.cut_off.join("; ")));
             }
+            Ok(outcome)
         };
+
         // A signal ends the member, and thereby the job. The runtime of the testkit has no signals.
         let signals = async {
             if member.ports.threads.are_own()
@@ -122,11 +124,13 @@ impl Job {
                 tracing::warn!(%error, "a signal will end the job without a commit");
             }
         };
-        with_runtime(async { tokio::join!(job, signals).0 }).await
+
+        let (result, ()) = with_runtime(async { tokio::join!(job, signals) }).await;
+        result
     }
 
-    async fn finish_in_time(&self, members: &[ConsumerHandle]) -> Result<Vec<Share>, CatchUpError> {
-        let mut parts = Vec::from_iter(members.iter().map(|member| Part::new(self, member)));
+    async fn finish_in_time(&self, members: &[ConsumerHandle]) -> Result<Vec<OwnOffsets>, CatchUpError> {
+        let mut parts = Vec::from_iter(members.iter().map(|member| MemberJob::new(self, member)));
         let finished = self.finish(&mut parts);
 
         let Some(limit) = self.limit else { return finished.await };
@@ -141,14 +145,15 @@ impl Job {
         Err(CatchUpError::Deadline(causes.join("; ")))
     }
 
-    async fn finish(&self, parts: &mut [Part<'_>]) -> Result<Vec<Share>, CatchUpError> {
-        let finished = try_join_all(parts.iter_mut().map(Part::run)).await;
+    async fn finish(&self, parts: &mut [MemberJob<'_>]) -> Result<Vec<OwnOffsets>, CatchUpError> {
+        let finished = try_join_all(parts.iter_mut().map(MemberJob::run)).await;
 
         // without automatic commits, the shutdown would not keep the work in the other partitions
-        if let Err(CatchUpError::Stopped { .. } | CatchUpError::Missing(_) | CatchUpError::Blocked { .. }) =
-            finished
-            && let Err(error) = self.commit_manually().await
-        {
+        let has_finished_the_rest = matches!(
+            finished,
+            Err(CatchUpError::Stopped { .. } | CatchUpError::Missing(_) | CatchUpError::Blocked { .. })
+        );
+        if has_finished_the_rest && let Err(error) = self.commit_manually().await {
             tracing::warn!(%error, "the next run repeats the records that this job has finished");
         }
         finished
@@ -173,93 +178,117 @@ fn commits_by_itself(member: &ConsumerHandle) -> bool {
     member.config.auto_commit_enable || member.config.exactly_once || member.commit_after.is_some()
 }
 
-/// The state of a member's own partitions, once their records are handled.
+/// Whether the commits of a member's own partitions have reached their goals, once the records are handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Share {
+enum OwnOffsets {
     Committed,
     /// A commit cannot reach the goal, because records are deferred or the log ends in a gap.
     Open,
 }
 
 /// The part of a job that one member runs: the first, or one that was added to it.
-struct Part<'a> {
+struct MemberJob<'a> {
     job: &'a Job,
     member: &'a ConsumerHandle,
     reminder: Reminder,
-    patience: Patience,
+    obstacle_timer: ObstacleTimer,
     /// `None` once the member has finished.
     waits_for: Option<String>,
-    /// Since when an open transaction has held up the job, and the text for the member's health.
-    transaction: Arc<Mutex<Option<(Instant, String)>>>,
+    /// Shared with the member's status, which reports a long wait as a fault.
+    transaction: Arc<Mutex<Option<TransactionWait>>>,
 }
 
-impl<'a> Part<'a> {
+/// An open transaction that holds up the job.
+struct TransactionWait {
+    since: Instant,
+    /// The text for the member's health.
+    why: String,
+}
+
+impl<'a> MemberJob<'a> {
     fn new(job: &'a Job, member: &'a ConsumerHandle) -> Self {
         let part = Self {
             job,
             member,
             reminder: Reminder::new(),
-            patience: Patience::default(),
+            obstacle_timer: ObstacleTimer::default(),
             waits_for: Some("the brokers have not responded yet".to_owned()),
             transaction: Arc::default(),
         };
 
         let transaction = Arc::clone(&part.transaction);
         member.add_to_status(move |status| {
-            if let Some((_, why)) = lock(&transaction).as_ref().filter(|(since, _)| since.elapsed() >= GRACE)
+            if let Some(TransactionWait { since, why }) = &*lock(&transaction)
+                && since.elapsed() >= GRACE
             {
                 let sentence = format!("the job cannot end: {why}");
                 status.faults.push(Fault::of_member(FaultKind::OpenTransaction, sentence));
             }
         });
+
         part
     }
 
-    /// Finishes the subscribed topics, and then each stage of retries, whose ends include what the stage before has added.
-    async fn run(&mut self) -> Result<Share, CatchUpError> {
-        let mut share = Share::Committed;
+    /// Finishes the subscribed topics, and then each stage of retry topics.
+    ///
+    /// A stage's ends are listed only after the stage before has finished, so they include the retries that it has added.
+    async fn run(&mut self) -> Result<OwnOffsets, CatchUpError> {
+        let mut offsets = OwnOffsets::Committed;
+
         for stage in 0.. {
             let mut goal = Goal::new(self.member, Scope::Stage(stage));
-            if self.finish(&mut goal).await? == Share::Open {
-                share = Share::Open;
+            let stage_offsets = self.finish(&mut goal).await?;
+            if stage_offsets == OwnOffsets::Open {
+                offsets = OwnOffsets::Open;
             }
+
             if !goal.has_later_stage() {
                 break;
             }
         }
 
         self.waits_for = None;
-        Ok(share)
+        Ok(offsets)
     }
 
-    async fn finish(&mut self, goal: &mut Goal) -> Result<Share, CatchUpError> {
+    /// Waits until this member has handled and committed its partitions of `goal`, and the other members theirs.
+    async fn finish(&mut self, goal: &mut Goal) -> Result<OwnOffsets, CatchUpError> {
         let mut idle_since = Instant::now();
+
         loop {
-            while let Some(wait) = outcome(&goal.check().await?)? {
+            let waits = goal.check().await?;
+            if let Some(wait) = next_wait(&waits)? {
                 self.note(wait);
-                self.patience.check(goal.obstacles())?;
+                self.obstacle_timer.check(goal.obstacles())?;
+
                 idle_since = Instant::now();
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
+                continue;
             }
 
             self.commit().await?;
             let others = self.offsets_of_others(goal).await?;
+
+            // a rebalance may have brought further partitions meanwhile
             if !goal.waits().is_empty() {
                 continue;
             }
-            let wait = match (own_share(goal), unfinished_by_others(goal, &others)) {
+
+            let wait = match (own_offsets(goal), unfinished_by_others(goal, &others)) {
                 (Err(wait), _) => wait,
-                (Ok(share), None) => return Ok(share),
-                // Two members with open shares would wait for each other. The one that stays takes over this share.
-                (Ok(Share::Open), Some(why)) if self.has_outlasted_sessions(idle_since).await => {
+                (Ok(offsets), None) => return Ok(offsets),
+                // Two members whose offsets are both open would wait for each other's commits for ever. So this one leaves
+                // once no partition can belong to a dead member, and the one that stays takes over its partitions.
+                (Ok(OwnOffsets::Open), Some(why)) if self.has_outlasted_sessions(idle_since).await => {
                     tracing::warn!(%why, "the job leaves the remaining partitions to their running owners");
-                    return Ok(Share::Open);
+                    return Ok(OwnOffsets::Open);
                 }
                 (Ok(_), Some(wait)) => wait,
             };
+
             self.note(&wait);
-            self.patience.check(goal.obstacles())?;
-            sleep(RECHECK).await;
+            self.obstacle_timer.check(goal.obstacles())?;
+            sleep(RECHECK_INTERVAL).await;
         }
     }
 
@@ -279,8 +308,13 @@ impl<'a> Part<'a> {
         self.waits_for = Some(wait.to_string());
 
         let mut transaction = lock(&self.transaction);
-        let since = transaction.take().map_or_else(Instant::now, |(since, _)| since);
-        *transaction = matches!(wait, Wait::Transaction(..)).then(|| (since, wait.to_string()));
+        let since = match transaction.take() {
+            Some(earlier) => earlier.since,
+            None => Instant::now(),
+        };
+        if matches!(wait, Wait::Transaction { .. }) {
+            *transaction = Some(TransactionWait { since, why: wait.to_string() });
+        }
     }
 
     /// The committed offsets of the partitions that have an owner. The logs are listed afterwards, so that no valid offset
@@ -292,28 +326,32 @@ impl<'a> Part<'a> {
         if unfinished_by_others(goal, &OrderedMap::new()).is_none() {
             return Ok(OrderedMap::new());
         }
+
         let view = self.member.group().await.unwrap_or_default();
         goal.list().await?;
-        let owned = view.partitions.into_iter().filter(|it| !it.owner_member.is_empty());
-        let offsets = owned.filter_map(|it| {
-            Some((
-                TopicPartition::new(it.topic, it.partition),
-                it.committed_zookeeper.max(it.committed_kafka)?,
-            ))
+
+        let owned = view.partitions.into_iter().filter(|partition| !partition.owner_member.is_empty());
+        let offsets = owned.filter_map(|owned| {
+            let committed = owned.committed_zookeeper.max(owned.committed_kafka)?;
+            Some((TopicPartition::new(owned.topic, owned.partition), committed))
         });
         Ok(offsets.collect_tree())
     }
 
     /// Whether a member that was dead at `since` has lost its partitions by now.
     async fn has_outlasted_sessions(&self, since: Instant) -> bool {
-        let session = self.member.status().await.ok().and_then(|status| status.snapshot.session);
-        let timeout = session.map(|it| Duration::from_millis(it.negotiated_timeout_ms.into()));
-        timeout.is_some_and(|timeout| !timeout.is_zero() && since.elapsed() >= timeout * 2)
+        let Ok(status) = self.member.status().await else { return false };
+        let Some(session) = status.snapshot.session else { return false };
+
+        let timeout = Duration::from_millis(session.negotiated_timeout_ms.into());
+        !timeout.is_zero() && since.elapsed() >= timeout * 2
     }
 }
 
-fn own_share(goal: &Goal) -> Result<Share, Wait> {
-    let mut share = Share::Committed;
+/// Compares the member's commits with the goal. Fails with a wait while another commit would advance one of them.
+fn own_offsets(goal: &Goal) -> Result<OwnOffsets, Wait> {
+    let mut offsets = OwnOffsets::Committed;
+
     for (key, log) in goal.logs() {
         let Ok(log) = log else { continue };
         if log.is_uncommitted() {
@@ -321,18 +359,24 @@ fn own_share(goal: &Goal) -> Result<Share, Wait> {
         }
 
         if log.claim.is_some_and(|claim| claim.commits.committed() < log.goal) {
-            share = Share::Open;
+            offsets = OwnOffsets::Open;
         }
     }
-    Ok(share)
+
+    Ok(offsets)
 }
 
+/// The wait for the first log whose end is unknown, or that this member has not claimed and nobody has `committed`.
 fn unfinished_by_others(goal: &Goal, committed: &OrderedMap<TopicPartition, i64>) -> Option<Wait> {
     goal.logs().find_map(|(key, log)| match log {
         Err(why) => Some(Wait::Other(format!("the end of {key} is unknown: {why}"))),
         Ok(Log { claim: None, start, goal, end, .. }) if start < goal => {
+            // an offset beyond the end of the log awaits its reset, so it proves nothing
             let is_finished = committed.get(key).is_some_and(|offset| (goal..=end).contains(offset));
-            (!is_finished).then(|| Wait::Other(format!("the owner of {key} has not committed offset {goal}")))
+            if is_finished {
+                return None;
+            }
+            Some(Wait::Other(format!("the owner of {key} has not committed offset {goal}")))
         }
         Ok(_) => None,
     })

@@ -54,15 +54,27 @@ impl Handler<ListLogs> for ConsumerSystem {
         let parts = Arc::clone(&self.parts);
         let tails = self.monitor.compacted_tails(&parts);
         let client = self.monitor.offsets_client();
-        Box::pin(async move { Ok(Listing { tails, ..list(&parts, &client, &scope).await? }) })
+
+        Box::pin(async move {
+            let listing = list(&parts, &client, &scope).await?;
+            Ok(Listing { tails, ..listing })
+        })
     }
 }
 
+/// The partitions whose bounds one broker is asked for.
+struct LeaderRequest<'a> {
+    leader: &'a BrokerAddress,
+    keys: Vec<TopicPartition>,
+}
+
 async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Listing, String> {
-    let Share { mut topics, partitions } =
-        share(parts).await.ok_or("the member has not read its topics yet")?;
+    let Some(Share { mut topics, partitions }) = assignment(parts).await else {
+        return Err("the member has not read its topics yet".to_owned());
+    };
     let offset_refusals = parts.brokers.offset_refusals.by_partition();
     let mut listing = Listing { assigned: partitions, offset_refusals, ..Listing::default() };
+
     match scope {
         Scope::Stage(stage) => {
             listing.has_later_stage = topics.iter().any(|topic| stage_of(parts, topic) > *stage);
@@ -73,62 +85,84 @@ async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Li
     if topics.is_empty() {
         return Ok(listing);
     }
+
     let leaders = client.clone().leaders(topics.clone(), BTreeSet::new()).await?;
     let mut keys = Vec::new();
     for topic in &topics {
         // either count can be stale
         let known = parts.registry.partition_count(topic).map_or(0, |count| count.get() as usize);
         let count = known.max(leaders.partitions_of(topic)) as i32;
-        listing.missing = listing.missing.or_else(|| missing(parts, topic, count));
+
+        if listing.missing.is_none() {
+            listing.missing = missing(parts, topic, count);
+        }
         keys.extend((0..count).map(|number| TopicPartition::new(Arc::clone(topic), number)));
     }
-    keys.retain(|key| {
-        parts.selection.includes(key) && !matches!(scope, Scope::Partition(only) if only != key)
-    });
+
+    keys.retain(|key| parts.selection.includes(key));
+    if let Scope::Partition(only) = scope {
+        keys.retain(|key| key == only);
+    }
     if !parts.config.has_group() {
         listing.assigned = Some(keys.iter().cloned().collect_tree());
     }
+
     let mut by_leader = OrderedMap::new();
     for key in keys {
         match check_topic_id(parts, &leaders, &key).and_then(|()| leaders.broker_of(&key)) {
-            Ok((_, broker)) => by_leader.entry(broker.id).or_insert((broker, Vec::new())).1.push(key),
-            Err(why) => _ = listing.logs.insert(key, Err(why)),
+            Ok((_, leader)) => {
+                let request =
+                    by_leader.entry(leader.id).or_insert(LeaderRequest { leader, keys: Vec::new() });
+                request.keys.push(key);
+            }
+            Err(why) => {
+                listing.logs.insert(key, Err(why));
+            }
         }
     }
-    let asked = by_leader.into_values().map(|(broker, keys)| ask(client, broker, keys));
-    listing.logs.extend(join_all(asked).await.into_iter().flatten());
+
+    let requests = by_leader.into_values().map(|request| ask_leader(client, request.leader, request.keys));
+    let responses = join_all(requests).await;
+    listing.logs.extend(responses.into_iter().flatten());
     Ok(listing)
 }
 
-async fn share(parts: &Parts) -> Option<Share> {
-    // the rebalance machine has nothing to do while the member waits for its assignment
-    let state = parts.group_session.send(DescribeMembership).await.map(|it| it.state);
-    let mut share = parts.coordinator.send(DescribeShare).await.ok()??;
+/// The member's topics and partitions, or `None` if it has not read its topics yet.
+async fn assignment(parts: &Parts) -> Option<Share> {
+    let state = parts.group_session.send(DescribeMembership).await.map(|membership| membership.state);
+    let mut share = parts.coordinator.send(DescribeShare).await.ok().flatten()?;
+
+    // While the member waits for its assignment, the rebalance machine is idle. Only the session knows of that rebalance.
     if matches!(state, Ok(MembershipState::Joining | MembershipState::Rebalancing)) {
         share.partitions = None;
     }
     Some(share)
 }
 
+/// The stage of a retry topic, or 0 for any other topic.
 fn stage_of(parts: &Parts, topic: &str) -> usize {
     let handler = parts.streams.of(topic, 0).and_then(|stream| parts.handlers.get(&stream.name));
-    handler.map_or(0, |it| it.handling().stage)
+    handler.map_or(0, |handler| handler.handling().stage)
 }
 
+/// Describes what the application has named in `topic`, but does not exist if that has `count` partitions.
 fn missing(parts: &Parts, topic: &str, count: i32) -> Option<String> {
-    // a filter may match a topic that an ACL hides
-    let is_named = parts.streams.named().any(|(name, _)| *name == *topic);
-    match parts.selection.partitions.get(topic).and_then(BTreeSet::last) {
-        _ if count == 0 => is_named.then(|| format!("topic {topic}")),
-        last => last.filter(|last| **last >= count).map(|last| format!("partition {last} of {topic}")),
+    if count == 0 {
+        // a filter may match a topic that an ACL hides
+        let is_named = parts.streams.named().any(|(name, _)| *name == *topic);
+        return is_named.then(|| format!("topic {topic}"));
     }
+
+    let last = parts.selection.partitions.get(topic)?.last()?;
+    (*last >= count).then(|| format!("partition {last} of {topic}"))
 }
 
 /// Fails if the claim's position is one of another topic with the same name.
 fn check_topic_id(parts: &Parts, leaders: &Leaders, key: &TopicPartition) -> Result<(), String> {
     let claimed = parts.registry.get(key).and_then(|claim| claim.evidence.stamp()?.topic);
+
     match (claimed, leaders.topic_id(&key.topic)) {
-        (Some(TopicIdentity::Id(claimed)), Some(now)) if claimed != now => {
+        (Some(TopicIdentity::Id(claimed)), Some(current)) if claimed != current => {
             parts.metadata.do_send(PollNow);
             Err("the topic was recreated".to_owned())
         }
@@ -136,7 +170,7 @@ fn check_topic_id(parts: &Parts, leaders: &Leaders, key: &TopicPartition) -> Res
     }
 }
 
-async fn ask(
+async fn ask_leader(
     client: &ClusterClient,
     leader: &BrokerAddress,
     keys: Vec<TopicPartition>,
@@ -144,14 +178,17 @@ async fn ask(
     let requests =
         |connection| async { LeaderConnection { connection, read_committed: false }.bounds(&keys).await };
     let listed = client.ask(leader, requests).await;
+
     let bounds = |key: &TopicPartition| {
         let [starts, ends] = listed.as_ref().map_err(ToString::to_string)?;
-        Ok(offset(starts, key)?..offset(ends, key)?)
+        let start = listed_offset(starts, key)?;
+        let end = listed_offset(ends, key)?;
+        Ok(start..end)
     };
     keys.iter().map(|key| (key.clone(), bounds(key))).collect()
 }
 
-fn offset(listed: &Listed, key: &TopicPartition) -> Result<i64, String> {
+fn listed_offset(listed: &Listed, key: &TopicPartition) -> Result<i64, String> {
     let listed = listed.get(key).ok_or("ListOffsets omitted the partition")?;
     listed.error.ok().map_err(|error| Acl::Describe.explain(error, &key.topic))?;
     listed.offset.ok_or_else(|| "ListOffsets returned no offset".to_owned())
@@ -160,14 +197,17 @@ fn offset(listed: &Listed, key: &TopicPartition) -> Result<i64, String> {
 /// Requests a setting of a topic. The reply is `None` if the brokers do not report it.
 #[derive(Message)]
 #[rtype(result = "Option<String>")]
-pub(crate) struct ReadTopicSetting(pub(crate) Arc<str>, pub(crate) &'static str);
+pub(crate) struct ReadTopicSetting {
+    pub(crate) topic: Arc<str>,
+    pub(crate) key: &'static str,
+}
 
 impl Handler<ReadTopicSetting> for ConsumerSystem {
     type Result = ResponseFuture<Option<String>>;
 
     fn handle(
         &mut self,
-        ReadTopicSetting(topic, key): ReadTopicSetting,
+        ReadTopicSetting { topic, key }: ReadTopicSetting,
         _: &mut Self::Context,
     ) -> Self::Result {
         let admin = KafkaAdmin::with(self.parts.client()).asking_once();

@@ -22,12 +22,12 @@ use tokio::time::{Instant, sleep};
 use super::ConsumerHandle;
 use super::control::added::ListAdded;
 use crate::base::tasks::with_runtime;
-pub(crate) use goal::{Goal, POLL, Wait};
+pub(crate) use goal::{Goal, POLL_INTERVAL, Wait};
 pub use job::Job;
 pub(crate) use listing::{ReadTopicSetting, Scope};
 
 /// The interval between the log lines of a long wait.
-const REMIND: Duration = Duration::from_secs(30);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Why a member has not caught up, or a job has not reached its end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -97,7 +97,10 @@ impl ConsumerHandle {
     /// [`CatchUpError::Ended`].
     pub async fn caught_up(&self) -> Result<(), CatchUpError> {
         let members = self.with_added().await;
-        try_join_all(members.iter().map(|member| member.reach(Scope::Stage(0)))).await.map(drop)
+        let waits = members.iter().map(|member| member.reach(Scope::Stage(0)));
+
+        try_join_all(waits).await?;
+        Ok(())
     }
 
     /// Waits until one partition has [caught up](Self::caught_up): all records that it holds now are handled.
@@ -107,27 +110,38 @@ impl ConsumerHandle {
     /// [`CatchUpError::Stopped`]; [`CatchUpError::Ended`].
     pub async fn partition_caught_up(&self, topic: &str, partition: i32) -> Result<(), CatchUpError> {
         let partition = TopicPartition::new(topic, partition);
+
         for member in self.with_added().await {
             match member.reach(Scope::Partition(partition.clone())).await {
                 Err(CatchUpError::NotOwned(_)) => {}
                 outcome => return outcome,
             }
         }
+
         Err(CatchUpError::NotOwned(partition))
     }
 
+    /// Waits until this member alone has caught up with the logs of `scope`.
     async fn reach(&self, scope: Scope) -> Result<(), CatchUpError> {
         self.require_positions()?;
-        let (mut goal, mut reminder) = (Goal::new(self, scope), Reminder::new());
-        while let Some(wait) = outcome(&goal.check().await?)? {
+
+        let mut goal = Goal::new(self, scope);
+        let mut reminder = Reminder::new();
+
+        loop {
+            let waits = goal.check().await?;
+            let Some(wait) = next_wait(&waits)? else { return Ok(()) };
+
             reminder.note(wait);
-            with_runtime(async { sleep(POLL).await }).await;
+            with_runtime(async { sleep(POLL_INTERVAL).await }).await;
         }
-        Ok(())
     }
 
     fn require_positions(&self) -> Result<(), CatchUpError> {
-        if self.config.coordination == Coordination::Share { Err(CatchUpError::ShareGroup) } else { Ok(()) }
+        if self.config.coordination == Coordination::Share {
+            return Err(CatchUpError::ShareGroup);
+        }
+        Ok(())
     }
 
     /// The number of partitions that the member has last seen in a topic.
@@ -137,44 +151,53 @@ impl ConsumerHandle {
 
     /// This member, followed by all that were added to it.
     async fn with_added(&self) -> Vec<Self> {
-        let (mut found, mut open) = (Vec::new(), vec![self.clone()]);
-        while let Some(member) = open.pop() {
-            open.extend(member.system.send(ListAdded).await.unwrap_or_default());
+        let mut found = Vec::new();
+        let mut unvisited = vec![self.clone()];
+
+        while let Some(member) = unvisited.pop() {
+            let added = member.system.send(ListAdded).await.unwrap_or_default();
+            unvisited.extend(added);
             found.push(member);
         }
+
         found
     }
 
     /// Waits for the end of a member whose actor has stopped.
     pub(crate) async fn why_ended(&self) -> CatchUpError {
-        let cause = self.life.over().await.cut_off.into_iter().next();
+        let outcome = self.life.over().await;
+        let cause = outcome.cut_off.into_iter().next();
         CatchUpError::Ended(cause.unwrap_or_else(|| "it was shut down".to_owned()))
     }
 }
 
 /// What to wait for, if anything. A failure ends the wait only once the other partitions have finished.
-fn outcome(waits: &[Wait]) -> Result<Option<&Wait>, CatchUpError> {
+fn next_wait(waits: &[Wait]) -> Result<Option<&Wait>, CatchUpError> {
+    let have_all_failed = waits.iter().all(|wait| matches!(wait, Wait::Failed(_)));
+
     match Wait::chief(waits) {
-        Some(Wait::Failed(error)) if waits.iter().all(|it| matches!(it, Wait::Failed(_))) => {
-            Err(error.clone())
-        }
+        Some(Wait::Failed(error)) if have_all_failed => Err(error.clone()),
         wait => Ok(wait),
     }
 }
 
 /// Logs what a long wait is for.
-pub(crate) struct Reminder(Instant);
+pub(crate) struct Reminder {
+    /// The time of the last log line, or the beginning of the wait.
+    quiet_since: Instant,
+}
 
 impl Reminder {
     pub(crate) fn new() -> Self {
-        Self(Instant::now())
+        Self { quiet_since: Instant::now() }
     }
 
     pub(crate) fn note(&mut self, why: &Wait) {
-        if self.0.elapsed() < REMIND {
+        if self.quiet_since.elapsed() < REMINDER_INTERVAL {
             return;
         }
-        self.0 = Instant::now();
+        self.quiet_since = Instant::now();
+
         match why {
             Wait::Behind { .. } => tracing::info!(%why, "the member has not caught up yet"),
             _ => tracing::warn!(%why, "the member has not caught up yet"),

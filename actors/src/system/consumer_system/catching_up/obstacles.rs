@@ -11,13 +11,16 @@ use crate::data::registry::{ListenerAnswer, OwnedPartition};
 
 /// Why a partition cannot be finished.
 pub(super) struct Obstacle {
-    place: Place,
+    standing: Standing,
     why: String,
 }
 
-/// Where a partition stands. A failure policy that gives up one rejected record after another keeps changing this.
+/// Where a partition stands.
+///
+/// A failure policy that gives up one rejected record after another always has an obstacle, but keeps changing this. Such a
+/// partition makes progress, so the job must not end.
 #[derive(Clone, PartialEq, Eq)]
-struct Place {
+struct Standing {
     partition: TopicPartition,
     /// The record whose output is refused.
     input: Option<i64>,
@@ -32,15 +35,20 @@ impl Obstacle {
         offset_refusal: Option<&String>,
     ) -> Option<Self> {
         let output = claim.and_then(|claim| claim.positions.with(|outbox| outbox.lasting_report()));
-        let place = Place {
+        let standing = Standing {
             partition: partition.clone(),
             input: output.as_ref().map(|report| report.offset),
             committed: claim.map(|claim| claim.commits.committed()),
         };
 
-        let of_output = output.map(|report| format!("at offset {}, {}", report.offset, report.why));
-        let why = of_output.or_else(|| offset_refusal.cloned()).or_else(|| why_unfetched(claim?))?;
-        Some(Self { place, why })
+        let why = if let Some(report) = output {
+            format!("at offset {}, {}", report.offset, report.why)
+        } else if let Some(refusal) = offset_refusal {
+            refusal.clone()
+        } else {
+            why_unfetched(claim?)?
+        };
+        Some(Self { standing, why })
     }
 }
 
@@ -59,25 +67,27 @@ fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
 
 /// Gives obstacles the same time to pass as health does, for example for a topic that is just being created.
 #[derive(Default)]
-pub(super) struct Patience {
-    places: Vec<Place>,
+pub(super) struct ObstacleTimer {
+    standings: Vec<Standing>,
+    /// When `standings` last changed.
     since: Option<Instant>,
 }
 
-impl Patience {
+impl ObstacleTimer {
     /// Fails once the same `obstacles` have been all that is left for [`GRACE`]. `None` means that other work is left.
     pub(super) fn check(&mut self, obstacles: Option<Vec<Obstacle>>) -> Result<(), CatchUpError> {
         let obstacles = obstacles.unwrap_or_default();
-        let places = Vec::from_iter(obstacles.iter().map(|obstacle| obstacle.place.clone()));
-        if places != self.places {
-            self.places = places;
+
+        let standings = Vec::from_iter(obstacles.iter().map(|obstacle| obstacle.standing.clone()));
+        if standings != self.standings {
+            self.standings = standings;
             self.since = Some(Instant::now());
         }
 
         let is_overdue = self.since.is_some_and(|since| since.elapsed() >= GRACE);
         match obstacles.into_iter().next() {
-            Some(Obstacle { place, why }) if is_overdue => {
-                Err(CatchUpError::Blocked { partition: place.partition, why })
+            Some(Obstacle { standing, why }) if is_overdue => {
+                Err(CatchUpError::Blocked { partition: standing.partition, why })
             }
             _ => Ok(()),
         }
