@@ -94,7 +94,8 @@ async fn supervise(member: ConsumerHandle, current: CurrentLedger) {
         let ledger = Ledger::default().start();
         current.send_replace(ledger.clone());
         if let Err(error) = member.replace_actor(TOPIC, ledger).await {
-            return eprintln!("the ledger was not replaced: {error}");
+            eprintln!("the ledger was not replaced: {error}");
+            return;
         }
     }
 }
@@ -102,12 +103,13 @@ async fn supervise(member: ConsumerHandle, current: CurrentLedger) {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id("ledger")
         .property("auto.offset.reset", "earliest")
         .build()?;
@@ -129,12 +131,17 @@ async fn main() -> anyhow::Result<()> {
             .route("/totals/{customer}", web::get().to(total))
             .service(kafka_troupe::web::scope("/troupe", &dashboard))
     };
-    let port = std::env::var("PORT").map_or(Ok(8080), |port| port.parse()).context("invalid PORT")?;
+
+    let port: u16 = match std::env::var("PORT") {
+        Ok(port) => port.parse().context("invalid PORT")?,
+        Err(_) => 8080,
+    };
     let server = HttpServer::new(app).workers(1).bind(("127.0.0.1", port))?;
     println!("http://{}/troupe/", server.addrs()[0]);
 
     // Ctrl-C or SIGTERM stops both
     let server = actix::spawn(server.run());
     member.run_until_terminated().await?.into_result()?;
-    Ok(server.await??)
+    server.await??;
+    Ok(())
 }

@@ -20,18 +20,22 @@ async fn store(batch: Gathered) -> anyhow::Result<()> {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id("batch_sink")
         .property("auto.offset.reset", "earliest")
         .build()?;
+
     let gather = Gather::records(500).wait(Duration::from_millis(200));
     let orders = Subscription::topic("orders").handle_gathered_async(gather, store);
     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
-    member.run_until_terminated().await?.into_result()?; // stores the batch that is gathering, commits and leaves the group
+
+    // At Ctrl-C, the member stores the batch that is gathering, commits and leaves the group.
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

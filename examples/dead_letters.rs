@@ -15,6 +15,7 @@ fn welcome(address: &str) -> HandlerResult {
     if !address.contains('@') {
         return Err(format!("invalid address {address}").into());
     }
+
     println!("welcome, {address}");
     Ok(())
 }
@@ -46,31 +47,39 @@ impl Handler<Record<DeadLetter>> for Repairs {
     fn handle(&mut self, record: Record<DeadLetter>, _: &mut Context<Self>) -> HandlerResult {
         let DeadLetter { topic, partition, offset, value, reason, attempts, .. } = record.into_decoded();
         println!("{topic}-{partition}@{offset}: {reason} ({attempts} attempts)");
-        welcome(&format!("{}@example.org", String::from_utf8_lossy(&value.unwrap_or_default())))
+
+        let value = value.unwrap_or_default();
+        let rejected = String::from_utf8_lossy(&value);
+        welcome(&format!("{rejected}@example.org"))
     }
 }
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("error").init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
     let config = |group: &str| {
-        let config = ConsumerConfig::builder().property(key, &address).group_id(group);
-        config.property("auto.offset.reset", "smallest").build()
+        ConsumerConfig::builder()
+            .property(address_property, &address)
+            .group_id(group)
+            .property("auto.offset.reset", "smallest")
+            .build()
     };
+
     // create the dead-letter topic yourself, with the retention that you need and without compaction
     let policy = FailurePolicy::retry(2).then(Then::DeadLetter("signups.dead".into()));
     let sign_ups = Subscription::topic("signups").on_failure(policy).handle(|| SignUps);
-    let sign_ups = ConsumerSystem::builder(config("signups")?).subscription(sign_ups).start().await?;
+    let sign_up_member = ConsumerSystem::builder(config("signups")?).subscription(sign_ups).start().await?;
 
     let letters =
         Subscription::topic("signups.dead").decoder(Protobuf::<DeadLetter>::new()).handle(|| Repairs);
-    let letters = ConsumerSystem::builder(config("repairs")?).subscription(letters).start().await?;
+    let repair_member = ConsumerSystem::builder(config("repairs")?).subscription(letters).start().await?;
 
-    sign_ups.run_until_terminated().await?.into_result()?;
-    letters.shutdown().await.into_result()?;
+    sign_up_member.run_until_terminated().await?.into_result()?;
+    repair_member.shutdown().await.into_result()?;
     Ok(())
 }

@@ -46,39 +46,47 @@ struct Order {
     placed_at: Option<jiff::civil::DateTime>,
 }
 
+/// Prints one change. A tombstone has none.
+fn print_change(Key { id }: &Key, change: Option<&Change>) {
+    let Some(Change { op, after }) = change else {
+        println!("{id}: tombstone");
+        return;
+    };
+
+    match after {
+        Some(Order { total, placed_at }) => {
+            println!("{id}: {op:?}, total {total:?}, placed at {placed_at:?}");
+        }
+        None => println!("{id}: {op:?}"),
+    }
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
+
+    let brokers = std::env::var("BROKERS").unwrap_or_else(|_| "localhost:9092".to_owned());
+    let registry_url = std::env::var("REGISTRY").unwrap_or_else(|_| "http://localhost:8081".to_owned());
     let config = ConsumerConfig::builder()
-        .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
+        .bootstrap_servers(brokers)
         .group_id("debezium")
         .property("auto.offset.reset", "earliest")
-        .property(
-            "schema.registry.url",
-            std::env::var("REGISTRY").as_deref().unwrap_or("http://localhost:8081"),
-        )
+        .property("schema.registry.url", &registry_url)
         .build()?;
+
     let registry = Registry::from_config(&config)?;
+    let keys = Avro::<Key>::new(&registry).key();
     // a tombstone follows each deletion, so that compaction can remove the key
-    let decoders = (Avro::<Key>::new(&registry).key(), Avro::<Change>::new(&registry).optional());
-    let changes =
-        Subscription::topic("shop-prod.public.orders").decoder(decoders).handle_async(async |record| {
-            let (Key { id }, change) = record.decoded();
-            match change {
-                Some(Change { op, after: Some(Order { total, placed_at }) }) => {
-                    println!("{id}: {op:?}, total {total:?}, placed at {placed_at:?}");
-                }
-                Some(Change { op, after: None }) => println!("{id}: {op:?}"),
-                None => println!("{id}: tombstone"),
-            }
-            anyhow::Ok(())
-        });
-    ConsumerSystem::builder(config)
-        .subscription(changes)
-        .spawn()
-        .await?
-        .run_until_terminated()
-        .await?
-        .into_result()?;
+    let values = Avro::<Change>::new(&registry).optional();
+
+    let changes = Subscription::topic("shop-prod.public.orders").decoder((keys, values));
+    let changes = changes.handle_async(async |record| {
+        let (key, change) = record.decoded();
+        print_change(key, change.as_ref());
+        anyhow::Ok(())
+    });
+
+    let member = ConsumerSystem::builder(config).subscription(changes).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -35,33 +35,45 @@ impl Handler<RecordBatch> for Balances {
         // take the write lock first, so that the position cannot change between the read and the write
         let transaction = self.database.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let mut position = Position::read(&transaction, &batch)?;
+
         for record in batch.records() {
             let position = position.get_or_insert_with(|| Position::beginning_with(&record));
             position.check(&record)?;
+
+            // the database has this record already, so it is a redelivery
             if record.offset() < position.next {
                 continue;
             }
+
+            apply_transfer(&transaction, &record)?;
             position.next = record.offset() + 1;
-            let customer = String::from_utf8_lossy(record.key().unwrap_or_default());
-            let cents: i64 = record.text().parse()?;
-            transaction.execute(
-                "insert into balances values (?1, ?2, 1) on conflict do update \
-                 set cents = cents + ?2, transfers = transfers + 1",
-                (customer, cents),
-            )?;
         }
-        if let Some(Position { first, stamp, next }) = position {
-            let row = (batch.topic(), batch.partition(), first, stamp, next.max(batch.next_offset()));
-            transaction.execute("insert or replace into positions values (?, ?, ?, ?, ?)", row)?;
+
+        if let Some(position) = position {
+            position.write(&transaction, &batch)?;
         }
-        Ok(transaction.commit()?)
+        transaction.commit()?;
+        Ok(())
     }
+}
+
+fn apply_transfer(transaction: &Transaction, record: &Record) -> HandlerResult {
+    let customer = String::from_utf8_lossy(record.key().unwrap_or_default());
+    let cents: i64 = record.text().parse()?;
+
+    transaction.execute(
+        "insert into balances values (?1, ?2, 1) on conflict do update \
+         set cents = cents + ?2, transfers = transfers + 1",
+        (customer, cents),
+    )?;
+    Ok(())
 }
 
 /// The range of a partition's records that the database has applied.
 struct Position {
-    /// The offset and timestamp of the first record applied.
+    /// The offset of the first record applied.
     first: i64,
+    /// The timestamp of the first record applied.
     stamp: Option<i64>,
     /// The offset of the next record to apply.
     next: i64,
@@ -76,6 +88,14 @@ impl Position {
         read.optional()
     }
 
+    fn write(&self, transaction: &Transaction, batch: &RecordBatch) -> rusqlite::Result<()> {
+        let next = self.next.max(batch.next_offset());
+        let row = (batch.topic(), batch.partition(), self.first, self.stamp, next);
+
+        transaction.execute("insert or replace into positions values (?, ?, ?, ?, ?)", row)?;
+        Ok(())
+    }
+
     fn beginning_with(record: &Record) -> Self {
         Self { first: record.offset(), stamp: record.timestamp(), next: record.offset() }
     }
@@ -86,9 +106,12 @@ impl Position {
         if record.offset() > self.first || is_first {
             return Ok(());
         }
-        let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
+
         Err(format!(
-            "{topic}-{partition} was recreated (seen at offset {offset}); delete its row in `positions`"
+            "{}-{} was recreated (seen at offset {}); delete its row in `positions`",
+            record.topic(),
+            record.partition(),
+            record.offset()
         ))
     }
 }
@@ -106,24 +129,31 @@ fn open(path: &str) -> rusqlite::Result<Connection> {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let default = |_| format!("{}/balances.sqlite", std::env::temp_dir().display());
-    let path = std::env::var("DATABASE").unwrap_or_else(default);
+
+    let default_path = format!("{}/balances.sqlite", std::env::temp_dir().display());
+    let path = std::env::var("DATABASE").unwrap_or(default_path);
     println!("writing to {path} until Ctrl-C");
+
+    // fail at once if the database is unusable, rather than in a handler
     open(&path)?;
+
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id("exactly_once")
         .property("auto.offset.reset", "smallest")
         // under a failure policy with dead letters, no stored position may pass a letter that a crash could still lose
         .dead_letters_wait(true)
         .build()?;
-    let make = move || Balances { database: open(&path).expect("cannot reopen the database") };
-    let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, make);
-    let system = ConsumerSystem::builder(config).subscription(transfers).spawn().await?;
-    system.run_until_terminated().await?.into_result()?;
+
+    let new_handler = move || Balances { database: open(&path).expect("cannot reopen the database") };
+    let transfers = Subscription::topic("transfers").streams(2).handle_batches(500, new_handler);
+
+    let member = ConsumerSystem::builder(config).subscription(transfers).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

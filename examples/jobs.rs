@@ -15,33 +15,36 @@ use kafka_troupe::{
 
 const LONGEST_JOB: Duration = Duration::from_secs(900);
 
+async fn run_job(job: Record<Duration>) -> anyhow::Result<()> {
+    // the job's lock renews itself meanwhile
+    tokio::time::sleep(*job.decoded()).await;
+
+    let delivery = job.delivery_count().unwrap_or(1);
+    println!("finished {}-{}@{} on delivery {delivery}", job.topic(), job.partition(), job.offset());
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
+
+    let brokers = std::env::var("BROKERS").unwrap_or_else(|_| "localhost:9092".to_owned());
     let config = ConsumerConfig::builder()
-        .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
+        .bootstrap_servers(brokers)
         .group_id("workers")
         .coordination(Coordination::Share)
         .property("auto.offset.reset", "earliest") // the start fails unless the group has this setting too
         .handler_stuck(LONGEST_JOB)
         .build()?;
+
     let jobs = Subscription::topic("jobs")
         .decoder(|job: &Record| job.text().parse().map(Duration::from_millis))
         .in_flight(InFlight::window(32))
         .timeout(LONGEST_JOB) // a job that hangs would block its partition for all workers
         .on_failure(FailurePolicy::retry(3).then(Then::DeadLetter("jobs.dead".into())))
-        .handle_async(async |job| {
-            tokio::time::sleep(*job.decoded()).await; // the job's lock renews itself meanwhile
-            let delivery = job.delivery_count().unwrap_or(1);
-            println!("finished {}-{}@{} on delivery {delivery}", job.topic(), job.partition(), job.offset());
-            anyhow::Ok(())
-        });
-    ConsumerSystem::builder(config)
-        .subscription(jobs)
-        .spawn()
-        .await?
-        .run_until_terminated()
-        .await?
-        .into_result()?;
+        .handle_async(run_job);
+
+    let member = ConsumerSystem::builder(config).subscription(jobs).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

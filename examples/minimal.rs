@@ -26,16 +26,18 @@ impl Handler<Record> for Printer {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id("minimal")
         .property("auto.offset.reset", "smallest")
         .build()?;
-    let system = ConsumerSystem::builder(config).handle("orders", 2, || Printer).spawn().await?;
-    system.run_until_terminated().await?.into_result()?;
+
+    let member = ConsumerSystem::builder(config).handle("orders", 2, || Printer).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -28,42 +28,64 @@ async fn credentials() -> anyhow::Result<Credentials> {
 
 /// Returns MSK's token: a presigned URL in Base64. The client never requests that URL; the broker checks its signature.
 pub fn token(region: &str, credentials: Credentials, now: SystemTime) -> anyhow::Result<OAuthToken> {
-    let expires_at = credentials.expiry().map_or(now + LIFETIME, |end| end.min(now + LIFETIME));
+    // a token cannot outlive the credentials that have signed it
+    let expires_at = match credentials.expiry() {
+        Some(expiry) => expiry.min(now + LIFETIME),
+        None => now + LIFETIME,
+    };
+
     let mut url =
         Url::parse(&format!("https://kafka.{region}.amazonaws.com/?Action=kafka-cluster%3AConnect"))?;
+
     let mut settings = SigningSettings::default();
     settings.signature_location = SignatureLocation::QueryParams;
     settings.expires_in = Some(LIFETIME);
+
     let identity = credentials.into();
-    let params = SigningParams::builder().identity(&identity).region(region).name("kafka-cluster");
-    let params = params.time(now).settings(settings).build()?.into();
+    let params = SigningParams::builder()
+        .identity(&identity)
+        .region(region)
+        .name("kafka-cluster")
+        .time(now)
+        .settings(settings)
+        .build()?
+        .into();
+
     let request = SignableRequest::new("GET", url.as_str(), std::iter::empty(), SignableBody::Bytes(&[]))?;
     let (signed, _) = sign(request, &params)?.into_parts();
     url.query_pairs_mut().extend_pairs(signed.params()).append_pair("User-Agent", "kafka-troupe");
-    Ok(OAuthToken::new(BASE64_URL_SAFE_NO_PAD.encode(url.as_str()), expires_at))
+
+    let encoded = BASE64_URL_SAFE_NO_PAD.encode(url.as_str());
+    Ok(OAuthToken::new(encoded, expires_at))
 }
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
+
     let brokers = std::env::var("BROKERS").context("set BROKERS")?;
     let region = std::env::var("AWS_REGION").context("set AWS_REGION")?;
+
     let iam = OAuthConfig::callback(move || {
         let region = region.clone();
-        async move { Ok(token(&region, credentials().await?, SystemTime::now())?) }
+        async move {
+            let credentials = credentials().await?;
+            Ok(token(&region, credentials, SystemTime::now())?)
+        }
     });
-    let config = ConsumerConfig::builder().bootstrap_servers(brokers.as_str()).group_id("msk-iam");
-    let config = config.tls(TlsConfig::default()).sasl(iam).build()?;
+    let config = ConsumerConfig::builder()
+        .bootstrap_servers(brokers)
+        .group_id("msk-iam")
+        .tls(TlsConfig::default())
+        .sasl(iam)
+        .build()?;
+
     let orders = Subscription::topic("orders").handle_async(async |record| {
         println!("{}", record.text());
         anyhow::Ok(())
     });
-    ConsumerSystem::builder(config)
-        .subscription(orders)
-        .spawn()
-        .await?
-        .run_until_terminated()
-        .await?
-        .into_result()?;
+
+    let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -11,19 +11,26 @@ use kafka_troupe::{ConsumerConfig, ConsumerSystem, Outgoing, Subscription};
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
+
+    let brokers = std::env::var("BROKERS").unwrap_or_else(|_| "localhost:9092".to_owned());
+    let exactly_once = std::env::var("EXACTLY_ONCE").is_ok_and(|value| value == "1");
     let config = ConsumerConfig::builder()
-        .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
+        .bootstrap_servers(brokers)
         .group_id("pipeline")
         .property("auto.offset.reset", "earliest")
-        .exactly_once(std::env::var("EXACTLY_ONCE").is_ok_and(|it| it == "1"))
+        .exactly_once(exactly_once)
         .build()?;
+
     let builder = ConsumerSystem::builder(config);
     let output = builder.output(); // uses the member's brokers and security settings
+
     let orders = Subscription::topic("orders").streams(2).handle_async(async move |order| {
         let invoice = Outgoing::to("invoices").key(order.key()).value(order.value());
         output.emit(&order, invoice)?; // does not wait for the broker
         anyhow::Ok(())
     });
-    builder.subscription(orders).spawn().await?.run_until_terminated().await?.into_result()?;
+
+    let member = builder.subscription(orders).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -10,8 +10,9 @@ use kafka_troupe::{ConsumerConfig, Outgoing, Producer};
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
-    let config = ConsumerConfig::builder()
-        .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"));
+
+    let brokers = std::env::var("BROKERS").unwrap_or_else(|_| "localhost:9092".to_owned());
+    let config = ConsumerConfig::builder().bootstrap_servers(brokers);
     let producer = Producer::start(config).await?;
 
     // `send` waits until the record is stored

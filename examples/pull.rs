@@ -11,23 +11,27 @@ use kafka_troupe::{ConsumerConfig, ConsumerSystem};
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id(format!("pull-{}", std::process::id())) // a new group, so that each run starts over
         .property("auto.offset.reset", "smallest")
         .build()?;
-    let system = ConsumerSystem::builder(config).pull("numbers", 1).start().await?;
-    let stream = system.streams("numbers").remove(0);
+
+    let member = ConsumerSystem::builder(config).pull("numbers", 1).start().await?;
+    let stream = member.streams("numbers").remove(0);
+
     let sum: u64 = stream
         .take(100)
         .map_ok(|record| record.text().parse::<u64>().unwrap_or_default())
         .try_fold(0, async |sum, number| Ok(sum + number))
         .await?;
     println!("the sum is {sum}");
-    system.shutdown().await.into_result()?;
+
+    member.shutdown().await.into_result()?;
     Ok(())
 }

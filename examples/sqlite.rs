@@ -27,13 +27,16 @@ impl Handler<RecordBatch> for Payments {
     /// Writes a batch in one transaction. An error rolls it back, and the whole batch is retried.
     fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
         let transaction = self.database.transaction()?;
+
         for record in batch.records() {
             let customer = String::from_utf8_lossy(record.key().unwrap_or_default());
             let cents: i64 = record.text().parse()?;
             let row = (record.partition(), record.offset(), customer, cents);
             transaction.execute("insert into payments values (?, ?, ?, ?)", row)?;
         }
-        Ok(transaction.commit()?)
+
+        transaction.commit()?;
+        Ok(())
     }
 }
 
@@ -49,23 +52,30 @@ fn open(path: &str) -> rusqlite::Result<Connection> {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let default = |_| format!("{}/payments.sqlite", std::env::temp_dir().display());
-    let path = std::env::var("DATABASE").unwrap_or_else(default);
+
+    let default_path = format!("{}/payments.sqlite", std::env::temp_dir().display());
+    let path = std::env::var("DATABASE").unwrap_or(default_path);
     println!("writing to {path} until Ctrl-C");
+
+    // fail at once if the database is unusable, rather than in a handler
     open(&path)?;
+
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id("sqlite")
         .property("auto.offset.reset", "smallest")
         .build()?;
+
     // each handler has its own thread, so it may block
-    let make = move || Payments { database: open(&path).expect("cannot reopen the database") };
-    let payments = Subscription::topic("payments").streams(2).handle_batches(500, make);
-    let system = ConsumerSystem::builder(config).subscription(payments).spawn().await?;
-    system.run_until_terminated().await?.into_result()?;
+    let new_handler = move || Payments { database: open(&path).expect("cannot reopen the database") };
+    let payments = Subscription::topic("payments").streams(2).handle_batches(500, new_handler);
+
+    let member = ConsumerSystem::builder(config).subscription(payments).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -45,10 +45,13 @@ impl Totals {
         // a recreated topic has another id, and so starts without totals
         let id = claim.topic_id().map_or(0, |id| u128::from_be_bytes(id.0));
         let file = folder.join(format!("{}-{id:x}-{}.json", claim.topic(), claim.partition()));
+
         let state = match fs::read(&file) {
+            Ok(bytes) => serde_json::from_slice(&bytes).with_context(|| file.display().to_string())?,
             Err(error) if error.kind() == ErrorKind::NotFound => Snapshot::default(),
-            read => serde_json::from_slice(&read?).with_context(|| file.display().to_string())?,
+            Err(error) => return Err(error.into()),
         };
+
         claim.start_at(state.next);
         Ok(Self { claim, file, state })
     }
@@ -64,8 +67,11 @@ impl Handler<Record> for Totals {
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
         let cents: i64 = record.text().parse().map_err(HandlerError::permanent)?;
         let customer = String::from_utf8_lossy(record.key().unwrap_or_default());
+
         *self.state.totals.entry(customer.into_owned()).or_default() += cents;
         self.state.next = record.offset() + 1;
+
+        // the record is only in memory, so its offset must not be committed before the next flush
         self.claim.defer(&record);
         Ok(())
     }
@@ -76,11 +82,14 @@ impl Handler<Flush> for Totals {
 
     /// A suspended former owner may still replace the file with its older snapshot. That costs only a longer replay.
     fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
-        let new = self.file.with_extension(std::process::id().to_string());
-        let mut file = fs::File::create(&new)?;
+        // write another file first, so that a crash leaves a whole snapshot
+        let temporary = self.file.with_extension(std::process::id().to_string());
+        let mut file = fs::File::create(&temporary)?;
         file.write_all(&serde_json::to_vec(&self.state)?)?;
         file.sync_all()?;
-        Ok(fs::rename(new, &self.file)?)
+
+        fs::rename(temporary, &self.file)?;
+        Ok(())
     }
 }
 
@@ -96,20 +105,29 @@ impl Handler<TotalOf> for Totals {
     }
 }
 
+/// What the route needs to find a customer's actor.
+#[derive(Clone)]
+struct Service {
+    member: ConsumerHandle,
+    topic: String,
+}
+
+/// The query of a request that waits for the record at an offset.
 #[derive(Deserialize)]
 struct Wait {
     after: Option<i64>,
 }
 
 async fn total(
-    State((consumer, topic)): State<(ConsumerHandle, String)>,
+    State(service): State<Service>,
     Path(customer): Path<String>,
     Query(wait): Query<Wait>,
 ) -> (StatusCode, String) {
-    let mut ask = consumer.ask_key::<Totals>(&topic, &customer).caught_up();
+    let mut ask = service.member.ask_key::<Totals>(&service.topic, &customer).caught_up();
     if let Some(offset) = wait.after {
         ask = ask.after(offset);
     }
+
     match ask.send(TotalOf(customer)).await {
         Ok(total) => (StatusCode::OK, format!("{total}\n")),
         Err(error @ AskError::NotOwner { .. }) => (StatusCode::MISDIRECTED_REQUEST, format!("{error}\n")),
@@ -120,10 +138,18 @@ async fn total(
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let port = env::var("PORT").map_or(Ok(8080), |port| port.parse()).context("invalid PORT")?;
+
+    let port: u16 = match env::var("PORT") {
+        Ok(port) => port.parse().context("invalid PORT")?,
+        Err(_) => 8080,
+    };
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await?;
+
     let topic = env::var("TOPIC").unwrap_or_else(|_| "transfers".to_owned());
-    let folder = env::var_os("STATE").map_or_else(|| env::temp_dir().join("troupe-totals"), PathBuf::from);
+    let folder = match env::var_os("STATE") {
+        Some(folder) => PathBuf::from(folder),
+        None => env::temp_dir().join("troupe-totals"),
+    };
     fs::create_dir_all(&folder)?;
 
     // the error of a former owner names the new one, so the name says where to ask
@@ -139,17 +165,22 @@ async fn main() -> anyhow::Result<()> {
             config.zookeeper_connect(address).property("consumer.id", &name)
         }
     };
+    let config = config.property("auto.offset.reset", "earliest").build()?;
+
     let totals = Subscription::topic(&topic)
         .flush_after(Duration::from_secs(5))
         .handle_partitions(async move |claim| Totals::load(claim, &folder));
-    let config = config.property("auto.offset.reset", "earliest").build()?;
-    let consumer = ConsumerSystem::builder(config).subscription(totals).spawn().await?;
+    let member = ConsumerSystem::builder(config).subscription(totals).spawn().await?;
 
-    let dashboard = Dashboard::new([consumer.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
-    let app =
-        Router::new().route("/totals/{customer}", routing::get(total)).with_state((consumer.clone(), topic));
+    let dashboard = Dashboard::new([member.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
+    let app = Router::new()
+        .route("/totals/{customer}", routing::get(total))
+        .with_state(Service { member: member.clone(), topic })
+        .merge(web::router("/troupe", &dashboard));
+
     println!("http://{}/totals/alice", listener.local_addr()?);
-    tokio::spawn(axum::serve(listener, app.merge(web::router("/troupe", &dashboard))).into_future());
-    consumer.run_until_terminated().await?.into_result()?;
+    tokio::spawn(axum::serve(listener, app).into_future());
+
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -30,7 +30,9 @@ impl Handler<Record<Reading>> for Warmest {
 
     fn handle(&mut self, record: Record<Reading>, _: &mut Context<Self>) -> HandlerResult {
         let reading = record.into_decoded();
-        if self.0.as_ref().is_none_or(|warmest| warmest.celsius < reading.celsius) {
+
+        let is_warmest = self.0.as_ref().is_none_or(|warmest| warmest.celsius < reading.celsius);
+        if is_warmest {
             println!("the warmest so far: {} at {} °C", reading.sensor, reading.celsius);
             self.0 = Some(reading);
         }
@@ -41,21 +43,24 @@ impl Handler<Record<Reading>> for Warmest {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id("typed")
         .property("auto.offset.reset", "smallest")
         .build()?;
+
     let readings = Subscription::topic("readings")
         .decoder(Protobuf::<Reading>::new())
         // by default, an invalid value stops its partition
         .on_failure(FailurePolicy::default().undecodable(Then::Skip))
         .handle(Warmest::default);
-    let system = ConsumerSystem::builder(config).subscription(readings).spawn().await?;
-    system.run_until_terminated().await?.into_result()?;
+
+    let member = ConsumerSystem::builder(config).subscription(readings).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

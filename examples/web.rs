@@ -37,32 +37,43 @@ async fn count(clicks: web::Data<Clicks>) -> String {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").with_writer(std::io::stderr).init();
-    let (key, address) = match std::env::var("BROKERS") {
+
+    let (address_property, address) = match std::env::var("BROKERS") {
         Ok(brokers) => ("bootstrap.servers", brokers),
         Err(_) => ("zookeeper.connect", std::env::var("ZOOKEEPER").context("set BROKERS or ZOOKEEPER")?),
     };
-    let clicks = Clicks::default();
     let config = ConsumerConfig::builder()
-        .property(key, &address)
+        .property(address_property, &address)
         .group_id("web")
         .property("auto.offset.reset", "smallest")
         .build()?;
-    let make = clicks.clone();
-    let consumer = ConsumerSystem::builder(config).handle("clicks", 2, move || make.clone()).spawn().await?;
 
-    let mut dashboard = Dashboard::new([consumer.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
+    // the clones share one counter
+    let clicks = Clicks::default();
+    let handler = clicks.clone();
+    let member = ConsumerSystem::builder(config).handle("clicks", 2, move || handler.clone()).spawn().await?;
+
+    let mut dashboard = Dashboard::new([member.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
     if let Ok(token) = std::env::var("ACTION_TOKEN") {
         dashboard = dashboard.with_actions(token)?;
     }
     let app = move || {
-        let scope = kafka_troupe::web::scope("/troupe", &dashboard);
-        App::new().app_data(web::Data::new(clicks.clone())).route("/", web::get().to(count)).service(scope)
+        App::new()
+            .app_data(web::Data::new(clicks.clone()))
+            .route("/", web::get().to(count))
+            .service(kafka_troupe::web::scope("/troupe", &dashboard))
     };
-    let port = std::env::var("PORT").map_or(Ok(8080), |port| port.parse()).context("invalid PORT")?;
+
+    let port: u16 = match std::env::var("PORT") {
+        Ok(port) => port.parse().context("invalid PORT")?,
+        Err(_) => 8080,
+    };
     let server = HttpServer::new(app).workers(1).bind(("127.0.0.1", port))?;
     println!("http://{}/troupe/", server.addrs()[0]);
-    // the probes are served while the consumer joins its group; Ctrl-C or SIGTERM stops both
+
+    // the probes are served while the member joins its group; Ctrl-C or SIGTERM stops both
     let server = actix::spawn(server.run());
-    consumer.run_until_terminated().await?.into_result()?;
-    Ok(server.await??)
+    member.run_until_terminated().await?.into_result()?;
+    server.await??;
+    Ok(())
 }

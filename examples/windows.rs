@@ -16,14 +16,15 @@ use kafka_troupe::{
     Subscription,
 };
 
-const LENGTH: Duration = Duration::from_secs(2);
+const WINDOW_LENGTH: Duration = Duration::from_secs(2);
 
 /// The open window of one partition.
 struct Window {
     claim: PartitionClaim,
     output: Output,
     counts: BTreeMap<Option<Vec<u8>>, u64>,
-    last: Option<Receipt>,
+    /// The receipt of the window's last record, which also acknowledges the records before it.
+    last_receipt: Option<Receipt>,
 }
 
 impl Window {
@@ -34,7 +35,8 @@ impl Window {
             self.claim.emit(&self.output, total)?;
         }
         self.counts.clear();
-        if let Some(receipt) = self.last.take() {
+
+        if let Some(receipt) = self.last_receipt.take() {
             receipt.acknowledge();
         }
         Ok(())
@@ -45,7 +47,7 @@ impl Actor for Window {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
-        ctx.run_interval(LENGTH, |window, ctx| {
+        ctx.run_interval(WINDOW_LENGTH, |window, ctx| {
             if let Err(error) = window.close() {
                 tracing::error!(%error, "cannot close the window; the next actor receives its records again");
                 ctx.stop();
@@ -58,8 +60,10 @@ impl Handler<Record> for Window {
     type Result = HandlerResult;
 
     fn handle(&mut self, click: Record, _: &mut Context<Self>) -> HandlerResult {
-        *self.counts.entry(click.key().map(Vec::from)).or_default() += 1;
-        self.last = Some(self.claim.defer(&click));
+        let key = click.key().map(Vec::from);
+        *self.counts.entry(key).or_default() += 1;
+
+        self.last_receipt = Some(self.claim.defer(&click));
         Ok(())
     }
 }
@@ -71,6 +75,8 @@ impl Handler<Flush> for Window {
         if flush.is_final || flush.is_forced {
             return self.close();
         }
+
+        // a routine flush must not cut the window short
         flush.keep_open();
         Ok(())
     }
@@ -79,19 +85,26 @@ impl Handler<Flush> for Window {
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
+
+    let brokers = std::env::var("BROKERS").unwrap_or_else(|_| "localhost:9092".to_owned());
+    let instance = std::env::var("INSTANCE").unwrap_or_else(|_| "first".to_owned());
     let config = ConsumerConfig::builder()
-        .bootstrap_servers(std::env::var("BROKERS").as_deref().unwrap_or("localhost:9092"))
+        .bootstrap_servers(brokers)
         .group_id("windows")
         // a restarted process takes over its partitions and aborts its open transaction at once
-        .property("group.instance.id", std::env::var("INSTANCE").as_deref().unwrap_or("first"))
+        .property("group.instance.id", &instance)
         .property("auto.offset.reset", "earliest")
         .exactly_once(true)
         .build()?;
+
     let builder = ConsumerSystem::builder(config);
     let output = builder.output();
+
     let clicks = Subscription::topic("clicks").handle_partitions(async move |claim| {
-        anyhow::Ok(Window { claim, output: output.clone(), counts: BTreeMap::new(), last: None })
+        anyhow::Ok(Window { claim, output: output.clone(), counts: BTreeMap::new(), last_receipt: None })
     });
-    builder.subscription(clicks).spawn().await?.run_until_terminated().await?.into_result()?;
+
+    let member = builder.subscription(clicks).spawn().await?;
+    member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

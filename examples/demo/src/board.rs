@@ -42,10 +42,10 @@ impl Member {
 
 /// All members, in the order in which they joined.
 #[derive(Default)]
-pub struct Board(Mutex<Inner>);
+pub struct Board(Mutex<Reports>);
 
 #[derive(Default)]
-struct Inner {
+struct Reports {
     members: Vec<Member>,
     /// Per partition, the furthest position that any member acknowledged.
     acked: Vec<i64>,
@@ -53,19 +53,22 @@ struct Inner {
 
 impl Board {
     pub fn add(&self, name: &str, pid: u32) {
-        let (state, snapshot) = (State::Running, StatusSnapshot::default());
-        self.lock().members.push(Member { name: name.to_owned(), pid, state, snapshot });
+        let member =
+            Member { name: name.to_owned(), pid, state: State::Running, snapshot: StatusSnapshot::default() };
+        self.lock().members.push(member);
     }
 
     pub fn update(&self, name: &str, snapshot: StatusSnapshot) {
-        let mut inner = self.lock();
-        inner.acked.resize(PARTITIONS as usize, 0);
+        let mut reports = self.lock();
+
+        reports.acked.resize(PARTITIONS as usize, 0);
         for partition in &snapshot.partitions {
-            if let Some(acked) = inner.acked.get_mut(partition.partition as usize) {
+            if let Some(acked) = reports.acked.get_mut(partition.partition as usize) {
                 *acked = partition.acked.max(*acked);
             }
         }
-        if let Some(member) = inner.members.iter_mut().find(|member| member.name == name) {
+
+        if let Some(member) = reports.members.iter_mut().find(|member| member.name == name) {
             member.snapshot = snapshot;
         }
     }
@@ -87,9 +90,10 @@ impl Board {
 
     /// Whether a member has handled more than it has committed.
     pub fn is_ahead_of_commits(&self, name: &str) -> bool {
-        let inner = self.lock();
-        let member = inner.members.iter().find(|member| member.name == name);
-        member.is_some_and(|member| member.snapshot.partitions.iter().any(|of| of.committed < Some(of.acked)))
+        let reports = self.lock();
+        let Some(member) = reports.members.iter().find(|member| member.name == name) else { return false };
+
+        member.snapshot.partitions.iter().any(|partition| partition.committed < Some(partition.acked))
     }
 
     /// The number of acknowledged records, without duplicates.
@@ -97,7 +101,7 @@ impl Board {
         self.lock().acked.iter().map(|acked| acked.unsigned_abs()).sum()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, Reports> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -56,8 +56,13 @@ fn serve(
     }
 
     let routes: axum::Router = router("", &dashboard);
-    let server = axum::serve(tokio::net::TcpListener::from_std(listener.try_clone()?)?, routes);
-    let (serving, ended) = oneshot::channel();
-    actix::spawn(server.with_graceful_shutdown(async { ended.await.unwrap_or_default() }).into_future());
+    let listener = tokio::net::TcpListener::from_std(listener.try_clone()?)?;
+
+    let (serving, dropped) = oneshot::channel();
+    let server = axum::serve(listener, routes).with_graceful_shutdown(async {
+        let _ = dropped.await;
+    });
+
+    actix::spawn(server.into_future());
     Ok(serving)
 }

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The size of an entry: partition, padding, offset, sequence number and time. The size divides the page size, so a
 /// kill during a write cannot leave a partial entry.
-const ENTRY: usize = 32;
+const ENTRY_SIZE: usize = 32;
 
 /// One delivery of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,16 +26,17 @@ pub struct HandledLog(File);
 
 impl HandledLog {
     pub fn create(folder: &Path, member: &str) -> io::Result<Self> {
-        Ok(Self(OpenOptions::new().create(true).append(true).open(path(folder, member))?))
+        let file = OpenOptions::new().create(true).append(true).open(path(folder, member))?;
+        Ok(Self(file))
     }
 
     pub fn append(&self, entry: Entry) -> io::Result<()> {
-        let mut bytes = [0; ENTRY];
+        let mut bytes = [0; ENTRY_SIZE];
         bytes[..4].copy_from_slice(&entry.partition.to_le_bytes());
-        let numbers = [entry.offset, entry.sequence, entry.micros];
-        for (place, number) in bytes[8..].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
-        }
+        bytes[8..16].copy_from_slice(&entry.offset.to_le_bytes());
+        bytes[16..24].copy_from_slice(&entry.sequence.to_le_bytes());
+        bytes[24..].copy_from_slice(&entry.micros.to_le_bytes());
+
         (&self.0).write_all(&bytes)
     }
 }
@@ -43,21 +44,22 @@ impl HandledLog {
 /// All entries of a member's log, in the order they were written.
 pub fn read(folder: &Path, member: &str) -> io::Result<Vec<Entry>> {
     let bytes = std::fs::read(path(folder, member))?;
-    let (entries, rest) = bytes.as_chunks::<ENTRY>();
+    let (entries, rest) = bytes.as_chunks::<ENTRY_SIZE>();
     if !rest.is_empty() {
         return Err(io::Error::other(format!("the log of member {member} ends with a partial entry")));
     }
+
     Ok(entries.iter().map(parse).collect())
 }
 
-fn parse(bytes: &[u8; ENTRY]) -> Entry {
+fn parse(bytes: &[u8; ENTRY_SIZE]) -> Entry {
     let (words, _) = bytes.as_chunks::<8>();
-    let [offset, sequence, micros] = [1, 2, 3].map(|at| i64::from_le_bytes(words[at]));
+
     Entry {
         partition: i32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]),
-        offset,
-        sequence,
-        micros,
+        offset: i64::from_le_bytes(words[1]),
+        sequence: i64::from_le_bytes(words[2]),
+        micros: i64::from_le_bytes(words[3]),
     }
 }
 

@@ -37,7 +37,7 @@ use troupe_cluster::cache_root;
 use member::{GROUP, MemberArgs, TOPIC};
 use report::Report;
 use scenario::Scenario;
-use servers::{Coordination, Kind, Servers};
+use servers::{Coordination, ServerKind, Servers};
 
 /// A consumer group under load on real servers: members join, one is killed, and nothing is lost.
 #[derive(Parser)]
@@ -68,54 +68,74 @@ enum Role {
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
+/// The exit code by which shells report a Ctrl-C.
+const INTERRUPTED: i32 = 130;
+
+/// The result of a demo that has run to its end.
+#[derive(Clone, Copy)]
+enum AuditOutcome {
+    Passed,
+    Failed,
+}
+
 fn main() -> ExitCode {
     // the alias already ends in `--`, and `cargo demo -- --keep` must work too
     let arguments = Arguments::parse_from(std::env::args_os().filter(|argument| argument != "--"));
-    let outcome = match arguments.member {
-        Some(Role::Member(member)) => actix::System::new().block_on(member::serve(member)).map(|()| true),
-        None if arguments.moves => demo(Coordination::Bridge, arguments.records, arguments.keep),
-        None => demo(arguments.coordination, arguments.records, arguments.keep),
-    };
-    match outcome {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("error: {error}");
-            ExitCode::FAILURE
-        }
+
+    execute(arguments).unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        ExitCode::FAILURE
+    })
+}
+
+fn execute(arguments: Arguments) -> Result<ExitCode> {
+    if let Some(Role::Member(member)) = arguments.member {
+        actix::System::new().block_on(member::serve(member))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    let coordination = if arguments.moves { Coordination::Bridge } else { arguments.coordination };
+    match demo(coordination, arguments.records, arguments.keep)? {
+        AuditOutcome::Passed => Ok(ExitCode::SUCCESS),
+        AuditOutcome::Failed => Ok(ExitCode::FAILURE),
     }
 }
 
-/// Runs the demo and returns whether the audit passed. Child processes and servers exit when this process does.
-fn demo(coordination: Coordination, records: u64, keep: bool) -> Result<bool> {
+/// Runs the demo, and keeps the logs unless it passes. Child processes and servers exit when this process does.
+fn demo(coordination: Coordination, records: u64, keep: bool) -> Result<AuditOutcome> {
     let servers = Servers::start(coordination)?;
     member::log_to(&servers.log_folder().join("a.log"))?;
-    let succeeded = actix::System::new().block_on(run(&servers, records, keep));
-    if !matches!(succeeded, Ok(true)) {
+
+    let outcome = actix::System::new().block_on(run(&servers, records, keep));
+
+    if !matches!(outcome, Ok(AuditOutcome::Passed)) {
         let kept = std::env::temp_dir().join(format!("troupe-demo-{}", std::process::id()));
         std::fs::rename(servers.log_folder(), &kept)?;
         eprintln!("the members' logs are in {}", kept.display());
     }
-    succeeded
+    outcome
 }
 
 /// Removes the in-memory servers' folder on Ctrl-C, and exits. A real cluster cleans up after itself.
 async fn exit_on_interrupt(servers: &Servers) -> Result<Report> {
-    let Kind::InMemory(_, folder) = &servers.kind else { return std::future::pending().await };
+    let ServerKind::InMemory(_, folder) = &servers.kind else { return std::future::pending().await };
+
     tokio::signal::ctrl_c().await?;
     std::fs::remove_dir_all(folder)?;
-    std::process::exit(130)
+    std::process::exit(INTERRUPTED)
 }
 
-async fn run(servers: &Servers, records: u64, keep: bool) -> Result<bool> {
+async fn run(servers: &Servers, records: u64, keep: bool) -> Result<AuditOutcome> {
     let moves = servers.coordination == Coordination::Bridge;
-    let first = if moves { Coordination::Zookeeper } else { servers.coordination };
-    let mut scenario = Scenario::start(servers, first, records).await?;
+    let first_coordination = if moves { Coordination::Zookeeper } else { servers.coordination };
+    let mut scenario = Scenario::start(servers, first_coordination, records).await?;
+
     let played = async { if moves { scenario.move_group().await } else { scenario.play().await } };
     let report = tokio::select! {
         report = played => report?,
         error = exit_on_interrupt(servers) => error?,
     };
+
     let failures = report.failures();
     let mut text = format!("\n{report}\n");
     for failure in &failures {
@@ -125,13 +145,18 @@ async fn run(servers: &Servers, records: u64, keep: bool) -> Result<bool> {
         text += "ok: nothing missing, duplicates within the bound, one owner at a time, all committed\n";
     }
     io::stdout().write_all(text.as_bytes())?;
-    io::stdout().write_all(tour::run(servers).await?.as_bytes())?;
+
+    let tour = tour::run(servers).await?;
+    io::stdout().write_all(tour.as_bytes())?;
+
     if keep {
-        io::stdout().write_all(things_to_try(servers, &report, &scenario.dashboard()).as_bytes())?;
+        let hints = things_to_try(servers, &report, &scenario.dashboard());
+        io::stdout().write_all(hints.as_bytes())?;
         scenario.keep().await?;
     }
+
     scenario.end().await?;
-    Ok(failures.is_empty())
+    Ok(if failures.is_empty() { AuditOutcome::Passed } else { AuditOutcome::Failed })
 }
 
 /// The addresses and commands that `--keep` prints.
@@ -140,11 +165,14 @@ fn things_to_try(servers: &Servers, report: &Report, dashboard: &str) -> String 
         "\nrunning until Ctrl-C:\n  dashboard        {dashboard}\n  members' logs    {}\n",
         servers.log_folder().display()
     );
-    let Kind::Real(cluster) = &servers.kind else { return common };
-    let (zookeeper, brokers) = (cluster.zookeeper_connect(), cluster.bootstrap());
-    let peer =
-        report.members.iter().map(|member| member.pid).rfind(|pid| *pid != std::process::id()).unwrap_or(0);
+    let ServerKind::Real(cluster) = &servers.kind else { return common };
+
+    let zookeeper = cluster.zookeeper_connect();
+    let brokers = cluster.bootstrap();
+    let mut pids = report.members.iter().map(|member| member.pid);
+    let peer = pids.rfind(|pid| *pid != std::process::id()).unwrap_or(0);
     let common = format!("{common}  brokers          {brokers}\n  kill a member    kill -9 {peer}\n");
+
     let read = format!("--group look --topic {TOPIC} --from-beginning --max-messages 5");
     if servers.coordination != Coordination::Zookeeper {
         return format!(
@@ -153,6 +181,7 @@ fn things_to_try(servers: &Servers, report: &Report, dashboard: &str) -> String 
 "
         );
     }
+
     let jars = cache_root().join(servers.coordination.kafka().to_string());
     let shell =
         format!("java -cp '{}/*' org.apache.zookeeper.ZooKeeperMain -server {zookeeper}", jars.display());

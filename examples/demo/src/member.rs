@@ -32,7 +32,7 @@ pub const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The shutdown timeout of a child process.
-const LEAVE: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member's name, servers and log folder.
 #[derive(clap::Args, Clone)]
@@ -63,8 +63,11 @@ impl Handler<Record> for Recorder {
 
     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
         let sequence = record.text().parse()?;
-        let (partition, offset) = (record.partition(), record.offset());
-        Ok(self.0.append(Entry { partition, offset, sequence, micros: now_micros() })?)
+        let entry =
+            Entry { partition: record.partition(), offset: record.offset(), sequence, micros: now_micros() };
+
+        self.0.append(entry)?;
+        Ok(())
     }
 }
 
@@ -81,15 +84,19 @@ pub async fn join(
         .property("auto.commit.interval.ms", &COMMIT_INTERVAL.as_millis().to_string())
         .property("auto.offset.reset", "smallest")
         .build()?;
+
     let log = Arc::new(HandledLog::create(&args.folder, &args.name)?);
-    let make = move || Recorder(Arc::clone(&log));
-    Ok(builder(config).handle(TOPIC, STREAMS, make).start().await?)
+    let new_handler = move || Recorder(Arc::clone(&log));
+
+    let member = builder(config).handle(TOPIC, STREAMS, new_handler).start().await?;
+    Ok(member)
 }
 
 /// Sends this process's tracing output to a file.
 pub fn log_to(path: &Path) -> Result<(), Box<dyn Error>> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     let filter = filter.add_directive(ZOOKEEPER_LOG_FILTER.parse()?);
+
     let file = File::create(path)?;
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(Arc::new(file)).init();
     Ok(())
@@ -110,25 +117,31 @@ pub async fn serve(args: MemberArgs) -> Result<(), Box<dyn Error>> {
     let consumer = join(&args, ConsumerSystem::builder).await?;
     let _dashboard = DashboardServer::of_child(consumer.clone(), args.dashboard_port)?;
 
-    let mut end = tokio::task::spawn_blocking(|| io::stdin().read(&mut [0]));
+    let mut input_closed = tokio::task::spawn_blocking(|| io::stdin().read(&mut [0]));
     loop {
         tokio::select! {
-            _ = &mut end => break,
+            _ = &mut input_closed => break,
             () = sleep(REPORT_INTERVAL) => {}
         }
-        if send(&consumer.status().await?.snapshot).is_err() {
+
+        let status = consumer.status().await?;
+        if send_status(&status.snapshot).is_err() {
             break;
         }
     }
+
     // if the demo was killed, the servers are gone too, and the shutdown cannot complete
-    let _ = timeout(LEAVE, consumer.shutdown()).await;
+    let _ = timeout(LEAVE_TIMEOUT, consumer.shutdown()).await;
     Ok(())
 }
 
-fn send(snapshot: &StatusSnapshot) -> io::Result<()> {
+/// Writes a snapshot to standard output, after its length.
+fn send_status(snapshot: &StatusSnapshot) -> io::Result<()> {
     let bytes = snapshot.encode_to_vec();
+    let length = u32::try_from(bytes.len()).unwrap_or_default();
+
     let mut out = io::stdout().lock();
-    out.write_all(&u32::try_from(bytes.len()).unwrap_or_default().to_le_bytes())?;
+    out.write_all(&length.to_le_bytes())?;
     out.write_all(&bytes)?;
     out.flush()
 }
@@ -148,17 +161,19 @@ impl MemberProcess {
         command.arg("member").args(["--name", &args.name, "--properties", &args.properties]);
         command.arg("--folder").arg(&args.folder);
         command.args(["--dashboard-port", &args.dashboard_port.to_string()]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+
         let errors = args.folder.join(format!("{}.stderr", args.name));
-        let mut child = Process::with_log(command.stdin(Stdio::piped()).stdout(Stdio::piped()), &errors)?;
+        let mut child = Process::with_log(&mut command, &errors)?;
         board.add(&args.name, child.pid());
-        let reader = child.stdout.take().map(|mut status| {
-            let (name, board) = (args.name.clone(), Arc::clone(board));
-            std::thread::spawn(move || {
-                loop {
-                    board.update(&name, receive(&mut status)?);
-                }
-            })
-        });
+
+        let mut reader = None;
+        if let Some(output) = child.stdout.take() {
+            let name = args.name.clone();
+            let board = Arc::clone(board);
+            reader = Some(std::thread::spawn(move || copy_statuses(output, &name, &board)));
+        }
+
         Ok(Self { name: args.name.clone(), child, reader, board: Arc::clone(board) })
     }
 
@@ -176,7 +191,8 @@ impl MemberProcess {
 
     /// Returns the member's name if the process has exited unexpectedly.
     pub fn died(&mut self) -> Option<String> {
-        self.child.ended().ok()??;
+        let Ok(Some(_)) = self.child.ended() else { return None };
+
         self.board.set_state(&self.name, State::Killed);
         Some(self.name.clone())
     }
@@ -193,10 +209,20 @@ impl MemberProcess {
     }
 }
 
-fn receive(status: &mut impl Read) -> io::Result<StatusSnapshot> {
+/// Copies each status that a child process writes to the board, until its output ends.
+fn copy_statuses(mut output: impl Read, name: &str, board: &Board) -> io::Result<()> {
+    loop {
+        let snapshot = receive_status(&mut output)?;
+        board.update(name, snapshot);
+    }
+}
+
+fn receive_status(output: &mut impl Read) -> io::Result<StatusSnapshot> {
     let mut length = [0; 4];
-    status.read_exact(&mut length)?;
+    output.read_exact(&mut length)?;
+
     let mut bytes = vec![0; u32::from_le_bytes(length) as usize];
-    status.read_exact(&mut bytes)?;
+    output.read_exact(&mut bytes)?;
+
     StatusSnapshot::decode(bytes.as_slice()).map_err(io::Error::other)
 }

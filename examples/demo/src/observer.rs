@@ -21,38 +21,49 @@ pub enum Observer {
 
 impl Observer {
     pub async fn of_zookeeper(zookeeper: &str) -> Result<Self> {
-        let spec = ConnectSpec::new(SessionEpoch(1), &SessionConfig::new(zookeeper.parse()?));
-        Ok(Self::Zookeeper(ZooKeeperAsync.connect(spec, Arc::new(|_| {})).await?))
+        let config = SessionConfig::new(zookeeper.parse()?);
+        let spec = ConnectSpec::new(SessionEpoch(1), &config);
+
+        let client = ZooKeeperAsync.connect(spec, Arc::new(|_| {})).await?;
+        Ok(Self::Zookeeper(client))
     }
 
     /// The owner's name, such as `a`, if the partition is owned.
     pub async fn owner(&self, partition: i32) -> Result<Option<String>> {
-        let key = TopicPartition::new(TOPIC, partition);
-        Ok(match self {
+        match self {
             Self::Zookeeper(client) => {
-                let data = data(&**client, &format!("/consumers/{GROUP}/owners/{TOPIC}/{partition}")).await?;
-                data.as_deref().map(name_of)
+                let path = format!("/consumers/{GROUP}/owners/{TOPIC}/{partition}");
+                let thread = read_node(&**client, &path).await?;
+                Ok(thread.as_deref().map(name_of))
             }
             Self::Brokers(admin) => {
-                let mut members = admin.describe(GROUP).await?.members.into_iter();
-                members.find(|member| member.partitions.contains(&key)).map(|member| member.client_id)
+                let key = TopicPartition::new(TOPIC, partition);
+                let members = admin.describe(GROUP).await?.members;
+
+                let owner = members.into_iter().find(|member| member.partitions.contains(&key));
+                Ok(owner.map(|member| member.client_id))
             }
-            Self::InMemory(group) => group.owner(TOPIC, partition).as_deref().map(name_of),
-        })
+            Self::InMemory(group) => Ok(group.owner(TOPIC, partition).as_deref().map(name_of)),
+        }
     }
 
     /// The committed offset, if there is one.
     pub async fn committed(&self, partition: i32) -> Result<Option<i64>> {
-        let key = TopicPartition::new(TOPIC, partition);
-        Ok(match self {
+        match self {
             Self::Zookeeper(client) => {
-                let data =
-                    data(&**client, &format!("/consumers/{GROUP}/offsets/{TOPIC}/{partition}")).await?;
-                data.map(|text| text.parse()).transpose()?.filter(|offset: &i64| *offset >= 0)
+                let path = format!("/consumers/{GROUP}/offsets/{TOPIC}/{partition}");
+                let Some(text) = read_node(&**client, &path).await? else { return Ok(None) };
+
+                let offset: i64 = text.parse()?;
+                Ok((offset >= 0).then_some(offset))
             }
-            Self::Brokers(admin) => admin.committed(GROUP, None).await?.get(&key).map(|it| it.offset),
-            Self::InMemory(group) => group.committed(TOPIC, partition),
-        })
+            Self::Brokers(admin) => {
+                let key = TopicPartition::new(TOPIC, partition);
+                let commits = admin.committed(GROUP, None).await?;
+                Ok(commits.get(&key).map(|commit| commit.offset))
+            }
+            Self::InMemory(group) => Ok(group.committed(TOPIC, partition)),
+        }
     }
 
     pub async fn close(&self) {
@@ -63,7 +74,7 @@ impl Observer {
     }
 }
 
-async fn data(client: &dyn ZkClient, path: &str) -> Result<Option<String>> {
+async fn read_node(client: &dyn ZkClient, path: &str) -> Result<Option<String>> {
     match client.data(path, false).await {
         Ok((data, _)) => Ok(Some(String::from_utf8(data)?)),
         Err(ZkError::NoNode(_)) => Ok(None),

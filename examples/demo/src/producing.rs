@@ -10,11 +10,11 @@ use troupe_cluster::ClusterError;
 
 pub const PARTITIONS: i32 = 8;
 /// The size of a value, which is the record's number with leading zeros.
-const SIZE: usize = 100;
+const VALUE_SIZE: usize = 100;
 /// How long producing takes.
 const DURATION: Duration = Duration::from_secs(18);
 /// The number of batches in which the records are produced.
-const SLICES: u64 = 180;
+const BATCHES: u64 = 180;
 
 /// The number of the record at an offset: record `n` goes to partition `n % 8`, at offset `n / 8`.
 pub fn sequence_at(partition: i32, offset: i64) -> i64 {
@@ -22,13 +22,29 @@ pub fn sequence_at(partition: i32, offset: i64) -> i64 {
 }
 
 /// How many of the first `records` records go to `partition`.
-pub fn share(records: u64, partition: i32) -> i64 {
+pub fn records_in_partition(records: u64, partition: i32) -> i64 {
     let rest = i64::try_from(records).unwrap_or(i64::MAX) - i64::from(partition);
     (rest + i64::from(PARTITIONS) - 1) / i64::from(PARTITIONS)
 }
 
-/// The partition and value of each record.
-type Batch = Vec<(i32, String)>;
+pub struct NumberedRecord {
+    pub partition: i32,
+    pub value: String,
+}
+
+impl NumberedRecord {
+    fn new(number: u64) -> Self {
+        let partition = (number % PARTITIONS as u64) as i32;
+
+        // `format!` would pad one character at a time
+        let digits = number.to_string();
+        let value = "0".repeat(VALUE_SIZE - digits.len()) + &digits;
+
+        Self { partition, value }
+    }
+}
+
+type Batch = Vec<NumberedRecord>;
 
 pub struct Producing {
     produced: Arc<AtomicU64>,
@@ -50,9 +66,11 @@ impl Producing {
 
     /// Returns the error that stopped the producer, if any.
     pub fn check(&mut self) -> Result<(), Box<dyn Error>> {
-        match self.thread.take_if(|thread| thread.is_finished()) {
-            Some(thread) => Ok(thread.join().map_err(|_| "the producer panicked")??),
-            None => Ok(()),
+        let Some(finished) = self.thread.take_if(|thread| thread.is_finished()) else { return Ok(()) };
+
+        match finished.join() {
+            Ok(result) => Ok(result?),
+            Err(_) => Err("the producer panicked".into()),
         }
     }
 }
@@ -63,18 +81,16 @@ fn produce(
     produced: &AtomicU64,
 ) -> Result<(), ClusterError> {
     let begun = Instant::now();
-    for slice in 0..SLICES {
-        let bounds = (records * slice / SLICES, records * (slice + 1) / SLICES);
-        send((bounds.0..bounds.1).map(numbered).collect())?;
-        produced.store(bounds.1, Ordering::Relaxed);
-        let due = DURATION.mul_f64((slice + 1) as f64 / SLICES as f64);
-        thread::sleep(due.saturating_sub(begun.elapsed()));
-    }
-    Ok(())
-}
 
-fn numbered(number: u64) -> (i32, String) {
-    let digits = number.to_string();
-    // `format!` would pad one character at a time
-    ((number % PARTITIONS as u64) as i32, "0".repeat(SIZE - digits.len()) + &digits)
+    for batch in 0..BATCHES {
+        let first = records * batch / BATCHES;
+        let end = records * (batch + 1) / BATCHES;
+        send((first..end).map(NumberedRecord::new).collect())?;
+        produced.store(end, Ordering::Relaxed);
+
+        let next_due = DURATION.mul_f64((batch + 1) as f64 / BATCHES as f64);
+        thread::sleep(next_due.saturating_sub(begun.elapsed()));
+    }
+
+    Ok(())
 }

@@ -54,35 +54,45 @@ impl Report {
                 failures.push(format!("{} {what}", HumanCount(count)));
             }
         };
-        must_be_none(self.audit.sum(|partition| partition.missing), "records are missing");
-        must_be_none(self.audit.sum(|partition| partition.wrong), "records are not what was produced");
-        let excess = |partition: &PartitionAudit| partition.duplicates.saturating_sub(partition.bound);
-        must_be_none(self.audit.sum(excess), "duplicates are beyond the bound");
-        let short = self.commits.iter().filter(|commits| !commits.is_complete()).count() as u64;
-        must_be_none(short, "partitions are not committed to their end");
+
+        let missing = self.audit.sum(|partition| partition.missing);
+        must_be_none(missing, "records are missing");
+
+        let wrong = self.audit.sum(|partition| partition.wrong);
+        must_be_none(wrong, "records are not what was produced");
+
+        let excess = self.audit.sum(|partition| partition.duplicates.saturating_sub(partition.bound));
+        must_be_none(excess, "duplicates are beyond the bound");
+
+        let incomplete = self.commits.iter().filter(|commits| !commits.is_complete()).count() as u64;
+        must_be_none(incomplete, "partitions are not committed to their end");
+
         // a commit can be slow under load, but not this slow
         let limit = COMMIT_INTERVAL + self.session_timeout;
         if self.audit.oldest_uncommitted_micros as u128 > limit.as_micros() {
             failures.push(format!("the killed member had not committed for more than {limit:?}"));
         }
+
         failures
     }
 
     fn write_records(&self, text: &mut Formatter<'_>) -> fmt::Result {
-        let sum = |what: fn(&PartitionAudit) -> u64| self.audit.sum(what);
-        let [missing, duplicates, bound] =
-            [sum(|of| of.missing), sum(|of| of.duplicates), sum(|of| of.bound)];
-        let handled = self.records - missing;
-        let [produced, handled, missing, duplicates, bound] =
-            [self.records, handled, missing, duplicates, bound].map(HumanCount);
-        let age = self.audit.oldest_uncommitted_micros / 1000;
-        let (killed, interval) = (&self.kill.member, COMMIT_INTERVAL.as_millis());
+        let missing = self.audit.sum(|partition| partition.missing);
+        let produced = HumanCount(self.records);
+        let handled = HumanCount(self.records - missing);
         writeln!(text, "records     {produced} produced, {handled} handled")?;
-        writeln!(text, "missing     {missing} (must be 0)")?;
+        writeln!(text, "missing     {} (must be 0)", HumanCount(missing))?;
         writeln!(text, "two owners  {} times (must be 0)", self.audit.overlaps.len())?;
+
+        let duplicates = HumanCount(self.audit.sum(|partition| partition.duplicates));
+        let killed = &self.kill.member;
         if killed.is_empty() {
             return writeln!(text, "duplicates  {duplicates} (must be 0)");
         }
+
+        let bound = HumanCount(self.audit.sum(|partition| partition.bound));
+        let age = self.audit.oldest_uncommitted_micros / 1000;
+        let interval = COMMIT_INTERVAL.as_millis();
         writeln!(
             text,
             "duplicates  {duplicates} (at most {bound}: the records that {killed} had handled but not committed)"
@@ -95,28 +105,35 @@ impl Report {
 
     fn write_times(&self, text: &mut Formatter<'_>) -> fmt::Result {
         let Audit { micros, best_second, resumed_micros, .. } = &self.audit;
-        let rate = HumanCount((self.records as f64 / (*micros as f64 / 1e6)) as u64);
+
+        let seconds = *micros as f64 / 1e6;
+        let rate = HumanCount((self.records as f64 / seconds) as u64);
         let best = HumanCount(*best_second);
         writeln!(text, "throughput  {rate} records/s (the producer is throttled), peak {best} records/s")?;
+
         let Kill { member, at_micros, partitions } = &self.kill;
-        let Some(claimed) = partitions.iter().map(|taken| taken.at_micros).max() else { return Ok(()) };
-        let (claimed, resumed) = ((claimed - at_micros) / 1000, resumed_micros.unwrap_or_default() / 1000);
+        let Some(last_takeover) = partitions.iter().map(|taken| taken.at_micros).max() else { return Ok(()) };
+        let claimed = (last_takeover - at_micros) / 1000;
         writeln!(
             text,
             "takeover    the partitions of {member} had new owners {claimed} ms after the kill, and"
         )?;
+
+        let resumed = resumed_micros.unwrap_or_default() / 1000;
         let timeout = self.session_timeout.as_millis();
         writeln!(text, "            delivery resumed after {resumed} ms; the session timeout is {timeout} ms")
     }
 
     fn write_partitions(&self, text: &mut Formatter<'_>) -> fmt::Result {
         writeln!(text, "\npartition   log end  committed  owner  duplicates  bound  missing  handled by")?;
+
         for (commits, audit) in self.commits.iter().zip(&self.audit.partitions) {
             let committed = commits.committed.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
             let owner = commits.owner.as_deref().unwrap_or("-");
             let handled: Vec<_> =
                 audit.by_member.iter().map(|(member, count)| format!("{member} {count}")).collect();
             let PartitionAudit { duplicates, bound, missing, .. } = audit;
+
             writeln!(
                 text,
                 "{:>9}  {:>8}  {committed:>9}  {owner:>5}  {duplicates:>10}  {bound:>5}  {missing:>7}  {}",
@@ -129,19 +146,21 @@ impl Report {
     }
 
     fn write_rebalances(&self, text: &mut Formatter<'_>) -> fmt::Result {
-        let mut all: Vec<(&str, &RebalanceTrace)> = self
-            .members
-            .iter()
-            .flat_map(|member| member.traces().map(|trace| (member.name.as_str(), trace)))
-            .collect();
+        let mut all: Vec<(&str, &RebalanceTrace)> = Vec::new();
+        for member in &self.members {
+            all.extend(member.traces().map(|trace| (member.name.as_str(), trace)));
+        }
         all.sort_by_key(|(_, trace)| trace.started_ms);
-        let begun = all.first().map_or(0, |(_, trace)| trace.started_ms);
+
         writeln!(text, "\nrebalances  {}", all.len())?;
         writeln!(text, "   at s  member  took ms  kept  released  claimed  moved  outcome       reasons")?;
+
+        let begun = all.first().map_or(0, |(_, trace)| trace.started_ms);
         for (member, trace) in all {
             let at = (trace.started_ms - begun) as f64 / 1e3;
             let outcome = trace.outcome().as_str_name().trim_start_matches("OUTCOME_").to_lowercase();
             let RebalanceTrace { duration_ms, kept, released, claimed, moved, .. } = trace;
+
             writeln!(
                 text,
                 "{at:>7.2}  {member:>6}  {duration_ms:>7}  {kept:>4}  {released:>8}  {claimed:>7}  {moved:>5}  {outcome:<12}  {}{}",

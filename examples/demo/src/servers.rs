@@ -15,7 +15,7 @@ use crate::Result;
 use crate::board::{Board, State};
 use crate::member::{self, GROUP, MemberArgs, MemberProcess, TOPIC};
 use crate::observer::Observer;
-use crate::producing::{PARTITIONS, Producing};
+use crate::producing::{NumberedRecord, PARTITIONS, Producing};
 use crate::tour;
 
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,7 +35,10 @@ pub enum Coordination {
 impl Coordination {
     /// A short timeout, so that a killed member's partitions move soon. Brokers require 6 s by default.
     pub fn session_timeout(self) -> Duration {
-        Duration::from_secs(if self == Self::Zookeeper { 3 } else { 6 })
+        match self {
+            Self::Zookeeper => Duration::from_secs(3),
+            Self::Kafka | Self::Bridge => Duration::from_secs(6),
+        }
     }
 
     pub fn kafka(self) -> KafkaVersion {
@@ -49,43 +52,65 @@ impl Coordination {
 /// A broker, a ZooKeeper if the group needs one, and a temporary folder.
 pub struct Servers {
     pub coordination: Coordination,
-    pub kind: Kind,
+    pub kind: ServerKind,
     /// The port of the dashboard of a child process. Only one runs at a time.
     peer_port: u16,
 }
 
-pub enum Kind {
+pub enum ServerKind {
     Real(Cluster),
     InMemory(TestCluster, TempDir),
+}
+
+impl ServerKind {
+    fn start_real(kafka: KafkaVersion, has_zookeeper: bool) -> Result<Self> {
+        eprintln!("starting Kafka {kafka} {} ZooKeeper", if has_zookeeper { "and" } else { "without" });
+        let cluster = Cluster::builder().kafka(kafka).zookeepers(has_zookeeper.into()).start()?;
+
+        cluster.create_topic(TOPIC, PARTITIONS, 1)?;
+        for topic in tour::TOPICS {
+            cluster.create_topic(topic, 1, 1)?;
+        }
+
+        Ok(Self::Real(cluster))
+    }
+
+    fn start_in_memory(has_zookeeper: bool) -> Result<Self> {
+        let cluster = if has_zookeeper { TestCluster::new() } else { TestCluster::without_zookeeper(1) };
+
+        for topic in tour::TOPICS {
+            cluster.create_topic(topic, 1);
+        }
+        let cluster = cluster.topic(TOPIC, PARTITIONS as usize);
+
+        Ok(Self::InMemory(cluster, TempDir::new()?))
+    }
+}
+
+/// Where the servers listen.
+struct Addresses {
+    zookeeper: String,
+    brokers: String,
 }
 
 impl Servers {
     /// Starts real servers, or in-memory ones if Java or Kafka cannot be installed, and creates the topics.
     pub fn start(coordination: Coordination) -> Result<Self> {
-        let (kafka, has_zookeeper) = (coordination.kafka(), coordination != Coordination::Kafka);
+        let kafka = coordination.kafka();
+        let has_zookeeper = coordination != Coordination::Kafka;
+
         let kind = match troupe_cluster::jars(kafka) {
-            Ok(_) => {
-                eprintln!(
-                    "starting Kafka {kafka} {} ZooKeeper",
-                    if has_zookeeper { "and" } else { "without" }
-                );
-                let cluster = Cluster::builder().kafka(kafka).zookeepers(has_zookeeper.into()).start()?;
-                cluster.create_topic(TOPIC, PARTITIONS, 1)?;
-                tour::TOPICS.iter().try_for_each(|topic| cluster.create_topic(topic, 1, 1))?;
-                Kind::Real(cluster)
-            }
+            Ok(_) => ServerKind::start_real(kafka, has_zookeeper)?,
             Err(error @ ClusterError::Fetch { .. }) => {
                 eprintln!("cannot run real servers: {error}");
                 eprintln!(
                     "using in-memory servers instead: all members share this process, and the kill is simulated"
                 );
-                let cluster =
-                    if has_zookeeper { TestCluster::new() } else { TestCluster::without_zookeeper(1) };
-                tour::TOPICS.iter().for_each(|topic| cluster.create_topic(topic, 1));
-                Kind::InMemory(cluster.topic(TOPIC, PARTITIONS as usize), TempDir::new()?)
+                ServerKind::start_in_memory(has_zookeeper)?
             }
             Err(error) => return Err(error.into()),
         };
+
         let servers = Self { coordination, kind, peer_port: troupe_cluster::free_port()? };
         std::fs::create_dir(servers.log_folder())?;
         Ok(servers)
@@ -94,68 +119,79 @@ impl Servers {
     /// The folder for the members' logs, which is removed with the servers.
     pub fn log_folder(&self) -> PathBuf {
         let parent: &Path = match &self.kind {
-            Kind::Real(cluster) => cluster.folder(),
-            Kind::InMemory(_, folder) => folder.path(),
+            ServerKind::Real(cluster) => cluster.folder(),
+            ServerKind::InMemory(_, folder) => folder.path(),
         };
         parent.join("demo")
     }
 
     pub async fn observer(&self, coordination: Coordination) -> Result<Observer> {
         match (&self.kind, coordination) {
-            (Kind::Real(_), Coordination::Kafka) => Ok(Observer::Brokers(self.kafka_admin().await?)),
-            (Kind::Real(cluster), _) => Observer::of_zookeeper(&cluster.zookeeper_connect()).await,
-            (Kind::InMemory(cluster, _), _) => Ok(Observer::InMemory(cluster.group(GROUP))),
+            (ServerKind::Real(_), Coordination::Kafka) => Ok(Observer::Brokers(self.kafka_admin().await?)),
+            (ServerKind::Real(cluster), _) => Observer::of_zookeeper(&cluster.zookeeper_connect()).await,
+            (ServerKind::InMemory(cluster, _), _) => Ok(Observer::InMemory(cluster.group(GROUP))),
         }
     }
 
     /// The clients that move the group.
     pub async fn admins(&self) -> Result<(ZooKeeperAdmin, KafkaAdmin)> {
-        let address = self.addresses().0.parse()?;
+        let address = self.addresses().zookeeper.parse()?;
         let zookeeper = match &self.kind {
-            Kind::Real(_) => ZooKeeperAdmin::connect(address, ADMIN_TIMEOUT).await?,
-            Kind::InMemory(cluster, _) => {
+            ServerKind::Real(_) => ZooKeeperAdmin::connect(address, ADMIN_TIMEOUT).await?,
+            ServerKind::InMemory(cluster, _) => {
                 ZooKeeperAdmin::over(cluster.zookeeper(), address, ADMIN_TIMEOUT).await?
             }
         };
-        Ok((zookeeper, self.kafka_admin().await?))
+
+        let kafka = self.kafka_admin().await?;
+        Ok((zookeeper, kafka))
     }
 
     async fn kafka_admin(&self) -> Result<KafkaAdmin> {
         let mut options = ConnectOptions::new("admin", ADMIN_TIMEOUT);
-        if let Kind::InMemory(cluster, _) = &self.kind {
+        if let ServerKind::InMemory(cluster, _) = &self.kind {
             options.transport =
                 Transport::Memory { brokers: cluster.brokers().clone(), client: "admin".to_owned() };
         }
-        Ok(KafkaAdmin::connect(vec![self.addresses().1.parse()?], options).await?)
+
+        let broker = self.addresses().brokers.parse()?;
+        Ok(KafkaAdmin::connect(vec![broker], options).await?)
     }
 
-    /// The addresses of ZooKeeper and the broker.
-    fn addresses(&self) -> (String, String) {
+    fn addresses(&self) -> Addresses {
         match &self.kind {
-            Kind::Real(cluster) => (cluster.zookeeper_connect(), cluster.bootstrap()),
-            Kind::InMemory(..) => ("in-memory".to_owned(), "broker-0:9092".to_owned()),
+            ServerKind::Real(cluster) => {
+                Addresses { zookeeper: cluster.zookeeper_connect(), brokers: cluster.bootstrap() }
+            }
+            ServerKind::InMemory(..) => {
+                Addresses { zookeeper: "in-memory".to_owned(), brokers: "broker-0:9092".to_owned() }
+            }
         }
     }
 
     pub fn start_producer(&self, records: u64) -> Producing {
         match &self.kind {
-            Kind::Real(cluster) => {
+            ServerKind::Real(cluster) => {
                 let client = cluster.client();
-                let record = |(partition, value)| ProduceRecord {
-                    partition: Some(partition),
-                    ..ProduceRecord::value(value)
+                let to_produce = |record: NumberedRecord| ProduceRecord {
+                    partition: Some(record.partition),
+                    ..ProduceRecord::value(record.value)
                 };
+
                 Producing::start(records, move |batch| {
-                    client.produce(TOPIC, batch.into_iter().map(record)).map(drop)
+                    client.produce(TOPIC, batch.into_iter().map(to_produce))?;
+                    Ok(())
                 })
             }
-            Kind::InMemory(cluster, _) => {
+            ServerKind::InMemory(cluster, _) => {
                 let brokers = cluster.brokers().clone();
+
                 Producing::start(records, move |batch| {
                     let mut values = vec![Vec::new(); PARTITIONS as usize];
-                    for (partition, value) in &batch {
-                        values[*partition as usize].push(value.as_str());
+                    for record in &batch {
+                        values[record.partition as usize].push(record.value.as_str());
                     }
+
                     for (partition, values) in (0..).zip(values) {
                         brokers.append(&TopicPartition::new(TOPIC, partition), &values);
                     }
@@ -167,31 +203,35 @@ impl Servers {
 
     pub fn log_end_offsets(&self) -> Result<Vec<i64>> {
         match &self.kind {
-            Kind::Real(cluster) => Ok(cluster.log_end_offsets(TOPIC)?),
-            Kind::InMemory(cluster, _) => {
-                let range = |partition| cluster.brokers().range(&TopicPartition::new(TOPIC, partition));
-                Ok((0..PARTITIONS).map(|partition| range(partition).map_or(0, |(_, end)| end)).collect())
+            ServerKind::Real(cluster) => Ok(cluster.log_end_offsets(TOPIC)?),
+            ServerKind::InMemory(cluster, _) => {
+                let log_end = |partition| {
+                    let range = cluster.brokers().range(&TopicPartition::new(TOPIC, partition));
+                    range.map_or(0, |(_, end)| end)
+                };
+                Ok((0..PARTITIONS).map(log_end).collect())
             }
         }
     }
 
     fn builder(&self, config: ConsumerConfig) -> Builder {
         match &self.kind {
-            Kind::Real(_) => ConsumerSystem::builder(config),
-            Kind::InMemory(cluster, _) => cluster.builder(config),
+            ServerKind::Real(_) => ConsumerSystem::builder(config),
+            ServerKind::InMemory(cluster, _) => cluster.builder(config),
         }
     }
 
     /// Returns the builder of a member that uses transactions, in a group that the broker coordinates.
     pub fn transactional_builder(&self) -> Result<Builder> {
-        let config = ConsumerConfig::builder().bootstrap_servers(self.addresses().1).group_id("pipeline");
-        Ok(self.builder(
-            config
-                .properties(
-                    "auto.offset.reset=earliest\ntroupe.exactly.once=true\nisolation.level=read_committed",
-                )
-                .build()?,
-        ))
+        let config = ConsumerConfig::builder()
+            .bootstrap_servers(self.addresses().brokers)
+            .group_id("pipeline")
+            .properties(
+                "auto.offset.reset=earliest\ntroupe.exactly.once=true\nisolation.level=read_committed",
+            )
+            .build()?;
+
+        Ok(self.builder(config))
     }
 
     /// Starts a member in this process.
@@ -201,9 +241,11 @@ impl Servers {
         coordination: Coordination,
         board: &Arc<Board>,
     ) -> Result<ConsumerHandle> {
-        let builder = |config| self.builder(config);
         board.add(name, std::process::id());
-        let consumer = member::join(&self.arguments(name, coordination), builder).await?;
+
+        let arguments = self.arguments(name, coordination);
+        let consumer = member::join(&arguments, |config| self.builder(config)).await?;
+
         actix::spawn(member::watch(consumer.clone(), name.to_owned(), Arc::clone(board)));
         Ok(consumer)
     }
@@ -215,26 +257,32 @@ impl Servers {
         coordination: Coordination,
         board: &Arc<Board>,
     ) -> Result<Peer> {
-        Ok(match &self.kind {
-            Kind::Real(_) => Peer::Process(MemberProcess::start(&self.arguments(name, coordination), board)?),
-            Kind::InMemory(cluster, _) => Peer::InMemory {
-                name,
-                consumer: self.start_member(name, coordination, board).await?,
-                cluster: cluster.clone(),
-            },
-        })
+        match &self.kind {
+            ServerKind::Real(_) => {
+                let process = MemberProcess::start(&self.arguments(name, coordination), board)?;
+                Ok(Peer::Process(process))
+            }
+            ServerKind::InMemory(cluster, _) => {
+                let consumer = self.start_member(name, coordination, board).await?;
+                Ok(Peer::InMemory { name, consumer, cluster: cluster.clone() })
+            }
+        }
     }
 
-    /// The URL of the dashboard of whichever child process is running. `None` with in-memory servers, which have no such process.
+    /// The URL of the dashboard of whichever child process is running. In-memory servers have no such process.
     pub fn peer_dashboard(&self) -> Option<String> {
-        matches!(self.kind, Kind::Real(_)).then(|| format!("http://127.0.0.1:{}", self.peer_port))
+        match self.kind {
+            ServerKind::Real(_) => Some(format!("http://127.0.0.1:{}", self.peer_port)),
+            ServerKind::InMemory(..) => None,
+        }
     }
 
     fn arguments(&self, name: &str, coordination: Coordination) -> MemberArgs {
-        let (zookeeper, brokers) = self.addresses();
+        let Addresses { zookeeper, brokers } = self.addresses();
         let timeout = coordination.session_timeout().as_millis();
         let in_zookeeper = format!("zookeeper.connect={zookeeper}\nzookeeper.session.timeout.ms={timeout}\n");
         let on_brokers = format!("session.timeout.ms={timeout}\nheartbeat.interval.ms=250\n");
+
         let mut properties = match coordination {
             Coordination::Zookeeper => in_zookeeper,
             Coordination::Kafka => on_brokers,
@@ -244,6 +292,7 @@ impl Servers {
         if self.coordination != Coordination::Zookeeper {
             properties += &format!("bootstrap.servers={brokers}");
         }
+
         MemberArgs {
             name: name.to_owned(),
             properties,

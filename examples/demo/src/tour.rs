@@ -58,41 +58,55 @@ impl Handler<Sum> for Total {
 
 /// Runs the pipeline and describes its outcome. Fails unless each valid order is invoiced once.
 pub async fn run(servers: &Servers) -> Result<String> {
-    let (builder, registry) = (servers.transactional_builder()?, MemoryRegistry::new().client());
+    let builder = servers.transactional_builder()?;
+    let registry = MemoryRegistry::new().client();
     let encoder = registry.subject("orders-value").register(r#""long""#).await?;
-    let (out, producer, is_down) = (builder.output(), builder.output(), AtomicBool::new(true));
+
+    let output = builder.output();
+    let producer = builder.output();
+    let is_database_down = AtomicBool::new(true);
+
     let orders = Subscription::topic("orders")
         .decoder(Avro::<i64>::new(&registry))
         .in_flight(InFlight::by_key(16))
         .on_failure(FailurePolicy::retry(3).then(Then::DeadLetter("orders.dead".into())))
         .handle_async(async move |order| {
             let cents = u64::try_from(*order.decoded()).map_err(HandlerError::permanent)?;
-            out.emit(&order, Outgoing::to("invoices").key(order.key()).value(cents.to_string()))?;
-            // the invoice of a failed attempt is discarded
-            match is_down.swap(false, Ordering::Relaxed) {
-                true => Err(HandlerError::transient("the database is down")),
-                false => Ok(()),
+            let invoice = Outgoing::to("invoices").key(order.key()).value(cents.to_string());
+            output.emit(&order, invoice)?;
+
+            // Only the first attempt fails. The invoice that it has emitted is discarded.
+            let was_down = is_database_down.swap(false, Ordering::Relaxed);
+            if was_down {
+                return Err(HandlerError::transient("the database is down"));
             }
+            Ok(())
         });
     let totals = Subscription::topic("invoices").handle_partitions(async |_| Ok::<_, HandlerError>(Total(0)));
     let member = builder.subscription(orders).subscription(totals).start().await?;
+
     for cents in ORDERS {
-        producer.send(Outgoing::to("orders").key("alice").value(encoder.encode(&cents)?)).await?;
+        let order = Outgoing::to("orders").key("alice").value(encoder.encode(&cents)?);
+        producer.send(order).await?;
     }
+
     let invoiced = async {
         loop {
             match member.ask_key::<Total>("invoices", "alice").caught_up().send(Sum).await {
-                Ok(total @ TOTAL..) => return total,
+                Ok(total) if total >= TOTAL => return total,
                 _ => sleep(Duration::from_millis(100)).await,
             }
         }
     };
-    let total =
-        timeout(Duration::from_secs(60), invoiced).await.map_err(|_| "the invoices have not arrived")?;
+    let Ok(total) = timeout(Duration::from_secs(60), invoiced).await else {
+        return Err("the invoices have not arrived".into());
+    };
+
     let status = member.status().await?;
     member.shutdown().await;
-    let retries: u64 = status.handlers.iter().map(|it| it.retries).sum();
-    let letters: u64 = status.streams.iter().map(|it| it.dead_letters).sum();
+
+    let retries: u64 = status.handlers.iter().map(|handler| handler.retries).sum();
+    let letters: u64 = status.streams.iter().map(|stream| stream.dead_letters).sum();
     let text = format!(
         "\npipeline    orders -> invoices -> totals, with troupe.exactly.once=true
 avro        {} orders, decoded with a schema from a registry in memory
@@ -101,5 +115,7 @@ letters     {letters} (must be 1: an invalid order went to the dead-letter topic
 state       {total} cents (must be {TOTAL}: the answer of the actor that owns the customer's partition)\n",
         ORDERS.len()
     );
-    if (retries, letters, total) == (1, 1, TOTAL) { Ok(text) } else { Err(text.into()) }
+
+    let is_as_expected = retries == 1 && letters == 1 && total == TOTAL;
+    if is_as_expected { Ok(text) } else { Err(text.into()) }
 }

@@ -33,6 +33,7 @@ const PRODUCER_CLOSE: Duration = Duration::from_secs(2);
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
+
     let runtime = StreamRuntime::new(); // the connections that the sink opens outlast the member
     let pool = pool()?;
     let producer = Producer::spawn(kafka_config("postgres").build_producer()?).await?;
@@ -49,7 +50,9 @@ async fn main() -> anyhow::Result<()> {
 
     let dashboard = Dashboard::new([member.clone()]).with_producers([producer.clone()]);
     let routes = routes::router(pool.clone(), producer.clone()).merge(web::probe_router("", &dashboard));
-    let listener = TcpListener::bind(std::env::var("LISTEN").as_deref().unwrap_or("127.0.0.1:8080")).await?;
+
+    let address = std::env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:8080".to_owned());
+    let listener = TcpListener::bind(address).await?;
     println!("http://{}", listener.local_addr()?);
 
     let (stop_server, stopped) = oneshot::channel::<()>();

@@ -25,6 +25,7 @@ async fn store(pool: &PgPool, record: Record) -> HandlerResult {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_env_filter("warn").init();
+
     let runtime = StreamRuntime::new();
     let pool = pool()?;
 

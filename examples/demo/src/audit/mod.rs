@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use troupe_cluster::audit::{self, Readers};
 
 use crate::handled_log::Entry;
-use crate::producing::{PARTITIONS, sequence_at, share};
+use crate::producing::{PARTITIONS, records_in_partition, sequence_at};
 
 /// When a member was killed, and who took over its partitions according to the servers. Empty if none was killed.
 #[derive(Debug, Default)]
@@ -25,8 +25,18 @@ pub struct TakenOver {
     pub at_micros: i64,
 }
 
-/// Each member's name and the records that it handled, in order.
-pub type Logs<'a> = Vec<(&'a str, Vec<Entry>)>;
+/// The records that one member handled, in order.
+pub struct MemberLog<'a> {
+    pub member: &'a str,
+    pub entries: Vec<Entry>,
+}
+
+impl MemberLog<'_> {
+    fn of_partition(&self, partition: i32) -> Self {
+        let entries = self.entries.iter().filter(|entry| entry.partition == partition);
+        Self { member: self.member, entries: entries.copied().collect() }
+    }
+}
 
 /// The audit's result for one partition.
 #[derive(Debug, Default, Clone)]
@@ -58,19 +68,19 @@ pub struct Audit {
 
 impl Audit {
     /// Audits the logs of all members.
-    pub fn of(logs: &[(&str, Vec<Entry>)], records: u64, kill: &Kill) -> Self {
-        let mut audit =
-            Self { partitions: vec![PartitionAudit::default(); PARTITIONS as usize], ..Self::default() };
+    pub fn of(logs: &[MemberLog], records: u64, kill: &Kill) -> Self {
+        let partitions = vec![PartitionAudit::default(); PARTITIONS as usize];
+        let mut audit = Self { partitions, ..Self::default() };
+
         for partition in 0..PARTITIONS {
-            let of_partition = |entry: &&Entry| entry.partition == partition;
-            let logs: Logs = logs
-                .iter()
-                .map(|(member, log)| (*member, log.iter().filter(of_partition).copied().collect()))
-                .collect();
-            audit.check(partition, &logs, share(records, partition), kill);
-            audit.judge_kill(partition, &logs, kill);
+            let partition_logs: Vec<_> = logs.iter().map(|log| log.of_partition(partition)).collect();
+            let produced = records_in_partition(records, partition);
+
+            audit.check_deliveries(partition, &partition_logs, produced, kill);
+            audit.judge_kill(partition, &partition_logs, kill);
         }
-        audit.pace(logs.iter().flat_map(|(_, log)| log));
+
+        audit.measure_pace(logs.iter().flat_map(|log| &log.entries));
         audit
     }
 
@@ -79,62 +89,81 @@ impl Audit {
     }
 
     /// Passes a partition's deliveries to the delivery checker, in the order of their times.
-    fn check(&mut self, partition: i32, logs: &[(&str, Vec<Entry>)], produced: i64, kill: &Kill) {
+    fn check_deliveries(&mut self, partition: i32, logs: &[MemberLog], produced: i64, kill: &Kill) {
         let result = &mut self.partitions[partition as usize];
-        result.by_member =
-            logs.iter().map(|(member, log)| ((*member).to_owned(), log.len() as u64)).collect();
-        let mut all: Vec<_> =
-            logs.iter().flat_map(|(member, log)| log.iter().map(|it| (*member, it))).collect();
-        all.sort_by_key(|(_, entry)| entry.micros);
-        let (mut records, mut readers) = (audit::Audit::default(), Readers::default());
-        let mut killed = Some(&kill.member);
-        for (member, entry) in all {
-            killed.take_if(|_| entry.micros > kill.at_micros).inspect(|killed| readers.ended(killed));
-            // no process is paused here, so even the first late delivery is a failure
-            if readers.delivered(member, partition, entry.offset) == Ok(true) {
-                self.overlaps
-                    .push(format!("partition {partition}: {member} handled records beside its successor"));
+        result.by_member = logs.iter().map(|log| (log.member.to_owned(), log.entries.len() as u64)).collect();
+
+        let mut deliveries: Vec<(&str, &Entry)> = Vec::new();
+        for log in logs {
+            deliveries.extend(log.entries.iter().map(|entry| (log.member, entry)));
+        }
+        deliveries.sort_by_key(|(_, entry)| entry.micros);
+
+        let mut records = audit::Audit::default();
+        let mut readers = Readers::default();
+        let mut has_reported_kill = false;
+
+        for (member, entry) in deliveries {
+            if !has_reported_kill && entry.micros > kill.at_micros {
+                readers.ended(&kill.member);
+                has_reported_kill = true;
             }
-            if (0..produced).contains(&entry.offset) && entry.sequence == sequence_at(partition, entry.offset)
-            {
+
+            // no process is paused here, so even the first late delivery is a failure
+            let is_late = readers.delivered(member, partition, entry.offset) == Ok(true);
+            if is_late {
+                let overlap = format!("partition {partition}: {member} handled records beside its successor");
+                self.overlaps.push(overlap);
+            }
+
+            let was_produced = (0..produced).contains(&entry.offset)
+                && entry.sequence == sequence_at(partition, entry.offset);
+            if was_produced {
                 records.handled(&partition, entry.offset);
             } else {
                 result.wrong += 1;
             }
         }
-        (result.missing, result.duplicates) = (produced as u64 - records.distinct(), records.repeated());
+
+        result.missing = produced as u64 - records.distinct();
+        result.duplicates = records.repeated();
     }
 
     /// Only the records that the killed member handled after its last commit may be redelivered.
-    fn judge_kill(&mut self, partition: i32, logs: &[(&str, Vec<Entry>)], kill: &Kill) {
+    fn judge_kill(&mut self, partition: i32, logs: &[MemberLog], kill: &Kill) {
         let Some(taken) = kill.partitions.iter().find(|taken| taken.partition == partition) else { return };
-        for (member, log) in logs {
+
+        for MemberLog { member, entries } in logs {
             if *member == kill.member {
-                let uncommitted = log.iter().filter(|entry| entry.offset >= taken.committed);
-                let (mut bound, mut oldest) = (0, 0);
-                for entry in uncommitted {
-                    bound += 1;
-                    oldest = oldest.max(kill.at_micros - entry.micros);
+                let mut uncommitted = 0;
+                for entry in entries.iter().filter(|entry| entry.offset >= taken.committed) {
+                    let age = kill.at_micros - entry.micros;
+                    self.oldest_uncommitted_micros = self.oldest_uncommitted_micros.max(age);
+                    uncommitted += 1;
                 }
-                self.partitions[partition as usize].bound = bound;
-                self.oldest_uncommitted_micros = self.oldest_uncommitted_micros.max(oldest);
-            } else if let Some(first) = log.iter().find(|entry| entry.micros > kill.at_micros) {
-                // the partition may move again later
+
+                self.partitions[partition as usize].bound = uncommitted;
+            } else if *member == taken.by
+                && let Some(first) = entries.iter().find(|entry| entry.micros > kill.at_micros)
+            {
+                // only the first successor counts, because the partition may move again later
                 let pause = first.micros - kill.at_micros;
-                if *member == taken.by {
-                    self.resumed_micros = self.resumed_micros.max(Some(pause));
-                }
+                self.resumed_micros = self.resumed_micros.max(Some(pause));
             }
         }
     }
 
-    fn pace<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
+    fn measure_pace<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
         let mut seconds: BTreeMap<i64, u64> = BTreeMap::new();
-        let (mut first, mut last) = (i64::MAX, i64::MIN);
+        let mut first = i64::MAX;
+        let mut last = i64::MIN;
+
         for entry in entries {
             *seconds.entry(entry.micros / 1_000_000).or_default() += 1;
-            (first, last) = (first.min(entry.micros), last.max(entry.micros));
+            first = first.min(entry.micros);
+            last = last.max(entry.micros);
         }
+
         self.micros = last.saturating_sub(first).max(1);
         self.best_second = seconds.into_values().max().unwrap_or_default();
     }
