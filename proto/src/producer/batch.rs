@@ -38,22 +38,33 @@ impl<'a> Queued<'a> {
     /// The body of a dead letter or a retry without the details that it can spare, if that is shorter.
     fn abridged(self) -> Option<Vec<u8>> {
         let rest = &mut { self.body };
-        let (key, value, count) = (take_field(rest), take_field(rest), take_length(rest)?);
-        let headers =
-            (0..count).map_while(|_| Some(Header { key: take_field(rest)?, value: take_field(rest) }));
+        let key = take_field(rest);
+        let value = take_field(rest);
+        let header_count = take_length(rest)?;
+        let headers = (0..header_count).map_while(|_| take_header(rest)).collect();
+
+        let abridged = letter_fields::abridged(key, value, headers)?;
         let mut body = Vec::new();
-        letter_fields::abridged(key, value, headers.collect())?.encode_body(&mut body);
+        abridged.encode_body(&mut body);
+
         (body.len() < self.body.len()).then_some(body)
     }
 
     /// The record for magic 0 and 1, or `None` if it would lose headers there.
     fn without_headers(self) -> Option<NewRecord<'a>> {
         let rest = &mut { self.body };
-        let (key, value) = (take_field(rest), take_field(rest));
-        for _ in 0..take_length(rest)? {
-            let (name, _) = (take_field(rest)?, take_field(rest));
-            OPTIONAL_HEADERS.iter().find(|optional| optional.as_bytes() == name)?;
+        let key = take_field(rest);
+        let value = take_field(rest);
+
+        let header_count = take_length(rest)?;
+        for _ in 0..header_count {
+            let header = take_header(rest)?;
+            let is_optional = OPTIONAL_HEADERS.iter().any(|name| name.as_bytes() == header.key);
+            if !is_optional {
+                return None;
+            }
         }
+
         Some(NewRecord { timestamp: self.timestamp, key, value, headers: &[] })
     }
 }
@@ -71,11 +82,19 @@ fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     bytes.split_off(..length)
 }
 
+fn take_header<'a>(bytes: &mut &'a [u8]) -> Option<Header<'a>> {
+    let key = take_field(bytes)?;
+    let value = take_field(bytes);
+    Some(Header { key, value })
+}
+
+/// A record of a [`Batch`].
 #[derive(Clone, Debug)]
 struct Item {
     ticket: Ticket,
     target: Target,
     timestamp: i64,
+    /// Where the key, the value and the headers are in the batch's payload.
     body: Range<u32>,
 }
 
@@ -91,8 +110,8 @@ pub struct Batch {
     removed_bytes: usize,
     /// No record has an earlier ticket.
     earliest: Ticket,
-    /// The first and the highest timestamp.
-    timestamps: (i64, i64),
+    first_timestamp: i64,
+    max_timestamp: i64,
     /// No record may be added.
     is_closed: bool,
 }
@@ -120,23 +139,34 @@ impl Batch {
             payload,
             removed_bytes: 0,
             earliest: first.ticket,
-            timestamps: (first.timestamp, first.timestamp),
+            first_timestamp: first.timestamp,
+            max_timestamp: first.timestamp,
             is_closed: false,
         }
     }
 
     #[inline(always)]
     fn push(&mut self, Queued { ticket, target, timestamp, body, .. }: Queued<'_>) {
-        let time = timestamp - self.timestamps.0;
-        self.timestamps.1 = self.timestamps.1.max(timestamp);
+        const ATTRIBUTES: u8 = 0;
+
+        self.max_timestamp = self.max_timestamp.max(timestamp);
         self.earliest = self.earliest.min(ticket);
-        let (offset, out) = (self.items.len() as i64, &mut self.payload);
-        varint::push(out, (1 + varint::length(time) + varint::length(offset) + body.len()) as i64);
-        out.push(0);
-        varint::push(out, time);
-        varint::push(out, offset);
+
+        let timestamp_delta = timestamp - self.first_timestamp;
+        let offset_delta = self.items.len() as i64;
+        let length = size_of_val(&ATTRIBUTES)
+            + varint::length(timestamp_delta)
+            + varint::length(offset_delta)
+            + body.len();
+
+        let out = &mut self.payload;
+        varint::push(out, length as i64);
+        out.push(ATTRIBUTES);
+        varint::push(out, timestamp_delta);
+        varint::push(out, offset_delta);
         let start = out.len() as u32;
         out.extend_from_slice(body);
+
         self.items.push(Item { ticket, target, timestamp, body: start..out.len() as u32 });
     }
 
@@ -163,9 +193,12 @@ impl Batch {
     fn encode_again(&mut self) {
         let Some(first) = self.records().next() else { return };
 
-        let mut whole =
-            Self::empty(first, Vec::with_capacity(self.items.len()), Vec::with_capacity(self.bytes()));
-        self.records().for_each(|record| whole.push(record));
+        let items = Vec::with_capacity(self.items.len());
+        let payload = Vec::with_capacity(self.bytes());
+        let mut whole = Self::empty(first, items, payload);
+        for record in self.records() {
+            whole.push(record);
+        }
 
         *self = Self { is_squeezed: self.is_squeezed, is_closed: self.is_closed, ..whole };
     }
@@ -184,9 +217,15 @@ impl Batch {
         if !self.is_squeezed {
             return Some(Self { is_squeezed: true, ..self.clone() });
         }
-        let record = self.records().next().filter(|_| self.is_letter())?;
+
+        let record = self.records().next()?;
+        if !self.is_letter() {
+            return None;
+        }
+        let body = record.abridged()?;
+
         let mut smaller = Self { items: Vec::new(), payload: Vec::new(), removed_bytes: 0, ..*self };
-        smaller.push(Queued { body: &record.abridged()?, ..record });
+        smaller.push(Queued { body: &body, ..record });
         Some(smaller)
     }
 
@@ -204,7 +243,7 @@ impl Batch {
 
     /// The tickets of the records, in the order of their offsets.
     pub fn tickets(&self) -> impl ExactSizeIterator<Item = Ticket> {
-        self.items.iter().map(|it| it.ticket)
+        self.items.iter().map(|item| item.ticket)
     }
 
     /// Those of the [`tickets`](Self::tickets) that precede `bound`. A batch without any is not read.
@@ -220,7 +259,7 @@ impl Batch {
 
     /// Whether a record would lose headers in a format before magic 2.
     pub fn has_headers(&self) -> bool {
-        self.records().any(|it| it.without_headers().is_none())
+        self.records().any(|record| record.without_headers().is_none())
     }
 
     /// Encodes the batch for a Produce request of `version`. Returns `None` if that version's format cannot hold it.
@@ -234,27 +273,40 @@ impl Batch {
         let magic = magic_of(version);
         let codec = match codec {
             Compression::Zstd if version < WITH_ZSTD => Compression::Gzip,
-            // these brokers expect an incorrect frame checksum (KAFKA-3160)
+            // These brokers expect an incorrect frame checksum (KAFKA-3160).
             Compression::Lz4 if magic == 0 => Compression::Gzip,
             codec => codec,
         };
+
         if magic < 2 {
+            // These formats have neither sequences nor headers.
+            if sequence.is_some() {
+                return None;
+            }
             let records: Vec<_> = self.records().map(Queued::without_headers).collect::<Option<_>>()?;
-            let set = legacy_set(magic, codec, &records).ok().filter(|_| sequence.is_none())?;
+            let set = legacy_set(magic, codec, &records).ok()?;
             return Some(RecordSet { head: Vec::new(), body: Some(set.into()) });
         }
-        let body = compress(codec, &self.payload).filter(|it| it.len() < self.bytes());
+
+        // A batch that compression does not shrink is sent as it is.
+        let compressed = compress(codec, &self.payload).filter(|compressed| compressed.len() < self.bytes());
+        let mut attributes = if compressed.is_some() { codec.attribute() } else { 0 };
+        if in_transaction {
+            attributes |= TRANSACTIONAL;
+        }
+
         let count = self.items.len() as i32;
         let header = BatchHeader {
             base_offset: 0,
-            attributes: body.as_ref().map_or(0, |_| codec.attribute())
-                | if in_transaction { TRANSACTIONAL } else { 0 },
+            attributes,
             last_offset_delta: count - 1,
-            timestamps: self.timestamps,
+            timestamps: (self.first_timestamp, self.max_timestamp),
             sequence: sequence.unwrap_or(Sequence::NONE),
             count,
         };
-        Some(RecordSet { head: header.encode(body.as_ref().unwrap_or(&self.payload)).ok()?, body })
+        let head = header.encode(compressed.as_ref().unwrap_or(&self.payload)).ok()?;
+
+        Some(RecordSet { head, body: compressed })
     }
 }
 
@@ -272,10 +324,11 @@ impl Batches {
     /// Appends a record. A batch holds `limit` bytes, or one larger record.
     #[inline(always)]
     pub(super) fn push(&mut self, record: Queued<'_>, limit: usize) {
-        let fits = |it: &Batch| it.bytes() + FRAMING + record.body.len() <= limit;
-        if !self.queue.back().is_some_and(|it| fits(it) && !it.is_closed) {
+        let fits = |batch: &Batch| batch.bytes() + FRAMING + record.body.len() <= limit;
+        if !self.queue.back().is_some_and(|last| fits(last) && !last.is_closed) {
             self.begin(record, limit);
         }
+
         if let Some(last) = self.queue.back_mut() {
             last.push(record);
         }
@@ -294,24 +347,36 @@ impl Batches {
         Some(batch)
     }
 
-    /// A batch is expected to resemble its predecessor, because growing it would copy its records again.
+    /// Appends an empty batch for the record `first`.
     #[inline(never)]
     fn begin(&mut self, first: Queued<'_>, limit: usize) {
-        let size = FRAMING + first.body.len();
-        let bytes = (2 * self.queue.back().map_or(self.last_bytes, Batch::bytes)).min(limit).max(size);
-        let (mut items, mut payload) = match self.spare.take().filter(|it| it.payload.capacity() >= bytes) {
-            Some(spare) => (spare.items, spare.payload),
-            None => (Vec::with_capacity(bytes / size * 5 / 4), Vec::with_capacity(bytes)),
+        // A batch is expected to resemble its predecessor. It gets more room than that, because growing it would copy
+        // its records again.
+        let record_bytes = FRAMING + first.body.len();
+        let previous_bytes = self.queue.back().map_or(self.last_bytes, Batch::bytes);
+        let capacity = (2 * previous_bytes).min(limit).max(record_bytes);
+
+        let spare = self.spare.take().filter(|spare| spare.payload.capacity() >= capacity);
+        let batch = match spare {
+            Some(Batch { mut items, mut payload, .. }) => {
+                items.clear();
+                payload.clear();
+                Batch::empty(first, items, payload)
+            }
+            None => {
+                let items = Vec::with_capacity(capacity / record_bytes * 5 / 4);
+                Batch::empty(first, items, Vec::with_capacity(capacity))
+            }
         };
-        items.clear();
-        payload.clear();
-        self.queue.push_back(Batch::empty(first, items, payload));
+        self.queue.push_back(batch);
     }
 
     /// Removes the records, and passes each to `put` with the emptied queue.
     pub(super) fn rebuild(&mut self, mut put: impl FnMut(&mut Self, Queued<'_>)) {
         for batch in std::mem::take(&mut self.queue) {
-            batch.records().for_each(|record| put(self, record));
+            for record in batch.records() {
+                put(self, record);
+            }
         }
     }
 

@@ -32,7 +32,8 @@ pub fn is_of_failure(name: &[u8]) -> bool {
 
 /// Whether this header shows that Troupe has written the record's failure headers.
 pub(super) fn is_by_troupe(name: &[u8], value: Option<&[u8]>) -> bool {
-    name == CLASS.0.as_bytes() && value == Some(CLASS.1.as_bytes())
+    let (class_header, class) = CLASS;
+    name == class_header.as_bytes() && value == Some(class.as_bytes())
 }
 
 /// Cuts an error's text to about `bytes`.
@@ -40,6 +41,7 @@ pub fn shortened(reason: &str, bytes: usize) -> String {
     if reason.len() <= bytes {
         return reason.to_owned();
     }
+
     let end = (0..=bytes).rfind(|at| reason.is_char_boundary(*at)).unwrap_or_default();
     format!("{}…", &reason[..end])
 }
@@ -52,23 +54,32 @@ pub(super) fn abridged<'a>(
     headers: Vec<Header<'a>>,
 ) -> Option<Outgoing<'a>> {
     let mut record = Outgoing::to("").key(key).value(value);
-    if headers.iter().any(|it| is_by_troupe(it.key, it.value)) {
-        for Header { key, value } in headers {
-            match value.filter(|_| key == MESSAGE.as_bytes()) {
-                Some(text) => {
+
+    let has_failure_headers = headers.iter().any(|header| is_by_troupe(header.key, header.value));
+    if has_failure_headers {
+        for header in headers {
+            match header.value {
+                Some(text) if header.key == MESSAGE.as_bytes() => {
                     record.add_header(MESSAGE, shortened(&String::from_utf8_lossy(text), ABRIDGED_REASON));
                 }
-                None => record.add_raw_header(key, value),
+                _ => record.add_raw_header(header.key, header.value),
             }
         }
         return Some(record);
     }
-    let mut letter =
-        DeadLetter::decode(value?).ok().filter(|it| it.given_up_ms > 0 && it.key.as_deref() == key)?;
+
+    // Other bytes can happen to decode as a letter, and must not be changed.
+    let mut letter = DeadLetter::decode(value?).ok()?;
+    let is_envelope = letter.given_up_ms > 0 && letter.key.as_deref() == key;
+    if !is_envelope {
+        return None;
+    }
+
     letter.reason = shortened(&letter.reason, ABRIDGED_REASON);
     let position = format!("{}-{}@{}", letter.topic, letter.partition, letter.offset);
     if key.is_some_and(|key| key.len() > position.len()) {
         record = record.key(position);
     }
+
     Some(record.value(letter.encode_to_vec()).headers(headers))
 }

@@ -34,6 +34,7 @@ use batch::Queued;
 pub use batch::{Batch, RecordSet, TRACE_HEADERS};
 use outgoing::Encoded;
 pub use outgoing::{IntoField, Outgoing, TOPIC_NAME_RULE, is_topic_name};
+use partition::Partition;
 pub use problem::OutputProblem;
 use topic::Topic;
 
@@ -131,15 +132,29 @@ pub enum Effect {
     Disconnect,
 }
 
+/// What the producer knows of its id.
 #[derive(Clone, Copy)]
-enum Identity {
+enum ProducerId {
+    /// The caller has yet to call [`Producer::identified`].
     Requested,
     /// The sequence with which a partition begins.
     Known(Sequence),
     /// Partitions do without a producer id until this time.
-    Absent {
-        until: u64,
-    },
+    Absent { until: u64 },
+}
+
+impl ProducerId {
+    /// There is no id, and the next partition that needs one requests it.
+    const UNKNOWN: Self = Self::Absent { until: 0 };
+}
+
+/// How a partition can number the first batch of an epoch.
+enum FirstSequence {
+    Known(Sequence),
+    /// The partition writes without idempotence.
+    Unavailable,
+    /// The partition must wait for a producer id.
+    Pending,
 }
 
 /// What the topics and partitions of a producer share.
@@ -152,50 +167,62 @@ struct Shared {
     /// No broker has refused an epoch that the producer has chosen itself.
     raises_epochs: bool,
     first_backoff_ms: u64,
-    identity: Identity,
+    producer_id: ProducerId,
     effects: Vec<Effect>,
     /// `None` without transactions.
-    transaction: Option<Enlisted>,
+    transaction: Option<TransactionPartitions>,
 }
 
 /// The partitions of the current transaction.
 #[derive(Default)]
-struct Enlisted {
+struct TransactionPartitions {
     added: BTreeSet<TopicPartition>,
     /// The partitions whose batches wait until they are added.
     wanted: BTreeSet<TopicPartition>,
 }
 
 impl Shared {
-    /// The first sequence of a partition, if it can have one. Returns `None` while the partition must wait for that.
-    fn first_sequence(&mut self) -> Option<Option<Sequence>> {
-        match self.identity {
-            Identity::Known(first) => return Some(Some(first)),
-            Identity::Absent { until } if self.now < until => return Some(None),
-            Identity::Absent { .. } => self.effects.push(Effect::Identify),
-            Identity::Requested => {}
+    /// The first sequence of a partition. Requests a producer id if that is needed.
+    fn first_sequence(&mut self) -> FirstSequence {
+        match self.producer_id {
+            ProducerId::Known(first) => FirstSequence::Known(first),
+            ProducerId::Absent { until } if self.now < until => FirstSequence::Unavailable,
+            ProducerId::Absent { .. } => {
+                self.effects.push(Effect::Identify);
+                self.producer_id = ProducerId::Requested;
+                FirstSequence::Pending
+            }
+            ProducerId::Requested => FirstSequence::Pending,
         }
-        self.identity = Identity::Requested;
-        None
     }
 
-    /// Must be called whenever a partition forgets its sequence, or the broker would drop its next batch as a duplicate.
+    /// Must be called whenever a partition forgets its sequence.
+    ///
+    /// The partition begins at sequence 0 again. If the leader has stored a batch with sequence 0 in the same epoch,
+    /// it could take the new batch for a duplicate, and confirm it without storing it.
     fn next_epoch(&mut self) {
-        match &mut self.identity {
-            _ if self.transaction.is_some() => {}
-            Identity::Known(first) if self.raises_epochs && first.epoch < i16::MAX - 1 => first.epoch += 1,
-            Identity::Known(_) => self.forget_producer(),
-            _ => {}
+        // A transactional producer gets its epochs from the caller.
+        if self.transaction.is_some() {
+            return;
+        }
+        let ProducerId::Known(first) = &mut self.producer_id else { return };
+
+        if self.raises_epochs && first.epoch < i16::MAX - 1 {
+            first.epoch += 1;
+        } else {
+            self.forget_producer();
         }
     }
 
+    /// Makes the next partition that begins an epoch request a new producer id.
     fn forget_producer(&mut self) {
-        if !matches!(self.identity, Identity::Requested) && self.transaction.is_none() {
-            self.identity = Identity::Absent { until: 0 };
+        if !matches!(self.producer_id, ProducerId::Requested) && self.transaction.is_none() {
+            self.producer_id = ProducerId::UNKNOWN;
         }
     }
 }
 
+/// A delay that doubles with each consecutive failure.
 #[derive(Default)]
 struct Backoff {
     failures: u32,
@@ -203,8 +230,11 @@ struct Backoff {
 }
 
 impl Backoff {
-    fn failed(&mut self, Shared { now, first_backoff_ms: first, .. }: &Shared) {
-        self.until = now + (first << self.failures.min(16)).min(LONGEST_BACKOFF_MS).max(*first);
+    fn failed(&mut self, shared: &Shared) {
+        let doubled_ms = shared.first_backoff_ms << self.failures.min(16);
+        let delay_ms = doubled_ms.min(LONGEST_BACKOFF_MS).max(shared.first_backoff_ms);
+
+        self.until = shared.now + delay_ms;
         self.failures = self.failures.saturating_add(1);
     }
 }
@@ -215,12 +245,18 @@ pub struct Producer {
     topics: BTreeMap<Arc<str>, Topic>,
     /// For each broker, the partitions of its unanswered requests.
     requests: BTreeMap<i32, VecDeque<Vec<TopicPartition>>>,
-    turns: u64,
+    /// Numbers the requests, for [`Partition::last_request`].
+    request_number: u64,
+}
+
+/// A partition that has batches to send, and its leader.
+struct DuePartition<'a> {
+    broker: i32,
+    partition: &'a mut Partition,
 }
 
 impl Producer {
     pub fn new(partitioner: Partitioner, codec: Compression, first_backoff_ms: u64) -> Self {
-        let identity = Identity::Absent { until: 0 };
         let shared = Shared {
             now: 0,
             partitioner,
@@ -228,11 +264,11 @@ impl Producer {
             batch_bytes: BATCH_BYTES,
             raises_epochs: true,
             first_backoff_ms,
-            identity,
+            producer_id: ProducerId::UNKNOWN,
             effects: Vec::new(),
             transaction: None,
         };
-        Self { shared, topics: BTreeMap::new(), requests: BTreeMap::new(), turns: 0 }
+        Self { shared, topics: BTreeMap::new(), requests: BTreeMap::new(), request_number: 0 }
     }
 
     /// Limits a batch to `bytes` before compression, unless it has only one record.
@@ -243,37 +279,57 @@ impl Producer {
 
     /// Advances the clock. Call this before the inputs of each event.
     pub fn set_time(&mut self, now: u64) {
-        let topics = self.topics.len();
         self.shared.now = now;
-        self.topics.retain(|_, topic| self.shared.transaction.is_some() || !topic.is_idle(now));
-        if self.topics.len() < topics {
+
+        // A transactional producer cannot begin a new epoch by itself, so it keeps the sequences of idle topics.
+        if self.shared.transaction.is_some() {
+            return;
+        }
+
+        let topics_before = self.topics.len();
+        self.topics.retain(|_, topic| !topic.is_idle(now));
+        if self.topics.len() < topics_before {
             self.shared.next_epoch();
         }
     }
 
     /// Queues [encoded](Outgoing::encode) records, whose tickets count up from `next`. `timestamp` is their default.
     pub fn push(&mut self, next: &mut Ticket, mut records: &[u8], timestamp: i64) {
-        // a ticket that is reloaded from memory would make each record wait for the copy of the previous one
+        // The ticket is kept in locals. Reloading it from memory would make each record wait for the copy of the
+        // previous one.
         let Ticket { sender, mut number } = *next;
+
+        // The outer loop only peeks at a record, so that a topic is looked up once for all its consecutive records.
         while let Some(Encoded { topic: name, .. }) = Encoded::take(&mut { records }) {
             let text = String::from_utf8_lossy(name);
             let topic = match self.topics.get_mut(&*text) {
                 Some(topic) => topic,
-                // the time makes processes begin at different partitions
-                None => self
-                    .topics
-                    .entry(text.into())
-                    .or_insert_with_key(|it| Topic::new(Arc::clone(it), timestamp as u16)),
+                None => {
+                    // The time makes processes begin at different partitions.
+                    let seed = timestamp as u16;
+                    self.topics
+                        .entry(text.into())
+                        .or_insert_with_key(|name| Topic::new(Arc::clone(name), seed))
+                }
             };
+
             let mut rest = records;
-            while let Some(Encoded { topic: its, target, timestamp: own, body }) = Encoded::take(&mut rest)
-                && its == name
+            while let Some(record) = Encoded::take(&mut rest)
+                && record.topic == name
             {
-                let (ticket, timestamp) = (Ticket { sender, number }, own.unwrap_or(timestamp));
-                topic.push(Queued { ticket, target, timestamp, body }, self.shared.partitioner);
-                (records, number) = (rest, number + 1);
+                let queued = Queued {
+                    ticket: Ticket { sender, number },
+                    target: record.target,
+                    timestamp: record.timestamp.unwrap_or(timestamp),
+                    body: record.body,
+                };
+                topic.push(queued, self.shared.partitioner);
+
+                records = rest;
+                number += 1;
             }
         }
+
         next.number = number;
     }
 
@@ -291,6 +347,7 @@ impl Producer {
         }
     }
 
+    /// Takes the result of an [`Effect::LookUp`].
     pub fn looked_up(&mut self, topic: &str, leaders: Leaders) {
         if let Some(topic) = self.topics.get_mut(topic) {
             topic.looked_up(leaders, &mut self.shared);
@@ -298,17 +355,19 @@ impl Producer {
     }
 
     /// Takes a producer id and its epoch, or `None` if the cluster gives this client none.
-    pub fn identified(&mut self, identity: Result<Option<(i64, i16)>, OutputProblem>) {
+    pub fn identified(&mut self, answer: Result<Option<(i64, i16)>, OutputProblem>) {
         let now = self.shared.now;
-        self.shared.identity = match identity {
-            Ok(Some((producer_id, epoch))) => Identity::Known(Sequence { producer_id, epoch, base: 0 }),
-            Ok(None) => Identity::Absent { until: now + REFUSED_MS },
+
+        self.shared.producer_id = match answer {
+            Ok(Some((producer_id, epoch))) => ProducerId::Known(Sequence { producer_id, epoch, base: 0 }),
+            Ok(None) => ProducerId::Absent { until: now + REFUSED_MS },
             Err(problem) => {
-                let partitions = self.topics.values_mut().flat_map(|it| &mut it.partitions);
-                for partition in partitions.filter(|it| it.is_due(now) && it.needs_producer()) {
-                    partition.fail(problem.clone(), &mut self.shared);
+                for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+                    if partition.is_due(now) && partition.needs_producer() {
+                        partition.fail(problem.clone(), &mut self.shared);
+                    }
                 }
-                Identity::Absent { until: 0 }
+                ProducerId::UNKNOWN
             }
         };
     }
@@ -316,6 +375,7 @@ impl Producer {
     /// Takes the outcome of each batch of the broker's earliest unanswered request.
     pub fn answered(&mut self, broker: i32, outcomes: impl IntoIterator<Item = Outcome>) {
         let request = self.requests.get_mut(&broker).and_then(VecDeque::pop_front).unwrap_or_default();
+
         for (key, outcome) in request.into_iter().zip(outcomes) {
             if let Some(topic) = self.topics.get_mut(&key.topic) {
                 topic.partitions[key.partition as usize].answered(outcome, &mut self.shared);
@@ -325,8 +385,9 @@ impl Producer {
 
     /// Takes back the memory of a stored batch, because fresh memory costs page faults.
     pub fn recycle(&mut self, key: &TopicPartition, batch: Arc<Batch>) {
-        let topic = self.topics.get_mut(&key.topic);
-        if let Some(partition) = topic.and_then(|it| it.partitions.get_mut(key.partition as usize)) {
+        if let Some(topic) = self.topics.get_mut(&key.topic)
+            && let Some(partition) = topic.partitions.get_mut(key.partition as usize)
+        {
             partition.recycle(Arc::into_inner(batch));
         }
     }
@@ -337,9 +398,13 @@ impl Producer {
         while let Some((&broker, _)) = self.requests.iter().find(|(_, requests)| !requests.is_empty()) {
             self.answered(broker, std::iter::repeat(lost.clone()));
         }
-        self.topics.values_mut().for_each(|topic| topic.is_looking_up = false);
-        if let (Identity::Requested, None) = (self.shared.identity, &self.shared.transaction) {
-            self.shared.identity = Identity::Absent { until: 0 };
+
+        for topic in self.topics.values_mut() {
+            topic.is_looking_up = false;
+        }
+
+        if matches!(self.shared.producer_id, ProducerId::Requested) && self.shared.transaction.is_none() {
+            self.shared.producer_id = ProducerId::UNKNOWN;
         }
     }
 
@@ -366,12 +431,14 @@ impl Producer {
 
     /// Makes the next poll try all rejected records again.
     pub fn retry_rejected(&mut self) {
-        self.topics.values_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.unpark_at = 0);
+        for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+            partition.unpark_at = 0;
+        }
     }
 
     /// Whether a topic in use has a message format that allows no idempotence.
     pub fn has_legacy_topic(&self) -> bool {
-        self.topics.values().flat_map(|it| &it.partitions).any(|it| it.is_legacy)
+        self.topics.values().flat_map(|topic| &topic.partitions).any(|partition| partition.is_legacy)
     }
 
     /// Returns the effects of the inputs so far, and begins no request.
@@ -382,36 +449,62 @@ impl Producer {
     /// Returns what to do now, and when to call again if no input comes first.
     pub fn poll(&mut self) -> (Vec<Effect>, Option<u64>) {
         let shared = &mut self.shared;
-        let next = self.topics.values_mut().filter_map(|topic| topic.tick(shared)).min();
-        let partitions =
-            self.topics.values_mut().flat_map(|it| &mut it.partitions).filter(|it| it.is_due(shared.now));
-        let mut due: Vec<_> = partitions.filter_map(|it| Some((it.leader?, it))).collect();
-        due.sort_by_key(|(broker, _)| *broker);
-        for led in due.chunk_by_mut(|one, other| one.0 == other.0) {
-            let broker = led[0].0;
+        let next_poll = self.topics.values_mut().filter_map(|topic| topic.tick(shared)).min();
+
+        let mut due: Vec<_> = self
+            .topics
+            .values_mut()
+            .flat_map(|topic| &mut topic.partitions)
+            .filter(|partition| partition.is_due(shared.now))
+            .filter_map(|partition| Some(DuePartition { broker: partition.leader?, partition }))
+            .collect();
+        due.sort_by_key(|due| due.broker);
+
+        for of_broker in due.chunk_by_mut(|one, other| one.broker == other.broker) {
+            let broker = of_broker[0].broker;
             let requests = self.requests.entry(broker).or_default();
+
             while requests.len() < IN_FLIGHT {
-                let (mut batches, mut bytes) = (Vec::new(), 0);
-                self.turns += 1;
-                led.sort_by_key(|(_, partition)| partition.turn);
-                for (_, partition) in &mut *led {
-                    if bytes < REQUEST_BYTES
-                        && let Some(sending) = partition.send(broker, shared)
-                    {
-                        (bytes, partition.turn) = (bytes + sending.batch.bytes(), self.turns);
-                        batches.push(sending);
-                    }
-                }
+                self.request_number += 1;
+                let batches = fill_request(of_broker, self.request_number, shared);
                 if batches.is_empty() {
                     break;
                 }
-                batches.sort_by(|one, other| one.partition.cmp(&other.partition));
-                requests.push_back(batches.iter().map(|it| it.partition.clone()).collect());
+
+                requests.push_back(batches.iter().map(|sending| sending.partition.clone()).collect());
                 shared.effects.push(Effect::Produce { broker, batches });
             }
         }
-        (self.take_effects(), next)
+
+        (self.take_effects(), next_poll)
     }
+}
+
+/// Takes at most one batch from each of a broker's partitions, and returns them in the order of their partitions.
+///
+/// The partitions that have waited longest go first, so that a full request does not always leave out the same ones.
+fn fill_request(
+    of_broker: &mut [DuePartition<'_>],
+    request_number: u64,
+    shared: &mut Shared,
+) -> Vec<Sending> {
+    of_broker.sort_by_key(|due| due.partition.last_request);
+
+    let mut batches = Vec::new();
+    let mut bytes = 0;
+    for DuePartition { broker, partition } in of_broker {
+        if bytes >= REQUEST_BYTES {
+            break;
+        }
+        let Some(sending) = partition.send(*broker, shared) else { continue };
+
+        bytes += sending.batch.bytes();
+        partition.last_request = request_number;
+        batches.push(sending);
+    }
+
+    batches.sort_by(|one, other| one.partition.cmp(&other.partition));
+    batches
 }
 
 /// The part of a transactional producer.
@@ -420,33 +513,40 @@ impl Producer {
     /// [identified](Self::identified).
     pub fn transactional(&mut self) {
         self.topics.clear();
-        // the requests of an aborted transaction would use up the time of the next
+
+        // The requests of an aborted transaction would use up the time of the next.
         self.shared.effects = vec![Effect::Disconnect];
         self.requests.clear();
-        (self.shared.identity, self.shared.transaction) = (Identity::Requested, Some(Enlisted::default()));
+
+        self.shared.producer_id = ProducerId::Requested;
+        self.shared.transaction = Some(TransactionPartitions::default());
     }
 
     /// Begins the next transaction of the same epoch.
     pub fn next_transaction(&mut self) {
-        self.shared.transaction = Some(Enlisted::default());
+        self.shared.transaction = Some(TransactionPartitions::default());
     }
 
     /// The partitions that must be added to the transaction, in order.
     pub fn wanted(&self) -> Vec<TopicPartition> {
-        self.shared.transaction.iter().flat_map(|it| &it.wanted).cloned().collect()
+        self.shared.transaction.iter().flat_map(|transaction| &transaction.wanted).cloned().collect()
     }
 
     /// Takes the result of adding a partition to the transaction.
     pub fn added(&mut self, key: TopicPartition, result: Result<(), OutputProblem>) {
-        let (Some(enlisted), Some(topic)) = (&mut self.shared.transaction, self.topics.get_mut(&key.topic))
-        else {
-            return;
-        };
-        enlisted.wanted.remove(&key);
-        match (result, topic.partitions.get_mut(key.partition as usize)) {
-            (Ok(()), _) => _ = enlisted.added.insert(key),
-            (Err(problem), Some(partition)) => partition.fail(problem, &mut self.shared),
-            (Err(_), None) => {}
+        let Some(transaction) = &mut self.shared.transaction else { return };
+        let Some(topic) = self.topics.get_mut(&key.topic) else { return };
+        transaction.wanted.remove(&key);
+
+        match result {
+            Ok(()) => {
+                transaction.added.insert(key);
+            }
+            Err(problem) => {
+                if let Some(partition) = topic.partitions.get_mut(key.partition as usize) {
+                    partition.fail(problem, &mut self.shared);
+                }
+            }
         }
     }
 }

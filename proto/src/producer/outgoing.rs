@@ -13,8 +13,25 @@ type Field<'a> = Option<Cow<'a, [u8]>>;
 
 /// The longest topic name that any broker accepts.
 const LONGEST_NAME: usize = u8::MAX as usize;
-/// The bytes of an encoded record's lengths, partition and timestamp.
+/// The size of an encoded record's head, which its topic's name and its body follow. Numbers are little-endian.
+///
+/// | Bytes | Field |
+/// |---|---|
+/// | 0 to 3 | the length of the body |
+/// | 4 | the length of the topic's name |
+/// | 5 | the kind of [`Target`] |
+/// | 6 to 9 | the target's number |
+/// | 10 to 17 | the timestamp, or [`NO_TIMESTAMP`] |
 const HEAD: usize = 18;
+const NO_TIMESTAMP: i64 = -1;
+/// The length of a null key or value.
+const NULL_LENGTH: i64 = -1;
+
+// The encoded kinds of `Target`.
+const BY_KEY: u8 = 0;
+const EXACTLY: u8 = 1;
+const MODULO: u8 = 2;
+const LETTER: u8 = 3;
 
 /// A key, a value or a header value of an [`Outgoing`] record: borrowed or owned bytes or text, or an `Option` of them.
 pub trait IntoField<'a> {
@@ -124,7 +141,10 @@ impl<'a> Outgoing<'a> {
     pub fn headers(mut self, headers: impl IntoIterator<Item = Header<'a>>) -> Self {
         let start = self.headers.len();
         self = self.all_headers(headers);
-        if self.headers[start..].iter().any(|(name, value)| is_by_troupe(name, value.as_deref())) {
+
+        let has_failed =
+            self.headers[start..].iter().any(|(name, value)| is_by_troupe(name, value.as_deref()));
+        if has_failed {
             self.headers.extract_if(start.., |(name, _)| is_of_failure(name)).for_each(drop);
         }
         self
@@ -160,7 +180,8 @@ impl<'a> Outgoing<'a> {
 #[doc(hidden)]
 impl<'a> Outgoing<'a> {
     pub fn add_header(&mut self, name: impl Into<Cow<'a, str>>, value: impl IntoField<'a>) {
-        self.headers.push((name.into().into_field().unwrap_or_default(), value.into_field()));
+        let name = name.into().into_field().unwrap_or_default();
+        self.headers.push((name, value.into_field()));
     }
 
     pub(super) fn add_raw_header(&mut self, name: &'a [u8], value: Option<&'a [u8]>) {
@@ -181,7 +202,7 @@ impl<'a> Outgoing<'a> {
 
     #[inline]
     pub fn has_header(&self, name: &str) -> bool {
-        self.headers.iter().any(|(its, _)| its.eq_ignore_ascii_case(name.as_bytes()))
+        self.headers.iter().any(|(present, _)| present.eq_ignore_ascii_case(name.as_bytes()))
     }
 
     /// The bytes of the key, the value and the headers.
@@ -195,22 +216,29 @@ impl<'a> Outgoing<'a> {
     /// The most bytes that [`encode`](Self::encode) appends.
     #[inline]
     pub fn encoded_limit(&self) -> usize {
-        const LENGTH: usize = 5;
-        HEAD + self.topic.len() + self.bytes() + LENGTH * (3 + 2 * self.headers.len())
+        const LONGEST_VARINT: usize = 5;
+
+        // The lengths of the key and the value, the number of headers, and two lengths for each header.
+        let varints = 3 + 2 * self.headers.len();
+        HEAD + self.topic.len() + self.bytes() + LONGEST_VARINT * varints
     }
 
     /// Refuses a record that no broker would accept, or whose key, value and headers exceed `limit` bytes.
     #[inline]
     pub fn check(&self, limit: usize) -> Result<(), OutputProblem> {
         let bytes = self.bytes();
-        let why = match self.target {
-            _ if bytes > limit => return Err(OutputProblem::AboveLimit { bytes, limit }),
-            _ if !is_topic_name(&self.topic) => TOPIC_NAME_RULE,
-            Target::Exactly(..0) => "the partition is negative; set none to derive it from the key",
-            _ if self.timestamp.is_some_and(i64::is_negative) => {
-                "the timestamp is negative; set none to use the time of writing"
-            }
-            _ => return Ok(()),
+        if bytes > limit {
+            return Err(OutputProblem::AboveLimit { bytes, limit });
+        }
+
+        let why = if !is_topic_name(&self.topic) {
+            TOPIC_NAME_RULE
+        } else if matches!(self.target, Target::Exactly(..0)) {
+            "the partition is negative; set none to derive it from the key"
+        } else if self.timestamp.is_some_and(i64::is_negative) {
+            "the timestamp is negative; set none to use the time of writing"
+        } else {
+            return Ok(());
         };
         Err(OutputProblem::Invalid { why })
     }
@@ -218,23 +246,27 @@ impl<'a> Outgoing<'a> {
     /// Appends a record that has passed [`check`](Self::check), for [`Producer::push`](super::Producer::push).
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let (kind, partition) = match self.target {
-            Target::ByKey => (0, 0),
-            Target::Exactly(partition) => (1, partition),
-            Target::Modulo(number) => (2, number),
-            Target::Letter(number) => (3, number),
+        let (kind, number) = match self.target {
+            Target::ByKey => (BY_KEY, 0),
+            Target::Exactly(partition) => (EXACTLY, partition),
+            Target::Modulo(number) => (MODULO, number),
+            Target::Letter(number) => (LETTER, number),
         };
+
         let start = out.len();
         out.extend_from_slice(&[0; HEAD]);
         let head = &mut out[start..start + HEAD];
-        (head[4], head[5]) = (self.topic.len() as u8, kind);
-        head[6..10].copy_from_slice(&partition.to_le_bytes());
-        head[10..].copy_from_slice(&self.timestamp.unwrap_or(-1).to_le_bytes());
+        head[4] = self.topic.len() as u8;
+        head[5] = kind;
+        head[6..10].copy_from_slice(&number.to_le_bytes());
+        head[10..].copy_from_slice(&self.timestamp.unwrap_or(NO_TIMESTAMP).to_le_bytes());
+
         out.extend_from_slice(self.topic.as_bytes());
-        let body = out.len();
+        let body_start = out.len();
         self.encode_body(out);
-        let length = (out.len() - body) as u32;
-        out[start..start + 4].copy_from_slice(&length.to_le_bytes());
+
+        let body_length = (out.len() - body_start) as u32;
+        out[start..start + 4].copy_from_slice(&body_length.to_le_bytes());
     }
 
     #[inline(always)]
@@ -256,22 +288,24 @@ pub const TOPIC_NAME_RULE: &str =
 /// Whether a broker could have a topic of this name.
 #[inline]
 pub fn is_topic_name(name: &str) -> bool {
-    // this runs for every record, and a table needs no branch per byte
+    // This runs for every record, and a table needs no branch per byte.
     static IS_LEGAL: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0_u8);
+        let mut table = [false; 256];
+        let mut byte = 0_u8;
         while byte.is_ascii() {
             table[byte as usize] = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
             byte += 1;
         }
         table
     };
+
     (1..=LONGEST_NAME).contains(&name.len())
-        && name.bytes().fold(true, |all, it| all & IS_LEGAL[usize::from(it)])
+        && name.bytes().fold(true, |all, byte| all & IS_LEGAL[usize::from(byte)])
 }
 
 #[inline]
 fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
-    varint::push(out, field.map_or(-1, |bytes| bytes.len() as i64));
+    varint::push(out, field.map_or(NULL_LENGTH, |bytes| bytes.len() as i64));
     out.extend_from_slice(field.unwrap_or_default());
 }
 
@@ -289,14 +323,22 @@ impl<'a> Encoded<'a> {
     #[inline(always)]
     pub(super) fn take(bytes: &mut &'a [u8]) -> Option<Self> {
         let mut head = bytes.split_off(..HEAD)?;
-        let (body, topic) = (head.get_u32_le() as usize, usize::from(head.get_u8()));
-        let target = match (head.get_u8(), head.get_i32_le()) {
-            (0, _) => Target::ByKey,
-            (1, partition) => Target::Exactly(partition),
-            (2, number) => Target::Modulo(number),
-            (_, number) => Target::Letter(number),
+        let body_length = head.get_u32_le() as usize;
+        let topic_length = usize::from(head.get_u8());
+        let kind = head.get_u8();
+        let number = head.get_i32_le();
+        let timestamp = head.get_i64_le();
+
+        let target = match kind {
+            BY_KEY => Target::ByKey,
+            EXACTLY => Target::Exactly(number),
+            MODULO => Target::Modulo(number),
+            _ => Target::Letter(number),
         };
-        let timestamp = Some(head.get_i64_le()).filter(|it| *it >= 0);
-        Some(Self { topic: bytes.split_off(..topic)?, target, timestamp, body: bytes.split_off(..body)? })
+        let timestamp = (timestamp >= 0).then_some(timestamp);
+
+        let topic = bytes.split_off(..topic_length)?;
+        let body = bytes.split_off(..body_length)?;
+        Some(Self { topic, target, timestamp, body })
     }
 }

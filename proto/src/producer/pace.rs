@@ -10,14 +10,15 @@
 use std::time::Duration;
 
 /// The first window, and the smallest unless a transaction has timed out.
-const INITIAL: usize = 256 << 10;
+const INITIAL_WINDOW: usize = 256 << 10;
 /// The most requests that the queue of a partition may need when output is added.
-const DEPTH: usize = super::IN_FLIGHT + 2;
+const MAX_DEPTH: usize = super::IN_FLIGHT + 2;
 
 /// The limit of one producer's transactions. Times count from any fixed moment.
 #[derive(Clone, Debug)]
 pub struct Pace {
     timeout: Duration,
+    /// The most bytes that may be unstored.
     window: usize,
     /// The last addition has used most of the window, so its success says something about a larger one.
     is_limiting: bool,
@@ -30,7 +31,7 @@ impl Pace {
     pub fn new(timeout: Duration) -> Self {
         Self {
             timeout,
-            window: INITIAL,
+            window: INITIAL_WINDOW,
             is_limiting: false,
             added_at: Duration::ZERO,
             muted_until: Duration::ZERO,
@@ -39,9 +40,13 @@ impl Pace {
 
     /// The bytes that may be added to `unstored` bytes, whose longest queue needs `depth` requests.
     pub fn room(&self, now: Duration, unstored: usize, depth: usize) -> usize {
+        if now < self.muted_until || depth > MAX_DEPTH {
+            return 0;
+        }
+
+        // Small additions would cost a request each.
         let room = self.window.saturating_sub(unstored);
-        // small additions would cost a request each
-        if now < self.muted_until || depth > DEPTH || room < self.window / 4 { 0 } else { room }
+        if room < self.window / 4 { 0 } else { room }
     }
 
     /// When the last throttle ends.
@@ -51,14 +56,17 @@ impl Pace {
 
     /// Output was added, and `unstored` bytes are now outstanding.
     pub fn added(&mut self, now: Duration, unstored: usize) {
-        (self.added_at, self.is_limiting) = (now, unstored > self.window / 2);
+        self.added_at = now;
+        self.is_limiting = unstored > self.window / 2;
     }
 
     /// The brokers have stored a batch of this size.
     pub fn stored(&mut self, now: Duration, bytes: usize) {
         let waited = now.saturating_sub(self.added_at);
-        if self.window < INITIAL && waited < self.timeout / 3 {
-            self.window = INITIAL.min(self.window + bytes);
+
+        if self.window < INITIAL_WINDOW && waited < self.timeout / 3 {
+            // The window recovers quickly from a timeout, up to its initial size.
+            self.window = INITIAL_WINDOW.min(self.window + bytes);
         } else if waited > self.timeout / 4 {
             self.lower(self.window.saturating_sub(bytes));
         } else if self.is_limiting && self.muted_until <= now {
@@ -74,10 +82,12 @@ impl Pace {
 
     /// A transaction has timed out with output that is not stored. The brokers have confirmed `stored` of its bytes.
     pub fn timed_out(&mut self, stored: usize) {
-        self.window = (self.window.min(stored.max(INITIAL)) / 4).max(1);
+        let achieved = self.window.min(stored.max(INITIAL_WINDOW));
+        self.window = (achieved / 4).max(1);
     }
 
+    /// Shrinks the window to `window`, but not below its initial size.
     fn lower(&mut self, window: usize) {
-        self.window = self.window.min(window.max(INITIAL));
+        self.window = self.window.min(window.max(INITIAL_WINDOW));
     }
 }

@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::batch::{Batch, Batches, Queued};
-use super::{Backoff, Effect, IN_FLIGHT, Interest, Outcome, OutputProblem, Sending, Shared, Ticket};
+use super::{
+    Backoff, Effect, FirstSequence, IN_FLIGHT, Interest, Outcome, OutputProblem, Sending, Shared, Ticket,
+};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::records::Sequence;
 use crate::{Compression, TopicPartition};
@@ -21,6 +23,7 @@ const REMEMBERED_MS: u64 = 10_000;
 /// The time between attempts at a rejected record.
 const PARKED_MS: u64 = 5_000;
 
+/// The unstored records of one partition.
 pub(super) struct Partition {
     key: TopicPartition,
     /// `None` after a failure, until the next lookup.
@@ -28,50 +31,59 @@ pub(super) struct Partition {
     pub(super) backoff: Backoff,
     unsent: Batches,
     /// The batches that were sent, from the first that is not stored.
-    window: VecDeque<Sent>,
+    window: VecDeque<SentBatch>,
     /// By sender, a rejected record and those that must follow it.
     parked: BTreeMap<u64, Batches>,
+    /// When the parked records are tried again.
     pub(super) unpark_at: u64,
     /// The sequence of the next new batch; `None` before the first of an epoch, and without idempotence.
-    next: Option<Sequence>,
-    /// Until when batches may overlap. A broker accepts any sequence from a producer that it does not know, so a second
-    /// batch could overtake a first one that failed.
+    next_sequence: Option<Sequence>,
+    /// Until when several batches may be in flight, because the leader is trusted to know the producer.
+    ///
+    /// A broker accepts any sequence from a producer that it does not know. If the batch at sequence 0 failed, it would
+    /// store the one at sequence 10 ahead of it.
     known_until: u64,
     /// The failure for which the window is taken back, once none of it is in flight.
     restart: Option<OutputProblem>,
     batch_bytes: usize,
     /// The topic's message format has neither sequences nor headers.
     pub(super) is_legacy: bool,
+    /// The last stored batch had a sequence.
     has_sequences: bool,
-    compressing: Compressing,
-    /// Each of these remedies is tried once between two successes without a backoff or a report.
+    compression: CompressionSupport,
+    /// Since the last success, a [stale](Outcome::Stale) failure was retried without a backoff or a report.
     has_retried_at_once: bool,
+    /// Since the last success, the producer id was replaced without a backoff or a report.
     has_changed_id: bool,
-    /// The partition's place in the order of sending.
-    pub(super) turn: u64,
+    /// The number of the last request that had a batch of this partition.
+    pub(super) last_request: u64,
 }
 
 /// What is known of the leader's support for compression.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Compressing {
+enum CompressionSupport {
     Accepted,
     /// The leader has refused a compressed batch, and has yet to store an uncompressed one.
     Suspected,
     Refused,
 }
 
-struct Sent {
+/// A batch of the window. It must not change, because the broker may know it by its sequence.
+struct SentBatch {
     batch: Arc<Batch>,
     sequence: Option<Sequence>,
-    state: State,
+    state: BatchState,
     /// An earlier attempt may have appended the batch.
     is_in_doubt: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum BatchState {
+    /// The batch is to be sent, for the first time or again.
     Waiting,
-    InFlight { broker: i32 },
+    InFlight {
+        broker: i32,
+    },
     Stored,
 }
 
@@ -85,27 +97,29 @@ impl Partition {
             window: VecDeque::new(),
             parked: BTreeMap::new(),
             unpark_at: 0,
-            next: None,
+            next_sequence: None,
             known_until: 0,
             restart: None,
             batch_bytes,
             is_legacy: false,
             has_sequences: false,
-            compressing: Compressing::Accepted,
+            compression: CompressionSupport::Accepted,
             has_retried_at_once: false,
             has_changed_id: false,
-            turn: 0,
+            last_request: 0,
         }
     }
 
     #[inline(always)]
     pub(super) fn push(&mut self, record: Queued<'_>) {
-        self.parked.get_mut(&record.ticket.sender).unwrap_or(&mut self.unsent).push(record, self.batch_bytes);
+        // A record must not overtake a rejected one of the same sender.
+        let batches = self.parked.get_mut(&record.ticket.sender).unwrap_or(&mut self.unsent);
+        batches.push(record, self.batch_bytes);
     }
 
     /// Keeps a stored batch's memory for the next one, unless the partition is idle.
     pub(super) fn recycle(&mut self, batch: Option<Batch>) {
-        self.unsent.spare = batch.filter(|_| self.has_work());
+        self.unsent.spare = if self.has_work() { batch } else { None };
     }
 
     /// Whether any record is unsent or unconfirmed, other than parked ones.
@@ -115,8 +129,10 @@ impl Partition {
 
     /// The batches that are not stored.
     pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
-        let sent = self.window.iter().filter(|it| it.state != State::Stored).map(|it| &*it.batch);
-        sent.chain(&self.unsent.queue).chain(self.parked.values().flat_map(|it| &it.queue))
+        let unconfirmed =
+            self.window.iter().filter(|sent| sent.state != BatchState::Stored).map(|sent| &*sent.batch);
+        let parked = self.parked.values().flat_map(|batches| &batches.queue);
+        unconfirmed.chain(&self.unsent.queue).chain(parked)
     }
 
     pub(super) fn is_due(&self, now: u64) -> bool {
@@ -124,50 +140,55 @@ impl Partition {
     }
 
     /// The broker that has yet to answer for a batch.
-    pub(super) fn awaited(&self) -> Option<i32> {
-        self.window
-            .iter()
-            .find_map(|it| if let State::InFlight { broker } = it.state { Some(broker) } else { None })
+    pub(super) fn awaited_broker(&self) -> Option<i32> {
+        self.window.iter().find_map(|sent| match sent.state {
+            BatchState::InFlight { broker } => Some(broker),
+            BatchState::Waiting | BatchState::Stored => None,
+        })
     }
 
     /// Whether the next batch is the first of an epoch.
     pub(super) fn needs_producer(&self) -> bool {
-        self.next.is_none() && self.window.is_empty() && !self.is_legacy
+        self.next_sequence.is_none() && self.window.is_empty() && !self.is_legacy
     }
 
     /// Queues the parked records again when that is due. Returns the times at which a wait of this partition ends.
     pub(super) fn tick(&mut self, now: u64) -> [u64; 2] {
         if self.unpark_at <= now && !self.parked.is_empty() {
-            self.unsent.queue.extend(std::mem::take(&mut self.parked).into_values().flat_map(|it| it.queue));
+            let parked = std::mem::take(&mut self.parked);
+            self.unsent.queue.extend(parked.into_values().flat_map(|batches| batches.queue));
         }
+
         [self.backoff.until, self.unpark_at]
     }
 
     /// Takes the next batch that may be sent to the leader, `broker`.
     pub(super) fn send(&mut self, broker: i32, shared: &mut Shared) -> Option<Sending> {
-        if self.awaited().is_some_and(|it| it != broker || self.known_until <= shared.now) {
+        // A batch may follow one in flight only to the same broker, and only while that broker checks their order.
+        if self.awaited_broker().is_some_and(|awaited| awaited != broker || self.known_until <= shared.now) {
             return None;
         }
-        if let Some(enlisted) = shared.transaction.as_mut().filter(|it| !it.added.contains(&self.key)) {
-            enlisted.wanted.insert(self.key.clone());
+
+        if let Some(transaction) = &mut shared.transaction
+            && !transaction.added.contains(&self.key)
+        {
+            transaction.wanted.insert(self.key.clone());
             return None;
         }
-        if self.window.iter().all(|it| it.state != State::Waiting) && self.window.len() < IN_FLIGHT {
-            if self.needs_producer() {
-                self.next = shared.first_sequence()?;
-            }
-            let (batch, sequence) = (Arc::new(self.unsent.pop()?), self.next);
-            self.next = sequence.map(|it| it.after(batch.tickets().len()));
-            self.window.push_back(Sent { batch, sequence, state: State::Waiting, is_in_doubt: false });
+
+        let has_retry = self.window.iter().any(|sent| sent.state == BatchState::Waiting);
+        if !has_retry && self.window.len() < IN_FLIGHT {
+            self.extend_window(shared);
         }
-        let sent = self.window.iter_mut().find(|it| it.state == State::Waiting)?;
-        sent.state = State::InFlight { broker };
-        let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
-        let is_compressed = self.compressing == Compressing::Accepted;
-        let codec = if is_compressed { batch.codec(shared.codec) } else { Compression::None };
+
+        let sent = self.window.iter_mut().find(|sent| sent.state == BatchState::Waiting)?;
+        sent.state = BatchState::InFlight { broker };
+
+        let may_compress = self.compression == CompressionSupport::Accepted;
+        let codec = if may_compress { sent.batch.codec(shared.codec) } else { Compression::None };
         Some(Sending {
-            partition,
-            batch,
+            partition: self.key.clone(),
+            batch: Arc::clone(&sent.batch),
             codec,
             sequence: sent.sequence,
             is_legacy: self.is_legacy,
@@ -175,41 +196,38 @@ impl Partition {
         })
     }
 
+    /// Gives the first unsent batch its sequence and moves it to the window, unless it must wait for a producer id.
+    fn extend_window(&mut self, shared: &mut Shared) {
+        if self.needs_producer() {
+            self.next_sequence = match shared.first_sequence() {
+                FirstSequence::Known(first) => Some(first),
+                FirstSequence::Unavailable => None,
+                FirstSequence::Pending => return,
+            };
+        }
+
+        let Some(batch) = self.unsent.pop() else { return };
+        let sequence = self.next_sequence;
+        self.next_sequence = sequence.map(|sequence| sequence.after(batch.tickets().len()));
+
+        let batch = Arc::new(batch);
+        self.window.push_back(SentBatch { batch, sequence, state: BatchState::Waiting, is_in_doubt: false });
+    }
+
     /// Applies the outcome of the earliest batch in flight.
     pub(super) fn answered(&mut self, outcome: Outcome, shared: &mut Shared) {
-        let Some(at) = self.window.iter().position(|it| matches!(it.state, State::InFlight { .. })) else {
-            return;
-        };
-        let (sent, is_stale) = (&mut self.window[at], matches!(outcome, Outcome::Stale(_)));
+        let is_in_flight = |sent: &SentBatch| matches!(sent.state, BatchState::InFlight { .. });
+        let Some(index) = self.window.iter().position(is_in_flight) else { return };
+
+        let is_stale = matches!(outcome, Outcome::Stale(_));
         match outcome {
-            Outcome::Stored(offset) => {
-                (sent.state, self.has_sequences) = (State::Stored, sent.sequence.is_some());
-                let (partition, batch) = (self.key.clone(), Arc::clone(&sent.batch));
-                shared.effects.push(Effect::Stored { batch, partition, offset });
-                if at == 0 {
-                    if self.compressing == Compressing::Suspected {
-                        self.compressing = Compressing::Refused;
-                        shared.effects.push(Effect::Uncompressed(Arc::clone(&self.key.topic)));
-                    }
-                    self.known_until = sent.sequence.map_or(0, |_| shared.now + REMEMBERED_MS);
-                    self.backoff = Backoff::default();
-                    (self.has_retried_at_once, self.has_changed_id) = (false, false);
-                    self.window
-                        .drain(..self.window.iter().take_while(|it| it.state == State::Stored).count());
-                }
-            }
+            Outcome::Stored(offset) => self.batch_stored(index, offset, shared),
             Outcome::Stale(problem) | Outcome::Failed(problem) => {
-                (sent.state, self.known_until) = (State::Waiting, 0);
-                if problem.leaves_doubt() && !std::mem::replace(&mut sent.is_in_doubt, true) {
-                    shared.effects.push(Effect::InDoubt(Arc::clone(&sent.batch)));
-                }
-                // a later batch fails because of the first, and is simply sent after it
-                if at == 0 && (!is_stale || std::mem::replace(&mut self.has_retried_at_once, true)) {
-                    self.first_failed(problem, shared);
-                }
+                self.batch_failed(index, problem, is_stale, shared)
             }
         }
-        if self.awaited().is_none()
+
+        if self.awaited_broker().is_none()
             && let Some(problem) = self.restart.take()
         {
             self.take_back(shared);
@@ -219,45 +237,105 @@ impl Partition {
         }
     }
 
+    /// Reports the batch at this `index` of the window as stored. The window advances only with its first batch.
+    fn batch_stored(&mut self, index: usize, offset: Option<i64>, shared: &mut Shared) {
+        let sent = &mut self.window[index];
+        sent.state = BatchState::Stored;
+        self.has_sequences = sent.sequence.is_some();
+
+        let batch = Arc::clone(&sent.batch);
+        shared.effects.push(Effect::Stored { batch, partition: self.key.clone(), offset });
+        if index > 0 {
+            return;
+        }
+
+        if self.compression == CompressionSupport::Suspected {
+            self.compression = CompressionSupport::Refused;
+            shared.effects.push(Effect::Uncompressed(Arc::clone(&self.key.topic)));
+        }
+
+        self.known_until = if self.has_sequences { shared.now + REMEMBERED_MS } else { 0 };
+        self.backoff = Backoff::default();
+        self.has_retried_at_once = false;
+        self.has_changed_id = false;
+
+        let stored = self.window.iter().take_while(|sent| sent.state == BatchState::Stored).count();
+        self.window.drain(..stored);
+    }
+
+    /// Makes the batch at this `index` of the window wait for its next attempt.
+    fn batch_failed(&mut self, index: usize, problem: OutputProblem, is_stale: bool, shared: &mut Shared) {
+        let sent = &mut self.window[index];
+        sent.state = BatchState::Waiting;
+        self.known_until = 0;
+
+        if problem.leaves_doubt() && !sent.is_in_doubt {
+            sent.is_in_doubt = true;
+            shared.effects.push(Effect::InDoubt(Arc::clone(&sent.batch)));
+        }
+
+        // A later batch fails because of the first, and is simply sent after it.
+        if index > 0 {
+            return;
+        }
+
+        if is_stale && !self.has_retried_at_once {
+            self.has_retried_at_once = true;
+        } else {
+            self.first_failed(problem, shared);
+        }
+    }
+
+    /// Chooses the remedy for a failure of the window's first batch.
     fn first_failed(&mut self, problem: OutputProblem, shared: &mut Shared) {
         use ErrorCode::*;
+
         let (OutputProblem::Refused { error, .. } | OutputProblem::NotAuthorized { error }) = problem else {
-            return match problem.is_of_record() {
-                true => self.restart = Some(problem),
-                false => self.fail(problem, shared),
-            };
+            if problem.is_of_record() {
+                self.restart = Some(problem);
+            } else {
+                self.fail(problem, shared);
+            }
+            return;
         };
-        let was_compressed = self.compressing == Compressing::Accepted
-            && self.window[0].batch.codec(shared.codec) != Compression::None;
-        match error {
-            UnsupportedForMessageFormat | UnsupportedCompressionType if was_compressed => {
-                return self.compressing = Compressing::Suspected;
-            }
-            UnsupportedForMessageFormat | UnsupportedCompressionType
-                if self.compressing == Compressing::Suspected =>
-            {
-                self.compressing = Compressing::Accepted;
-            }
-            _ => {}
-        }
-        let begins_own_epoch = self.window[0].sequence.is_some_and(|it| it.epoch > 0 && it.base == 0);
-        match error {
-            _ if shared.transaction.is_some() => {}
-            UnsupportedForMessageFormat if !self.is_legacy => {
-                (self.is_legacy, self.restart) = (true, Some(problem));
+
+        // These errors may be about compression, so the batch is tried without it. If that fails too, they were not.
+        if matches!(error, UnsupportedForMessageFormat | UnsupportedCompressionType) {
+            let was_compressed = self.compression == CompressionSupport::Accepted
+                && self.window[0].batch.codec(shared.codec) != Compression::None;
+            if was_compressed {
+                self.compression = CompressionSupport::Suspected;
                 return;
             }
-            // the leader has lost what it knew of the producer
+            if self.compression == CompressionSupport::Suspected {
+                self.compression = CompressionSupport::Accepted;
+            }
+        }
+
+        let begins_own_epoch =
+            self.window[0].sequence.is_some_and(|sequence| sequence.epoch > 0 && sequence.base == 0);
+        match error {
+            // The remedies below need a new epoch, which only the caller can give a transactional producer.
+            _ if shared.transaction.is_some() => {}
+            UnsupportedForMessageFormat if !self.is_legacy => {
+                self.is_legacy = true;
+                self.restart = Some(problem);
+                return;
+            }
+            // The leader has lost what it knew of the producer.
             OutOfOrderSequenceNumber | UnknownProducerId if !begins_own_epoch => {
                 self.restart = Some(problem.clone());
             }
+            // The leader does not accept the producer's epoch, so a new producer id replaces each further epoch.
             OutOfOrderSequenceNumber
             | UnknownProducerId
             | InvalidProducerEpoch
             | ProducerFenced
             | InvalidProducerIdMapping => {
-                (self.restart, shared.raises_epochs) = (Some(problem.clone()), false);
-                if !std::mem::replace(&mut self.has_changed_id, true) {
+                self.restart = Some(problem.clone());
+                shared.raises_epochs = false;
+                if !self.has_changed_id {
+                    self.has_changed_id = true;
                     return;
                 }
             }
@@ -265,13 +343,14 @@ impl Partition {
                 self.restart = Some(problem.clone());
                 shared.forget_producer();
             }
-            // the grant of this ACL may also allow a producer id
-            TopicAuthorizationFailed if self.next.is_none() => {
+            // The grant of this ACL may also allow a producer id.
+            TopicAuthorizationFailed if self.next_sequence.is_none() => {
                 self.restart = Some(problem.clone());
                 shared.forget_producer();
             }
             _ => {}
         }
+
         self.fail(problem, shared);
     }
 
@@ -279,73 +358,106 @@ impl Partition {
     pub(super) fn fail(&mut self, problem: OutputProblem, shared: &mut Shared) {
         let tickets = self.batches().flat_map(Batch::tickets).collect();
         shared.effects.push(Effect::Failed { topic: Arc::clone(&self.key.topic), tickets, problem });
+
         self.leader = None;
         self.backoff.failed(shared);
     }
 
-    /// Returns the window to the unsent batches, which may then change: they get the sequences of a new epoch. A
-    /// transaction has only one epoch, so it uses the sequences again, unless a broker may have seen them.
+    /// Returns the window to the unsent batches, which may then change: they get the sequences of a new epoch.
+    ///
+    /// A transaction has only one epoch, so it uses the same sequences again. If a broker may have stored a batch
+    /// under them, it could take different records for a duplicate. A failure is reported then, so that the caller
+    /// aborts.
     fn take_back(&mut self, shared: &mut Shared) {
-        let first = self.window.front().and_then(|it| it.sequence).filter(|_| shared.transaction.is_some());
-        if first.is_some() && self.window.iter().any(|it| it.is_in_doubt || it.state == State::Stored) {
+        let reused_sequence = if shared.transaction.is_some() {
+            self.window.front().and_then(|first| first.sequence)
+        } else {
+            None
+        };
+
+        let may_be_stored = |sent: &SentBatch| sent.is_in_doubt || sent.state == BatchState::Stored;
+        if reused_sequence.is_some() && self.window.iter().any(may_be_stored) {
             self.fail(OutputProblem::refused("the leader", ErrorCode::OutOfOrderSequenceNumber), shared);
         }
-        for sent in self.window.drain(..).rev().filter(|it| it.state != State::Stored) {
-            self.unsent.queue.push_front(Arc::unwrap_or_clone(sent.batch));
+
+        for sent in self.window.drain(..).rev() {
+            if sent.state != BatchState::Stored {
+                self.unsent.queue.push_front(Arc::unwrap_or_clone(sent.batch));
+            }
         }
-        (self.next, self.known_until) = (first, 0);
+
+        self.next_sequence = reused_sequence;
+        self.known_until = 0;
         shared.next_epoch();
     }
 
-    /// Halves the first batch, which the leader has rejected, or parks it if it has one record.
+    /// Narrows down which record of the first batch the leader has rejected, by halving the batch until one is left.
     fn isolate(&mut self, problem: OutputProblem, shared: &mut Shared) {
         let Some(batch) = self.unsent.queue.pop_front() else { return };
         let tickets: Vec<_> = batch.tickets().collect();
+
         if let [ticket] = tickets[..] {
-            if matches!(problem, OutputProblem::TooLarge { .. })
-                && (batch.is_letter() || shared.transaction.is_some())
-                && let Some(smaller) = batch.smaller()
-            {
-                return self.unsent.queue.push_front(smaller.closed());
-            }
-            self.parked.entry(ticket.sender).or_default().queue.push_back(batch.closed());
-            if self.unpark_at <= shared.now {
-                self.unpark_at = shared.now + PARKED_MS;
-            }
-            shared.effects.push(Effect::Failed { topic: Arc::clone(&self.key.topic), tickets, problem });
-            // the topic may have another format by the next attempt
-            self.is_legacy = false;
-            return self.park_followers(ticket.sender);
-        } else if let OutputProblem::TooLarge { .. } = problem {
+            self.record_rejected(batch, ticket, problem, shared);
+        } else if matches!(problem, OutputProblem::TooLarge { .. }) {
+            // The following batches would be too large as well, so all of them are cut again.
             self.batch_bytes = self.batch_bytes.min(batch.bytes() / 2);
             self.unsent.queue.push_front(batch);
+
+            let mut unsent = std::mem::take(&mut self.unsent);
+            unsent.rebuild(|_, record| self.push(record));
         } else {
             let mut halves = [Batches::default(), Batches::default()];
-            batch
-                .records()
-                .enumerate()
-                .for_each(|(at, it)| halves[at * 2 / tickets.len()].push(it, usize::MAX));
-            return halves
-                .into_iter()
-                .flat_map(|it| it.queue)
-                .rev()
-                .for_each(|it| self.unsent.queue.push_front(it));
+            for (index, record) in batch.records().enumerate() {
+                halves[index * 2 / tickets.len()].push(record, usize::MAX);
+            }
+
+            for half in halves.into_iter().flat_map(|half| half.queue).rev() {
+                self.unsent.queue.push_front(half);
+            }
         }
-        std::mem::take(&mut self.unsent).rebuild(|_, record| self.push(record));
+    }
+
+    /// Tries a smaller form of a rejected record, or else parks and reports it. `batch` has only that record.
+    fn record_rejected(&mut self, batch: Batch, ticket: Ticket, problem: OutputProblem, shared: &mut Shared) {
+        if matches!(problem, OutputProblem::TooLarge { .. })
+            && (batch.is_letter() || shared.transaction.is_some())
+            && let Some(smaller) = batch.smaller()
+        {
+            self.unsent.queue.push_front(smaller.closed());
+            return;
+        }
+
+        self.parked.entry(ticket.sender).or_default().queue.push_back(batch.closed());
+        if self.unpark_at <= shared.now {
+            self.unpark_at = shared.now + PARKED_MS;
+        }
+        shared.effects.push(Effect::Failed {
+            topic: Arc::clone(&self.key.topic),
+            tickets: vec![ticket],
+            problem,
+        });
+
+        // The topic may have another format by the next attempt.
+        self.is_legacy = false;
+        self.park_followers(ticket.sender);
     }
 
     /// Moves a sender's unsent records behind its rejected one. The halves of earlier rejections stay apart, so that a run of
     /// rejected records costs two requests each.
     fn park_followers(&mut self, sender: u64) {
         for batch in std::mem::take(&mut self.unsent.queue) {
-            if batch.tickets().all(|it| it.sender == sender) {
+            if batch.tickets().all(|ticket| ticket.sender == sender) {
                 self.parked.entry(sender).or_default().queue.push_back(batch);
             } else {
-                batch.records().for_each(|record| self.push(record));
+                for record in batch.records() {
+                    self.push(record);
+                }
             }
         }
     }
 
+    /// Drops a parked record, and queues those behind it again. Returns `false` if it is not the rejected one of its
+    /// sender.
     pub(super) fn drop_rejected(&mut self, ticket: Ticket) -> bool {
         let is_rejected = self.parked.get(&ticket.sender).and_then(first_of) == Some(ticket);
         if is_rejected && let Some(parked) = self.parked.remove(&ticket.sender) {
@@ -356,21 +468,30 @@ impl Partition {
 
     /// Drops the records that nobody waits for, except where that could duplicate another record.
     pub(super) fn retain(&mut self, interest: Interest<'_>, shared: &mut Shared) {
-        let is_waiting = |ticket| interest.includes(ticket);
-        let has = |sent: &Sent, waiting| sent.batch.tickets().any(|it| is_waiting(it) == waiting);
-        let may_change = |sent: &Sent| !sent.is_in_doubt || !has(sent, true);
-        if self.awaited().is_none()
-            && self.window.iter().any(|it| has(it, false))
+        let has_wanted = |sent: &SentBatch| sent.batch.tickets().any(|ticket| interest.includes(ticket));
+        let has_unwanted = |sent: &SentBatch| sent.batch.tickets().any(|ticket| !interest.includes(ticket));
+
+        // A batch with the records 1 and 2 got no response, and record 1 is given up. If record 2 were sent in a new
+        // batch, the broker could store it twice, so the batch stays as it is.
+        let may_change = |sent: &SentBatch| !sent.is_in_doubt || !has_wanted(sent);
+        if self.awaited_broker().is_none()
+            && self.window.iter().any(has_unwanted)
             && self.window.iter().all(may_change)
         {
             self.take_back(shared);
         }
-        for ticket in Vec::from_iter(self.parked.values().filter_map(first_of).filter(|it| !is_waiting(*it)))
-        {
+
+        let rejected = self.parked.values().filter_map(first_of);
+        let unwanted: Vec<_> = rejected.filter(|ticket| !interest.includes(*ticket)).collect();
+        for ticket in unwanted {
             self.drop_rejected(ticket);
         }
-        self.parked.values_mut().for_each(|parked| parked.retain(interest));
+
+        for parked in self.parked.values_mut() {
+            parked.retain(interest);
+        }
         self.unsent.retain(interest);
+
         if !self.has_work() {
             self.backoff = Backoff::default();
         }
@@ -379,6 +500,7 @@ impl Partition {
     /// The records of a partition that no longer exists.
     pub(super) fn into_batches(mut self, shared: &mut Shared) -> Batches {
         self.take_back(shared);
+        // At the end of time, all parked records are due.
         self.tick(u64::MAX);
         self.unsent
     }

@@ -155,20 +155,20 @@ impl OutputProblem {
     /// Whether an attempt that has failed in this way may have appended its batch. A leader can lose its leadership or
     /// its replicas after the append, so only the errors of its earlier checks rule that out.
     pub fn leaves_doubt(&self) -> bool {
-        use ErrorCode::*;
-        match self {
-            Self::Refused { error, .. } => {
-                !error.ends_transaction()
-                    && !matches!(
-                        error,
-                        NotEnoughReplicas
-                            | UnsupportedForMessageFormat
-                            | UnsupportedCompressionType
-                            | PolicyViolation
-                    )
-            }
-            _ => matches!(self, Self::NoAnswer { .. }),
-        }
+        let error = match self {
+            Self::Refused { error, .. } => error,
+            Self::NoAnswer { .. } => return true,
+            _ => return false,
+        };
+
+        let precedes_append = matches!(
+            error,
+            ErrorCode::NotEnoughReplicas
+                | ErrorCode::UnsupportedForMessageFormat
+                | ErrorCode::UnsupportedCompressionType
+                | ErrorCode::PolicyViolation
+        );
+        !error.ends_transaction() && !precedes_append
     }
 
     /// Whether the topic has examined the record and refuses it.

@@ -14,23 +14,38 @@ const REFRESH_MS: u64 = 30_000;
 /// Records without a key stay with one partition for this many bytes, as in the Java producer.
 const STICKY_BYTES: usize = 16 << 10;
 
+/// The unstored records of one topic, and what is known of its partitions.
 pub(super) struct Topic {
     name: Arc<str>,
     pub(super) partitions: Vec<Partition>,
 
     /// Records that wait for the topic or for their partition to be found.
     unrouted: Batches,
+    /// Delays the next lookup for the unrouted records.
     backoff: Backoff,
     refresh_at: u64,
     pub(super) is_looking_up: bool,
-    /// The partition for records without a key, and the bytes that it still gets.
-    sticky: (usize, usize),
+    sticky: StickyPartition,
+}
+
+/// The partition that currently gets the records without a key.
+struct StickyPartition {
+    index: usize,
+    bytes_left: usize,
 }
 
 impl Topic {
+    /// `seed` decides at which partition the records without a key begin.
     pub(super) fn new(name: Arc<str>, seed: u16) -> Self {
-        let (partitions, unrouted, backoff, refresh_at, is_looking_up) = Default::default();
-        Self { name, partitions, unrouted, backoff, refresh_at, is_looking_up, sticky: (seed.into(), 0) }
+        Self {
+            name,
+            partitions: Vec::new(),
+            unrouted: Batches::default(),
+            backoff: Backoff::default(),
+            refresh_at: 0,
+            is_looking_up: false,
+            sticky: StickyPartition { index: seed.into(), bytes_left: 0 },
+        }
     }
 
     #[inline(always)]
@@ -41,9 +56,11 @@ impl Topic {
         }
     }
 
+    /// The index of a record's partition, or `None` if the topic is not known to have that partition.
     #[inline(always)]
     fn choose(&mut self, record: Queued<'_>, partitioner: Partitioner) -> Option<usize> {
         let count = NonZeroU32::new(self.partitions.len() as u32)?;
+
         let index = match (record.target, record.key()) {
             (Target::Exactly(partition), _) => partition,
             (Target::Modulo(number) | Target::Letter(number), _) => {
@@ -52,21 +69,28 @@ impl Topic {
             (Target::ByKey, Some(key)) if !key.is_empty() || partitioner != Partitioner::Crc32 => {
                 partitioner.partition_of(key, count)
             }
-            (Target::ByKey, _) => return Some(self.stick(record.body.len(), count.get() as usize)),
+            (Target::ByKey, _) => return Some(self.choose_sticky(record.body.len(), count.get() as usize)),
         };
+
         (index.cast_unsigned() < count.get()).then_some(index as usize)
     }
 
-    fn stick(&mut self, bytes: usize, count: usize) -> usize {
-        let is_available =
-            |at: &usize| self.partitions[*at].leader.is_some() && self.partitions[*at].backoff.failures == 0;
-        let (at, left) = &mut self.sticky;
-        if *left == 0 || *at >= count || !is_available(at) {
-            let available = (1..=count).map(|step| (*at + step) % count).find(is_available);
-            (*at, *left) = (available.unwrap_or(*at % count), STICKY_BYTES);
+    /// Chooses among `count` partitions for a record of `bytes` without a key.
+    fn choose_sticky(&mut self, bytes: usize, count: usize) -> usize {
+        let is_available = |index: &usize| {
+            let partition = &self.partitions[*index];
+            partition.leader.is_some() && partition.backoff.failures == 0
+        };
+
+        let sticky = &mut self.sticky;
+        if sticky.bytes_left == 0 || sticky.index >= count || !is_available(&sticky.index) {
+            let next_available = (1..=count).map(|step| (sticky.index + step) % count).find(is_available);
+            sticky.index = next_available.unwrap_or(sticky.index % count);
+            sticky.bytes_left = STICKY_BYTES;
         }
-        *left = left.saturating_sub(bytes);
-        *at
+
+        sticky.bytes_left = sticky.bytes_left.saturating_sub(bytes);
+        sticky.index
     }
 
     /// Whether the topic has no records, and metadata that is too old to route the next ones.
@@ -74,41 +98,57 @@ impl Topic {
         now >= self.refresh_at + REFRESH_MS && !self.is_looking_up && self.batches().next().is_none()
     }
 
-    /// Requests a lookup if one is needed, and returns when the next wait ends.
+    /// Advances the partitions to the current time, and requests a lookup if one is needed. Returns when the next
+    /// wait ends.
     pub(super) fn tick(&mut self, shared: &mut Shared) -> Option<u64> {
         let now = shared.now;
-        let waits = self.partitions.iter_mut().flat_map(|it| it.tick(now)).chain([self.backoff.until]);
-        // an idle topic keeps its sequences in a transaction, so its metadata must not grow old
-        let refresh_at = shared.transaction.as_ref().map(|_| self.refresh_at);
-        let next = waits.chain(refresh_at).filter(|at| *at > now).min();
-        let is_due = self.is_due(now) || refresh_at.is_some_and(|at| at <= now);
-        let lacks_leader = |it: &Partition| it.is_due(now) && (it.leader.is_none() || self.refresh_at <= now);
-        if !self.is_looking_up && (is_due || self.partitions.iter().any(lacks_leader)) {
+
+        // A transactional producer keeps an idle topic for its sequences, so the metadata is refreshed even without
+        // records.
+        let forced_refresh = shared.transaction.is_some().then_some(self.refresh_at);
+
+        let partition_waits = self.partitions.iter_mut().flat_map(|partition| partition.tick(now));
+        let waits = partition_waits.chain([self.backoff.until]).chain(forced_refresh);
+        let next_wait_end = waits.filter(|end| *end > now).min();
+
+        let is_due = self.is_due(now) || forced_refresh.is_some_and(|at| at <= now);
+        let needs_metadata = |partition: &Partition| {
+            partition.is_due(now) && (partition.leader.is_none() || self.refresh_at <= now)
+        };
+        if !self.is_looking_up && (is_due || self.partitions.iter().any(needs_metadata)) {
             self.is_looking_up = true;
             shared.effects.push(Effect::LookUp(Arc::clone(&self.name)));
         }
-        next
+
+        next_wait_end
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
         self.partitions.iter().flat_map(Partition::batches).chain(&self.unrouted.queue)
     }
 
+    /// The number of batches in the longest queue, if all unrouted ones were to join it.
     pub(super) fn depth(&self) -> usize {
-        self.partitions.iter().map(|it| it.batches().count()).max().unwrap_or(0) + self.unrouted.queue.len()
+        let longest = self.partitions.iter().map(|partition| partition.batches().count()).max();
+        longest.unwrap_or(0) + self.unrouted.queue.len()
     }
 
+    /// Whether unrouted records need a lookup.
     fn is_due(&self, now: u64) -> bool {
         !self.unrouted.queue.is_empty() && self.backoff.until <= now
     }
 
+    /// Applies the result of a lookup, and reports a failure for the records that still have no leader.
     pub(super) fn looked_up(&mut self, leaders: Leaders, shared: &mut Shared) {
-        (self.is_looking_up, self.refresh_at) = (false, shared.now + REFRESH_MS);
+        self.is_looking_up = false;
+        self.refresh_at = shared.now + REFRESH_MS;
+
         if let Ok(leaders) = &leaders {
             self.resize(leaders, shared);
         }
+
         for (index, partition) in self.partitions.iter_mut().enumerate() {
-            let problem = match leaders.as_ref().map(|it| it.get(index)) {
+            let problem = match leaders.as_ref().map(|leaders| leaders.get(index)) {
                 Ok(Some(Ok(_))) => continue,
                 Ok(Some(Err(why))) => OutputProblem::NoLeader { why: why.clone() },
                 Ok(None) => {
@@ -120,31 +160,42 @@ impl Topic {
                 partition.fail(problem, shared);
             }
         }
+
         if self.is_due(shared.now) {
-            let problem =
-                leaders.map_or_else(|it| it, |it| OutputProblem::UnknownPartition { partitions: it.len() });
+            let problem = match leaders {
+                Ok(leaders) => OutputProblem::UnknownPartition { partitions: leaders.len() },
+                Err(problem) => problem,
+            };
             let tickets = self.unrouted.queue.iter().flat_map(Batch::tickets).collect();
             shared.effects.push(Effect::Failed { topic: Arc::clone(&self.name), tickets, problem });
             self.backoff.failed(shared);
         }
     }
 
-    /// Adopts the partitions and their leaders, and routes the records that had none. A lower count may come from stale
-    /// metadata, so it is believed only once a partition beyond it has failed: the topic was recreated.
+    /// Adopts the partitions and their leaders, and routes the records that had none.
     fn resize(&mut self, leaders: &[Result<i32, String>], shared: &mut Shared) {
-        let (mut waiting, beyond) = (Vec::new(), self.partitions.get(leaders.len()..).unwrap_or_default());
-        if beyond.iter().any(|it| it.backoff.failures > 0) && beyond.iter().all(|it| it.awaited().is_none()) {
-            waiting.extend(self.partitions.drain(leaders.len()..).map(|it| it.into_batches(shared)));
+        let mut to_route = Vec::new();
+
+        // If the topic had 8 partitions and the metadata shows 4, that may be stale. It is believed only once one of
+        // the partitions 4 to 7 has failed, which means that the topic was recreated.
+        let surplus = self.partitions.get(leaders.len()..).unwrap_or_default();
+        let has_shrunk = surplus.iter().any(|partition| partition.backoff.failures > 0);
+        if has_shrunk && surplus.iter().all(|partition| partition.awaited_broker().is_none()) {
+            for partition in self.partitions.drain(leaders.len()..) {
+                to_route.push(partition.into_batches(shared));
+            }
         }
-        let added = (self.partitions.len()..leaders.len())
-            .map(|it| TopicPartition::new(Arc::clone(&self.name), it as i32));
-        self.partitions.extend(added.map(|key| Partition::new(key, shared.batch_bytes)));
-        self.partitions
-            .iter_mut()
-            .zip(leaders)
-            .for_each(|(it, leader)| it.leader = leader.as_ref().ok().copied());
-        waiting.push(std::mem::take(&mut self.unrouted));
-        for mut batches in waiting {
+
+        for index in self.partitions.len()..leaders.len() {
+            let key = TopicPartition::new(Arc::clone(&self.name), index as i32);
+            self.partitions.push(Partition::new(key, shared.batch_bytes));
+        }
+        for (partition, leader) in self.partitions.iter_mut().zip(leaders) {
+            partition.leader = leader.as_ref().ok().copied();
+        }
+
+        to_route.push(std::mem::take(&mut self.unrouted));
+        for mut batches in to_route {
             batches.rebuild(|_, record| self.push(record, shared.partitioner));
         }
     }
@@ -162,7 +213,10 @@ impl Topic {
     }
 
     pub(super) fn retain(&mut self, interest: Interest<'_>, shared: &mut Shared) {
-        self.partitions.iter_mut().for_each(|partition| partition.retain(interest, shared));
+        for partition in &mut self.partitions {
+            partition.retain(interest, shared);
+        }
+
         self.unrouted.retain(interest);
         if self.unrouted.queue.is_empty() {
             self.backoff = Backoff::default();

@@ -12,8 +12,9 @@
 //! # Rules
 //! * A transaction is aborted by InitProducerId, and never by EndTxn. That request also completes a commit that the
 //!   coordinator has begun, and its new epoch fences every request that is still on its way.
-//! * A request without a response can arrive during a later transaction, and an EndTxn would commit half of that. So no
-//!   transaction begins in an epoch that has such a request.
+//! * No transaction begins in an epoch that has a request without a response. Suppose that the EndTxn for offset 50 is
+//!   delayed, and its retry succeeds. The next transaction has stored the output of records 50 to 54 when the delayed
+//!   request arrives. That output would be committed without its offset, and be produced again.
 //! * After an EndTxn that was never confirmed, the group's stable offsets show whether it committed.
 
 /// The next request.
@@ -46,11 +47,17 @@ pub enum Setback {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Phase {
+    /// A new epoch is needed. The last transaction `is_in_doubt` if its EndTxn may have been executed.
     Fencing { is_in_doubt: bool },
+    /// The stable offsets are read, to learn whether the last transaction has committed.
     Resolving,
+    /// Output may be added.
     Open,
+    /// The contents are final, and the offsets have yet to be accepted.
     Sealed,
+    /// The offsets are accepted, and the commit waits until all output is stored.
     Offered,
+    /// An EndTxn may have been sent.
     Ending,
 }
 
@@ -58,6 +65,7 @@ enum Phase {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Transaction {
     phase: Phase,
+    /// AddOffsetsToTxn has succeeded in this transaction.
     has_group: bool,
     /// A request of this epoch got no response.
     has_stragglers: bool,
@@ -110,42 +118,56 @@ impl Transaction {
     /// Ends the current transaction without a confirmed commit. No step may be in progress.
     pub fn abort(&mut self) {
         if !self.is_recovering() {
-            *self = Self::at(Phase::Fencing { is_in_doubt: self.phase == Phase::Ending });
+            let is_in_doubt = self.phase == Phase::Ending;
+            *self = Self::at(Phase::Fencing { is_in_doubt });
         }
     }
 
     /// The request to send now. Report its result before the next call.
     pub fn step(&mut self, contents: Contents) -> Option<Step> {
-        Some(match self.phase {
-            Phase::Fencing { .. } => Step::Fence,
-            Phase::Resolving => Step::Resolve,
-            _ if contents.lacks_partitions => Step::AddPartitions,
-            _ if contents.has_begun && !self.has_group => Step::AddGroup,
-            Phase::Sealed => Step::SendOffsets,
+        match self.phase {
+            Phase::Fencing { .. } => Some(Step::Fence),
+            Phase::Resolving => Some(Step::Resolve),
+            _ if contents.lacks_partitions => Some(Step::AddPartitions),
+            _ if contents.has_begun && !self.has_group => Some(Step::AddGroup),
+            Phase::Sealed => Some(Step::SendOffsets),
             Phase::Offered | Phase::Ending if contents.is_stored => {
                 self.phase = Phase::Ending;
-                Step::End
+                Some(Step::End)
             }
-            _ => return None,
-        })
+            Phase::Open | Phase::Offered | Phase::Ending => None,
+        }
     }
 
     /// Takes the result of a step. Returns `false` if the caller must [`abort`](Self::abort).
     #[must_use]
     pub fn answered(&mut self, step: Step, result: Result<(), Setback>) -> bool {
-        match (step, result) {
-            (Step::Fence, Ok(())) if self.is_in_doubt() => self.phase = Phase::Resolving,
-            (Step::End, Ok(())) if self.has_stragglers => *self = Self::default(),
-            (Step::Fence | Step::Resolve | Step::End, Ok(())) => *self = Self::at(Phase::Open),
-            (Step::AddGroup, Ok(())) => self.has_group = true,
-            (Step::SendOffsets, Ok(())) => self.phase = Phase::Offered,
-            (Step::AddPartitions, Ok(()))
-            | (Step::Fence | Step::Resolve, _)
-            | (_, Err(Setback::Retriable)) => {}
+        let Err(setback) = result else {
+            self.succeeded(step);
+            return true;
+        };
+
+        match (step, setback) {
+            // These steps lie between transactions, so there is nothing to abort.
+            (Step::Fence | Step::Resolve, _) | (_, Setback::Retriable) => true,
             // Only an abort fences the offsets topic, where a straggler would become part of the next transaction.
-            (Step::SendOffsets, Err(Setback::Silent)) | (_, Err(Setback::Abortable)) => return false,
-            (_, Err(Setback::Silent)) => self.has_stragglers = true,
+            (Step::SendOffsets, Setback::Silent) | (_, Setback::Abortable) => false,
+            (_, Setback::Silent) => {
+                self.has_stragglers = true;
+                true
+            }
         }
-        true
+    }
+
+    fn succeeded(&mut self, step: Step) {
+        match step {
+            Step::Fence if self.is_in_doubt() => self.phase = Phase::Resolving,
+            // The next transaction needs a new epoch, which fences the unanswered requests.
+            Step::End if self.has_stragglers => *self = Self::default(),
+            Step::Fence | Step::Resolve | Step::End => *self = Self::at(Phase::Open),
+            Step::AddGroup => self.has_group = true,
+            Step::SendOffsets => self.phase = Phase::Offered,
+            Step::AddPartitions => {}
+        }
     }
 }
