@@ -10,12 +10,14 @@ use super::totals::Totals;
 use crate::base::sync::lock;
 use crate::clients::brokers::Cluster;
 
-/// The state shared by successive instances of a member's committer: the commit lock, because writes in progress
-/// outlive a panic, what the member knows about its brokers, its counts, and its offsets if it has no group.
+/// The state that successive instances of a member's committer share.
 #[derive(Debug, Default)]
 pub struct Inherited {
+    /// Shared because writes in progress outlive a panic.
     pub(super) commit_lock: CommitLock,
+    /// What the member knows about its brokers.
     pub(super) cluster: Arc<Cluster>,
+    /// The offsets of a member without a group.
     pub(super) memory: Option<Arc<MemoryStore>>,
     pub(super) totals: Arc<Totals>,
 }
@@ -40,13 +42,13 @@ impl CommitLock {
     /// release further.
     pub(super) async fn exclusive(&self) -> Option<RwLockWriteGuard<'_, ()>> {
         let guard = self.lock.write().await;
-        (!self.is_late()).then_some(guard)
+        if self.is_late() { None } else { Some(guard) }
     }
 
     /// Acquires the lock in shared mode. Returns `None` after a drain deadline.
     pub(super) async fn shared(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let guard = self.lock.read().await;
-        (!self.is_late()).then_some(guard)
+        if self.is_late() { None } else { Some(guard) }
     }
 
     /// Acquires the lock for a final commit, regardless of deadlines.
@@ -75,8 +77,8 @@ pub(super) struct FlushDeadline<'a> {
 impl Drop for FlushDeadline<'_> {
     fn drop(&mut self) {
         let mut deadlines = lock(&self.commit_lock.flush_deadlines);
-        if let Some(at) = deadlines.iter().position(|it| *it == self.until) {
-            deadlines.swap_remove(at);
+        if let Some(index) = deadlines.iter().position(|deadline| *deadline == self.until) {
+            deadlines.swap_remove(index);
         }
     }
 }

@@ -12,7 +12,8 @@ use tracing::Instrument;
 
 use super::commit_lock::{CommitLock, Inherited};
 use super::commit_span;
-use super::stores::Stores;
+use super::sink::WriteOutcome;
+use super::stores::{ClaimOffset, ClaimOutcome, Stores};
 use super::{CommitError, CommitOutcome, CommittedOffset, CommitterStatus, FailingCommit, PartitionsLost};
 use crate::base::clock;
 use crate::base::supervise::Inbox;
@@ -58,50 +59,57 @@ impl CommitQueue {
 
     pub(super) fn describe(&self) -> CommitterStatus {
         let kafka = &self.stores.kafka;
+        let totals = &self.inherited.totals;
+
         CommitterStatus {
-            commits: self.inherited.totals.commits.get(),
-            to_zookeeper: self.inherited.totals.to_zookeeper.get(),
-            to_kafka: self.inherited.totals.to_kafka.get(),
-            coordinator: kafka.as_ref().and_then(|it| it.channel.coordinator()),
-            failures: self.inherited.totals.failures.get(),
+            commits: totals.commits.get(),
+            to_zookeeper: totals.to_zookeeper.get(),
+            to_kafka: totals.to_kafka.get(),
+            coordinator: kafka.as_ref().and_then(|kafka| kafka.channel.coordinator()),
+            failures: totals.failures.get(),
             messages: 0,
             last_error: lock(&self.last_error).clone(),
             failing: self.failing().values().cloned().collect(),
         }
     }
 
-    /// Commits each partition's acknowledged offset. `partitions` is called under the lock, because an earlier seek may
-    /// replace a claim.
+    /// Commits the acknowledged offset of each claim.
+    ///
+    /// `choose_claims` is called under the commit lock, because a seek that is queued earlier may replace a claim.
     pub(super) async fn run(
         &self,
-        partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
+        choose_claims: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
         why: &str,
     ) -> CommitOutcome {
-        self.run_at(partitions, OwnedPartition::committable, why).await
+        self.run_at(choose_claims, OwnedPartition::committable, why).await
     }
 
     /// Like [`run`](Self::run), but commits no progress: it writes each partition's stored position to every store.
     pub(super) async fn rewrite(
         &self,
-        partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
+        choose_claims: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
         why: &str,
     ) -> CommitOutcome {
-        self.run_at(partitions, |claim| claim.commits.committed(), why).await
+        self.run_at(choose_claims, |claim| claim.commits.committed(), why).await
     }
 
     async fn run_at(
         &self,
-        partitions: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
-        offset: fn(&OwnedPartition) -> i64,
+        choose_claims: impl FnOnce() -> Vec<Arc<OwnedPartition>>,
+        offset_of: fn(&OwnedPartition) -> i64,
         why: &str,
     ) -> CommitOutcome {
         let guard = self.commit_lock().exclusive().await;
-        let partitions = partitions();
+        let claims = choose_claims();
+
         if guard.is_none() {
-            let refused = |it: Arc<OwnedPartition>| (it.topic_partition.clone(), Err(too_late(&it)));
-            return partitions.into_iter().map(refused).collect();
+            let refuse = |claim: Arc<OwnedPartition>| (claim.topic_partition.clone(), Err(too_late(&claim)));
+            return claims.into_iter().map(refuse).collect();
         }
-        self.commit(partitions.into_iter().map(|claim| (offset(&claim), claim)).collect(), why).await
+
+        let offsets =
+            claims.into_iter().map(|claim| ClaimOffset { offset: offset_of(&claim), claim }).collect();
+        self.commit(offsets, why).await
     }
 
     /// Rewrites the offsets that Kafka holds for the owned partitions. It commits no progress.
@@ -109,57 +117,75 @@ impl CommitQueue {
         let (Some(kafka), Some(_guard)) = (&self.stores.kafka, self.commit_lock().exclusive().await) else {
             return;
         };
-        let outcomes = tasks::join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
-        if let Some(error) = outcomes.into_iter().find_map(Result::err) {
+
+        let results = tasks::join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
+        if let Some(error) = results.into_iter().find_map(Result::err) {
             tracing::warn!(%error, "stored offsets were not refreshed; they expire if this lasts for offsets.retention.minutes");
         }
     }
 
     /// Makes the final commit of revoked partitions. After `until`, nothing is retried and queued commits fail, but a
     /// request in flight is still awaited.
-    pub(super) async fn flush(&self, partitions: Vec<Arc<OwnedPartition>>, until: Instant) {
-        let _for_those_before_us = self.commit_lock().flush_until(until);
-        let _for_retries = self.stores.kafka.as_ref().map(|it| it.channel.flush_until(until));
+    pub(super) async fn flush(&self, claims: Vec<Arc<OwnedPartition>>, until: Instant) {
+        // Both deadlines are registered before the lock is awaited, so that they also limit the commits ahead of this
+        // one.
+        let _queue_deadline = self.commit_lock().flush_until(until);
+        let _retry_deadline = self.stores.kafka.as_ref().map(|kafka| kafka.channel.flush_until(until));
         let _guard = self.commit_lock().for_flush().await;
-        let offsets = partitions.into_iter().map(|claim| (claim.committable(), claim)).collect();
-        // a failure is logged, and the uncommitted records are redelivered
+
+        let offsets =
+            claims.into_iter().map(|claim| ClaimOffset { offset: claim.committable(), claim }).collect();
+        // A failure is logged, and the uncommitted records are redelivered.
         let _ = self.commit(offsets, "the partitions are revoked").await;
     }
 
-    async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>, why: &str) -> CommitOutcome {
-        let offsets: Vec<_> = offsets.into_iter().filter(|(offset, _)| *offset >= 0).collect();
+    /// Commits the offsets of the claims that have a position. The caller holds the commit lock.
+    async fn commit(&self, mut offsets: Vec<ClaimOffset>, why: &str) -> CommitOutcome {
+        offsets.retain(|entry| entry.offset >= 0);
+
         let span = commit_span::committing(&offsets, why);
         let outcome = self.write(offsets, why).instrument(span.clone()).await;
         commit_span::committed(&span, &outcome);
+
         outcome
     }
 
-    async fn write(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>, why: &str) -> CommitOutcome {
-        let outcomes = self.stores.commit(offsets).await.into_iter().map(|(claim, outcome)| {
-            let outcome = match outcome {
-                Ok(written) => {
-                    self.failing().remove(&claim.topic_partition);
-                    claim.commits.set_committed_now();
-                    Ok(written)
+    async fn write(&self, offsets: Vec<ClaimOffset>, why: &str) -> CommitOutcome {
+        let mut results = Vec::with_capacity(offsets.len());
+        for ClaimOutcome { claim, result } in self.stores.commit(offsets).await {
+            let result = match result {
+                Ok(write) => {
+                    self.record_success(&claim);
+                    let written = write == WriteOutcome::Written;
+                    Ok(CommittedOffset { offset: claim.commits.committed(), written })
                 }
-                Err(error) => Err(self.failed(&claim.topic_partition, error, why)),
+                Err(error) => Err(self.record_failure(&claim.topic_partition, error, why)),
             };
-            let committed = |written| CommittedOffset { offset: claim.commits.committed(), written };
-            (claim.topic_partition.clone(), outcome.map(committed))
-        });
-        let outcome: CommitOutcome = outcomes.collect();
-        let written = outcome.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.written)).count();
+            results.push((claim.topic_partition.clone(), result));
+        }
+        let outcome = CommitOutcome::from_iter(results);
+
+        let written = outcome.written_count();
         self.inherited.totals.commits.add(written as u64);
         tracing::debug!(written, why, "offsets committed");
+
         outcome
     }
 
-    /// Counts an offset that a transaction has committed. A commit that `is_requested` also returns to this queue.
-    pub(super) fn committed(&self, claim: &OwnedPartition, is_requested: bool) {
+    fn record_success(&self, claim: &OwnedPartition) {
         self.failing().remove(&claim.topic_partition);
         claim.commits.set_committed_now();
-        self.inherited.totals.commits.add((!is_requested).into());
-        self.inherited.totals.to_kafka.add(self.stores.kafka.is_some().into());
+    }
+
+    /// Counts an offset that a transaction has committed.
+    ///
+    /// If the offset `is_requested`, a commit of this queue waits for it, and adds it to the total of commits itself.
+    pub(super) fn record_transactional_commit(&self, claim: &OwnedPartition, is_requested: bool) {
+        self.record_success(claim);
+
+        let totals = &self.inherited.totals;
+        totals.commits.add(u64::from(!is_requested));
+        totals.to_kafka.add(u64::from(self.stores.kafka.is_some()));
     }
 
     /// Validates explicit offsets and commits the valid ones.
@@ -170,14 +196,17 @@ impl CommitQueue {
         why: &str,
     ) -> CommitOutcome {
         let guard = self.commit_lock().exclusive().await;
-        let (mut allowed, mut refused) = (Vec::new(), Vec::new());
+
+        let mut allowed = Vec::new();
+        let mut refused = Vec::new();
         for (partition, offset) in offsets {
-            match may_commit(registry, &partition, offset) {
-                Ok(owned) if guard.is_none() => refused.push((partition, Err(too_late(&owned)))),
-                Ok(owned) => allowed.push((offset, owned)),
+            match validate_explicit(registry, &partition, offset) {
+                Ok(claim) if guard.is_none() => refused.push((partition, Err(too_late(&claim)))),
+                Ok(claim) => allowed.push(ClaimOffset { claim, offset }),
                 Err(error) => refused.push((partition, Err(error))),
             }
         }
+
         let mut outcome = self.commit(allowed, why).await;
         outcome.extend(refused.into_iter().collect());
         outcome
@@ -188,10 +217,11 @@ impl CommitQueue {
     }
 
     /// Counts a failure and returns whether it differs from the partition's previous one.
-    fn is_new_failure(&self, partition: &TopicPartition, why: &str) -> bool {
+    fn count_failure(&self, partition: &TopicPartition, why: &str) -> bool {
         let mut failing = self.failing();
         let earlier = failing.get(partition);
-        let is_new_failure = earlier.is_none_or(|earlier| earlier.why != why);
+        let is_new = earlier.is_none_or(|earlier| earlier.why != why);
+
         let failure = FailingCommit {
             partition: partition.clone(),
             why: why.to_owned(),
@@ -199,18 +229,28 @@ impl CommitQueue {
             attempts: earlier.map_or(0, |earlier| earlier.attempts) + 1,
         };
         failing.insert(partition.clone(), failure);
-        is_new_failure
+
+        is_new
     }
 
-    pub(super) fn failed(&self, partition: &TopicPartition, error: CommitError, why: &str) -> CommitError {
+    /// Logs and counts a failed write, and tells the rebalance coordinator if the partition is lost. Returns `error`.
+    pub(super) fn record_failure(
+        &self,
+        partition: &TopicPartition,
+        error: CommitError,
+        why: &str,
+    ) -> CommitError {
         let text = error.to_string();
-        if self.is_new_failure(partition, &text) && self.inherited.cluster.is_news("commit", &text, BURST) {
+        let is_new = self.count_failure(partition, &text);
+        if is_new && self.inherited.cluster.is_news("commit", &text, BURST) {
             tracing::warn!(%error, why, "commit failed");
         } else {
             tracing::debug!(%error, why, "commit failed again");
         }
+
         self.inherited.totals.failures.add(1);
         *lock(&self.last_error) = Some(text);
+
         if let CommitError::Lost { partition, why } = &error {
             (self.lost)(PartitionsLost { partition: partition.clone(), why: why.clone() });
         }
@@ -226,33 +266,39 @@ fn too_late(claim: &OwnedPartition) -> CommitError {
 }
 
 /// Validates an explicit offset and returns the claim to commit it under.
-fn may_commit(
+fn validate_explicit(
     registry: &TopicRegistry,
     partition: &TopicPartition,
     offset: i64,
 ) -> Result<Arc<OwnedPartition>, CommitError> {
-    let not_owned = || CommitError::NotOwned(partition.clone());
-    let owned = registry.committable_one(partition).ok_or_else(not_owned)?;
-    let (partition, stored, delivered) =
-        (partition.clone(), owned.commits.committed(), owned.positions.delivered());
-    if owned.commits.incarnation.is_outdated() {
+    let Some(claim) = registry.committable_one(partition) else {
+        return Err(CommitError::NotOwned(partition.clone()));
+    };
+    let partition = partition.clone();
+    let stored = claim.commits.committed();
+    let delivered = claim.positions.delivered();
+
+    if claim.commits.incarnation.is_outdated() {
         let why = "not committed, the topic was deleted or recreated".to_owned();
         return Err(CommitError::Store { partition, why });
     }
-    if owned.commits.is_superseded() {
+    if claim.commits.is_superseded() {
         let why = "not committed, the partition was repositioned or lost".to_owned();
         return Err(CommitError::Store { partition, why });
     }
-    if let Some(input) = owned.positions.progress(|it| it.released().unstored_before(offset)) {
-        let report = owned.positions.with(|it| it.report());
-        let cause = report.map_or("its output is not stored".to_owned(), |(it, _)| it.why);
-        return Err(CommitError::Store {
-            partition,
-            why: format!("not committed past the record at offset {input}: {cause}"),
-        });
+
+    // If the output of record 5 is not stored, a commit of 8 and then a crash would lose that output.
+    if let Some(input) = claim.positions.progress(|progress| progress.released().unstored_before(offset)) {
+        let cause = match claim.positions.with(|outbox| outbox.report()) {
+            Some((retried, _)) => retried.why,
+            None => "its output is not stored".to_owned(),
+        };
+        let why = format!("not committed past the record at offset {input}: {cause}");
+        return Err(CommitError::Store { partition, why });
     }
+
     match commit::may_commit(offset, stored, delivered) {
-        Ok(()) => Ok(owned),
+        Ok(()) => Ok(claim),
         Err(Refusal::Negative) => Err(CommitError::Negative { partition, offset }),
         Err(Refusal::Backwards) => Err(CommitError::Backwards { partition, stored, offset }),
         Err(Refusal::NotDelivered) => Err(CommitError::NotDelivered { partition, delivered, offset }),

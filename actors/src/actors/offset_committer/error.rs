@@ -49,7 +49,7 @@ pub enum CommitError {
         offset: i64,
     },
     /// The requested offset would skip records that have not been delivered.
-    #[error("offset of {partition}: {}", skipped(*delivered, *offset))]
+    #[error("offset of {partition}: {}", describe_skip(*delivered, *offset))]
     NotDelivered {
         /// The affected partition.
         partition: TopicPartition,
@@ -68,7 +68,7 @@ pub enum CommitError {
     ShareGroup,
 }
 
-fn skipped(delivered: i64, offset: i64) -> String {
+fn describe_skip(delivered: i64, offset: i64) -> String {
     match delivered {
         ..0 => format!(
             "the partition has no position yet, so committing {offset} could skip records; use seek to start there"

@@ -1,78 +1,100 @@
-//! What Kafka must hold for a commit, a reset, a seek or a proof, whether plain commits or transactions carry it there.
+//! Decides which offset Kafka must hold after a commit, a reset, a seek or a proof of the membership.
+//!
+//! The rules are the same whether plain commits or transactions take the offset there.
 
 use std::sync::Arc;
 
 use super::offsets_channel::Commit;
-use super::sink::{Sink, Write};
+use super::sink::{Sink, Write, WriteOutcome};
 use super::stores::Purpose;
 use super::{CommitError, CommitReset};
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
-/// Brings an offset to the group coordinator, and records the progress that it has stored.
-pub(super) trait Carrier: Send + Sync {
-    /// Returns whether anything was written.
-    async fn carry(&self, commit: Commit) -> Result<bool, CommitError>;
+/// Takes an offset to the group coordinator, or to the memory that stands in for it.
+pub(super) trait CommitTransport: Send + Sync {
+    /// Stores the offset. If it is an ordinary commit, also records on the claim that Kafka holds it.
+    async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError>;
 }
 
-pub(super) struct KafkaSink<C> {
-    pub(super) carrier: C,
+/// The sink for offsets in Kafka.
+pub(super) struct KafkaSink<T> {
+    pub(super) transport: T,
     /// Whether no other store shows that a topic was recreated.
     pub(super) is_only_store: bool,
 }
 
-impl<C: Carrier> KafkaSink<C> {
-    /// Leaves evidence of a recreation until the claim has a position in the new topic. Brokers have deleted the
-    /// offsets of the old one, so a new member would take the group for a new group.
+impl<T: CommitTransport> KafkaSink<T> {
+    /// Stores a stamp without an offset, until the claim has a position in the recreated topic.
+    ///
+    /// The brokers have deleted the offsets of the old topic. Without this evidence, the next owner would find nothing
+    /// stored, and would start as if the group were new.
     async fn note_recreation(&self, claim: &Arc<OwnedPartition>) {
-        let (topic, commits) = (claim.commits.incarnation.number(), &claim.commits);
-        let is_due = commits.incarnation.is_outdated() && commits.unanswered().is_none();
-        if is_due
+        let commits = &claim.commits;
+        let incarnation = commits.incarnation.number();
+
+        let is_due = commits.incarnation.is_outdated()
+            && commits.unanswered().is_none()
             && claim.evidence.is_granted()
-            && claim.evidence.names_successor()
-            && let Err(error) = self.write(claim, topic, NO_OFFSET, Purpose::Recreation).await
-        {
+            && claim.evidence.names_successor();
+        if !is_due {
+            return;
+        }
+
+        if let Err(error) = self.write(claim, incarnation, NO_OFFSET, Purpose::Recreation).await {
             tracing::debug!(%error, "the recreation of the topic was not recorded");
         }
     }
 
+    /// Writes an offset that was chosen for this `incarnation` of the topic.
     async fn write(
         &self,
         claim: &Arc<OwnedPartition>,
-        topic: u64,
+        incarnation: u64,
         offset: i64,
         purpose: Purpose,
-    ) -> Result<bool, CommitError> {
-        self.carrier.carry(Commit::new(claim, topic, offset, purpose)).await
+    ) -> Result<WriteOutcome, CommitError> {
+        self.transport.send(Commit::new(claim, incarnation, offset, purpose)).await
     }
 }
 
-impl<C: Carrier> Sink for KafkaSink<C> {
+impl<T: CommitTransport> Sink for KafkaSink<T> {
     /// The channel chooses the offset when it sends.
-    fn prove<'a>(&'a self, claim: &'a Arc<OwnedPartition>) -> Write<'a, bool> {
-        Box::pin(self.write(claim, claim.commits.incarnation.number(), NO_OFFSET, Purpose::Proof))
+    fn prove<'a>(&'a self, claim: &'a Arc<OwnedPartition>) -> Write<'a, WriteOutcome> {
+        let incarnation = claim.commits.incarnation.number();
+        Box::pin(self.write(claim, incarnation, NO_OFFSET, Purpose::Proof))
     }
 
-    fn commit<'a>(&'a self, claim: &'a Arc<OwnedPartition>, offset: i64) -> Write<'a, bool> {
+    fn commit<'a>(&'a self, claim: &'a Arc<OwnedPartition>, offset: i64) -> Write<'a, WriteOutcome> {
         Box::pin(async move {
             if self.is_only_store {
                 self.note_recreation(claim).await;
             }
-            // an unconfirmed reset from this offset may have been stored, and this commit would undo it
-            let may_stand = claim.commits.unanswered_reset(offset).is_some_and(|made| made > offset);
-            let offset = claim.commits.raised_for_kafka(offset);
-            if offset < 0 || may_stand || claim.commits.is_above_reset(offset) || !claim.commits.may_commit()
-            {
-                return Ok(false);
+
+            // A reset from 40 to 100 got no response, so the claim is still at 40. Kafka may hold 100, and a commit of
+            // 40 would undo that reset.
+            let commits = &claim.commits;
+            let would_undo_reset = commits.unanswered_reset(offset).is_some_and(|target| target > offset);
+
+            // An explicit commit of 50 may be stored while the claim has settled only 45. Kafka has no conditional
+            // write, so this commit repeats 50.
+            let offset = commits.raised_for_kafka(offset);
+            if offset < 0 || would_undo_reset || commits.is_above_reset(offset) || !commits.may_commit() {
+                return Ok(WriteOutcome::Skipped);
             }
-            self.write(claim, claim.commits.incarnation.number(), offset, Purpose::Commit).await
+
+            self.write(claim, commits.incarnation.number(), offset, Purpose::Commit).await
         })
     }
 
-    fn reset<'a>(&'a self, asked: &'a CommitReset, offset: i64) -> Write<'a, i64> {
-        let &CommitReset { partition: ref claim, instead_of, topic, .. } = asked;
+    fn reset<'a>(&'a self, reset: &'a CommitReset, offset: i64) -> Write<'a, i64> {
+        let &CommitReset { partition: ref claim, instead_of, topic: incarnation, .. } = reset;
+
         Box::pin(async move {
-            claim.commits.set_unanswered(topic, Some(Unanswered::Reset { instead_of, made: offset }));
-            self.write(claim, topic, offset, Purpose::Reset { instead_of }).await?;
+            // Recorded first, because a write that fails may still have been stored.
+            let unanswered = Unanswered::Reset { instead_of, made: offset };
+            claim.commits.set_unanswered(incarnation, Some(unanswered));
+
+            self.write(claim, incarnation, offset, Purpose::Reset { instead_of }).await?;
             claim.commits.set_in_kafka(offset);
             Ok(offset)
         })
@@ -85,7 +107,8 @@ impl<C: Carrier> Sink for KafkaSink<C> {
         offset: i64,
     ) -> Write<'a, ()> {
         Box::pin(async move {
-            self.write(claim, sought.commits.incarnation.number(), offset, Purpose::Seek).await?;
+            let incarnation = sought.commits.incarnation.number();
+            self.write(claim, incarnation, offset, Purpose::Seek).await?;
             sought.commits.set_in_kafka(offset);
             Ok(())
         })

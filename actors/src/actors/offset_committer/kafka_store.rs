@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use super::CommitError;
-use super::kafka_sink::Carrier;
+use super::kafka_sink::CommitTransport;
 use super::offsets_channel::{Commit, OffsetsChannel};
+use super::sink::WriteOutcome;
 use super::stores::Purpose;
 use super::totals::Totals;
 use crate::data::registry::OwnedPartition;
@@ -24,40 +25,50 @@ impl KafkaStore {
         Arc::new(Self { channel, totals })
     }
 
-    /// Rewrites the stored offset with its metadata and epoch, where it could expire. It is read first, because a claim
-    /// forgets it after an uncommitted seek, and the application may commit through another client.
+    /// Rewrites the stored offset with its metadata and leader epoch, if it could expire.
+    ///
+    /// The offset is read first, because a claim forgets it after an uncommitted seek, and because the application may
+    /// commit through another client.
     pub(super) async fn refresh(&self, claim: &Arc<OwnedPartition>) -> Result<(), CommitError> {
-        let topic = claim.commits.incarnation.number();
-        if !claim.commits.may_commit()
-            || claim.commits.is_zookeeper_overruled()
-            || self.channel.keeps_offsets()
-        {
+        let commits = &claim.commits;
+        let incarnation = commits.incarnation.number();
+        if !commits.may_commit() || commits.is_zookeeper_overruled() || self.channel.keeps_offsets() {
             return Ok(());
         }
+
         let found = self.channel.read(&claim.topic_partition).await?;
-        let stored = found.offset.unwrap_or(claim.commits.in_kafka());
-        // An unanswered reset or seek may have lowered it on purpose. Otherwise dual commit copies ZooKeeper's.
-        let offset = match claim.commits.unanswered() {
+        let stored = found.offset.unwrap_or(commits.in_kafka());
+
+        // Kafka holds 10, and the claim remembers 50. If a reset or a seek is unanswered, it may have stored 10 on
+        // purpose. Otherwise Kafka is behind, as when only ZooKeeper has accepted a dual commit, and gets 50.
+        let offset = match commits.unanswered() {
             Some(_) => stored,
-            None => claim.commits.raised_for_kafka(stored),
+            None => commits.raised_for_kafka(stored),
         };
-        // after a restart of the committer, only this read has shown the broker's version
+
+        // After a restart of the committer, only the read above has shown the broker's version.
         if offset < 0 || self.channel.keeps_offsets() {
             return Ok(());
         }
-        let kept = (found.offset == Some(offset)).then_some(found);
-        self.channel.commit(Commit::new(claim, topic, offset, Purpose::Refresh).keeping(kept)).await.map(drop)
+
+        let unchanged = (found.offset == Some(offset)).then_some(found);
+        let commit = Commit::new(claim, incarnation, offset, Purpose::Refresh).keeping(unchanged);
+        self.channel.commit(commit).await?;
+        Ok(())
     }
 }
 
-impl Carrier for Arc<KafkaStore> {
-    async fn carry(&self, commit: Commit) -> Result<bool, CommitError> {
-        let (claim, offset, purpose) = (Arc::clone(&commit.claim), commit.offset, commit.purpose);
-        let written = self.channel.commit(commit).await?;
-        if written && purpose == Purpose::Commit {
+impl CommitTransport for Arc<KafkaStore> {
+    async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError> {
+        let claim = Arc::clone(&commit.claim);
+        let offset = commit.offset;
+        let purpose = commit.purpose;
+
+        let outcome = self.channel.commit(commit).await?;
+        if outcome == WriteOutcome::Written && purpose == Purpose::Commit {
             claim.commits.set_in_kafka(offset);
             self.totals.to_kafka.add(1);
         }
-        Ok(written)
+        Ok(outcome)
     }
 }

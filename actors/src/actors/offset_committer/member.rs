@@ -3,8 +3,8 @@
 //! | Committer | A commit carries | It is sent while |
 //! |---|---|---|
 //! | member of a ZooKeeper group | generation -1 | the lease is live |
-//! | member of a broker-coordinated group | its identity | the claim's session lasts, because the broker fences it |
-//! | bridge in the broker group | its identity and the tag | the ZooKeeper lease is live |
+//! | member of a broker-coordinated group | its member identity | the claim's session lasts, because the broker fences it |
+//! | bridge in the broker group | its member identity and the tag | the ZooKeeper lease is live |
 //! | bridge outside the broker group | generation -1 and the tag | the claim may deliver |
 
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use crate::clients::brokers::BrokerAddress;
 use crate::data::membership::{MemberIdentity, Membership};
 use crate::data::registry::OwnedPartition;
 
-/// The committer's link to a group that brokers coordinate.
+/// What the committer knows of its membership in a group that brokers coordinate.
 #[derive(Clone)]
 pub(crate) struct GroupMember {
     pub(crate) membership: Arc<Membership>,
-    /// Receives the response to each commit that carried an identity.
+    /// Receives the response to each commit that carried a member identity.
     pub(crate) session: Slot<GroupSession>,
     /// Whether the member also holds owner nodes in ZooKeeper and commits there.
     pub(crate) bridge: bool,
@@ -29,11 +29,12 @@ pub(crate) struct GroupMember {
 impl GroupMember {
     /// The group coordinator that the session uses, while it knows one.
     pub(super) async fn coordinator(&self) -> Option<BrokerAddress> {
-        self.session.send(DescribeMembership).await.ok()?.coordinator
+        let membership = self.session.send(DescribeMembership).await.ok()?;
+        membership.coordinator
     }
 }
 
-/// The committer's role at one moment. An identity is `None` outside the broker group.
+/// The committer's role at one moment. The member identity is `None` outside the broker group.
 pub(super) enum Role {
     Zookeeper,
     Member(Option<MemberIdentity>),
@@ -56,14 +57,17 @@ impl Role {
         }
     }
 
-    /// How long a commit under `claim` may be sent or awaited before this must be checked again. Brokers check the
-    /// generation of a commit but not its partitions, so a new session must never commit an older session's claim.
+    /// How long a commit under `claim` may be sent or awaited before this must be checked again.
+    ///
+    /// Brokers check the generation of a commit but not its partitions, so a new session must never commit an older
+    /// session's claim. Suppose that the member is evicted at offset 40, the next owner commits 90, and the member
+    /// rejoins. Its generation is valid again, so the broker would accept its commit of 40.
     pub(super) fn time_left(&self, claim: &OwnedPartition) -> Duration {
         match self {
             Self::Member(Some(identity)) if identity.session == claim.epoch => identity.session_timeout,
             Self::Member(_) => Duration::ZERO,
             Self::Bridge(Some(identity))
-                if claim.gate.granted_in().is_some_and(|it| it != identity.session) =>
+                if claim.gate.granted_in().is_some_and(|session| session != identity.session) =>
             {
                 Duration::ZERO
             }

@@ -7,9 +7,10 @@ use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::start::InKafka;
 
 use super::CommitError;
-use super::kafka_sink::Carrier;
+use super::kafka_sink::CommitTransport;
 use super::member::Role;
 use super::offsets_channel::Commit;
+use super::sink::WriteOutcome;
 use super::stores::Purpose;
 use crate::base::sync::lock;
 
@@ -20,10 +21,9 @@ pub(crate) struct MemoryStore(Mutex<OrderedMap<TopicPartition, InKafka>>);
 impl MemoryStore {
     /// A store that holds the application's start offsets.
     pub(crate) fn new(offsets: &OrderedMap<TopicPartition, i64>) -> Arc<Self> {
-        let stored = |offset| InKafka { offset: Some(offset), ..InKafka::default() };
-        Arc::new(Self(Mutex::new(
-            offsets.iter().map(|(key, offset)| (key.clone(), stored(*offset))).collect_tree(),
-        )))
+        let stored_at = |offset| InKafka { offset: Some(offset), ..InKafka::default() };
+        let stored = offsets.iter().map(|(partition, offset)| (partition.clone(), stored_at(*offset)));
+        Arc::new(Self(Mutex::new(stored.collect_tree())))
     }
 
     pub(super) fn read(&self, partition: &TopicPartition) -> InKafka {
@@ -31,13 +31,14 @@ impl MemoryStore {
     }
 }
 
-impl Carrier for Arc<MemoryStore> {
-    async fn carry(&self, mut commit: Commit) -> Result<bool, CommitError> {
+impl CommitTransport for Arc<MemoryStore> {
+    async fn send(&self, mut commit: Commit) -> Result<WriteOutcome, CommitError> {
         let stored = commit.stored_form(&Role::of(None))?;
         lock(&self.0).insert(commit.claim.topic_partition.clone(), stored);
+
         if commit.purpose == Purpose::Commit {
             commit.claim.commits.set_in_kafka(commit.offset);
         }
-        Ok(true)
+        Ok(WriteOutcome::Written)
     }
 }

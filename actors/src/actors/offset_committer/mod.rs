@@ -82,17 +82,17 @@ use commit_queue::CommitQueue;
 use offsets_channel::OffsetsChannel;
 use rewriting::Rewriter;
 use stores::Stores;
-use transactor::{Transactions, Transactor};
+use transactor::{Transactor, TransactorHandle};
 use zookeeper_store::ZookeeperStore;
 
 /// How often offsets in Kafka are rewritten: half of the shortest possible `offsets.retention.minutes`.
-const REFRESH: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a requested commit waits for output.
 const OUTPUT_WAIT: Duration = Duration::from_secs(30);
 
 /// How long a final transaction may take if the handlers have used up the drain time.
-const LAST_TRANSACTION: Duration = Duration::from_secs(3);
+const FINAL_TRANSACTION_WAIT: Duration = Duration::from_secs(3);
 
 /// Commits offsets without waiting for the commit interval.
 #[derive(Message)]
@@ -200,12 +200,13 @@ pub(crate) struct CommitterSetup {
 
 /// The actor that reads and commits offsets.
 pub struct OffsetCommitter {
-    parts: CommitterSetup,
+    setup: CommitterSetup,
     queue: Arc<CommitQueue>,
     rewriter: Arc<Rewriter>,
     /// The background tasks, until they are spawned.
     tasks: Vec<LocalBoxFuture<'static, ()>>,
-    /// The least time for a final commit, if the sink does not end its retries at a drain's deadline by itself.
+    /// With transactions, a final commit is abandoned at the drain deadline, but not before it has had this much time.
+    /// `None` for the other sinks, which end their retries by themselves.
     final_commit_limit: Option<Duration>,
     /// Whether a periodic commit is queued or running.
     is_committing: bool,
@@ -213,56 +214,86 @@ pub struct OffsetCommitter {
 
 impl OffsetCommitter {
     /// Creates the actor without starting it.
-    pub(crate) fn with(parts: CommitterSetup) -> Self {
-        let has_zookeeper = parts.member.as_ref().is_none_or(|member| member.bridge);
-        let totals = &parts.inherited.totals;
+    pub(crate) fn with(setup: CommitterSetup) -> Self {
+        let inherited = &setup.inherited;
+        let totals = &inherited.totals;
+
+        let has_zookeeper = setup.member.as_ref().is_none_or(|member| member.bridge);
         let zookeeper = has_zookeeper.then(|| {
             ZookeeperStore::new(
-                parts.paths.clone(),
-                parts.session.clone(),
+                setup.paths.clone(),
+                setup.session.clone(),
                 Arc::clone(totals),
-                Arc::clone(&parts.inherited.cluster),
+                Arc::clone(&inherited.cluster),
             )
         });
-        let dual = parts.kafka.as_ref().is_some_and(|settings| settings.dual);
-        let open = |settings| OffsetsChannel::new(settings, &parts.inherited.cluster, parts.member.clone());
-        let (channel, task) = parts.kafka.clone().map(open).unzip();
-        let (transactions, requests) = parts.transactions.as_ref().map(Transactions::new).unzip();
-        let stores = match &parts.inherited.memory {
+
+        let dual = setup.kafka.as_ref().is_some_and(|settings| settings.dual);
+        let new_channel = |settings| OffsetsChannel::new(settings, &inherited.cluster, setup.member.clone());
+        let (channel, channel_task) = setup.kafka.clone().map(new_channel).unzip();
+        let (transactor_handle, transactor_inbox) =
+            setup.transactions.as_ref().map(TransactorHandle::new).unzip();
+
+        let stores = match &inherited.memory {
             Some(memory) => Stores::in_memory(memory),
-            None => Stores::new(zookeeper, channel.clone(), transactions, dual, totals),
+            None => Stores::new(zookeeper, channel.clone(), transactor_handle, dual, totals),
         };
-        let mut tasks = Vec::from_iter(task.map(FutureExt::boxed_local));
-        let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&parts.lost), Arc::clone(&parts.inherited)));
-        let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&parts.registry)));
+        let queue = Arc::new(CommitQueue::new(stores, Arc::clone(&setup.lost), Arc::clone(inherited)));
+        let rewriter = Arc::new(Rewriter::new(Arc::clone(&queue), Arc::clone(&setup.registry)));
+
+        let mut tasks = Vec::from_iter(channel_task.map(FutureExt::boxed_local));
         let mut final_commit_limit = None;
-        if let (Some(setup), Some(requests), Some(channel), Some(member)) =
-            (parts.transactions.clone(), requests, channel, parts.member.clone())
+        let commits_rarely = setup.interval.is_none_or(|interval| interval > REFRESH_INTERVAL * 2);
+
+        if let Some(transactor_setup) = setup.transactions.clone()
+            && let Some(inbox) = transactor_inbox
+            && let Some(channel) = channel
+            && let Some(member) = setup.member.clone()
         {
-            let transactor =
-                Transactor::new(setup, Arc::clone(&queue), channel, Arc::clone(&parts.registry), member);
-            tasks.push(transactor.run(requests).boxed_local());
-            final_commit_limit = Some(LAST_TRANSACTION);
-        } else if parts.kafka.is_some() && parts.interval.is_none_or(|interval| interval > REFRESH * 2) {
-            let (queue, registry) = (Arc::clone(&queue), Arc::clone(&parts.registry));
-            tasks.push(Box::pin(async move {
-                loop {
-                    tokio::time::sleep(REFRESH).await;
-                    queue.refresh(&registry).await;
-                }
-            }));
+            let registry = Arc::clone(&setup.registry);
+            let transactor = Transactor::new(transactor_setup, Arc::clone(&queue), channel, registry, member);
+            tasks.push(transactor.run(inbox).boxed_local());
+            final_commit_limit = Some(FINAL_TRANSACTION_WAIT);
+        } else if setup.kafka.is_some() && commits_rarely {
+            let refreshing = keep_refreshing(Arc::clone(&queue), Arc::clone(&setup.registry));
+            tasks.push(refreshing.boxed_local());
         }
-        Self { parts, queue, rewriter, tasks, final_commit_limit, is_committing: false }
+
+        Self { setup, queue, rewriter, tasks, final_commit_limit, is_committing: false }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
-        let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
+        let queue = Arc::clone(&self.queue);
+        let registry = Arc::clone(&self.setup.registry);
+
         Box::pin(async move {
             match what {
                 ToCommit::Acknowledged => queue.run(|| registry.committable(), why).await,
                 ToCommit::Offsets(offsets) => queue.run_explicit(offsets, &registry, why).await,
             }
         })
+    }
+
+    /// Queues the periodic commit, unless the previous one has not finished.
+    ///
+    /// It waits for the commit lock like any other commit. If it gave up whenever the lock is busy, an application that
+    /// commits after each record would starve it.
+    fn commit_periodically(&mut self, ctx: &mut Context<Self>) {
+        if self.is_committing {
+            return;
+        }
+        self.is_committing = true;
+
+        let commit = self.commit(ToCommit::Acknowledged, "auto.commit.interval.ms");
+        ctx.spawn(commit.into_actor(self).map(|_, this, _| this.is_committing = false));
+    }
+}
+
+/// Rewrites the offsets in Kafka regularly, so that they do not expire between rare commits.
+async fn keep_refreshing(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>) {
+    loop {
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+        queue.refresh(&registry).await;
     }
 }
 
@@ -272,29 +303,25 @@ impl Actor for OffsetCommitter {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        // The tasks run in this context, so that a panic in one of them restarts the committer.
         for task in std::mem::take(&mut self.tasks) {
-            // spawned in this context, so that a panic in a task restarts the committer
             ctx.spawn(task.into_actor(self));
         }
-        if let (Some(member), Some(kafka)) = (&self.parts.member, &self.parts.kafka) {
-            if self.parts.automatic {
+
+        if let (Some(member), Some(kafka)) = (&self.setup.member, &self.setup.kafka) {
+            if self.setup.automatic {
                 let membership = Arc::clone(&member.membership);
-                ctx.spawn(fut::wrap_future(
-                    Arc::clone(&self.rewriter).keep_proving(membership, kafka.backoff),
-                ));
+                let proving = Arc::clone(&self.rewriter).keep_proving(membership, kafka.backoff);
+                ctx.spawn(fut::wrap_future(proving));
             }
             if member.bridge {
-                ctx.spawn(fut::wrap_future(Arc::clone(&self.rewriter).keep_tagging(kafka.backoff)));
+                let tagging = Arc::clone(&self.rewriter).keep_tagging(kafka.backoff);
+                ctx.spawn(fut::wrap_future(tagging));
             }
         }
-        if let Some(interval) = self.parts.interval {
-            ctx.run_interval(interval, |this, ctx| {
-                // queue for the lock: skipping when it is busy would let per-record commits starve this one
-                if !std::mem::replace(&mut this.is_committing, true) {
-                    let commit = this.commit(ToCommit::Acknowledged, "auto.commit.interval.ms");
-                    ctx.spawn(commit.into_actor(this).map(|_, this, _| this.is_committing = false));
-                }
-            });
+
+        if let Some(interval) = self.setup.interval {
+            ctx.run_interval(interval, Self::commit_periodically);
         }
     }
 }
@@ -303,26 +330,51 @@ impl Handler<CommitNow> for OffsetCommitter {
     type Result = ResponseFuture<CommitOutcome>;
 
     fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
-        let flushed = flush_output(&what, &self.parts.registry);
+        let flushed = flush_output(&what, &self.setup.registry);
         let commit = self.commit(what, why);
         Box::pin(flushed.then(|()| commit))
     }
 }
 
-/// Waits for the output that a requested commit would cover. Naming an offset declares the earlier records finished, so
-/// their output is released even if a handler still has one of them.
+/// Waits for the output that a requested commit would cover.
 fn flush_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output = ()> + use<> {
-    let release = |(partition, offset): (_, &i64)| {
-        let claim = registry.committable_one(partition).filter(|it| *offset <= it.positions.delivered())?;
-        claim.positions.progress(|it| it.declare_finished(*offset));
-        claim.positions.progress(|it| it.released().unstored_before(*offset)).and(Some(claim))
-    };
-    let mut claims = match what {
-        ToCommit::Acknowledged => registry.committable(),
-        ToCommit::Offsets(offsets) => offsets.iter().filter_map(release).collect(),
-    };
-    claims.retain(|it| it.has_unstored_output());
-    async move { _ = tasks::join_all(claims.iter().map(|it| it.output_flushed(OUTPUT_WAIT))).await }
+    let mut claims = Vec::new();
+    match what {
+        ToCommit::Acknowledged => claims = registry.committable(),
+        ToCommit::Offsets(offsets) => {
+            for (partition, offset) in offsets {
+                if let Some(claim) = release_output_before(registry, partition, *offset) {
+                    claims.push(claim);
+                }
+            }
+        }
+    }
+    claims.retain(|claim| claim.has_unstored_output());
+
+    async move {
+        let flushes = claims.iter().map(|claim| claim.output_flushed(OUTPUT_WAIT));
+        tasks::join_all(flushes).await;
+    }
+}
+
+/// Declares the records before `offset` finished, and returns the claim if some of their output is not stored.
+///
+/// The handler of record 7 emits, and then waits for a commit of offset 8. Its output would normally be released only
+/// when it returns. Naming the offset releases that output, so that the commit can wait for it to be stored.
+fn release_output_before(
+    registry: &TopicRegistry,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Option<Arc<OwnedPartition>> {
+    let claim = registry.committable_one(partition)?;
+    if offset > claim.positions.delivered() {
+        return None;
+    }
+
+    claim.positions.progress(|progress| progress.declare_finished(offset));
+
+    let unstored_input = claim.positions.progress(|progress| progress.released().unstored_before(offset));
+    unstored_input.is_some().then_some(claim)
 }
 
 impl Handler<FlushGeneration> for OffsetCommitter {
@@ -330,13 +382,20 @@ impl Handler<FlushGeneration> for OffsetCommitter {
 
     fn handle(&mut self, flush: FlushGeneration, _: &mut Self::Context) -> Self::Result {
         let queue = Arc::clone(&self.queue);
-        let automatic = self.parts.automatic;
+        let automatic = self.setup.automatic;
         let limit = self.final_commit_limit;
+
         Box::pin(async move {
-            let partitions = if automatic { flush.partitions } else { Vec::new() };
-            let Some(limit) = limit else { return queue.flush(partitions, flush.until).await };
-            let deadline = flush.until.max(Instant::now() + limit);
-            let _ = tokio::time::timeout_at(deadline, queue.flush(partitions, flush.until)).await;
+            // A flush of no claims still waits for the commits in flight.
+            let claims = if automatic { flush.partitions } else { Vec::new() };
+
+            match limit {
+                None => queue.flush(claims, flush.until).await,
+                Some(limit) => {
+                    let deadline = flush.until.max(Instant::now() + limit);
+                    let _ = tokio::time::timeout_at(deadline, queue.flush(claims, flush.until)).await;
+                }
+            }
         })
     }
 }
@@ -345,7 +404,8 @@ impl Handler<Describe> for OffsetCommitter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        MessageResult(CommitterStatus { messages: ActorMeter::current().messages(), ..self.queue.describe() })
+        let messages = ActorMeter::current().messages();
+        MessageResult(CommitterStatus { messages, ..self.queue.describe() })
     }
 }
 
@@ -353,7 +413,7 @@ impl Handler<SetBrokers> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, _: &mut Self::Context) {
-        self.parts.inherited.cluster.set(&brokers);
+        self.setup.inherited.cluster.set(&brokers);
     }
 }
 
@@ -361,7 +421,7 @@ impl Handler<Stop> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
-        self.parts.guard.dismiss();
+        self.setup.guard.dismiss();
         ctx.stop();
     }
 }

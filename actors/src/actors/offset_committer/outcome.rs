@@ -40,8 +40,9 @@ impl CommitOutcome {
     /// The error of the first partition that failed. Successful commits of other partitions remain stored.
     pub fn all(&self) -> Result<usize, CommitError> {
         let mut written = 0;
-        for outcome in self.0.values() {
-            written += usize::from(outcome.clone()?.written);
+        for result in self.0.values() {
+            let committed = result.clone()?;
+            written += usize::from(committed.written);
         }
         Ok(written)
     }
@@ -56,6 +57,11 @@ impl CommitOutcome {
         &self,
     ) -> impl Iterator<Item = (&TopicPartition, &Result<CommittedOffset, CommitError>)> + '_ {
         self.0.iter()
+    }
+
+    /// The number of offsets written, even if other partitions have failed.
+    pub(super) fn written_count(&self) -> usize {
+        self.0.values().flatten().filter(|committed| committed.written).count()
     }
 
     /// Adds the results of another member of the same application.

@@ -49,7 +49,7 @@ pub struct Stored {
 
 /// What the stores hold for a partition.
 pub(crate) struct Found {
-    /// Lacks the survey of the group and the description of the topic.
+    /// Lacks the group's other offsets and the description of the topic, which the sender adds.
     pub(crate) evidence: Evidence,
     /// The version of the offset node, if the member commits there.
     pub(super) version: i32,
@@ -62,11 +62,16 @@ impl Found {
     pub(crate) fn position(&self, start: &Start) -> Position {
         let Evidence { stores, in_zookeeper, in_kafka, .. } = &self.evidence;
         let earlier_topic = start.origin == Origin::Recreated && start.offset.is_some();
+
+        // The claim remembers ZooKeeper's offset only if it commits there. It remembers the offset of a deleted topic
+        // only if it starts in that topic.
+        let commits_to_zookeeper = *stores != Stores::Kafka;
         let in_zookeeper =
-            in_zookeeper.filter(|it| *stores != Stores::Kafka && (earlier_topic || !it.predates_topic));
+            in_zookeeper.filter(|node| commits_to_zookeeper && (earlier_topic || !node.predates_topic));
+
         Position {
             offset: start.offset,
-            in_zookeeper: in_zookeeper.map(|it| it.offset),
+            in_zookeeper: in_zookeeper.map(|node| node.offset),
             in_kafka: in_kafka.offset,
             version: self.version,
             earlier_topic,
@@ -90,7 +95,8 @@ impl Handler<ReadPosition> for OffsetCommitter {
         let found = self.handle(ReadStores { read, is_granted: false }, ctx);
         Box::pin(async move {
             let found = found.await?;
-            Ok(Stored { position: found.position(&start::decide(&found.evidence)), since: found.since })
+            let start = start::decide(&found.evidence);
+            Ok(Stored { position: found.position(&start), since: found.since })
         })
     }
 }

@@ -1,12 +1,15 @@
 //! Stores and applies positions chosen by `auto.offset.reset`.
 //!
-//! If the response to storing a reset is lost, the stored value wins, because `largest` would resolve to a later offset
-//! on retry. An ordinary commit with a lost response does not win: it could lie beyond a truncated log.
+//! If the response to storing a reset is lost, the stored value wins. Suppose that `largest` resolves to 100, the write
+//! gets no response, and the log grows to 120. A retry would resolve to 120 and skip twenty records, so it keeps 100.
+//!
+//! An ordinary commit with a lost response does not win, because it could lie beyond a truncated log.
 
 use std::sync::Arc;
 
 use actix::prelude::*;
 
+use super::commit_queue::CommitQueue;
 use super::{CommitError, OffsetCommitter};
 use crate::data::registry::OwnedPartition;
 
@@ -21,7 +24,8 @@ pub struct CommitReset {
     /// The position to replace, or [`NO_OFFSET`](crate::registry::NO_OFFSET). If the partition has moved on, an earlier
     /// reset has already succeeded, unless the position still belongs to a deleted topic.
     pub instead_of: i64,
-    /// The topic number for which `offset` was chosen. Checked before each write.
+    /// The incarnation of the topic for which `offset` was chosen: how often the claim has seen the topic recreated.
+    /// Checked before each write.
     pub topic: u64,
     /// The new position.
     pub offset: i64,
@@ -30,66 +34,91 @@ pub struct CommitReset {
 impl Handler<CommitReset> for OffsetCommitter {
     type Result = ResponseFuture<Result<i64, CommitError>>;
 
-    fn handle(&mut self, asked: CommitReset, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, reset: CommitReset, _: &mut Self::Context) -> Self::Result {
         let queue = Arc::clone(&self.queue);
-        let automatic = self.parts.automatic;
-        Box::pin(async move {
-            let CommitReset { ref partition, instead_of, topic, offset } = asked;
-            let failed = |error| queue.failed(&partition.topic_partition, error, "auto.offset.reset");
-            let _making = partition.commits.lock_reset().await;
-            if let Some(answer) = reply_if_obsolete(partition, instead_of, topic) {
-                return answer;
-            }
-            if partition.positions.has_unhandled() {
-                return Err(not_now(partition, "fetched records are not handled yet".to_owned()));
-            }
-            // otherwise the stream's reader would keep its old position and skip records after the new one
-            if !partition.gate.end_round() {
-                return Err(not_now(partition, "the stream is still reading the partition".to_owned()));
-            }
-            // read before taking the lock, so that a loading group coordinator does not block other commits
-            let late_commit = if automatic { queue.stores.late_commit(partition).await } else { Ok(None) };
-            let late_commit = late_commit.map_err(failed)?;
-            let _guard = queue.lock_for_reset(partition).await?;
-            if let Some(answer) = reply_if_obsolete(partition, instead_of, topic) {
-                return answer;
-            }
-            let position = match automatic {
-                true => queue.stores.reset(&asked, late_commit).await,
-                false => Ok(offset),
-            };
-            // checked before the result, because a concurrent revocation is not a commit failure
-            if let Some(answer) = reply_if_obsolete(partition, instead_of, topic) {
-                return answer;
-            }
-            let position = position.map_err(failed)?;
-            partition.commits.set_unanswered(topic, None);
-            // applied here, because the requester may have exited and its successor must not repeat the reset
-            partition.reset_in(topic, position);
-            Ok(position)
-        })
+        let automatic = self.setup.automatic;
+
+        Box::pin(async move { store_and_apply(&queue, &reset, automatic).await })
     }
 }
 
-/// Returns the reply to a reset that has become obsolete, or `None` if it can proceed. If a partition moved within a
-/// deleted topic, a chunk in transit moved it, and it still needs a reset.
-fn reply_if_obsolete(partition: &OwnedPartition, from: i64, topic: u64) -> Option<Result<i64, CommitError>> {
-    let now = partition.positions.fetched();
-    let why = match () {
-        () if partition.gate.is_closed() => "the partition was revoked or lost during the reset".to_owned(),
-        () if partition.commits.incarnation.number() != topic => {
-            "the topic was recreated during the reset".to_owned()
-        }
-        () if partition.positions.has_chunk_in_transit() => {
-            "a fetched chunk has not reached its stream yet".to_owned()
-        }
-        () if now == from => return None,
-        () if !partition.commits.incarnation.is_outdated() => return Some(Ok(now)),
-        () => format!("the position in the deleted topic moved from {from} to {now} during the reset"),
-    };
-    Some(Err(not_now(partition, why)))
+/// Performs a reset. The claim can change during each wait, so the reset is validated again after it.
+async fn store_and_apply(
+    queue: &CommitQueue,
+    reset: &CommitReset,
+    automatic: bool,
+) -> Result<i64, CommitError> {
+    let claim = &reset.partition;
+    let incarnation = reset.topic;
+    let record_failure = |error| queue.record_failure(&claim.topic_partition, error, "auto.offset.reset");
+
+    let _reset_guard = claim.commits.lock_reset().await;
+    if let Some(reply) = reply_if_obsolete(reset) {
+        return reply;
+    }
+
+    if claim.positions.has_unhandled() {
+        return Err(not_now(claim, "fetched records are not handled yet".to_owned()));
+    }
+    // Unless the round ends, the stream's reader would keep its old position and skip records after the new one.
+    let has_ended_round = claim.gate.end_round();
+    if !has_ended_round {
+        return Err(not_now(claim, "the stream is still reading the partition".to_owned()));
+    }
+
+    // This read precedes the commit lock, so that a loading group coordinator does not block other commits.
+    let late_commit =
+        if automatic { queue.stores.late_commit(claim).await.map_err(record_failure)? } else { None };
+
+    let _commit_guard = queue.lock_for_reset(claim).await?;
+    if let Some(reply) = reply_if_obsolete(reset) {
+        return reply;
+    }
+
+    let stored = if automatic { queue.stores.reset(reset, late_commit).await } else { Ok(reset.offset) };
+    // This check precedes that of the result, because a concurrent revocation is not a commit failure.
+    if let Some(reply) = reply_if_obsolete(reset) {
+        return reply;
+    }
+    let position = stored.map_err(record_failure)?;
+
+    // The reset is applied here, because the requester may have exited, and its successor must not repeat the reset.
+    claim.commits.set_unanswered(incarnation, None);
+    claim.reset_in(incarnation, position);
+    Ok(position)
 }
 
-fn not_now(partition: &OwnedPartition, why: String) -> CommitError {
-    CommitError::Store { partition: partition.topic_partition.clone(), why }
+/// Returns the reply to a reset that has become obsolete, or `None` if it can proceed.
+fn reply_if_obsolete(reset: &CommitReset) -> Option<Result<i64, CommitError>> {
+    let claim = &reset.partition;
+    let from = reset.instead_of;
+    let now = claim.positions.fetched();
+    let refuse = |why: String| Some(Err(not_now(claim, why)));
+
+    if claim.gate.is_closed() {
+        return refuse("the partition was revoked or lost during the reset".to_owned());
+    }
+    if claim.commits.incarnation.number() != reset.topic {
+        return refuse("the topic was recreated during the reset".to_owned());
+    }
+    if claim.positions.has_chunk_in_transit() {
+        return refuse("a fetched chunk has not reached its stream yet".to_owned());
+    }
+    if now == from {
+        return None;
+    }
+
+    // Within a deleted topic, a chunk that was in transit has moved the position, and the claim still needs a reset.
+    if claim.commits.incarnation.is_outdated() {
+        return refuse(format!(
+            "the position in the deleted topic moved from {from} to {now} during the reset"
+        ));
+    }
+
+    // An earlier reset has succeeded.
+    Some(Ok(now))
+}
+
+fn not_now(claim: &OwnedPartition, why: String) -> CommitError {
+    CommitError::Store { partition: claim.topic_partition.clone(), why }
 }

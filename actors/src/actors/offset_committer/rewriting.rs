@@ -17,7 +17,7 @@ use super::commit_queue::CommitQueue;
 use super::offsets_channel::proof_offset;
 use super::{CommitError, OffsetCommitter};
 use crate::data::membership::Membership;
-use crate::data::registry::TopicRegistry;
+use crate::data::registry::{OwnedPartition, TopicRegistry};
 
 /// Breaks exactly-once delivery, to show that a checker notices.
 #[cfg(feature = "chaos")]
@@ -33,7 +33,7 @@ pub(crate) struct ProveMembership;
 #[rtype(result = "Result<(), CommitError>")]
 pub(crate) struct TagOffsets;
 
-/// The state of the two background tasks.
+/// The state of the two background tasks: one proves the membership, and the other tags offsets.
 pub(super) struct Rewriter {
     queue: Arc<CommitQueue>,
     registry: Arc<TopicRegistry>,
@@ -49,36 +49,45 @@ impl Rewriter {
     /// Sends a proof whenever a sixth of the session timeout has passed without an accepted commit.
     pub(super) async fn keep_proving(self: Arc<Self>, membership: Arc<Membership>, backoff: Duration) {
         let Some(kafka) = &self.queue.stores.kafka else { return };
-        let (mut identities, mut is_failing) = (membership.watch(), false);
+        let mut identities = membership.watch();
+        let mut is_failing = false;
+
         loop {
-            let Ok(Some(identity)) = identities.wait_for(Option::is_some).await.map(|it| it.clone()) else {
-                return;
-            };
-            let (now, period) = (Instant::now(), identity.session_timeout / 6);
-            let mut next = kafka.channel.last_accepted(identity.session).map_or(now, |sent| sent + period);
+            let joined = identities.wait_for(Option::is_some).await.map(|identity| identity.clone());
+            let Ok(Some(identity)) = joined else { return };
+
+            let now = Instant::now();
+            let period = identity.session_timeout / 6;
+            let mut next_proof =
+                kafka.channel.last_accepted(identity.session).map_or(now, |sent| sent + period);
+
             #[cfg(feature = "chaos")]
             if PLAIN_PROOFS.load(std::sync::atomic::Ordering::Relaxed) {
                 use super::sink::Sink as _;
-                let plain = super::kafka_sink::KafkaSink { carrier: Arc::clone(kafka), is_only_store: true };
+                let plain =
+                    super::kafka_sink::KafkaSink { transport: Arc::clone(kafka), is_only_store: true };
                 sleep(Duration::from_millis(2)).await;
-                futures_util::future::join_all(self.registry.all().iter().map(|it| plain.prove(it))).await;
+                futures_util::future::join_all(self.registry.all().iter().map(|claim| plain.prove(claim)))
+                    .await;
                 continue;
             }
-            if next <= now {
-                let mut claims = self.registry.all();
-                claims.retain(|claim| proof_offset(claim).is_some());
-                // a topic may be deleted or denied, so after a failure every topic is tried
-                claims.dedup_by(|a, b| !is_failing || a.topic_partition.topic == b.topic_partition.topic);
-                next = now + period;
+
+            if next_proof <= now {
+                next_proof = now + period;
+
+                let claims = self.claims_to_prove(is_failing);
                 if !claims.is_empty() {
-                    let proofs =
-                        select_ok(claims.iter().map(|claim| Box::pin(self.queue.stores.prove(claim))));
-                    let outcome = timeout(period, proofs).await.map(|outcome| outcome.map(drop));
-                    let has_failed = !matches!(outcome, Ok(Ok(())));
-                    if std::mem::replace(&mut is_failing, has_failed) && has_failed {
-                        next = now + backoff.min(period);
-                    } else if has_failed {
-                        next = now;
+                    let proofs = claims.iter().map(|claim| Box::pin(self.queue.stores.prove(claim)));
+                    let outcome = timeout(period, select_ok(proofs)).await.map(|first| first.map(drop));
+
+                    let was_failing = is_failing;
+                    is_failing = !matches!(outcome, Ok(Ok(())));
+
+                    if is_failing && was_failing {
+                        next_proof = now + backoff.min(period);
+                    } else if is_failing {
+                        // Only one topic was tried, so the others get their chance at once.
+                        next_proof = now;
                         if !claims[0].gate.is_closed() {
                             let why = outcome.ok().and_then(Result::err).map(tracing::field::display);
                             tracing::warn!(
@@ -89,20 +98,38 @@ impl Rewriter {
                     }
                 }
             }
+
             select! {
                 biased;
                 () = self.to_prove.notified() => {}
                 _ = identities.changed() => {}
-                () = sleep_until(next) => {}
+                () = sleep_until(next_proof) => {}
             }
         }
+    }
+
+    /// The claims whose offsets the next proof repeats.
+    ///
+    /// One claim normally suffices. Its topic may be deleted or denied, so after a failure one claim of each topic is
+    /// tried.
+    fn claims_to_prove(&self, is_failing: bool) -> Vec<Arc<OwnedPartition>> {
+        let mut claims = self.registry.all();
+        claims.retain(|claim| proof_offset(claim).is_some());
+
+        if is_failing {
+            claims.dedup_by(|one, other| one.topic_partition.topic == other.topic_partition.topic);
+        } else {
+            claims.truncate(1);
+        }
+        claims
     }
 
     /// Tags the offsets of new claims, and updates Kafka after commits that only ZooKeeper has accepted.
     pub(super) async fn keep_tagging(self: Arc<Self>, backoff: Duration) {
         loop {
-            // a failure is already in the log and the status
+            // A failure is already in the log and the status.
             let _ = self.tag().await;
+
             select! {
                 biased;
                 () = self.to_tag.notified() => {}
@@ -120,8 +147,11 @@ impl Rewriter {
         if untagged().is_empty() {
             return Ok(());
         }
+
         let outcome = self.queue.rewrite(untagged, "a bridge tags its offsets").await;
         outcome.all()?;
+
+        // A bridge's commit succeeds even if only ZooKeeper has accepted it.
         let mut claims = outcome.iter().filter_map(|(partition, _)| self.registry.get(partition));
         match claims.find(|claim| claim.commits.is_kafka_behind()) {
             None => Ok(()),

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
+use kafka_troupe_proto::TopicPartition;
 
+use super::commit_queue::CommitQueue;
 use super::{CommitError, OffsetCommitter};
 use crate::base::tasks;
-use crate::data::registry::{BlockingInput, OwnedPartition, Unanswered};
+use crate::data::registry::{BlockingInput, OwnedPartition, TopicRegistry, Unanswered};
 
 /// Renews a claim at another offset, which may be lower (rule 12), and stores it if automatic commit is enabled.
 ///
@@ -27,7 +29,8 @@ pub struct CommitSeek {
 /// A [`CommitSeek`] to the offset that a partition's actor has chosen.
 ///
 /// The application has stored the results up to that offset, so a move forwards is ordinary progress: it is applied first
-/// and then committed. A seek is stored first, and undoing an interrupted one would lower the committed offset.
+/// and then committed. A seek is stored first, and undone if it is interrupted. Treating a start at 80 after a commit
+/// of 50 as a seek could therefore lower the committed offset from 80 to 50.
 #[derive(Message)]
 #[rtype(result = "Result<Option<Arc<OwnedPartition>>, CommitError>")]
 pub(crate) struct CommitStart(pub(crate) CommitSeek);
@@ -38,92 +41,133 @@ pub(crate) struct CommitStart(pub(crate) CommitSeek);
 pub(crate) struct CommitSkip(pub(crate) Arc<OwnedPartition>, pub(crate) BlockingInput);
 
 /// Why a claim moves.
-enum Move {
+enum SeekReason {
     Seek,
     Start,
     Skip(BlockingInput),
 }
 
-type Sought = ResponseFuture<Result<Option<Arc<OwnedPartition>>, CommitError>>;
+type SeekReply = ResponseFuture<Result<Option<Arc<OwnedPartition>>, CommitError>>;
 
 impl Handler<CommitSeek> for OffsetCommitter {
-    type Result = Sought;
+    type Result = SeekReply;
 
-    fn handle(&mut self, seek: CommitSeek, _: &mut Self::Context) -> Sought {
-        self.seek(seek, Move::Seek)
+    fn handle(&mut self, seek: CommitSeek, _: &mut Self::Context) -> SeekReply {
+        self.seek(seek, SeekReason::Seek)
     }
 }
 
 impl Handler<CommitStart> for OffsetCommitter {
-    type Result = Sought;
+    type Result = SeekReply;
 
-    fn handle(&mut self, CommitStart(seek): CommitStart, _: &mut Self::Context) -> Sought {
-        self.seek(seek, Move::Start)
+    fn handle(&mut self, CommitStart(seek): CommitStart, _: &mut Self::Context) -> SeekReply {
+        self.seek(seek, SeekReason::Start)
     }
 }
 
 impl Handler<CommitSkip> for OffsetCommitter {
-    type Result = Sought;
+    type Result = SeekReply;
 
-    fn handle(&mut self, CommitSkip(claim, blocker): CommitSkip, _: &mut Self::Context) -> Sought {
-        self.seek(CommitSeek { claim, offset: blocker.offsets.end }, Move::Skip(blocker))
+    fn handle(&mut self, CommitSkip(claim, input): CommitSkip, _: &mut Self::Context) -> SeekReply {
+        let seek = CommitSeek { claim, offset: input.offsets.end };
+        self.seek(seek, SeekReason::Skip(input))
     }
 }
 
 impl OffsetCommitter {
-    fn seek(&mut self, CommitSeek { claim, offset }: CommitSeek, why: Move) -> Sought {
-        let is_start = matches!(why, Move::Start);
-        let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
-        let automatic = self.parts.automatic;
-        Box::pin(async move {
-            // the old position must not be committed between storing the new one and replacing the claim
-            let _guard = queue.lock_for_seek(&claim).await?;
-            if !registry.get(&claim.topic_partition).is_some_and(|current| Arc::ptr_eq(&current, &claim)) {
-                return Ok(None);
-            }
-            if is_start && claim.may_be_of_old_log(offset) {
-                let why = "the topic was recreated after the actor had loaded".to_owned();
-                return Err(CommitError::Store { partition: claim.topic_partition.clone(), why });
-            }
-            let sought = Arc::new(match &why {
-                Move::Seek => claim.sought(offset),
-                Move::Start => claim.moved(offset),
-                Move::Skip(blocker) => claim.moved(offset).omitting(blocker),
-            });
-            let is_progress = is_start
-                && claim.commits.may_commit()
-                && claim.commits.unanswered().is_none()
-                && (0..=offset).contains(&claim.commits.committed());
-            if automatic && !is_progress {
-                // recorded first, so that the next commit undoes a write whose response was lost
-                claim
-                    .commits
-                    .set_unanswered(sought.commits.incarnation.number(), Some(Unanswered::Seek(offset)));
-                queue
-                    .stores
-                    .seek(&claim, &sought, offset)
-                    .await
-                    .map_err(|error| queue.failed(&claim.topic_partition, error, "seek"))?;
-                claim.commits.set_unanswered(sought.commits.incarnation.number(), None);
-            }
-            if registry.renew(&claim, Arc::clone(&sought)) {
-                if automatic && is_progress {
-                    let (queue, key) = (Arc::clone(&queue), claim.topic_partition.clone());
-                    let current = move || Vec::from_iter(registry.get(&key));
-                    tasks::spawn_local(async move { _ = queue.run(current, "start_at").await });
-                }
-                return Ok(Some(sought));
-            }
-            let is_revoked = registry.get(&claim.topic_partition).is_none();
-            if automatic && !is_progress && is_revoked {
-                // the next owner resumes from the stored offset
-                sought.gate.close();
-                claim.commits.supersede();
-                return Ok(Some(sought));
-            }
-            Ok(None)
-        })
+    fn seek(&mut self, seek: CommitSeek, reason: SeekReason) -> SeekReply {
+        let queue = Arc::clone(&self.queue);
+        let registry = Arc::clone(&self.setup.registry);
+        let automatic = self.setup.automatic;
+
+        Box::pin(replace_claim(queue, registry, seek, reason, automatic))
     }
+}
+
+/// Performs a [`CommitSeek`].
+async fn replace_claim(
+    queue: Arc<CommitQueue>,
+    registry: Arc<TopicRegistry>,
+    CommitSeek { claim, offset }: CommitSeek,
+    reason: SeekReason,
+    automatic: bool,
+) -> Result<Option<Arc<OwnedPartition>>, CommitError> {
+    let partition = &claim.topic_partition;
+    let is_start = matches!(reason, SeekReason::Start);
+
+    // The lock is held until the claim is replaced. Otherwise a commit of the old claim's 90 could overwrite the 10
+    // that a seek has just stored.
+    let _guard = queue.lock_for_seek(&claim).await?;
+
+    let is_current = registry.get(partition).is_some_and(|current| Arc::ptr_eq(&current, &claim));
+    if !is_current {
+        return Ok(None);
+    }
+    if is_start && claim.may_be_of_old_log(offset) {
+        let why = "the topic was recreated after the actor had loaded".to_owned();
+        return Err(CommitError::Store { partition: partition.clone(), why });
+    }
+
+    let sought = Arc::new(match &reason {
+        SeekReason::Seek => claim.sought(offset),
+        SeekReason::Start => claim.moved(offset),
+        SeekReason::Skip(input) => claim.moved(offset).omitting(input),
+    });
+
+    // A start at or after the committed offset is ordinary progress, which is committed after the claim is replaced.
+    let is_progress = is_start
+        && claim.commits.may_commit()
+        && claim.commits.unanswered().is_none()
+        && (0..=offset).contains(&claim.commits.committed());
+    let is_stored_first = automatic && !is_progress;
+    if is_stored_first {
+        store_seek(&queue, &claim, &sought, offset).await?;
+    }
+
+    let is_replaced = registry.renew(&claim, Arc::clone(&sought));
+    if is_replaced {
+        if automatic && is_progress {
+            spawn_commit_of_start(Arc::clone(&queue), registry, partition.clone());
+        }
+        return Ok(Some(sought));
+    }
+
+    // If the partition was revoked during the write, the seek has still succeeded: the next owner resumes from the
+    // stored offset. The old claim must not overwrite that with its final commit.
+    let is_revoked = registry.get(partition).is_none();
+    if is_stored_first && is_revoked {
+        sought.gate.close();
+        claim.commits.supersede();
+        return Ok(Some(sought));
+    }
+    Ok(None)
+}
+
+/// Writes the target of a seek to the stores. `sought` will replace `claim`.
+async fn store_seek(
+    queue: &CommitQueue,
+    claim: &Arc<OwnedPartition>,
+    sought: &OwnedPartition,
+    offset: i64,
+) -> Result<(), CommitError> {
+    // A seek from 40 to 100 may be stored although its response is lost. The caller is told that it failed, so the next
+    // commit must put 40 back. It can do that only if the seek is recorded before the write.
+    claim.commits.set_unanswered(sought.commits.incarnation.number(), Some(Unanswered::Seek(offset)));
+
+    if let Err(error) = queue.stores.seek(claim, sought, offset).await {
+        return Err(queue.record_failure(&claim.topic_partition, error, "seek"));
+    }
+
+    claim.commits.set_unanswered(sought.commits.incarnation.number(), None);
+    Ok(())
+}
+
+/// Commits the position of the partition's current claim, once the commit lock is free.
+fn spawn_commit_of_start(queue: Arc<CommitQueue>, registry: Arc<TopicRegistry>, partition: TopicPartition) {
+    let current_claim = move || Vec::from_iter(registry.get(&partition));
+    tasks::spawn_local(async move {
+        let _ = queue.run(current_claim, "start_at").await;
+    });
 }
 
 /// Reports a new claim that starts at the target of a seek. Its position is stored if automatic commit is enabled.
@@ -135,17 +179,24 @@ impl Handler<CommitSought> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, CommitSought(claim): CommitSought, ctx: &mut Self::Context) {
-        if !self.parts.automatic {
+        if !self.setup.automatic {
             return;
         }
-        // if the commit below fails, the lease's proofs still need an offset to repeat
+
+        // If the commit below fails, the commits that renew the lease still need an offset to repeat.
         claim.commits.sending_to_kafka(claim.positions.settled());
-        let (queue, registry) = (Arc::clone(&self.queue), Arc::clone(&self.parts.registry));
-        // the first commit of a rebalance covers all its partitions, so that the others need no request
-        let unstored = move || {
-            let is_due = |it: &OwnedPartition| it.is_sought && it.commits.committed_ms().is_none();
-            if is_due(&claim) { registry.matching(is_due) } else { Vec::new() }
+
+        // The first commit of a rebalance covers all its sought claims, so that the others need no request.
+        let registry = Arc::clone(&self.setup.registry);
+        let unstored_claims = move || {
+            let is_unstored =
+                |claim: &OwnedPartition| claim.is_sought && claim.commits.committed_ms().is_none();
+            if is_unstored(&claim) { registry.matching(is_unstored) } else { Vec::new() }
         };
-        ctx.spawn(fut::wrap_future(async move { _ = queue.run(unstored, "seek").await }));
+
+        let queue = Arc::clone(&self.queue);
+        ctx.spawn(fut::wrap_future(async move {
+            let _ = queue.run(unstored_claims, "seek").await;
+        }));
     }
 }

@@ -6,8 +6,8 @@
 //! If one store fails, the error names it and the other is not rolled back. Each store's offset is tracked separately,
 //! so a commit updates a store that is behind even if nothing was consumed.
 //!
-//! A reset or seek to a lower offset takes effect only once both stores hold it. Until a reset does, no commit restores
-//! the position that it replaces.
+//! A reset or seek to a lower offset takes effect only once both stores hold it: with 10 in ZooKeeper and 90 in Kafka, the
+//! next owner starts at 90. While a reset from 90 to 10 is incomplete, no commit restores 90.
 //!
 //! Brokers refuse a bridge's commit while it is outside a broker group that has members. An ordinary commit succeeds
 //! nevertheless, because ZooKeeper has the offset.
@@ -16,15 +16,15 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp};
+use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp, Survey};
 
 use super::kafka_sink::KafkaSink;
 use super::kafka_store::KafkaStore;
 use super::memory_store::MemoryStore;
 use super::offsets_channel::OffsetsChannel;
-use super::sink::Sink;
+use super::sink::{Sink, WriteOutcome};
 use super::totals::Totals;
-use super::transactor::Transactions;
+use super::transactor::TransactorHandle;
 use super::zookeeper_store::{ZookeeperStore, has_no_position};
 use super::{CommitError, CommitReset, Found, Stored, TopicNodes};
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Position};
@@ -64,33 +64,49 @@ pub(super) struct Stores {
     sinks: Vec<Arc<dyn Sink>>,
 }
 
-/// A claim and the result of its commit: whether anything was written.
-type Outcome = (Arc<OwnedPartition>, Result<bool, CommitError>);
+/// An offset to commit, and the claim to commit it under.
+pub(super) struct ClaimOffset {
+    pub(super) claim: Arc<OwnedPartition>,
+    pub(super) offset: i64,
+}
+
+/// A claim and the result of its commit.
+pub(super) struct ClaimOutcome {
+    pub(super) claim: Arc<OwnedPartition>,
+    /// The first error of a sink, or else whether any sink has written.
+    pub(super) result: Result<WriteOutcome, CommitError>,
+}
 
 impl Stores {
     /// Stores offsets in ZooKeeper if there is no `channel` to Kafka, and with `dual` in both.
     pub(super) fn new(
         zookeeper: Option<ZookeeperStore>,
         channel: Option<OffsetsChannel>,
-        transactions: Option<Transactions>,
+        transactor: Option<TransactorHandle>,
         dual: bool,
         totals: &Arc<Totals>,
     ) -> Self {
-        let (zookeeper, in_zookeeper) = (zookeeper.map(Arc::new), dual || channel.is_none());
+        let in_zookeeper = dual || channel.is_none();
+        let zookeeper = zookeeper.map(Arc::new);
         let kafka = channel.map(|channel| KafkaStore::new(channel, Arc::clone(totals)));
+
         let mut sinks = Vec::<Arc<dyn Sink>>::new();
-        sinks.extend(zookeeper.clone().filter(|_| in_zookeeper).map(|it| it as _));
-        let is_only_store = !in_zookeeper;
-        match (transactions, kafka.clone()) {
-            (Some(carrier), _) => sinks.push(Arc::new(KafkaSink { carrier, is_only_store })),
-            (None, Some(carrier)) => sinks.push(Arc::new(KafkaSink { carrier, is_only_store })),
-            (None, None) => {}
+        if in_zookeeper && let Some(zookeeper) = zookeeper.clone() {
+            sinks.push(zookeeper);
         }
+
+        let is_only_store = !in_zookeeper;
+        if let Some(transport) = transactor {
+            sinks.push(Arc::new(KafkaSink { transport, is_only_store }));
+        } else if let Some(transport) = kafka.clone() {
+            sinks.push(Arc::new(KafkaSink { transport, is_only_store }));
+        }
+
         Self { zookeeper, kafka, memory: None, in_zookeeper, sinks }
     }
 
     pub(super) fn in_memory(store: &Arc<MemoryStore>) -> Self {
-        let sink = Arc::new(KafkaSink { carrier: Arc::clone(store), is_only_store: true });
+        let sink = Arc::new(KafkaSink { transport: Arc::clone(store), is_only_store: true });
         Self {
             zookeeper: None,
             kafka: None,
@@ -110,7 +126,8 @@ impl Stores {
         let Stored { mut position, since } =
             self.read_zookeeper(partition, topics, self.in_zookeeper).await?;
         let version = position.version;
-        // read Kafka second, so that a topic recreated between the reads is detected as newer
+
+        // Kafka is read second, so that a topic recreated between the reads is detected as newer.
         let in_kafka = match &self.kafka {
             Some(kafka) => kafka.channel.read(partition).await?,
             None => self.memory.as_ref().map(|memory| memory.read(partition)).unwrap_or_default(),
@@ -118,6 +135,7 @@ impl Stores {
         if !self.in_zookeeper && in_kafka.offset.is_none() {
             position = self.read_zookeeper(partition, topics, true).await?.position;
         }
+
         let stores = match (&self.kafka, self.in_zookeeper) {
             (_, false) => start::Stores::Kafka,
             (None, true) => start::Stores::Zookeeper,
@@ -126,9 +144,15 @@ impl Stores {
         };
         let in_zookeeper =
             position.offset.map(|offset| InZookeeper { offset, predates_topic: position.earlier_topic });
-        let (survey, now) = Default::default();
-        let evidence =
-            Evidence { partition: partition.partition, stores, in_zookeeper, in_kafka, survey, now };
+
+        let evidence = Evidence {
+            partition: partition.partition,
+            stores,
+            in_zookeeper,
+            in_kafka,
+            survey: Survey::default(),
+            now: Stamp::default(),
+        };
         Ok(Found { evidence, version, since })
     }
 
@@ -140,6 +164,7 @@ impl Stores {
     ) -> Result<Stored, CommitError> {
         let nothing = Stored { position: Position::NONE, since: None };
         let Some(zookeeper) = &self.zookeeper else { return Ok(nothing) };
+
         match (with_offset, topics) {
             (true, Some(nodes)) => zookeeper.read_with_topic(partition, nodes).await,
             (true, None) => Ok(Stored { position: zookeeper.read(partition).await?, since: None }),
@@ -152,17 +177,27 @@ impl Stores {
     }
 
     /// Commits `offsets`. ZooKeeper is written only where the offset advanced; Kafka also where it is unchanged.
-    pub(super) async fn commit(&self, offsets: Vec<(i64, Arc<OwnedPartition>)>) -> Vec<Outcome> {
-        let mut outcomes: Vec<_> = offsets.iter().map(|(_, claim)| (Arc::clone(claim), Ok(false))).collect();
-        // finish all writes to one sink first, so that those to the next share one request
+    pub(super) async fn commit(&self, offsets: Vec<ClaimOffset>) -> Vec<ClaimOutcome> {
+        let mut outcomes: Vec<_> = offsets
+            .iter()
+            .map(|entry| ClaimOutcome { claim: Arc::clone(&entry.claim), result: Ok(WriteOutcome::Skipped) })
+            .collect();
+
+        // All writes to one sink finish first, so that those to the next share one request.
         for sink in &self.sinks {
-            let writes = offsets.iter().zip(&mut outcomes).map(async |((offset, claim), (_, outcome))| {
-                if let Ok(before) = *outcome {
-                    *outcome = sink.commit(claim, *offset).await.map(|written| written | before);
+            let writes = offsets.iter().zip(&mut outcomes).map(async |(entry, outcome)| {
+                if outcome.result.is_err() {
+                    return;
+                }
+                match sink.commit(&entry.claim, entry.offset).await {
+                    // An earlier sink may have written.
+                    Ok(WriteOutcome::Skipped) => {}
+                    result => outcome.result = result,
                 }
             });
             join_all(writes).await;
         }
+
         outcomes
     }
 
@@ -175,37 +210,46 @@ impl Stores {
     }
 
     /// For a claim without a position, reads any late commit that the previous owner made in Kafka for this topic.
+    ///
+    /// The claim found no offset, and then the previous owner's commit of 30 arrived. A reset to the end of the log
+    /// would overwrite it, and skip the records from 30 on.
     pub(super) async fn late_commit(&self, claim: &OwnedPartition) -> Result<Option<i64>, CommitError> {
-        match &self.kafka {
-            Some(kafka) if has_no_position(claim) => {
-                let InKafka { offset, metadata, .. } = kafka.channel.read(&claim.topic_partition).await?;
-                let stamps = Stamp::parse(&metadata).zip(claim.evidence.stamp());
-                Ok(offset
-                    .filter(|_| stamps.is_none_or(|(late, own)| late.is_of_other_topic(&own) != Some(true))))
-            }
-            _ => Ok(None),
+        let Some(kafka) = &self.kafka else { return Ok(None) };
+        if !has_no_position(claim) {
+            return Ok(None);
         }
+
+        let InKafka { offset, metadata, .. } = kafka.channel.read(&claim.topic_partition).await?;
+        let is_of_other_topic = match (Stamp::parse(&metadata), claim.evidence.stamp()) {
+            (Some(late), Some(own)) => late.is_of_other_topic(&own) == Some(true),
+            _ => false,
+        };
+
+        Ok(if is_of_other_topic { None } else { offset })
     }
 
     /// Stores a position chosen by `auto.offset.reset`, possibly below the stored one. Returns the effective position.
     ///
-    /// A late commit of the previous owner takes precedence. So does an unconfirmed reset from the same position in the
-    /// same topic: it may still be applied, and choosing again would skip records appended since (rule 8). A lower new
-    /// position overrides that reset, because the log was truncated again.
+    /// A late commit of the previous owner takes precedence. So does an unanswered reset from the same position in the
+    /// same topic, which may still be applied (rule 8). If that reset chose 100, a new choice of 120 would skip the
+    /// records appended since, so 100 is kept. A new choice of 80 overrides it, because the log was truncated again.
     pub(super) async fn reset(
         &self,
-        asked: &CommitReset,
+        reset: &CommitReset,
         late_commit: Option<i64>,
     ) -> Result<i64, CommitError> {
-        let CommitReset { partition: claim, instead_of, offset, .. } = asked;
-        let before = claim.commits.unanswered_reset(*instead_of).filter(|before| before < offset);
-        let mut position = late_commit.unwrap_or(before.unwrap_or(*offset));
-        // an intervening commit found that the earlier reset was stored
-        if self.kafka.is_none() && before == Some(claim.commits.in_zookeeper()) {
+        let CommitReset { partition: claim, instead_of, offset, .. } = reset;
+        let earlier_reset = claim.commits.unanswered_reset(*instead_of).filter(|earlier| earlier < offset);
+        let mut position = late_commit.or(earlier_reset).unwrap_or(*offset);
+
+        // A commit in between has found that the earlier reset was stored.
+        if self.kafka.is_none() && earlier_reset == Some(claim.commits.in_zookeeper()) {
             return Ok(position);
         }
+
         for sink in &self.sinks {
-            position = sink.reset(asked, position).await?.max(late_commit.unwrap_or(NO_OFFSET));
+            let stored = sink.reset(reset, position).await?;
+            position = stored.max(late_commit.unwrap_or(NO_OFFSET));
         }
         Ok(position)
     }

@@ -47,16 +47,21 @@ impl DeadLetters {
     /// Creates a handle whose dead letters carry the given group and consumer id.
     pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
         let collector = Collector::new(writer.clone(), Duration::ZERO, usize::MAX);
-        let (group, consumer_id) = (group.into(), consumer_id.into());
-        Self { collector, writer, is_standalone: true, wait: LetterWait::Always, group, consumer_id }
+        Self {
+            collector,
+            writer,
+            is_standalone: true,
+            wait: LetterWait::Always,
+            group: group.into(),
+            consumer_id: consumer_id.into(),
+        }
     }
 
     /// The handle of a member, whose letters go where its output goes.
     pub(crate) fn of_member(output: &Output, wait: LetterWait, group: &str, consumer_id: &str) -> Self {
-        let (collector, writer) = (Arc::clone(output.collector()), output.buffer().writer().clone());
         Self {
-            collector,
-            writer,
+            collector: Arc::clone(output.collector()),
+            writer: output.buffer().writer().clone(),
             is_standalone: false,
             wait,
             group: group.into(),
@@ -77,10 +82,13 @@ impl DeadLetters {
         attempts: u32,
     ) -> impl Future<Output = Result<Written, DeadLetterError>> + 'static + use<> {
         let route = Route { topic: Arc::clone(topic), ..Route::default() };
-        let (this, letter) = (self.clone(), self.encode(&route, record, &reason.to_string(), attempts));
+        let letter = self.encode(&route, record, &reason.to_string(), attempts);
+
+        let this = self.clone();
         async move { this.write_encoded(letter?).await }
     }
 
+    /// Builds the letter of a record that has failed `attempts` times in its current topic.
     pub(crate) fn encode(
         &self,
         route: &Route,
@@ -100,9 +108,10 @@ impl DeadLetters {
         EncodedLetter::new(route, &letter)
     }
 
+    /// Writes a letter that is no output of a claim, and waits until it is stored.
     pub(crate) async fn write_encoded(&self, letter: EncodedLetter) -> Result<Written, DeadLetterError> {
-        let lost = letter.address.error(OutputProblem::NotRunning);
-        self.writer.send(letter).await.unwrap_or(Err(lost))
+        let not_running = letter.address.error(OutputProblem::NotRunning);
+        self.writer.send(letter).await.unwrap_or(Err(not_running))
     }
 
     /// Makes a letter the output of the record at `input`. Returns `false` if a transaction has passed that record.
@@ -116,6 +125,7 @@ impl DeadLetters {
         if self.is_standalone {
             self.writer.do_send(AddSource(Arc::clone(&self.collector) as _));
         }
+
         let epoch = claim.evidence.epoch_before(input + 1);
         let is_awaited = match self.wait {
             LetterWait::Always => true,
@@ -125,7 +135,7 @@ impl DeadLetters {
 
         claim.positions.with(|outbox| {
             outbox.bind_letters(self.collector.id(), || self.collector.bind(claim));
-            // a flush closes windows early, which only the application may choose
+            // A flush closes windows early, which only the application may choose.
             outbox.letter_waits.may_force_flush = self.wait == LetterWait::Always;
             outbox.stage_letter(input, epoch, &letter.bytes, note, is_awaited)
         })
@@ -140,6 +150,7 @@ fn original(record: &Record, is_retried: bool) -> DeadLetter {
     {
         return stored.letter;
     }
+
     DeadLetter {
         topic: record.topic().to_owned(),
         partition: record.partition(),

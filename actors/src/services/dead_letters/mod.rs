@@ -7,7 +7,8 @@
 //! # Rules
 //! * **At least once.** A record that is delivered again can get a second letter, unless transactions are used. The
 //!   original topic, partition and offset identify duplicates.
-//! * Later records wait for a letter, because an offset that the application stores itself would pass it. The property
+//! * Later records wait for a letter, because an offset that the application stores itself would pass it. If the handler
+//!   of record 8 stored offset 9 while the letter of record 7 is unwritten, a crash would lose record 7. The property
 //!   `troupe.dead.letters.wait` has the exceptions.
 //! * A letter has the record's key. Its partition is the source partition modulo the dead-letter topic's partition count,
 //!   which preserves order.
@@ -115,6 +116,7 @@ impl DeadLetterWriter {
         let client = ClusterClient::new(&brokers, settings.connect);
         let setup = WriterSetup::of(&buffer, client, Settings::new(Compression::None, settings.backoff));
         lock(&setup.ledger).letters.topics = topics;
+
         Self::with(setup, Some(guard))
     }
 }
@@ -123,9 +125,12 @@ impl Handler<Write> for DeadLetterWriter {
     type Result = ResponseFuture<Result<Written, DeadLetterError>>;
 
     fn handle(&mut self, Write { topic, letter }: Write, ctx: &mut Self::Context) -> Self::Result {
-        let written =
-            EncodedLetter::new(&Route { topic, ..Route::default() }, &letter).map(|it| self.handle(it, ctx));
-        Box::pin(async { written?.await })
+        let route = Route { topic, ..Route::default() };
+
+        match EncodedLetter::new(&route, &letter) {
+            Ok(encoded) => self.handle(encoded, ctx),
+            Err(error) => Box::pin(async { Err(error) }),
+        }
     }
 }
 
@@ -133,11 +138,11 @@ impl Handler<Describe> for DeadLetterWriter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        let ledger = lock(&self.setup.ledger);
+        let state = lock(&self.setup.ledger);
         MessageResult(WriterStatus {
-            letters: ledger.letters.clone(),
+            letters: state.letters.clone(),
             messages: ActorMeter::current().messages(),
-            output: ledger.describe(),
+            output: state.describe(),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Encodes a dead letter as a record, and writes one that is no output of a claim.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -11,10 +11,10 @@ use prost::Message as _;
 
 use super::{DeadLetterError, DeadLetterProblem, Written};
 use crate::base::sync::lock;
-use crate::services::writer::{Source, Writer};
+use crate::services::writer::{Buffer, Delivery, Source, Writer, WriterState};
 
 /// The number of attempts before the sender gets an error; enough to outlast a leader change.
-const TRIES: u32 = 4;
+const MAX_ATTEMPTS: u32 = 4;
 
 /// Where a failed record goes, and in which form.
 #[derive(Clone, Debug, Default)]
@@ -57,21 +57,23 @@ pub(crate) struct EncodedLetter {
 impl EncodedLetter {
     pub(super) fn new(route: &Route, letter: &DeadLetter) -> Result<Self, DeadLetterError> {
         let Route { topic, format, delay, first_retry, .. } = route;
-        let record = match format {
+
+        let mut record = match format {
             LetterFormat::Spring => letters::with_origin(letter, topic),
             _ => Outgoing::to(&**topic).key(letter.key.as_ref()).value(letter.encode_to_vec()),
         };
-        let record = match (delay, first_retry) {
-            (Some(delay), _) => {
-                record.header(letters::DUE, (letter.given_up_ms + delay.as_millis() as i64).to_be_bytes())
-            }
-            (None, Some(first)) => record.header(letters::RETRY_TOPIC, &**first),
-            (None, None) => record,
-        };
+        if let Some(delay) = delay {
+            let due_ms = letter.given_up_ms + delay.as_millis() as i64;
+            record = record.header(letters::DUE, due_ms.to_be_bytes());
+        } else if let Some(first_retry) = first_retry {
+            record = record.header(letters::RETRY_TOPIC, &**first_retry);
+        }
         let record = record.timestamp(letter.given_up_ms.max(0)).letter_from(letter.partition);
+
         let partition = TopicPartition::new(letter.topic.as_str(), letter.partition);
         let address = Address { topic: Arc::clone(topic), delay: *delay, partition, offset: letter.offset };
         record.check(LARGEST_RECORD).map_err(|problem| address.error(problem))?;
+
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
         Ok(Self { address, bytes })
@@ -86,38 +88,68 @@ impl Handler<EncodedLetter> for Writer {
         EncodedLetter { address, bytes }: EncodedLetter,
         ctx: &mut Self::Context,
     ) -> Self::Result {
-        let buffer = self.setup.buffer.clone().ok_or(OutputProblem::NotRunning);
-        let queued = buffer.and_then(|buffer| Ok((buffer.enqueue(&bytes)?.cancelling(), buffer)));
-        let earlier = lock(&self.setup.ledger).status.failures;
+        let queued = QueuedLetter::enqueue(self.setup.buffer.as_ref(), &bytes);
+        let earlier_failures = lock(&self.setup.ledger).status.failures;
         self.collect(ctx);
-        let ledger = Arc::clone(&self.setup.ledger);
-        Box::pin(async move {
-            let report = |problem| {
-                let error = address.error(problem);
-                lock(&ledger).letter_failed(&address.topic, error.to_string());
-                error
-            };
-            let (mut delivery, buffer) = queued.map_err(report)?;
-            let (mut seen, mut tries) = (earlier, 0);
-            loop {
-                let failure = buffer.until(|| buffer.trouble(&address.topic).filter(|it| it.number > seen));
-                let trouble = tokio::select! {
-                    biased;
-                    result = &mut delivery => {
-                        let written = result.map_err(|it| report(it.problem))?;
-                        lock(&ledger).letter_stored(address.delay.is_some());
-                        return Ok(written);
-                    }
-                    trouble = failure => trouble,
-                };
-                (seen, tries) = (trouble.number, tries + 1);
-                let is_last = tries == TRIES || trouble.problem.is_lasting();
-                let error = report(trouble.problem);
-                if is_last {
-                    return Err(error);
-                }
+
+        let state = Arc::clone(&self.setup.ledger);
+        Box::pin(await_letter(queued, address, state, earlier_failures))
+    }
+}
+
+/// A letter in the writer's buffer. Dropping this gives it up.
+struct QueuedLetter {
+    delivery: Delivery,
+    buffer: Arc<Buffer>,
+}
+
+impl QueuedLetter {
+    fn enqueue(buffer: Option<&Arc<Buffer>>, bytes: &[u8]) -> Result<Self, OutputProblem> {
+        let buffer = buffer.ok_or(OutputProblem::NotRunning)?;
+        let delivery = buffer.enqueue(bytes)?.cancelling();
+        Ok(Self { delivery, buffer: Arc::clone(buffer) })
+    }
+}
+
+/// Waits until a letter is stored, and reports each failed attempt. Gives up at a lasting problem, or after
+/// [`MAX_ATTEMPTS`].
+///
+/// `seen_failures` is the writer's count of failures when the letter was queued. Those do not concern the letter.
+async fn await_letter(
+    queued: Result<QueuedLetter, OutputProblem>,
+    address: Address,
+    state: Arc<Mutex<WriterState>>,
+    mut seen_failures: u64,
+) -> Result<Written, DeadLetterError> {
+    let report = |problem| {
+        let error = address.error(problem);
+        lock(&state).letter_failed(&address.topic, error.to_string());
+        error
+    };
+    let QueuedLetter { mut delivery, buffer } = queued.map_err(report)?;
+    let mut attempts = 0;
+
+    loop {
+        let next_failure = buffer
+            .until(|| buffer.last_failure(&address.topic).filter(|failure| failure.number > seen_failures));
+        let failure = tokio::select! {
+            biased;
+            result = &mut delivery => {
+                let written = result.map_err(|error| report(error.problem))?;
+                lock(&state).letter_stored(address.delay.is_some());
+                return Ok(written);
             }
-        })
+            failure = next_failure => failure,
+        };
+
+        seen_failures = failure.number;
+        attempts += 1;
+
+        let is_last = attempts == MAX_ATTEMPTS || failure.problem.is_lasting();
+        let error = report(failure.problem);
+        if is_last {
+            return Err(error);
+        }
     }
 }
 
@@ -130,7 +162,7 @@ impl Handler<AddSource> for Writer {
     type Result = ();
 
     fn handle(&mut self, AddSource(source): AddSource, _: &mut Self::Context) {
-        if !self.setup.sources.iter().any(|it| Arc::ptr_eq(it, &source)) {
+        if !self.setup.sources.iter().any(|known| Arc::ptr_eq(known, &source)) {
             self.setup.sources.push(source);
         }
     }

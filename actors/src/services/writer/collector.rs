@@ -11,19 +11,23 @@ use kafka_troupe_proto::producer::{Batch, Ticket};
 use kafka_troupe_proto::progress::Taken;
 use kafka_troupe_proto::{OutputProblem, TopicPartition};
 
-use super::{Announced, Ledger, Source, Writer};
+use super::{Announced, Source, Writer, WriterState};
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::data::registry::{Binding, OwnedPartition};
 
 /// How often claims with unstored output are checked for their end or a renewed lease.
-pub(crate) const REVIEW: Duration = Duration::from_millis(100);
+pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The low bits of a [sender](Ticket::sender), which number a collector's bindings. The high bits are its id.
+const BINDING_BITS: u32 = 32;
 
 /// The outboxes that one writer serves.
 #[derive(Debug)]
 pub(crate) struct Collector {
-    /// The upper half of this collector's senders. It is never 0.
+    /// The upper half of this collector's senders. It is never 0, which is the sender of the writer's buffer.
     id: u32,
+    /// How many outboxes were bound so far.
     bindings: AtomicU32,
     writer: Slot<Writer>,
     linger: Duration,
@@ -63,19 +67,26 @@ impl Collector {
         self.writer.do_send(Announced::NOW);
     }
 
+    /// Gives a claim's outbox a sender of its own, and a way to announce its records.
     #[cold]
     pub(crate) fn bind(self: &Arc<Self>, claim: &Arc<OwnedPartition>) -> Binding {
-        let sender = u64::from(self.id) << 32 | u64::from(self.bindings.fetch_add(1, Relaxed));
-        let (this, claim) = (Arc::clone(self), Arc::downgrade(claim));
+        let binding = self.bindings.fetch_add(1, Relaxed);
+        let sender = (u64::from(self.id) << BINDING_BITS) | u64::from(binding);
+
+        let this = Arc::clone(self);
+        let claim = Arc::downgrade(claim);
         let announce = Arc::new(move |may_linger: bool| {
             let mut announced = lock(&this.announced);
             announced.push((sender, claim.clone()));
+
             if !may_linger {
                 this.wake();
             } else if announced.len() == 1 {
+                // The first announcement starts the linger for all that follow.
                 this.writer.do_send(Announced { linger: this.linger });
             }
         });
+
         Binding { collector: self.id, sender, announce, max_bytes: self.max_bytes }
     }
 
@@ -87,6 +98,7 @@ impl Collector {
         let announced = std::mem::take(&mut *lock(&self.announced));
         let mut claims = lock(&self.claims);
         claims.extend(announced);
+
         claims.retain(|_, claim| match claim.upgrade() {
             Some(claim) if !claim.gate.has_ended() => claim.has_unstored_output(),
             claim => {
@@ -94,38 +106,50 @@ impl Collector {
                 false
             }
         });
+
         claims.values().filter_map(Weak::upgrade).collect()
     }
 
     /// Queues what was taken from a claim's outbox.
-    pub(crate) fn push(&self, ledger: &mut Ledger, claim: &Arc<OwnedPartition>, sender: u64, taken: &Taken) {
+    pub(crate) fn push(
+        &self,
+        writer: &mut WriterState,
+        claim: &Arc<OwnedPartition>,
+        sender: u64,
+        taken: &Taken,
+    ) {
         lock(&self.claims).insert(sender, Arc::downgrade(claim));
-        ledger.push(Ticket { sender, number: taken.numbers.start }, &taken.blocks);
+        writer.push(Ticket { sender, number: taken.numbers.start }, &taken.blocks);
     }
 
     fn claim_of(&self, sender: u64) -> Option<Arc<OwnedPartition>> {
         lock(&self.claims).get(&sender)?.upgrade()
     }
 
-    fn drop_orphans(&self, ledger: &mut Ledger) {
+    /// Takes the records of claims that have ended out of the producer.
+    fn drop_orphans(&self, writer: &mut WriterState) {
         let claims = lock(&self.claims);
-        ledger.producer.retain(|it| it.sender >> 32 != u64::from(self.id) || claims.contains_key(&it.sender));
+        writer.producer.retain(|ticket| {
+            let is_of_this_collector = ticket.sender >> BINDING_BITS == u64::from(self.id);
+            !is_of_this_collector || claims.contains_key(&ticket.sender)
+        });
     }
 
     /// Drops a rejected record that is given up, unless another attempt may just be storing it.
-    pub(crate) fn drop_rejected(&self, ledger: &mut Ledger, claim: &OwnedPartition) {
+    pub(crate) fn drop_rejected(&self, writer: &mut WriterState, claim: &OwnedPartition) {
         let Some(ticket) = claim.positions.with(|outbox| outbox.given_up_output(self.id)) else { return };
-        if !ledger.producer.drop_rejected(ticket) {
+        let is_dropped = writer.producer.drop_rejected(ticket);
+        if !is_dropped {
             return;
         }
 
         if let Some(total) = claim.positions.with(|outbox| outbox.discarded_total()) {
-            ledger.status.discarded_records += 1;
+            writer.status.discarded_records += 1;
             tracing::error!(partition = %claim.topic_partition, from = total.offset, why = total.why, "a rejected total is discarded");
         }
 
-        // an outbox remembers only its first failure
-        ledger.producer.retry_rejected();
+        // An outbox remembers only its first failure, so any further rejection has to be reported again.
+        writer.producer.retry_rejected();
         claim.positions.report(|outbox| outbox.stored([ticket.number].into_iter()));
     }
 
@@ -139,44 +163,59 @@ impl Collector {
 }
 
 impl Source for Collector {
-    fn collect(&self, ledger: &mut Ledger) -> Option<Duration> {
+    fn collect(&self, writer: &mut WriterState) -> Option<Duration> {
         let mut has_orphans = false;
         let claims = self.review(|ended| {
             has_orphans = true;
-            // frees the records
-            ended.inspect(|claim| _ = claim.positions.with(|it| it.take(self.id)));
+            if let Some(claim) = ended {
+                // Taking the records frees them.
+                let _ = claim.positions.with(|outbox| outbox.take(self.id));
+            }
         });
-        // first, because the backoff of orphans must not delay new records
+
+        // Orphans are dropped first, because their backoff must not delay new records.
         if has_orphans {
-            self.drop_orphans(ledger);
+            self.drop_orphans(writer);
         }
-        for claim in claims.iter().filter(|it| it.gate.is_leased()) {
-            self.drop_rejected(ledger, claim);
-            if let Some((sender, taken)) = claim.positions.with(|it| it.take(self.id)) {
-                self.push(ledger, claim, sender, &taken);
+
+        for claim in &claims {
+            if !claim.gate.is_leased() {
+                continue;
+            }
+
+            self.drop_rejected(writer, claim);
+            if let Some((sender, taken)) = claim.positions.with(|outbox| outbox.take(self.id)) {
+                self.push(writer, claim, sender, &taken);
             }
         }
-        (!claims.is_empty()).then_some(REVIEW)
+
+        (!claims.is_empty()).then_some(REVIEW_INTERVAL)
     }
 
-    fn answered(&self, ledger: &mut Ledger, has_failed: bool, _: Duration) {
-        // a claim may have ended while its batch was in flight
+    fn answered(&self, writer: &mut WriterState, has_failed: bool, _: Duration) {
+        // A claim may have ended while its batch was in flight.
         if has_failed {
-            self.drop_orphans(ledger);
+            self.drop_orphans(writer);
         }
     }
 
-    fn stored(&self, ledger: &mut Ledger, batch: &Batch, _: &TopicPartition, _: Option<i64>) {
+    fn stored(&self, writer: &mut WriterState, batch: &Batch, _: &TopicPartition, _: Option<i64>) {
         let mut tickets = batch.tickets().peekable();
+
+        // The consecutive records of one sender are reported together, so that its outbox is locked once for them.
         while let Some(&Ticket { sender, .. }) = tickets.peek() {
-            let numbers = std::iter::from_fn(|| Some(tickets.next_if(|it| it.sender == sender)?.number));
+            let of_sender = std::iter::from_fn(|| tickets.next_if(|ticket| ticket.sender == sender));
+            let numbers = of_sender.map(|ticket| ticket.number);
             let Some(claim) = self.claim_of(sender) else {
                 numbers.for_each(drop);
                 continue;
             };
-            for letter in claim.positions.report(|it| it.stored(numbers)) {
-                ledger.letter_stored(letter.is_retry());
+
+            let letters = claim.positions.report(|outbox| outbox.stored(numbers));
+            for letter in letters {
+                writer.letter_stored(letter.is_retry());
                 letter.count(&claim);
+                // A transactional letter is logged when its transaction commits.
                 if !claim.is_transactional() {
                     letter.log(&claim);
                 }
@@ -184,16 +223,32 @@ impl Source for Collector {
         }
     }
 
-    fn failed(&self, ledger: &mut Ledger, topic: &Arc<str>, tickets: &[Ticket], problem: &OutputProblem) {
+    fn failed(
+        &self,
+        writer: &mut WriterState,
+        topic: &Arc<str>,
+        tickets: &[Ticket],
+        problem: &OutputProblem,
+    ) {
         let mut senders = BTreeSet::new();
-        for Ticket { sender, number } in tickets.iter().filter(|it| senders.insert(it.sender)) {
-            let Some(claim) = self.claim_of(*sender) else { continue };
-            let letter = claim.output_failed(*number, topic, problem);
-            match letter {
-                // requests that overlap displace each other's verification; an abort names a lasting cause
-                _ if matches!(problem, OutputProblem::Unverified { .. }) => {}
-                Some(error) => ledger.letter_failed(topic, error),
-                None => ledger.warn(topic, problem),
+
+        for &Ticket { sender, number } in tickets {
+            let is_first_of_sender = senders.insert(sender);
+            if !is_first_of_sender {
+                continue;
+            }
+            let Some(claim) = self.claim_of(sender) else { continue };
+            let letter_error = claim.output_failed(number, topic, problem);
+
+            // Overlapping requests displace each other's verification, which is not worth a log line. If the cause
+            // lasts, the abort of the transaction names it.
+            if matches!(problem, OutputProblem::Unverified { .. }) {
+                continue;
+            }
+
+            match letter_error {
+                Some(error) => writer.letter_failed(topic, error),
+                None => writer.warn(topic, problem),
             }
         }
     }

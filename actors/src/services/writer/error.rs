@@ -35,16 +35,21 @@ impl OutputError {
     /// Whether a broker may have stored the record, or may still store it, so that sending it again can duplicate it. If
     /// this is `false`, the record never appears in its topic.
     pub fn may_be_stored(&self) -> bool {
-        self.accepted.as_ref().is_some_and(|it| it.may_be_stored)
+        self.accepted.as_ref().is_some_and(|failed| failed.may_be_stored)
     }
 }
 
 impl fmt::Display for OutputError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cannot write to topic {}: {}", self.topic.escape_debug(), self.problem)?;
+
         let Some(failed) = &self.accepted else { return Ok(()) };
-        failed.limit.iter().try_for_each(|limit| write!(f, "; {limit}"))?;
+        if let Some(limit) = failed.limit {
+            write!(f, "; {limit}")?;
+        }
+
         match failed.problem {
+            // The text of this problem already says that the record may have been stored.
             OutputProblem::NoAnswer { .. } => Ok(()),
             _ if failed.may_be_stored => write!(f, "; the record may still have been stored"),
             _ => write!(f, "; the record was not stored"),
@@ -78,10 +83,11 @@ impl Failed {
         may_be_stored: bool,
     ) -> Self {
         let problem = match problem.clone() {
-            // these records have only waited behind the unanswered ones
+            // These records have only waited behind the unanswered ones.
             OutputProblem::NoAnswer { why } if !may_be_stored => OutputProblem::Unreached { why },
             problem => problem,
         };
+
         Self {
             topic: Arc::clone(topic),
             problem,
@@ -93,13 +99,15 @@ impl Failed {
 
     /// Logs that this many records have failed, for which nobody waits.
     pub(super) fn log(self: &Arc<Self>, records: u64) {
-        let (not_stored, in_doubt) = if self.may_be_stored { (0, records) } else { (records, 0) };
+        let in_doubt = if self.may_be_stored { records } else { 0 };
+        let not_stored = records - in_doubt;
         tracing::error!(not_stored, in_doubt, error = %self.error(), "{records} records were not delivered");
     }
 
     /// Logs the failure once, when a `Delivery` that has outlived its producer is dropped unread.
     pub(super) fn log_late(self: &Arc<Self>) {
-        if !self.is_logged_late.swap(true, Relaxed) {
+        let was_logged = self.is_logged_late.swap(true, Relaxed);
+        if !was_logged {
             tracing::error!(error = %self.error(), "records were not delivered");
         }
     }

@@ -12,9 +12,9 @@
 //!
 //! - *Mailbox*: `Announced` (a source has records), `Answered`, [`Stop`], and the messages of `dead_letters`. Records cost
 //!   a message per linger or per 512 KiB, and not each their own.
-//! - *State*: the [`Ledger`], and a link to each broker that has unanswered requests.
-//! - *Supervision*: restarted by its member or producer after a panic. The ledger and the sources survive, and unanswered
-//!   batches are sent again under their sequence numbers.
+//! - *State*: the [`WriterState`], and a connection to each broker that has unanswered requests.
+//! - *Supervision*: restarted by its member or producer after a panic. The `WriterState` and the sources survive, and
+//!   unanswered batches are sent again under their sequence numbers.
 //! - *Talks to*: brokers (Metadata, InitProducerId, Produce).
 
 mod buffer;
@@ -41,14 +41,14 @@ use tokio::time::Instant;
 
 pub(crate) use buffer::{Buffer, Limits};
 pub use buffer::{Delivery, Written};
-pub(crate) use collector::{Collector, REVIEW};
+pub(crate) use collector::{Collector, REVIEW_INTERVAL};
 use error::Failed;
 pub use error::{OutputError, Undelivered};
-pub(crate) use ledger::Ledger;
+pub(crate) use ledger::WriterState;
 pub use output::Output;
 #[cfg(feature = "share")]
 pub(crate) use output::locked::Emitted;
-use requests::Link;
+use requests::{ProduceConnection, ProducerIdAnswer};
 pub(crate) use settings::Settings;
 pub(crate) use source::Source;
 pub use status::{OutputStatus, TransactionStatus};
@@ -82,6 +82,7 @@ impl Announced {
 struct Answered {
     broker: i32,
     outcomes: Vec<Outcome>,
+    /// For how long the broker reads no further request.
     throttle: Duration,
     /// The writer's count of disconnects when the request was sent.
     disconnects: u64,
@@ -92,7 +93,7 @@ struct Answered {
 pub(crate) struct WriterSetup {
     pub(crate) slot: Slot<Writer>,
     pub(crate) client: ClusterClient,
-    pub(crate) ledger: Arc<Mutex<Ledger>>,
+    pub(crate) ledger: Arc<Mutex<WriterState>>,
     pub(crate) sources: Vec<Arc<dyn Source>>,
     /// The source that takes single records.
     pub(crate) buffer: Option<Arc<Buffer>>,
@@ -106,8 +107,16 @@ impl WriterSetup {
         let backoff_ms = settings.backoff.as_millis().clamp(1, u32::MAX.into()) as u64;
         let producer = Producer::new(settings.partitioner, settings.codec, backoff_ms)
             .with_batch_bytes(settings.batch_bytes);
-        let ledger = Arc::new(Ledger::new(producer, Arc::clone(&client.cluster)).into());
-        Self { slot, client, ledger, sources: Vec::new(), buffer: None, transactional_id: None }
+        let state = WriterState::new(producer, Arc::clone(&client.cluster));
+
+        Self {
+            slot,
+            client,
+            ledger: Arc::new(Mutex::new(state)),
+            sources: Vec::new(),
+            buffer: None,
+            transactional_id: None,
+        }
     }
 
     /// The writer of a buffer.
@@ -124,8 +133,10 @@ impl WriterSetup {
     /// Starts the next instance.
     pub(crate) fn start(&self, arbiter: &ArbiterHandle, meter: ActorMeter, guard: Option<ExitGuard>) {
         let setup = self.clone();
-        self.slot.put(Address::start(arbiter, meter, move |_| Writer::with(setup, guard)));
-        // an announcement may have gone to the previous instance
+        let address = Address::start(arbiter, meter, move |_| Writer::with(setup, guard));
+        self.slot.put(address);
+
+        // An announcement may have gone to the previous instance.
         self.slot.do_send(Announced::NOW);
     }
 
@@ -135,6 +146,7 @@ impl WriterSetup {
             buffer.close(OutputProblem::NotRunning);
             buffer.give_up(&mut lock(&self.ledger), u64::MAX, why);
         }
+
         self.slot.do_send(Stop);
         self.slot.clear();
     }
@@ -143,12 +155,26 @@ impl WriterSetup {
 /// The actor that produces records: the output, dead letters and retries of a member, or those of a producer.
 pub struct Writer {
     pub(crate) setup: WriterSetup,
-    links: OrderedMap<i32, (UnboundedSender<Vec<Sending>>, SpawnHandle)>,
+    /// By broker id. A connection's task ends when it has no unanswered request.
+    connections: OrderedMap<i32, ConnectionTask>,
+    /// How often the producer has dropped all its requests. Outcomes from before the last time are ignored.
     disconnects: u64,
     /// The next time of each [`Timer`].
-    timers: [Option<(Instant, SpawnHandle)>; 3],
-    will_poll: bool,
+    timers: [Option<ScheduledTimer>; 3],
+    is_poll_scheduled: bool,
     guard: Option<ExitGuard>,
+}
+
+/// The writer's handle to a running [`ProduceConnection`].
+struct ConnectionTask {
+    requests: UnboundedSender<Vec<Sending>>,
+    handle: SpawnHandle,
+}
+
+#[derive(Clone, Copy)]
+struct ScheduledTimer {
+    at: Instant,
+    handle: SpawnHandle,
 }
 
 #[derive(Clone, Copy)]
@@ -163,48 +189,65 @@ enum Timer {
 
 impl Writer {
     pub(crate) fn with(setup: WriterSetup, guard: Option<ExitGuard>) -> Self {
-        Self { setup, links: OrderedMap::new(), disconnects: 0, timers: [None; 3], will_poll: false, guard }
+        Self {
+            setup,
+            connections: OrderedMap::new(),
+            disconnects: 0,
+            timers: [None; 3],
+            is_poll_scheduled: false,
+            guard,
+        }
     }
 
-    /// Applies an input. The producer is polled once the mailbox is empty, so that inputs share their requests.
-    fn input<T>(
+    /// Runs `update` on the locked state, and schedules a poll of the producer. That poll waits until the mailbox is
+    /// empty, so that the records of several updates share their requests.
+    fn update<T>(
         &mut self,
         ctx: &mut Context<Self>,
-        input: impl FnOnce(&mut Ledger, &[Arc<dyn Source>]) -> T,
+        update: impl FnOnce(&mut WriterState, &[Arc<dyn Source>]) -> T,
     ) -> T {
-        if !std::mem::replace(&mut self.will_poll, true) {
+        if !self.is_poll_scheduled {
+            self.is_poll_scheduled = true;
             ctx.spawn(fut::ready(()).map(|(), this: &mut Self, ctx| this.poll(ctx)));
         }
-        let ledger = &mut *lock(&self.setup.ledger);
-        ledger.producer.set_time(ledger.now().as_millis() as u64);
-        input(ledger, &self.setup.sources)
+
+        let state = &mut *lock(&self.setup.ledger);
+        let now_ms = state.now().as_millis() as u64;
+        state.producer.set_time(now_ms);
+        update(state, &self.setup.sources)
     }
 
-    /// Makes a timer ring at `at` at the latest.
-    fn set(&mut self, timer: Timer, at: Instant, ctx: &mut Context<Self>) {
-        let slot = &mut self.timers[timer as usize];
-        if let Some((_, later)) = slot.take_if(|(set, _)| at < *set) {
-            ctx.cancel_future(later);
+    /// Makes a timer fire at `at` at the latest.
+    fn schedule(&mut self, timer: Timer, at: Instant, ctx: &mut Context<Self>) {
+        if let Some(scheduled) = self.timers[timer as usize] {
+            if scheduled.at <= at {
+                return;
+            }
+            ctx.cancel_future(scheduled.handle);
         }
-        let ring = move |this: &mut Self, ctx: &mut Context<Self>| {
+
+        let delay = at.saturating_duration_since(Instant::now());
+        let handle = ctx.run_later(delay, move |this, ctx| {
             this.timers[timer as usize] = None;
             match timer {
                 Timer::Linger | Timer::Collect => this.collect(ctx),
-                Timer::Poll => this.input(ctx, |_, _| {}),
+                Timer::Poll => this.update(ctx, |_, _| {}),
             }
-        };
-        slot.get_or_insert_with(|| (at, ctx.run_later(at.saturating_duration_since(Instant::now()), ring)));
+        });
+        self.timers[timer as usize] = Some(ScheduledTimer { at, handle });
     }
 
+    /// Moves the waiting records of all sources into the producer.
     pub(crate) fn collect(&mut self, ctx: &mut Context<Self>) {
-        // a linger must not cut short that of later records
-        if let Some((_, timer)) = self.timers[Timer::Linger as usize].take() {
-            ctx.cancel_future(timer);
+        // This ends the linger. If its timer stayed, it would cut short the linger of later records.
+        if let Some(linger) = self.timers[Timer::Linger as usize].take() {
+            ctx.cancel_future(linger.handle);
         }
-        let again =
-            self.input(ctx, |ledger, sources| sources.iter().filter_map(|it| it.collect(ledger)).min());
-        if let Some(delay) = again {
-            self.set(Timer::Collect, Instant::now() + delay, ctx);
+
+        let collect_again = self
+            .update(ctx, |state, sources| sources.iter().filter_map(|source| source.collect(state)).min());
+        if let Some(delay) = collect_again {
+            self.schedule(Timer::Collect, Instant::now() + delay, ctx);
         }
     }
 
@@ -212,61 +255,86 @@ impl Writer {
         if delay.is_zero() {
             self.collect(ctx);
         } else {
-            self.set(Timer::Linger, Instant::now() + delay, ctx);
+            self.schedule(Timer::Linger, Instant::now() + delay, ctx);
         }
     }
 
     fn poll(&mut self, ctx: &mut Context<Self>) {
-        self.will_poll = false;
-        let ledger = Arc::clone(&self.setup.ledger);
-        let mut ledger = lock(&ledger);
-        // a source that drops a failed record lets those behind it proceed
-        let next = loop {
-            let (effects, next) = ledger.producer.poll();
-            let has_failed = effects.iter().any(|it| matches!(it, Effect::Failed { .. }));
-            self.perform(effects, &mut ledger, ctx);
+        self.is_poll_scheduled = false;
+        let state = Arc::clone(&self.setup.ledger);
+        let mut state = lock(&state);
+
+        // A source that drops a failed record lets those behind it proceed, so the producer is polled again after a
+        // failure.
+        let next_poll_ms = loop {
+            let (effects, next_poll_ms) = state.producer.poll();
+            let has_failed = effects.iter().any(|effect| matches!(effect, Effect::Failed { .. }));
+            self.perform(effects, &mut state, ctx);
             if !has_failed {
-                break next;
+                break next_poll_ms;
             }
         };
-        if let Some(next) = next {
-            self.set(Timer::Poll, ledger.began + Duration::from_millis(next), ctx);
+        if let Some(next_poll_ms) = next_poll_ms {
+            self.schedule(Timer::Poll, state.began + Duration::from_millis(next_poll_ms), ctx);
         }
-        let again = self.setup.sources.iter().filter_map(|it| it.polled(&mut ledger)).min();
-        drop(ledger);
-        if let Some(delay) = again {
+
+        let collect_again = self.setup.sources.iter().filter_map(|source| source.polled(&mut state)).min();
+        drop(state);
+
+        if let Some(delay) = collect_again {
             self.collect_within(delay, ctx);
         }
     }
 
-    /// Applies an input that can change the fate of records. The sources learn that under the same lock, or a record that
-    /// is given up meanwhile would get the wrong outcome.
-    fn outcome(&mut self, ctx: &mut Context<Self>, input: impl FnOnce(&mut Ledger, &[Arc<dyn Source>])) {
-        self.input(ctx, |_, _| {});
-        let ledger = Arc::clone(&self.setup.ledger);
-        let ledger = &mut *lock(&ledger);
-        input(ledger, &self.setup.sources);
-        self.perform(ledger.producer.take_effects(), ledger, ctx);
+    /// Like [`update`](Self::update), for an event that can decide the outcomes of records.
+    ///
+    /// The sources learn those outcomes under the same lock. Otherwise a record could be stored according to the
+    /// producer, and then be given up and reported as not stored before its source has heard of that.
+    fn update_outcomes(
+        &mut self,
+        ctx: &mut Context<Self>,
+        update: impl FnOnce(&mut WriterState, &[Arc<dyn Source>]),
+    ) {
+        // Advances the clock, and schedules a poll.
+        self.update(ctx, |_, _| {});
+
+        let state = Arc::clone(&self.setup.ledger);
+        let state = &mut *lock(&state);
+        update(state, &self.setup.sources);
+
+        let effects = state.producer.take_effects();
+        self.perform(effects, state, ctx);
     }
 
-    fn perform(&mut self, effects: Vec<Effect>, ledger: &mut Ledger, ctx: &mut Context<Self>) {
-        let mut topics = Topics::new();
+    fn perform(&mut self, effects: Vec<Effect>, state: &mut WriterState, ctx: &mut Context<Self>) {
+        // All topics share one Metadata request.
+        let mut to_look_up = Topics::new();
+
         for effect in effects {
-            let sources = self.setup.sources.iter();
             match effect {
-                Effect::LookUp(topic) => _ = topics.insert(topic),
+                Effect::LookUp(topic) => {
+                    to_look_up.insert(topic);
+                }
                 Effect::Identify => self.identify(ctx),
-                Effect::Produce { broker, batches } => self.produce(broker, batches, ledger, ctx),
-                Effect::Stored { batch, partition: key, offset } => {
-                    ledger.stored(&batch, &key.topic);
-                    sources.for_each(|it| it.stored(ledger, &batch, &key, offset));
-                    ledger.producer.recycle(&key, batch);
+                Effect::Produce { broker, batches } => self.produce(broker, batches, state, ctx),
+                Effect::Stored { batch, partition, offset } => {
+                    state.stored(&batch, &partition.topic);
+                    for source in &self.setup.sources {
+                        source.stored(state, &batch, &partition, offset);
+                    }
+                    state.producer.recycle(&partition, batch);
                 }
                 Effect::Failed { topic, tickets, problem } => {
-                    ledger.failed(&topic, &problem);
-                    sources.for_each(|it| it.failed(ledger, &topic, &tickets, &problem));
+                    state.failed(&topic, &problem);
+                    for source in &self.setup.sources {
+                        source.failed(state, &topic, &tickets, &problem);
+                    }
                 }
-                Effect::InDoubt(batch) => sources.for_each(|it| it.in_doubt(&batch)),
+                Effect::InDoubt(batch) => {
+                    for source in &self.setup.sources {
+                        source.in_doubt(&batch);
+                    }
+                }
                 Effect::Uncompressed(topic) => {
                     if self.setup.client.cluster.is_news(&topic, "compression", MEMORY) {
                         tracing::warn!(%topic, "the broker refuses compressed records, and gets them uncompressed; check compression.type");
@@ -274,56 +342,79 @@ impl Writer {
                 }
                 Effect::Disconnect => {
                     self.disconnects += 1;
-                    std::mem::take(&mut self.links)
-                        .into_values()
-                        .for_each(|(_, task)| _ = ctx.cancel_future(task));
+                    for connection in std::mem::take(&mut self.connections).into_values() {
+                        ctx.cancel_future(connection.handle);
+                    }
                 }
             }
         }
-        if !topics.is_empty() {
-            self.look_up(topics, ctx);
+
+        if !to_look_up.is_empty() {
+            self.look_up(to_look_up, ctx);
         }
     }
 
     fn look_up(&self, topics: Topics, ctx: &mut Context<Self>) {
-        let found = self.setup.client.clone().leaders(topics.clone(), BTreeSet::new());
-        ctx.spawn(found.into_actor(self).map(move |found, this, ctx| {
-            this.input(ctx, |ledger, _| {
-                ledger.brokers.extend(found.iter().flat_map(|it| &it.brokers).map(|it| (it.id, it.clone())));
-                topics
-                    .iter()
-                    .for_each(|topic| ledger.producer.looked_up(topic, requests::leaders_of(topic, &found)));
+        let lookup = self.setup.client.clone().leaders(topics.clone(), BTreeSet::new());
+
+        ctx.spawn(lookup.into_actor(self).map(move |found, this, ctx| {
+            this.update(ctx, |state, _| {
+                if let Ok(leaders) = &found {
+                    state.brokers.extend(leaders.brokers.iter().map(|broker| (broker.id, broker.clone())));
+                }
+                for topic in &topics {
+                    state.producer.looked_up(topic, requests::leaders_of(topic, &found));
+                }
             });
         }));
     }
 
     fn identify(&self, ctx: &mut Context<Self>) {
-        ctx.spawn(requests::identify(self.setup.client.clone()).into_actor(self).map(|answer, this, ctx| {
-            this.input(ctx, |ledger, _| {
-                if let Ok(id) = &answer
-                    && ledger.status.is_idempotent.replace(id.is_ok()) != Some(false)
-                    && let Err(why) = id
-                {
-                    tracing::warn!(why, "writing without idempotence: a lost response can duplicate records");
+        let request = requests::identify(self.setup.client.clone());
+
+        ctx.spawn(request.into_actor(self).map(|answer, this, ctx| {
+            this.update(ctx, |state, _| match answer {
+                Ok(ProducerIdAnswer::Granted { id, epoch }) => {
+                    state.status.is_idempotent = Some(true);
+                    state.producer.identified(Ok(Some((id, epoch))));
                 }
-                ledger.producer.identified(answer.map(Result::ok));
+                Ok(ProducerIdAnswer::Refused { why }) => {
+                    if state.status.is_idempotent != Some(false) {
+                        tracing::warn!(
+                            why,
+                            "writing without idempotence: a lost response can duplicate records"
+                        );
+                    }
+                    state.status.is_idempotent = Some(false);
+                    state.producer.identified(Ok(None));
+                }
+                Err(problem) => state.producer.identified(Err(problem)),
             });
         }));
     }
 
-    fn produce(&mut self, broker: i32, batches: Vec<Sending>, ledger: &Ledger, ctx: &mut Context<Self>) {
-        if self.links.get(&broker).is_none_or(|(link, _)| link.is_closed()) {
-            let ((link, requests), writer, disconnects) =
-                (unbounded_channel(), Address::of(ctx), self.disconnects);
-            let answered = move |outcomes, throttle| {
-                writer.do_send(Answered { broker, outcomes, throttle, disconnects });
-            };
-            let task = Link::new(requests, self.setup.transactional_id.clone(), answered);
-            let task = task.run(self.setup.client.clone(), ledger.brokers[&broker].clone());
-            self.links.insert(broker, (link, ctx.spawn(fut::wrap_future(task))));
+    fn produce(&mut self, broker: i32, batches: Vec<Sending>, state: &WriterState, ctx: &mut Context<Self>) {
+        if self.connections.get(&broker).is_none_or(|connection| connection.requests.is_closed()) {
+            let connection = self.connect(broker, state, ctx);
+            self.connections.insert(broker, connection);
         }
-        // the link runs in this context, so it cannot have ended since the check
-        let _ = self.links[&broker].0.send(batches);
+
+        // The connection's task runs in this context, so it cannot have ended since the check.
+        let _ = self.connections[&broker].requests.send(batches);
+    }
+
+    fn connect(&self, broker: i32, state: &WriterState, ctx: &mut Context<Self>) -> ConnectionTask {
+        let writer = Address::of(ctx);
+        let disconnects = self.disconnects;
+        let answered = move |outcomes, throttle| {
+            writer.do_send(Answered { broker, outcomes, throttle, disconnects });
+        };
+
+        let (requests, inbox) = unbounded_channel();
+        let connection = ProduceConnection::new(inbox, self.setup.transactional_id.clone(), answered);
+        let task = connection.run(self.setup.client.clone(), state.brokers[&broker].clone());
+
+        ConnectionTask { requests, handle: ctx.spawn(fut::wrap_future(task)) }
     }
 }
 
@@ -333,7 +424,7 @@ impl Actor for Writer {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.outcome(ctx, |ledger, _| ledger.producer.restart());
+        self.update_outcomes(ctx, |state, _| state.producer.restart());
     }
 }
 
@@ -356,10 +447,13 @@ impl Handler<Answered> for Writer {
         if disconnects != self.disconnects {
             return;
         }
-        self.outcome(ctx, |ledger, sources| {
-            let has_failed = outcomes.iter().any(|it| !matches!(it, Outcome::Stored(_)));
-            ledger.producer.answered(broker, outcomes);
-            sources.iter().for_each(|it| it.answered(ledger, has_failed, throttle));
+
+        self.update_outcomes(ctx, |state, sources| {
+            let has_failed = outcomes.iter().any(|outcome| !matches!(outcome, Outcome::Stored(_)));
+            state.producer.answered(broker, outcomes);
+            for source in sources {
+                source.answered(state, has_failed, throttle);
+            }
         });
     }
 }
@@ -368,7 +462,10 @@ impl Handler<Stop> for Writer {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
-        self.guard.iter_mut().for_each(ExitGuard::dismiss);
+        if let Some(guard) = &mut self.guard {
+            guard.dismiss();
+        }
+
         self.setup.stop("the writer has stopped");
         ctx.stop();
     }

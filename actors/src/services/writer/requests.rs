@@ -19,28 +19,46 @@ use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
 
-/// A smaller batch is compressed sooner than another thread would wake.
-const SMALL: usize = 1024;
+/// A smaller batch is compressed in place, which takes less time than waking another thread.
+const MIN_OFFLOADED_BYTES: usize = 1024;
 /// How long other brokers may take to give the producer id that an old one cannot.
-const SECOND_OPINION: Duration = Duration::from_secs(2);
+const SECOND_BROKER_WAIT: Duration = Duration::from_secs(2);
 
 /// The leaders of a topic's partitions, from the result of a lookup.
 pub(super) fn leaders_of(topic: &Arc<str>, found: &Result<Arc<brokers::Leaders>, String>) -> Leaders {
     let found = found.as_ref().map_err(|why| Problem::Unreached { why: why.clone() })?;
     let broker = format!("broker {} at {}", found.source.id, found.source.address());
-    let leader = |partition| {
-        let key = TopicPartition::new(Arc::clone(topic), partition as i32);
-        found.broker_of(&key).map(|(led, _)| led.broker).map_err(|why| format!("{key}: {why}"))
+
+    let leader_of = |number| {
+        let partition = TopicPartition::new(Arc::clone(topic), number as i32);
+        found
+            .broker_of(&partition)
+            .map(|(leader, _)| leader.broker)
+            .map_err(|why| format!("{partition}: {why}"))
     };
+
     match (found.refusal(topic), found.partitions_of(topic)) {
         (Some(ErrorCode::UnknownTopicOrPartition), _) | (None, 0) => Err(Problem::UnknownTopic { broker }),
         (Some(error), 0) => Err(Problem::refused(&broker, error)),
-        (_, count) => Ok((0..count).map(leader).collect()),
+        (_, count) => Ok((0..count).map(leader_of).collect()),
     }
 }
 
-/// Requests a producer id and its epoch. The inner error says why the cluster gives this client none.
-pub(super) async fn identify(client: ClusterClient) -> Result<Result<(i64, i16), String>, Problem> {
+/// The cluster's final answer to a request for a producer id.
+pub(super) enum ProducerIdAnswer {
+    Granted {
+        id: i64,
+        epoch: i16,
+    },
+    /// The cluster gives this client no id, so it has to write without idempotence.
+    Refused {
+        why: String,
+    },
+}
+
+/// Requests a producer id and its epoch. After an error, the request should be repeated.
+pub(super) async fn identify(client: ClusterClient) -> Result<ProducerIdAnswer, Problem> {
+    // Yields `None` if the broker does not know the request.
     let request = |mut connection: Connection| async move {
         match connection.version_of::<InitProducerIdRequest>() {
             Ok(_) => connection.call(&InitProducerIdRequest(None)).await.map(Some),
@@ -49,50 +67,67 @@ pub(super) async fn identify(client: ClusterClient) -> Result<Result<(i64, i16),
     };
     let asked = client.ask_any(client.candidates(), request).await;
     let (mut broker, mut response) = asked.map_err(|why| Problem::Unreached { why: why.into() })?;
-    // a broker that has dropped two connections can look as if it were old
-    let others = Vec::from_iter(client.candidates().into_iter().filter(|it| !it.is_at(&broker)));
+
+    // A broker that has dropped two connections can look as if it were old, so the others are asked too.
+    let others = Vec::from_iter(client.candidates().into_iter().filter(|other| !other.is_at(&broker)));
     if response.is_none()
-        && let Ok(Ok(second)) = timeout(SECOND_OPINION, client.ask_any(others, request)).await
+        && let Ok(Ok((other_broker, other_response))) =
+            timeout(SECOND_BROKER_WAIT, client.ask_any(others, request)).await
     {
-        (broker, response) = second;
+        broker = other_broker;
+        response = other_response;
     }
-    let Some(response) = response else { return Ok(Err("the broker is older than Kafka 0.11".to_owned())) };
-    match (response.error, Problem::refused(&broker.address().to_string(), response.error)) {
-        (ErrorCode::None, _) => Ok(Ok((response.producer_id, response.epoch))),
-        (error, Problem::NotAuthorized { .. }) => Ok(Err(format!(
-            "{error}; grant IdempotentWrite on the cluster, or from Kafka 2.8 Write on a topic"
-        ))),
-        (error, problem) if problem.is_lasting() || error == ErrorCode::UnsupportedVersion => {
-            Ok(Err(problem.to_string()))
-        }
-        // a broker that is loading its ids will have them first
-        (ErrorCode::CoordinatorLoadInProgress, problem) => Err(problem),
-        (_, problem) => {
-            client.rotate();
-            Err(problem)
-        }
+    let Some(response) = response else {
+        return Ok(ProducerIdAnswer::Refused { why: "the broker is older than Kafka 0.11".to_owned() });
+    };
+
+    let error = response.error;
+    if error == ErrorCode::None {
+        return Ok(ProducerIdAnswer::Granted { id: response.producer_id, epoch: response.epoch });
     }
+
+    let problem = Problem::refused(&broker.address().to_string(), error);
+    if matches!(problem, Problem::NotAuthorized { .. }) {
+        let why =
+            format!("{error}; grant IdempotentWrite on the cluster, or from Kafka 2.8 Write on a topic");
+        return Ok(ProducerIdAnswer::Refused { why });
+    }
+    if problem.is_lasting() || error == ErrorCode::UnsupportedVersion {
+        return Ok(ProducerIdAnswer::Refused { why: problem.to_string() });
+    }
+
+    // A broker that is loading its ids will have them sooner than another one, so it is asked again.
+    if error != ErrorCode::CoordinatorLoadInProgress {
+        client.rotate();
+    }
+    Err(problem)
 }
 
 /// A request whose outcomes are not reported yet.
-struct Unanswered {
+struct UnansweredRequest {
     /// `None` if no batch could be sent.
     id: Option<i32>,
-    /// The size of each batch, or why it was left out.
-    batches: Vec<(TopicPartition, Result<usize, Problem>)>,
+    batches: Vec<RequestedBatch>,
     /// Counts the time until the response.
     _request: Stay,
 }
 
-/// The requests for one broker.
-pub(super) struct Link<F> {
+/// A batch of an [`UnansweredRequest`].
+struct RequestedBatch {
+    partition: TopicPartition,
+    /// The size of the encoded batch, or why it was left out of the request.
+    bytes: Result<usize, Problem>,
+}
+
+/// Sends the Produce requests for one broker on one connection, and reports their outcomes in order.
+pub(super) struct ProduceConnection<F> {
     requests: UnboundedReceiver<Vec<Sending>>,
-    unanswered: VecDeque<Unanswered>,
+    unanswered: VecDeque<UnansweredRequest>,
     transactional_id: Option<Arc<str>>,
     answered: F,
 }
 
-impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
+impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
     /// `answered` gets the outcomes of each request, in order, with the time for which the connection is muted.
     pub(super) fn new(
         requests: UnboundedReceiver<Vec<Sending>>,
@@ -105,44 +140,55 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
     /// Sends the requests on one connection until none is left. If the connection fails, they all do.
     pub(super) async fn run(mut self, client: ClusterClient, broker: BrokerAddress) {
         let failure = match client.connect(&broker).await {
-            // not `NoAnswer`: nothing was sent, so nothing can have been stored
+            // This is not `NoAnswer`, because nothing was sent, so nothing can have been stored.
             Err(error) => Outcome::Failed(Problem::NoLeader { why: error.to_string() }),
             Ok(mut connection) => {
                 let Err(error) = self.exchange(&mut connection).await else { return };
-                let outcome = if connection.was_stale(&error) { Outcome::Stale } else { Outcome::Failed };
+                let was_stale = connection.was_stale(&error);
                 connection.abort_all();
-                outcome(Problem::NoAnswer { why: error.to_string() })
+
+                let problem = Problem::NoAnswer { why: error.to_string() };
+                if was_stale { Outcome::Stale(problem) } else { Outcome::Failed(problem) }
             }
         };
-        let unsent = std::iter::from_fn(|| self.requests.try_recv().ok().map(|it| it.len()));
-        for batches in self.unanswered.iter().map(|it| it.batches.len()).chain(unsent) {
-            (self.answered)(vec![failure.clone(); batches], Duration::ZERO);
+
+        let fail = |batches: usize| (self.answered)(vec![failure.clone(); batches], Duration::ZERO);
+        for request in &self.unanswered {
+            fail(request.batches.len());
+        }
+        while let Ok(unsent) = self.requests.try_recv() {
+            fail(unsent.len());
         }
     }
 
+    /// Sends requests and reads responses, until none of either is left.
     async fn exchange(&mut self, connection: &mut Connection) -> Result<(), ConnectionError> {
-        let (version, mut head) = (connection.version_of::<ProduceRequest>()?, BytesMut::new());
+        let version = connection.version_of::<ProduceRequest>()?;
+        let mut head = BytesMut::new();
+
         loop {
-            let batches = match self.unanswered.front().map(|it| it.id) {
+            let batches = match self.unanswered.front() {
                 None => match self.requests.try_recv() {
                     Ok(batches) => batches,
                     Err(_) => return Ok(()),
                 },
-                Some(None) => {
-                    self.answer(None, connection);
+                // Nothing of this request was sent, but its outcomes had to wait for those of the earlier ones.
+                Some(UnansweredRequest { id: None, .. }) => {
+                    self.report_outcomes(None, connection);
                     continue;
                 }
-                Some(Some(id)) => tokio::select! {
+                Some(&UnansweredRequest { id: Some(id), .. }) => tokio::select! {
                     biased;
                     begun = connection.response_begun(&mut head) => {
                         begun?;
                         let response = connection.receive_produce(&mut head, version, id).await?;
-                        self.answer(Some(response), connection);
+                        self.report_outcomes(Some(response), connection);
                         continue;
                     }
                     Some(batches) = self.requests.recv(), if connection.can_pipeline() => batches,
                 },
             };
+
             self.send(connection, version, &batches).await?;
         }
     }
@@ -153,71 +199,72 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
         version: i16,
         batches: &[Sending],
     ) -> Result<(), ConnectionError> {
-        let id = self.transactional_id.as_deref();
-        let sets =
-            tasks::join_all(batches.iter().map(|it| encode(it, version, id.is_some(), connection.address())))
-                .await;
-        let parts = batches
-            .iter()
-            .zip(&sets)
-            .map(|(it, set)| (&it.partition, set.as_ref().map(|set| set.parts(&it.batch))));
-        let sent: Vec<_> = parts.clone().filter_map(|(key, parts)| Some((key, parts.ok()?))).collect();
-        let id = if magic_of(version) < 2 && batches.iter().any(|it| it.has_sequences) {
-            // Lost connections have misled the negotiation. This
-            // error ends the connection; writing without the sequences could duplicate a batch.
+        let transactional_id = self.transactional_id.as_deref();
+        let in_transaction = transactional_id.is_some();
+        let encodings =
+            batches.iter().map(|sending| encode(sending, version, in_transaction, connection.address()));
+        let sets = tasks::join_all(encodings).await;
+
+        let encoded = batches.iter().zip(&sets).map(|(sending, set)| {
+            let parts = set.as_ref().map(|set| set.parts(&sending.batch));
+            (&sending.partition, parts)
+        });
+        let to_send: Vec<_> =
+            encoded.clone().filter_map(|(partition, parts)| Some((partition, parts.ok()?))).collect();
+
+        let sent = if magic_of(version) < 2 && batches.iter().any(|sending| sending.has_sequences) {
+            // The partition has stored sequences, so lost connections have misled the negotiation of versions. Writing
+            // without the sequences could duplicate a batch. The error of this call ends the connection instead.
             connection.version_of::<InitProducerIdRequest>().map(|_| None)
-        } else if sent.is_empty() {
+        } else if to_send.is_empty() {
             Ok(None)
         } else {
-            connection.send_produce(version, id, &sent).await.map(Some)
+            connection.send_produce(version, transactional_id, &to_send).await.map(Some)
         };
-        let size = |[head, body]: [&[u8]; 2]| head.len() + body.len();
-        let batches =
-            parts.map(|(key, parts)| (key.clone(), parts.map(size).map_err(Problem::clone))).collect();
-        self.unanswered.push_back(Unanswered {
-            id: *id.as_ref().unwrap_or(&None),
-            batches,
+
+        // The request is recorded even if it has failed, because the writer expects outcomes for each one.
+        let requested = encoded.map(|(partition, parts)| RequestedBatch {
+            partition: partition.clone(),
+            bytes: parts.map(|[head, body]| head.len() + body.len()).map_err(Problem::clone),
+        });
+        self.unanswered.push_back(UnansweredRequest {
+            id: sent.as_ref().ok().copied().flatten(),
+            batches: requested.collect(),
             _request: ActorMeter::current().begin_request(),
         });
-        id.map(drop)
+
+        sent.map(drop)
     }
 
-    fn answer(&mut self, response: Option<ProduceResponse>, connection: &Connection) {
-        use ErrorCode::*;
+    /// Reports the outcomes of the earliest unanswered request. It has no `response` if none of its batches was sent.
+    fn report_outcomes(&mut self, response: Option<ProduceResponse>, connection: &Connection) {
         let broker = connection.address();
-        let topics = response.iter().flat_map(|it| &it.topics);
+
+        let topics = response.iter().flat_map(|response| &response.topics);
         let results = topics.flat_map(|topic| {
-            topic.partitions.iter().map(move |it| ((&*topic.topic, it.partition), (topic, it)))
+            topic.partitions.iter().map(move |result| ((&*topic.topic, result.partition), (topic, result)))
         });
         let results: OrderedMap<_, _> = results.collect_tree();
-        let outcome = |(key, bytes): (TopicPartition, Result<usize, Problem>)| {
-            let omitted = || Problem::NoAnswer { why: format!("{broker} omitted {key} from its response") };
-            let (bytes, (topic, result)) =
-                (bytes?, *results.get(&(&*key.topic, key.partition)).ok_or_else(omitted)?);
-            let message = topic.messages.iter().find(|(partition, _)| *partition == key.partition);
+
+        let offset_of = |RequestedBatch { partition, bytes }| {
+            let bytes = bytes?;
+            let Some(&(topic, result)) = results.get(&(&*partition.topic, partition.partition)) else {
+                return Err(Problem::NoAnswer {
+                    why: format!("{broker} omitted {partition} from its response"),
+                });
+            };
+
+            let message = topic.messages.iter().find(|(number, _)| *number == partition.partition);
             let message = message.map(|(_, message)| &**message);
             match result.error {
-                None | DuplicateSequenceNumber => Ok(result.base_offset),
-                error @ (MessageTooLarge | RecordListTooLarge) => Err(Problem::TooLarge { bytes, error }),
-                // brokers before 2.4 report an invalid record as corrupt
-                error @ (InvalidRecord | InvalidTimestamp | CorruptMessage) => {
-                    let usual =
-                        "check the record's timestamp, and that it has a key if the topic is compacted";
-                    let why = message.unwrap_or(usual).to_owned();
-                    Err(Problem::Rejected { broker: broker.to_owned(), error, why })
-                }
-                // Kafka gives a failed verification this code, because old clients retry it
-                NotEnoughReplicas if message.is_some_and(|it| it.contains("transaction")) => {
-                    Err(Problem::unverified(broker, message.unwrap_or_default()))
-                }
-                error => {
-                    tracing::debug!(broker, partition = %key, %error, explanation = message, "a batch was refused");
-                    Err(Problem::refused(broker, error))
-                }
+                // A duplicate was stored by an earlier attempt.
+                ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(result.base_offset),
+                error => Err(problem_of_batch(broker, &partition, bytes, error, message)),
             }
         };
-        let batches = self.unanswered.pop_front().into_iter().flat_map(|it| it.batches);
-        let outcomes = batches.map(|it| match outcome(it) {
+
+        let batches = self.unanswered.pop_front().into_iter().flat_map(|request| request.batches);
+        let outcomes = batches.map(|batch| match offset_of(batch) {
             Ok(offset) => Outcome::Stored(offset),
             Err(problem @ Problem::Unverified { .. }) => Outcome::Stale(problem),
             Err(problem) => Outcome::Failed(problem),
@@ -226,6 +273,35 @@ impl<F: Fn(Vec<Outcome>, Duration)> Link<F> {
     }
 }
 
+/// Interprets the error with which a broker has answered a batch of `bytes`. `message` is the broker's explanation.
+fn problem_of_batch(
+    broker: &str,
+    partition: &TopicPartition,
+    bytes: usize,
+    error: ErrorCode,
+    message: Option<&str>,
+) -> Problem {
+    match error {
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Problem::TooLarge { bytes, error },
+        // Brokers before 2.4 report an invalid record as corrupt.
+        ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp | ErrorCode::CorruptMessage => {
+            let usual = "check the record's timestamp, and that it has a key if the topic is compacted";
+            let why = message.unwrap_or(usual).to_owned();
+            Problem::Rejected { broker: broker.to_owned(), error, why }
+        }
+        // Kafka gives a failed verification this code, because old clients retry it.
+        ErrorCode::NotEnoughReplicas if message.is_some_and(|message| message.contains("transaction")) => {
+            Problem::unverified(broker, message.unwrap_or_default())
+        }
+        _ => {
+            tracing::debug!(broker, %partition, %error, explanation = message, "a batch was refused");
+            Problem::refused(broker, error)
+        }
+    }
+}
+
+/// Encodes a batch for a Produce request of `version`.
+///
 /// Compression runs on tokio's blocking pool, because the writer shares its thread with the fetchers.
 async fn encode(
     sending: &Sending,
@@ -233,16 +309,19 @@ async fn encode(
     in_transaction: bool,
     broker: &str,
 ) -> Result<RecordSet, Problem> {
-    let (batch, codec, sequence) = (Arc::clone(&sending.batch), sending.codec, sending.sequence);
+    let &Sending { codec, sequence, .. } = sending;
+    let batch = Arc::clone(&sending.batch);
     let error = ErrorCode::UnsupportedForMessageFormat;
+
     if sending.is_legacy && batch.has_headers() {
         let why = "headers need brokers and a message.format.version of 0.11 or later".to_owned();
         return Err(Problem::Rejected { broker: broker.to_owned(), error, why });
     }
-    let set = if codec != Compression::None && batch.bytes() >= SMALL {
-        tokio::task::spawn_blocking(move || batch.encode(version, codec, sequence, in_transaction))
-            .await
-            .or(Err(Problem::NotRunning))?
+
+    let set = if codec != Compression::None && batch.bytes() >= MIN_OFFLOADED_BYTES {
+        let task =
+            tokio::task::spawn_blocking(move || batch.encode(version, codec, sequence, in_transaction));
+        task.await.map_err(|_| Problem::NotRunning)?
     } else {
         batch.encode(version, codec, sequence, in_transaction)
     };

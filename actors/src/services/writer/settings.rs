@@ -7,6 +7,7 @@ use kafka_troupe_proto::kafka::compression::compress;
 use kafka_troupe_proto::producer::BATCH_BYTES;
 use kafka_troupe_proto::{Compression, CompressionError, Partitioner};
 
+/// How a writer partitions, batches, compresses and retries its records.
 #[derive(Clone, Copy)]
 pub(crate) struct Settings {
     pub(crate) partitioner: Partitioner,
@@ -54,7 +55,10 @@ fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, String> {
 fn codec(config: &ConsumerConfig) -> Result<Compression, String> {
     let name = config.compression_type.trim();
     let mut codecs = (0..).map_while(|number| Compression::from_attributes(number).ok());
-    match codecs.find(|it| it.to_string().eq_ignore_ascii_case(name)) {
+    let named = codecs.find(|codec| codec.to_string().eq_ignore_ascii_case(name));
+
+    match named {
+        // Compressing nothing shows whether the codec is part of this build.
         Some(codec) if codec == Compression::None || compress(codec, &[]).is_some() => Ok(codec),
         Some(codec) => Err(format!("compression.type: {}", CompressionError::NotBuilt(codec))),
         None => Err(format!("compression.type is {name:?}; set none, gzip, snappy, lz4 or zstd")),

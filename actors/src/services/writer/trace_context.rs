@@ -8,27 +8,36 @@ use crate::data::record::Header;
 /// Adds the context of the current span, or else that in the `input`'s headers, unless the record has its own.
 #[inline]
 pub(crate) fn add<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
-    if record.has_header(TRACE_HEADERS[0]) {
+    let [traceparent, _] = TRACE_HEADERS;
+    if record.has_header(traceparent) {
         return;
     }
-    let mut values = [None; 2];
+
+    let mut input_values = [None; 2];
     for header in input {
-        if let Some(at) = TRACE_HEADERS.iter().position(|it| header.key.eq_ignore_ascii_case(it.as_bytes())) {
-            values[at] = header.value;
+        let index = TRACE_HEADERS.iter().position(|name| header.key.eq_ignore_ascii_case(name.as_bytes()));
+        if let Some(index) = index {
+            input_values[index] = header.value;
         }
     }
+
     #[cfg(feature = "opentelemetry")]
     if let Some(mut context) = of_current_span() {
-        let values = TRACE_HEADERS.into_iter().filter_map(|name| Some((name, context.remove(name)?)));
-        return values
-            .filter(|(_, value)| !value.is_empty())
-            .for_each(|(name, value)| record.add_header(name, value));
+        for name in TRACE_HEADERS {
+            if let Some(value) = context.remove(name)
+                && !value.is_empty()
+            {
+                record.add_header(name, value);
+            }
+        }
+        return;
     }
-    TRACE_HEADERS
-        .into_iter()
-        .zip(values)
-        .filter(|it| it.1.is_some())
-        .for_each(|(name, value)| record.add_header(name, value));
+
+    for (name, value) in TRACE_HEADERS.into_iter().zip(input_values) {
+        if value.is_some() {
+            record.add_header(name, value);
+        }
+    }
 }
 
 #[cfg(feature = "opentelemetry")]
@@ -36,7 +45,11 @@ fn of_current_span() -> Option<std::collections::HashMap<String, String>> {
     use opentelemetry::propagation::TextMapPropagator;
     use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-    let span = Some(tracing::Span::current()).filter(|span| !span.is_disabled())?;
+    let span = tracing::Span::current();
+    if span.is_disabled() {
+        return None;
+    }
+
     let mut headers = std::collections::HashMap::new();
     opentelemetry_sdk::propagation::TraceContextPropagator::new()
         .inject_context(&span.context(), &mut headers);

@@ -9,11 +9,12 @@ use kafka_troupe_proto::kafka::frame::Request;
 use tokio::time::{Instant, timeout};
 
 use super::ChannelSettings;
-use super::jobs::{Failure, Retry};
+use super::jobs::{FailedAttempt, Retry};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::sync::lock;
 use crate::clients::brokers::{Acl, BrokerAddress, Cluster, ClusterClient, Connection, MEMORY, Unanswered};
 
+/// The channel's view of the group coordinator, and its connection during an attempt.
 pub(super) struct GroupCoordinator {
     group: Arc<str>,
     backoff: Duration,
@@ -38,8 +39,9 @@ impl GroupCoordinator {
         cluster: &Arc<Cluster>,
         address: Arc<Mutex<Option<String>>>,
     ) -> Self {
-        // let the channel's own timeouts fire first, because their errors are more specific
+        // The channel's own timeouts fire first, because their errors are more specific.
         let options = settings.connect.clone().with_timeout(settings.timeout() * 2);
+
         Self {
             group: Arc::clone(&settings.group),
             backoff: settings.backoff,
@@ -79,72 +81,97 @@ impl GroupCoordinator {
         &mut self,
         required: Option<BrokerAddress>,
         limit: Duration,
-    ) -> Result<(), Failure> {
-        (self.broker, self.connection, self.has_served) = (required, None, lock(&self.address).is_some());
-        let opened = timeout(limit, Box::pin(self.connect())).await;
-        let connection = opened.unwrap_or_else(|_| Err(unreached())).inspect_err(|Failure { why, retry }| {
-            if *retry != Retry::AtOnce && self.client.cluster.is_news("coordinator", why, MEMORY) {
-                tracing::warn!(group = %self.group, why, "cannot reach the group coordinator that stores the offsets");
+    ) -> Result<(), FailedAttempt> {
+        self.has_served = lock(&self.address).is_some();
+        self.broker = required;
+        self.connection = None;
+
+        let connected = timeout(limit, Box::pin(self.connect())).await.unwrap_or_else(|_| Err(unreached()));
+        let connection = match connected {
+            Ok(connection) => connection,
+            Err(failure) => {
+                self.connect_failed(&failure);
+                return Err(failure);
             }
-            self.leave(*retry);
-        })?;
+        };
+
         let address = Some(connection.address().to_owned());
         if self.last != address {
             tracing::info!(group = %self.group, coordinator = connection.address(), old = ?self.last, "connected to the group coordinator that stores the offsets");
         }
+
         self.last.clone_from(&address);
-        (*lock(&self.address), self.connection) = (address, Some(connection));
+        *lock(&self.address) = address;
+        self.connection = Some(connection);
         Ok(())
     }
 
-    async fn connect(&mut self) -> Result<Connection, Failure> {
+    fn connect_failed(&mut self, FailedAttempt { why, retry }: &FailedAttempt) {
+        if *retry != Retry::AtOnce && self.client.cluster.is_news("coordinator", why, MEMORY) {
+            tracing::warn!(group = %self.group, why, "cannot reach the group coordinator that stores the offsets");
+        }
+        self.leave(*retry);
+    }
+
+    async fn connect(&mut self) -> Result<Connection, FailedAttempt> {
         let broker = match self.broker.take() {
             Some(required) => required,
             None => self.client.coordinator(&self.key()).await.map_err(|errors| self.not_found(errors))?,
         };
-        // a coordinator that served the last attempt may have stopped since, and its successor may be ready
+
+        // A coordinator that served the last attempt may have stopped since, and its successor may be ready.
         let retry = if self.has_served { Retry::AtOnce } else { Retry::Later };
-        let connected = self.client.connect(self.broker.insert(broker)).await;
-        connected.map_err(|error| Failure { why: error.to_string(), retry })
+
+        let broker = self.broker.insert(broker);
+        let connected = self.client.connect(broker).await;
+        connected.map_err(|error| FailedAttempt { why: error.to_string(), retry })
     }
 
     fn key(&self) -> CoordinatorKey {
         CoordinatorKey::Group(Arc::clone(&self.group))
     }
 
-    fn not_found(&self, errors: Unanswered) -> Failure {
-        let Some((address, error)) = errors.refusal() else { return Failure::later(errors.into()) };
+    fn not_found(&self, errors: Unanswered) -> FailedAttempt {
+        let Some((address, error)) = errors.refusal() else { return FailedAttempt::later(errors.into()) };
+
         let why = Acl::Describe.explain(error, &self.group);
         let retry = if error.disposition() == Disposition::Fatal { Retry::Refused } else { Retry::Later };
-        Failure { why: format!("coordinator lookup at broker {address} failed: {why}"), retry }
+        FailedAttempt { why: format!("coordinator lookup at broker {address} failed: {why}"), retry }
     }
 
     /// Sends a request. A caller that cancels it must call [`timed_out`](Self::timed_out).
-    pub(super) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
+    pub(super) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, FailedAttempt> {
         let Some(connection) = &mut self.connection else {
-            return Err(Failure::later("not connected".to_owned()));
+            return Err(FailedAttempt::later("not connected".to_owned()));
         };
+
         let _request = ActorMeter::current().begin_request();
         let error = match connection.call(request).await {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
+
         let retry =
             if self.has_served && connection.was_stale(&error) { Retry::AtOnce } else { Retry::Later };
         self.leave(retry);
-        Err(Failure { why: error.problem.to_string(), retry })
+        Err(FailedAttempt { why: error.problem.to_string(), retry })
     }
 
     /// Disconnects after a timeout. The broker may still execute a request that has reached it.
-    pub(super) fn timed_out(&mut self, why: String) -> Failure {
-        self.connection.take().into_iter().for_each(Connection::abort);
+    pub(super) fn timed_out(&mut self, why: String) -> FailedAttempt {
+        if let Some(connection) = self.connection.take() {
+            connection.abort();
+        }
+
         self.leave(Retry::Later);
-        Failure::later(why)
+        FailedAttempt::later(why)
     }
 
     /// Leaves a broker that has failed or is not the coordinator. The next attempt looks up the coordinator.
     pub(super) fn leave(&mut self, retry: Retry) {
-        (*lock(&self.address), self.connection) = (None, None);
+        *lock(&self.address) = None;
+        self.connection = None;
+
         if let Some(broker) = &self.broker {
             self.client.cluster.forget_coordinator(&self.key(), broker);
         }
@@ -160,7 +187,7 @@ impl GroupCoordinator {
 }
 
 /// The connect timeout error. It omits the varying time limit, so that repeats are logged only once.
-fn unreached() -> Failure {
+fn unreached() -> FailedAttempt {
     let why = "offsets.channel.socket.timeout.ms, or less during a rebalance or near the end of the lease";
-    Failure::later(format!("not reached in time ({why})"))
+    FailedAttempt::later(format!("not reached in time ({why})"))
 }

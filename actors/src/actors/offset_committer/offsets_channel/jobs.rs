@@ -13,17 +13,22 @@ use tokio::time::Instant;
 
 use crate::actors::offset_committer::CommitError;
 use crate::actors::offset_committer::member::Role;
+use crate::actors::offset_committer::sink::WriteOutcome;
 use crate::actors::offset_committer::stores::Purpose;
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
 /// A commit is not sent with less lease left than this, because its response would probably come too late.
 const MIN_LEASE: Duration = Duration::from_millis(100);
 
-/// How long a commit waits for a new identity, even past a drain deadline.
+/// How long a commit waits for a new member identity, even past a drain deadline.
 const MIN_REBALANCE_WAIT: Duration = Duration::from_secs(1);
 
-/// A transaction timeout of 10 s, the coordinator's sweep of 10 s, and a margin.
+/// How long a read waits for an open transaction: a transaction timeout of 10 s, the coordinator's sweep of 10 s, and a
+/// margin.
 const UNSTABLE_WAIT: Duration = Duration::from_secs(25);
+
+/// The shortest delay before such a read is repeated.
+const MIN_UNSTABLE_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The transaction that offsets are committed in.
 pub(in crate::actors::offset_committer) struct InTransaction {
@@ -45,21 +50,31 @@ pub(in crate::actors::offset_committer) struct Commit {
     pub(crate) offset: i64,
     pub(in crate::actors::offset_committer) purpose: Purpose,
     pub(super) transaction: Option<Arc<InTransaction>>,
-    /// The claim's topic number when the commit was requested, to detect a recreation.
-    topic: u64,
+    /// The incarnation of the topic that `offset` belongs to. If the topic is recreated while the commit is queued, an
+    /// offset of 500 would skip the first 500 records of the new log.
+    incarnation: u64,
     /// What a refresh writes back unchanged.
     pub(super) kept: Option<InKafka>,
+    /// Identifies the topic in the metadata of the commit. Set before each attempt.
     pub(super) stamp: Option<Stamp>,
 }
 
 impl Commit {
     pub(in crate::actors::offset_committer) fn new(
         claim: &Arc<OwnedPartition>,
-        topic: u64,
+        incarnation: u64,
         offset: i64,
         purpose: Purpose,
     ) -> Self {
-        Self { claim: Arc::clone(claim), offset, purpose, transaction: None, topic, kept: None, stamp: None }
+        Self {
+            claim: Arc::clone(claim),
+            offset,
+            purpose,
+            transaction: None,
+            incarnation,
+            kept: None,
+            stamp: None,
+        }
     }
 
     pub(crate) fn within(self, transaction: &Arc<InTransaction>) -> Self {
@@ -98,8 +113,10 @@ impl Commit {
         role: &Role,
     ) -> Result<InKafka, CommitError> {
         self.prepare(role)?;
+
         let metadata = self.stamp.map(|stamp| stamp.to_string()).unwrap_or_default().into();
-        Ok(InKafka { offset: (self.offset >= 0).then_some(self.offset), epoch: self.epoch(), metadata })
+        let offset = (self.offset >= 0).then_some(self.offset);
+        Ok(InKafka { offset, epoch: self.epoch(), metadata })
     }
 
     /// Returns an error if the commit must not be sent, and chooses the offset of a proof. Called before every attempt,
@@ -109,64 +126,82 @@ impl Commit {
         if role.time_left(claim) < MIN_LEASE {
             return Err(CommitError::Fenced(claim.topic_partition.clone()));
         }
-        // read before the checks, so that an offset of a deleted topic never gets the stamp of its successor
+
+        // The stamp is read before the checks. In the other order, the topic could be recreated in between, and an
+        // offset of the deleted topic would get the stamp of its successor.
         self.stamp = claim.evidence.stamp();
+
         let offset = match self.purpose {
             Purpose::Commit | Purpose::Refresh => claim.commits.may_commit().then_some(self.offset),
             Purpose::Reset { .. } => (!claim.gate.is_closed()).then_some(self.offset),
-            Purpose::Seek => (!claim.commits.is_superseded()).then_some(self.offset),
+            Purpose::Seek | Purpose::Recreation => (!claim.commits.is_superseded()).then_some(self.offset),
             Purpose::Proof => proof_offset(claim),
-            Purpose::Recreation => (!claim.commits.is_superseded()).then_some(self.offset),
         };
-        let offset = offset.filter(|_| claim.commits.incarnation.number() == self.topic);
-        self.offset = offset.ok_or_else(|| CommitError::Store {
-            partition: claim.topic_partition.clone(),
-            why: "not committed, the partition was revoked, lost or repositioned, or its topic was recreated"
-                .to_owned(),
-        })?;
-        Ok(())
+
+        if let Some(offset) = offset
+            && claim.commits.incarnation.number() == self.incarnation
+        {
+            self.offset = offset;
+            return Ok(());
+        }
+
+        let why =
+            "not committed, the partition was revoked, lost or repositioned, or its topic was recreated";
+        Err(CommitError::Store { partition: claim.topic_partition.clone(), why: why.to_owned() })
     }
 }
 
-/// The offset that can be sent for `claim` right now without the commit lock, because it moves nothing.
+/// The offset that a proof of the membership can send for `claim` right now, or `None` if the claim is unsuitable.
+///
+/// Proofs bypass the commit lock, so this offset must move nothing.
 pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) -> Option<i64> {
     let commits = &claim.commits;
-    // a seek closes the gate before it writes
+
+    // A seek closes the gate before it writes. Repeating 90 could otherwise overwrite the 10 that it has just stored.
     if claim.gate.is_closed() || commits.is_zookeeper_overruled() || !claim.evidence.is_granted() {
         return None;
     }
-    // A reset proves the membership itself, but first waits for the queued records, whose delivery needs the lease.
+
+    // A reset proves the membership itself, so its claim is left alone. But a reset may first wait for the application,
+    // or for the queued records to be delivered. Both need the lease, so the proofs must go on until then.
     let is_outdated = commits.incarnation.is_outdated();
-    // a reset that waits for the application proves nothing, and the application waits for the lease
-    let reset_waits = claim.is_starting() || claim.awaits_start_offset();
-    let is_resetting =
-        (is_outdated && !reset_waits) || matches!(commits.unanswered(), Some(Unanswered::Reset { .. }));
-    match () {
-        () if is_resetting && !claim.positions.has_unhandled() => None,
-        // the recreated topic has no offset yet, and all clients read -1 as that
-        () if is_outdated => Some(NO_OFFSET),
-        // the first offset waits for `on_assigned` or the factory of the partition's actor, which need the lease
-        () if claim.awaits_start_offset() => Some(NO_OFFSET),
-        () => Some(commits.raised_for_kafka(NO_OFFSET)).filter(|offset| *offset >= 0),
+    let waits_for_application = claim.is_starting() || claim.awaits_start_offset();
+    let is_resetting = (is_outdated && !waits_for_application)
+        || matches!(commits.unanswered(), Some(Unanswered::Reset { .. }));
+    if is_resetting && !claim.positions.has_unhandled() {
+        return None;
     }
+
+    // The recreated topic has no offset yet, and all clients read -1 as that.
+    if is_outdated {
+        return Some(NO_OFFSET);
+    }
+    // The first offset waits for `on_assigned` or the factory of the partition's actor, which need the lease.
+    if claim.awaits_start_offset() {
+        return Some(NO_OFFSET);
+    }
+
+    let stored = commits.raised_for_kafka(NO_OFFSET);
+    (stored >= 0).then_some(stored)
 }
 
 /// A pending read or commit for one partition.
 pub(super) struct Job<D, T> {
     pub(super) partition: TopicPartition,
     pub(super) detail: D,
-    answer: oneshot::Sender<Result<T, CommitError>>,
-    failed: u32,
+    reply: oneshot::Sender<Result<T, CommitError>>,
+    /// The failed attempts that count towards the retry limit.
+    failures: u32,
+    /// The earliest time of the next attempt.
     due: Instant,
     /// When the group coordinator first refused the job because of the group's state.
-    refused: Option<Instant>,
-    /// The last error.
-    why: String,
+    refused_since: Option<Instant>,
+    last_error: String,
 }
 
 /// A failed attempt.
 #[derive(Clone)]
-pub(super) struct Failure {
+pub(super) struct FailedAttempt {
     pub(super) why: String,
     pub(super) retry: Retry,
 }
@@ -183,9 +218,9 @@ pub(super) enum Retry {
     /// The broker closed a working connection, as it does with idle ones. This attempt is not counted, or it could use
     /// up a final commit's only attempt.
     AtOnce,
-    /// A rebalance overtook a member's commit. It is retried as soon as the identity changes, and otherwise after each
-    /// backoff. These attempts are not counted; they end after the given time or at a drain deadline, because the
-    /// rejoin may itself be waiting for this commit.
+    /// A rebalance overtook a member's commit. It is retried as soon as the member identity changes, and otherwise
+    /// after each backoff. These attempts are not counted; they end after the given time or at a drain deadline,
+    /// because the rejoin may itself be waiting for this commit.
     Rebalanced(Duration),
     /// A bridge is outside the broker group, which has members. Like `Later`, but joining ends the backoff.
     GroupIsActive,
@@ -196,7 +231,7 @@ pub(super) enum Retry {
     Unstable,
 }
 
-impl Failure {
+impl FailedAttempt {
     pub(super) fn later(why: String) -> Self {
         Self { why, retry: Retry::Later }
     }
@@ -211,31 +246,40 @@ impl Failure {
 pub(super) struct RetryPolicy {
     pub(super) max_retries: u32,
     pub(super) backoff: Duration,
+    /// The earliest drain deadline, if it applies to these jobs.
     pub(super) until: Option<Instant>,
 }
 
 /// Reads an offset.
 pub(super) type ReadJob = Job<(), InKafka>;
 
-/// Stores an offset. Yields `false` if a bridge leaves the offset to ZooKeeper.
-pub(super) type CommitJob = Job<Commit, bool>;
+/// Stores an offset. The write counts as skipped if a bridge leaves the offset to ZooKeeper.
+pub(super) type CommitJob = Job<Commit, WriteOutcome>;
 
 impl<D, T> Job<D, T> {
     pub(super) fn new(
         partition: TopicPartition,
         detail: D,
-        answer: oneshot::Sender<Result<T, CommitError>>,
+        reply: oneshot::Sender<Result<T, CommitError>>,
     ) -> Self {
-        Self { partition, detail, answer, failed: 0, due: Instant::now(), refused: None, why: String::new() }
+        Self {
+            partition,
+            detail,
+            reply,
+            failures: 0,
+            due: Instant::now(),
+            refused_since: None,
+            last_error: String::new(),
+        }
     }
 
     pub(super) fn answer(self, outcome: Result<T, CommitError>) {
-        // the caller may have stopped waiting
-        let _ = self.answer.send(outcome);
+        // The caller may have stopped waiting.
+        let _ = self.reply.send(outcome);
     }
 
     fn fail(self, why: String) {
-        let why = match self.failed {
+        let why = match self.failures {
             0 | 1 => why,
             times => format!("{why} (tried {times} times)"),
         };
@@ -265,25 +309,32 @@ impl<D, T> Queue<D, T> {
     /// Takes the jobs for the next request, at most one per partition. Drops jobs whose caller has stopped waiting.
     pub(super) fn take_due(&mut self) -> Vec<Job<D, T>> {
         let now = Instant::now();
-        self.0.retain(|job| !job.answer.is_closed());
-        let mut taken = BTreeSet::new();
-        self.0.extract_if(.., |job| job.due <= now && taken.insert(job.partition.clone())).collect()
+        self.0.retain(|job| !job.reply.is_closed());
+
+        let mut partitions = BTreeSet::new();
+        let is_first_due = |job: &mut Job<D, T>| job.due <= now && partitions.insert(job.partition.clone());
+        self.0.extract_if(.., is_first_due).collect()
     }
 
-    /// Ends the backoff of the jobs that wait for a new identity.
+    /// Ends the backoff of the jobs that wait for a new member identity.
     pub(super) fn resume(&mut self) {
         self.resume_by(Instant::now());
     }
 
     fn resume_by(&mut self, time: Instant) {
-        self.0.iter_mut().filter(|job| job.refused.is_some()).for_each(|job| job.due = job.due.min(time));
+        for job in &mut self.0 {
+            if job.refused_since.is_some() {
+                job.due = job.due.min(time);
+            }
+        }
     }
 
-    /// Fails the jobs whose next retry is due after `until`, unless a new identity may come before that.
+    /// Fails the jobs whose next retry is due after `until`, unless a new member identity may come before that.
     pub(super) fn abandon_after(&mut self, until: Instant) {
         self.resume_by(until);
-        for mut job in self.0.extract_if(.., |job| job.failed > 0 && job.due > until) {
-            let why = std::mem::take(&mut job.why);
+
+        for mut job in self.0.extract_if(.., |job| job.failures > 0 && job.due > until) {
+            let why = std::mem::take(&mut job.last_error);
             job.fail(why);
         }
     }
@@ -293,50 +344,66 @@ impl<D, T> Queue<D, T> {
         &mut self,
         jobs: Vec<Job<D, T>>,
         policy: RetryPolicy,
-        mut outcome: impl FnMut(&Job<D, T>) -> Result<T, Failure>,
+        mut result_of: impl FnMut(&Job<D, T>) -> Result<T, FailedAttempt>,
     ) {
         let now = Instant::now();
-        for mut job in jobs {
-            match outcome(&job) {
+        for job in jobs {
+            match result_of(&job) {
                 Ok(answer) => job.answer(Ok(answer)),
-                Err(Failure { why, retry: Retry::Never | Retry::Refused }) => job.fail(why),
-                Err(Failure { retry: Retry::AtOnce, .. }) => {
-                    job.due = now;
-                    self.0.push(job);
-                }
-                Err(Failure { why, retry: Retry::Unstable }) => {
-                    let waited = now - *job.refused.get_or_insert(now);
-                    job.due =
-                        now + (waited / 2).clamp(Duration::from_millis(10), policy.backoff.max(MIN_LEASE));
-                    if waited < UNSTABLE_WAIT { self.0.push(job) } else { job.fail(why) }
-                }
-                Err(Failure { why, retry: Retry::Rebalanced(limit) }) => {
-                    let since = *job.refused.get_or_insert(now);
-                    // a slow handler may have used up the drain time before the first attempt
-                    let until = policy.until.map(|until| until.max(since + MIN_REBALANCE_WAIT));
-                    let end = until.map_or(since + limit, |until| until.min(since + limit));
-                    if now < end {
-                        (job.due, job.why) = (end.min(now + policy.backoff), why);
-                        self.0.push(job);
-                    } else {
-                        job.fail(why);
-                    }
-                }
-                Err(Failure {
-                    why,
-                    retry: retry @ (Retry::Later | Retry::GroupIsActive | Retry::UnknownTopic),
-                }) => {
-                    job.refused = (retry == Retry::GroupIsActive).then_some(now);
-                    job.failed += 1;
-                    job.due = now + policy.backoff;
-                    if job.failed > policy.max_retries || policy.until.is_some_and(|until| job.due > until) {
-                        job.fail(why);
-                    } else {
-                        job.why = why;
-                        self.0.push(job);
-                    }
-                }
+                Err(failure) => self.retry_or_fail(job, failure, &policy, now),
             }
         }
+    }
+
+    fn retry_or_fail(
+        &mut self,
+        mut job: Job<D, T>,
+        failure: FailedAttempt,
+        policy: &RetryPolicy,
+        now: Instant,
+    ) {
+        let FailedAttempt { why, retry } = failure;
+
+        match retry {
+            Retry::Never | Retry::Refused => return job.fail(why),
+            Retry::AtOnce => job.due = now,
+            Retry::Unstable => {
+                let since = *job.refused_since.get_or_insert(now);
+                let waited = now - since;
+                if waited >= UNSTABLE_WAIT {
+                    return job.fail(why);
+                }
+
+                let backoff = (waited / 2).clamp(MIN_UNSTABLE_BACKOFF, policy.backoff.max(MIN_LEASE));
+                job.due = now + backoff;
+            }
+            Retry::Rebalanced(limit) => {
+                let since = *job.refused_since.get_or_insert(now);
+                let mut end = since + limit;
+                if let Some(drain_deadline) = policy.until {
+                    // A slow handler may have used up the drain time before the first attempt.
+                    end = end.min(drain_deadline.max(since + MIN_REBALANCE_WAIT));
+                }
+                if now >= end {
+                    return job.fail(why);
+                }
+
+                job.due = end.min(now + policy.backoff);
+                job.last_error = why;
+            }
+            Retry::Later | Retry::GroupIsActive | Retry::UnknownTopic => {
+                job.refused_since = (retry == Retry::GroupIsActive).then_some(now);
+                job.failures += 1;
+                job.due = now + policy.backoff;
+
+                let is_too_late = policy.until.is_some_and(|until| job.due > until);
+                if job.failures > policy.max_retries || is_too_late {
+                    return job.fail(why);
+                }
+                job.last_error = why;
+            }
+        }
+
+        self.0.push(job);
     }
 }

@@ -10,10 +10,10 @@
 //! - A commit for an unknown topic is not retried, because a recreated topic would accept it.
 //! - Each attempt carries the member id and generation of that moment. A commit that a rebalance overtook is retried as
 //!   soon as they change, for up to the session timeout, without using up attempts.
-//! - A broker may execute an abandoned commit late. Our next commit corrects that, but after a release it would rewind
-//!   the next owner, unless its generation fences it. So commits are sent and awaited only while their claims
-//!   [allow it](super::member), and a release waits for them. A timeout resets the connection, so that the kernel
-//!   does not deliver the request when the network recovers.
+//! - A broker may execute an abandoned commit late, so that an old 40 overwrites a newer 90. Our next commit corrects
+//!   that. After a release it would rewind the next owner instead, unless its generation fences it. So commits are sent
+//!   and awaited only while their claims [allow it](super::member), and a release waits for them. A timeout resets the
+//!   connection, so that the kernel does not deliver the request when the network recovers.
 //! - While partitions are being revoked ([`OffsetsChannel::flush_until`]), all commit retries end at the drain
 //!   deadline. A commit in flight is awaited, but a read is cancelled.
 //!
@@ -51,6 +51,7 @@ use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::sink::WriteOutcome;
 use super::{CommitError, GroupMember};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
@@ -103,15 +104,19 @@ enum Command {
     Flushed(Instant),
 }
 
-/// The session and send time of the last commit that was accepted with an identity.
-type Accepted = Arc<Mutex<Option<(SessionEpoch, Instant)>>>;
+/// A commit with a member identity that the group coordinator has accepted.
+#[derive(Clone, Copy)]
+struct AcceptedCommit {
+    session: SessionEpoch,
+    sent: Instant,
+}
 
 /// A handle to the channel's task.
 #[derive(Clone)]
 pub(super) struct OffsetsChannel {
     commands: UnboundedSender<Command>,
     coordinator: Arc<Mutex<Option<String>>>,
-    accepted: Accepted,
+    last_accepted: Arc<Mutex<Option<AcceptedCommit>>>,
     keeps_offsets: Arc<AtomicBool>,
 }
 
@@ -123,15 +128,21 @@ impl OffsetsChannel {
         member: Option<GroupMember>,
     ) -> (Self, impl Future<Output = ()> + use<>) {
         let (commands, inbox) = mpsc::unbounded_channel();
-        let (coordinator, accepted, keeps_offsets) = Default::default();
-        let handle = Self { commands, coordinator, accepted, keeps_offsets };
+        let handle = Self {
+            commands,
+            coordinator: Arc::default(),
+            last_accepted: Arc::default(),
+            keeps_offsets: Arc::default(),
+        };
+
         let task = Task::new(settings, cluster, inbox, member, &handle);
         (handle, task.run())
     }
 
     /// When the last accepted commit of `session` was sent.
     pub(super) fn last_accepted(&self, session: SessionEpoch) -> Option<Instant> {
-        lock(&self.accepted).filter(|(of, _)| *of == session).map(|(_, sent)| sent)
+        let accepted = (*lock(&self.last_accepted))?;
+        (accepted.session == session).then_some(accepted.sent)
     }
 
     /// Whether a read has shown that the group's offsets do not expire while it has members (KIP-211).
@@ -146,16 +157,18 @@ impl OffsetsChannel {
 
     /// Reads the stored offset. A negative one, as the old consumer may store it, counts as missing.
     pub(super) async fn read(&self, partition: &TopicPartition) -> Result<InKafka, CommitError> {
-        let (answer, answered) = oneshot::channel();
-        self.send(Command::Read(Job::new(partition.clone(), (), answer)));
-        answered.await.unwrap_or(Err(CommitError::NotRunning))
+        let (reply, replied) = oneshot::channel();
+        self.send(Command::Read(Job::new(partition.clone(), (), reply)));
+        replied.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
-    /// Stores an offset. Returns `false` if the group refuses a bridge's commit that ZooKeeper can carry alone.
-    pub(super) async fn commit(&self, commit: Commit) -> Result<bool, CommitError> {
-        let (answer, answered) = oneshot::channel();
-        self.send(Command::Commit(Job::new(commit.claim.topic_partition.clone(), commit, answer)));
-        answered.await.unwrap_or(Err(CommitError::NotRunning))
+    /// Stores an offset. The write counts as skipped if the group refuses a bridge's commit for which ZooKeeper
+    /// suffices.
+    pub(super) async fn commit(&self, commit: Commit) -> Result<WriteOutcome, CommitError> {
+        let partition = commit.claim.topic_partition.clone();
+        let (reply, replied) = oneshot::channel();
+        self.send(Command::Commit(Job::new(partition, commit, reply)));
+        replied.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
     /// Limits commit retries to `until` while the guard is held, because other members are waiting for partitions.
@@ -165,7 +178,7 @@ impl OffsetsChannel {
     }
 
     fn send(&self, command: Command) {
-        // if the task has ended, the job is dropped and its caller gets `NotRunning`
+        // If the task has ended, the job is dropped and its caller gets `NotRunning`.
         let _ = self.commands.send(command);
     }
 }

@@ -12,7 +12,7 @@ use kafka_troupe_proto::kafka::offset_commit::{
 };
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
-use super::jobs::{CommitJob, Failure, Job, ReadJob, Retry};
+use super::jobs::{CommitJob, FailedAttempt, Job, ReadJob, Retry};
 use crate::actors::offset_committer::member::Role;
 use crate::clients::brokers::{Acl, hint};
 
@@ -21,6 +21,8 @@ use crate::clients::brokers::{Acl, hint};
 const MAX_COMMIT_BYTES: usize = 256 << 10;
 /// An upper bound for an offset's record in any format, without the names of its group and topic.
 const RECORD_BYTES: usize = 100 + Stamp::MAX_LEN;
+/// The generation in the commit of a client that is not a member of the broker group.
+const NO_GENERATION: i32 = -1;
 
 /// The per-partition results of a response.
 pub(super) struct Outcomes<T> {
@@ -35,20 +37,25 @@ pub(super) struct Outcomes<T> {
 impl<T> Outcomes<T> {
     /// Whether the group coordinator must be looked up again.
     pub(super) fn coordinator_is_lost(&self) -> bool {
-        let errors = self.by_partition.values().filter_map(|outcome| outcome.as_ref().err());
-        // a former coordinator that is cut off from its cluster times out waiting for replicas, which ends a lease
+        // A former coordinator that is cut off from its cluster times out waiting for replicas. A member that stayed
+        // with it would lose its lease.
         let is_member = matches!(self.on_rebalance, Retry::Rebalanced(_));
-        errors.chain([&self.error]).any(|error| {
+        let means_lost = |error: &ErrorCode| {
             error.disposition() == Disposition::Reconnect
                 || (is_member && *error == ErrorCode::RequestTimedOut)
-        })
+        };
+
+        let errors = self.by_partition.values().filter_map(|outcome| outcome.as_ref().err());
+        errors.chain([&self.error]).any(means_lost)
     }
 
     /// What a commit's response says about the membership: no error if any offset was accepted, or else an error about
     /// the member in preference to one about a topic.
-    pub(super) fn verdict(&self) -> Option<ErrorCode> {
-        let errors =
-            self.by_partition.values().map(|it| it.as_ref().err().copied().unwrap_or(ErrorCode::None));
+    pub(super) fn membership_error(&self) -> Option<ErrorCode> {
+        let errors = self
+            .by_partition
+            .values()
+            .map(|outcome| outcome.as_ref().err().copied().unwrap_or(ErrorCode::None));
         errors.min_by_key(|error| match error {
             ErrorCode::None => 0,
             ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => 2,
@@ -58,7 +65,7 @@ impl<T> Outcomes<T> {
 
     /// Whether an offset's metadata exceeds the broker's `offset.metadata.max.bytes`.
     pub(super) fn has_too_much_metadata(&self) -> bool {
-        self.by_partition.values().any(|it| matches!(it, Err(ErrorCode::OffsetMetadataTooLarge)))
+        self.by_partition.values().any(|outcome| matches!(outcome, Err(ErrorCode::OffsetMetadataTooLarge)))
     }
 
     /// Whether the whole request failed with errors that the next request would meet too.
@@ -68,22 +75,29 @@ impl<T> Outcomes<T> {
             Disposition::Rebalance => self.on_rebalance == Retry::Never,
             other => other == Disposition::Fatal,
         };
-        let mut outcomes = self.by_partition.values().peekable();
-        let is_refused = |outcome: &Result<T, ErrorCode>| outcome.as_ref().is_err_and(|it| is_final(*it));
-        is_final(self.error) || outcomes.peek().is_some() && outcomes.all(is_refused)
+        if is_final(self.error) {
+            return true;
+        }
+
+        let is_refused =
+            |outcome: &Result<T, ErrorCode>| outcome.as_ref().is_err_and(|error| is_final(*error));
+        !self.by_partition.is_empty() && self.by_partition.values().all(is_refused)
     }
 
     /// Takes the result for one partition. A partition that the response omits is a retriable failure.
-    pub(super) fn take(&mut self, group: &str, partition: &TopicPartition) -> Result<T, Failure> {
-        match self.error.ok().and_then(|()| self.by_partition.remove(partition).transpose()) {
-            Ok(Some(done)) => Ok(done),
-            Ok(None) => Err(Failure::later("the response omits the partition".to_owned())),
-            Err(error) => {
-                let hint = if self.on_rebalance == Retry::Never { hint(error) } else { "" };
-                let why = self.acl.explain_offset(error, group, &partition.topic) + hint;
-                Err(Failure { why, retry: self.retry(error) })
-            }
-        }
+    pub(super) fn take(&mut self, group: &str, partition: &TopicPartition) -> Result<T, FailedAttempt> {
+        let error = match self.error.ok() {
+            Err(error) => error,
+            Ok(()) => match self.by_partition.remove(partition) {
+                Some(Ok(answer)) => return Ok(answer),
+                Some(Err(error)) => error,
+                None => return Err(FailedAttempt::later("the response omits the partition".to_owned())),
+            },
+        };
+
+        let hint = if self.on_rebalance == Retry::Never { hint(error) } else { "" };
+        let why = self.acl.explain_offset(error, group, &partition.topic) + hint;
+        Err(FailedAttempt { why, retry: self.retry(error) })
     }
 
     fn retry(&self, error: ErrorCode) -> Retry {
@@ -100,66 +114,77 @@ impl<T> Outcomes<T> {
     }
 }
 
-/// Divides commits among requests of at most [`MAX_COMMIT_BYTES`].
+/// Divides commits among requests of at most [`MAX_COMMIT_BYTES`]. The commits of a request belong to the same
+/// transaction, or to none.
 pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
-    let (mut requests, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+    let transaction_of = |job: &CommitJob| job.detail.transaction.as_ref().map(Arc::as_ptr);
+    let mut requests = Vec::<Vec<CommitJob>>::new();
+    let mut request_bytes = 0;
+
     for job in jobs {
-        let size = RECORD_BYTES + group.len() + job.partition.topic.len();
-        bytes += size;
-        let transaction = |job: &CommitJob| job.detail.transaction.as_ref().map(Arc::as_ptr);
-        match requests
-            .last_mut()
-            .filter(|it| bytes <= MAX_COMMIT_BYTES && transaction(&it[0]) == transaction(&job))
+        let job_bytes = RECORD_BYTES + group.len() + job.partition.topic.len();
+
+        if let Some(request) = requests.last_mut()
+            && request_bytes + job_bytes <= MAX_COMMIT_BYTES
+            && transaction_of(&request[0]) == transaction_of(&job)
         {
-            Some(request) => request.push(job),
-            None => {
-                requests.push(vec![job]);
-                bytes = size;
-            }
+            request.push(job);
+            request_bytes += job_bytes;
+        } else {
+            requests.push(vec![job]);
+            request_bytes = job_bytes;
         }
     }
+
     requests
 }
 
+/// Builds an OffsetCommit request. `stamps` says whether the metadata of its offsets may hold their stamps.
 pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob], role: &Role, stamps: bool) -> MemberCommitRequest {
-    // earlier releases recognise a bridge's commit only if the tag is all of its metadata
+    // Earlier releases recognise a bridge's commit only if the tag is all of its metadata.
     let unstamped = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
+
     let mut topics: OrderedMap<Arc<str>, Vec<CommitPartition>> = OrderedMap::new();
     for Job { partition: TopicPartition { topic, partition }, detail, .. } in jobs {
-        let metadata = match (&detail.kept, detail.stamp.filter(|_| stamps)) {
+        let metadata = match (&detail.kept, detail.stamp) {
             (Some(kept), _) => Arc::clone(&kept.metadata),
-            (None, Some(stamp)) => stamp.to_string().into(),
-            (None, None) => Arc::clone(&unstamped),
+            (None, Some(stamp)) if stamps => stamp.to_string().into(),
+            (None, _) => Arc::clone(&unstamped),
         };
-        let at = CommitPartition { partition: *partition, offset: detail.offset, metadata };
-        topics.entry(Arc::clone(topic)).or_default().push(at);
+        let entry = CommitPartition { partition: *partition, offset: detail.offset, metadata };
+        topics.entry(Arc::clone(topic)).or_default().push(entry);
     }
-    let topics = topics.into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions });
-    let (generation, member) =
-        role.identity().map_or((-1, "".into()), |it| (it.generation, Arc::clone(&it.member_id)));
+    let topics = topics.into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions }).collect();
+
+    let identity = role.identity();
+    let generation = identity.map_or(NO_GENERATION, |identity| identity.generation);
+    let member = identity.map_or("".into(), |identity| Arc::clone(&identity.member_id));
+    let instance = identity.and_then(|identity| identity.instance_id.clone());
+    let epochs = jobs.iter().filter_map(|job| Some((job.partition.clone(), job.detail.epoch()?)));
+
     MemberCommitRequest {
-        commit: OffsetCommitRequest { group, generation, member, topics: topics.collect() },
-        instance: role.identity().and_then(|it| it.instance_id.clone()),
-        epochs: jobs
-            .iter()
-            .filter_map(|job| Some((job.partition.clone(), job.detail.epoch()?)))
-            .collect_tree(),
+        commit: OffsetCommitRequest { group, generation, member, topics },
+        instance,
+        epochs: epochs.collect_tree(),
     }
 }
 
+/// Splits the response to a commit that was sent under `role`.
 pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes<()> {
     let on_rebalance = match (role.identity(), role) {
         (Some(identity), _) => Retry::Rebalanced(identity.session_timeout),
         (None, Role::Bridge(_)) => Retry::GroupIsActive,
         (None, _) => Retry::Never,
     };
+
     let outcomes = response.topics.into_iter().flat_map(|topic| {
         let name = topic.topic;
-        let of = move |(partition, error): (i32, ErrorCode)| {
-            (TopicPartition::new(Arc::clone(&name), partition), error.ok())
-        };
-        topic.partitions.into_iter().map(of)
+        topic
+            .partitions
+            .into_iter()
+            .map(move |(partition, error)| (TopicPartition::new(Arc::clone(&name), partition), error.ok()))
     });
+
     Outcomes { by_partition: outcomes.collect_tree(), error: ErrorCode::None, acl: Acl::Read, on_rebalance }
 }
 
@@ -175,12 +200,13 @@ pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<InKafka> {
     let outcomes = response.topics.into_iter().flat_map(|topic| {
         let name = topic.topic;
         topic.partitions.into_iter().map(move |fetched| {
-            let key = TopicPartition::new(Arc::clone(&name), fetched.partition);
+            let partition = TopicPartition::new(Arc::clone(&name), fetched.partition);
             let metadata = fetched.metadata.unwrap_or_default();
             let stored = InKafka { offset: fetched.offset, epoch: fetched.leader_epoch, metadata };
-            (key, fetched.error.ok().map(|()| stored))
+            (partition, fetched.error.ok().map(|()| stored))
         })
     });
+
     Outcomes {
         by_partition: outcomes.collect_tree(),
         error: response.error,

@@ -1,9 +1,10 @@
 //! The channel's task: queues commands and sends the due jobs, one request at a time.
 
 use std::future::pending;
+use std::ops::ControlFlow;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
@@ -16,9 +17,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::group_coordinator::GroupCoordinator;
-use super::jobs::{Commit, Failure, Queue, Retry, RetryPolicy};
-use super::{Accepted, ChannelSettings, Command, OffsetsChannel, requests};
+use super::jobs::{Commit, FailedAttempt, Queue, Retry, RetryPolicy};
+use super::{AcceptedCommit, ChannelSettings, Command, OffsetsChannel, requests};
 use crate::actors::offset_committer::GroupMember;
+use crate::actors::offset_committer::sink::WriteOutcome;
 use crate::clients::brokers::{BrokerAddress, Cluster, OffsetAccess};
 use crate::data::membership::MemberIdentity;
 
@@ -26,11 +28,12 @@ use crate::data::membership::MemberIdentity;
 pub(super) const MIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The first version of OffsetFetch of Kafka 2.1, which keeps the offsets of a group that has members (KIP-211).
-const KEEPS_OFFSETS: i16 = 5;
+const KEEPS_OFFSETS_VERSION: i16 = 5;
 
-/// The changes of the member's identity; `None` in a ZooKeeper group.
+/// The changes of the member identity; `None` in a ZooKeeper group.
 type Identities = Option<watch::Receiver<Option<MemberIdentity>>>;
 
+/// The state of the task behind an [`OffsetsChannel`].
 pub(super) struct Task {
     inbox: UnboundedReceiver<Command>,
     cluster: Arc<Cluster>,
@@ -38,13 +41,13 @@ pub(super) struct Task {
     pub(super) settings: ChannelSettings,
     pub(super) member: Option<GroupMember>,
     pub(super) identities: Identities,
-    pub(super) accepted: Accepted,
+    pub(super) last_accepted: Arc<Mutex<Option<AcceptedCommit>>>,
     keeps_offsets: Arc<AtomicBool>,
     /// Whether commits carry a stamp: not those of a bridge, and none after the broker has refused one as too large.
     pub(super) stamps: bool,
     pub(super) coordinator: GroupCoordinator,
     reads: Queue<(), InKafka>,
-    pub(super) commits: Queue<Commit, bool>,
+    pub(super) commits: Queue<Commit, WriteOutcome>,
     /// The retry deadlines of the revocations in progress.
     flush_deadlines: Vec<Instant>,
 }
@@ -62,7 +65,7 @@ impl Task {
             cluster: Arc::clone(cluster),
             brokers: cluster.watch(),
             coordinator: GroupCoordinator::new(&settings, cluster, Arc::clone(&handle.coordinator)),
-            accepted: Arc::clone(&handle.accepted),
+            last_accepted: Arc::clone(&handle.last_accepted),
             keeps_offsets: Arc::clone(&handle.keeps_offsets),
             stamps: member.as_ref().is_none_or(|member| !member.bridge),
             identities: member.as_ref().map(|member| member.membership.watch()),
@@ -76,15 +79,21 @@ impl Task {
 
     /// Runs until all handles are dropped.
     pub(super) async fn run(mut self) {
+        // Reads and commits share one backoff, and either kind can cause it at every attempt. So reads go first after a
+        // commit has caused one, or failing commits would starve them.
         let mut reads_first = false;
-        while self.receive().await.is_some() {
+
+        while self.receive().await.is_continue() {
             if self.is_backing_off() {
                 continue;
             }
-            // Either kind can cause a backoff at every attempt, so they take turns. Revocations do not wait for reads.
-            if std::mem::take(&mut reads_first) && self.flush_until().is_none() {
+
+            // Revocations do not wait for reads.
+            if reads_first && self.flush_until().is_none() {
                 self.read_due().await;
             }
+            reads_first = false;
+
             if !self.is_backing_off() {
                 self.commit_due().await;
                 reads_first = self.is_backing_off();
@@ -93,25 +102,30 @@ impl Task {
         }
     }
 
-    /// Waits for a new identity, new brokers, a command or a due job, then applies all pending commands. Returns `None`
-    /// if no handle is left.
-    async fn receive(&mut self) -> Option<()> {
-        let due = self.commits.next_due().into_iter().chain(self.reads.next_due()).min();
-        let due = due.map(|due| due.max(self.backoff_until()));
+    /// Waits for a new member identity, new brokers, a command or a due job, then applies all pending commands.
+    /// Breaks if no handle is left.
+    async fn receive(&mut self) -> ControlFlow<()> {
+        let next_due = self.commits.next_due().into_iter().chain(self.reads.next_due()).min();
+        let next_attempt = next_due.map(|due| due.max(self.backoff_until()));
+
         select! {
             biased;
             () = identity_changed(&mut self.identities) => self.commits.resume(),
             _ = self.brokers.changed() => self.coordinator.brokers_changed(),
-            command = self.inbox.recv() => self.take(command?),
-            () = reached(due) => {}
+            command = self.inbox.recv() => match command {
+                Some(command) => self.apply(command),
+                None => return ControlFlow::Break(()),
+            },
+            () = reached(next_attempt) => {}
         }
+
         while let Ok(command) = self.inbox.try_recv() {
-            self.take(command);
+            self.apply(command);
         }
-        Some(())
+        ControlFlow::Continue(())
     }
 
-    fn take(&mut self, command: Command) {
+    fn apply(&mut self, command: Command) {
         match command {
             Command::Read(read) => self.reads.push(read),
             Command::Commit(commit) => self.commits.push(commit),
@@ -120,8 +134,8 @@ impl Task {
                 self.commits.abandon_after(until);
             }
             Command::Flushed(until) => {
-                if let Some(at) = self.flush_deadlines.iter().position(|it| *it == until) {
-                    self.flush_deadlines.swap_remove(at);
+                if let Some(index) = self.flush_deadlines.iter().position(|deadline| *deadline == until) {
+                    self.flush_deadlines.swap_remove(index);
                 }
             }
         }
@@ -150,79 +164,95 @@ impl Task {
         if due.is_empty() {
             return;
         }
-        let request = requests::fetch(Arc::clone(&self.settings.group), &due);
-        // the previous owner may have committed in a transaction that is still open
-        let answered = self.ask_unless_flushing(&StableOffsetFetchRequest(request)).await;
-        if let Some(Ok(version)) =
-            self.coordinator.connection().map(|it| it.version_of::<StableOffsetFetchRequest>())
+
+        // The read asks for stable offsets. The previous owner may have sent 50 in a transaction that is still open,
+        // and starting at the older 40 would repeat its output if it commits.
+        let request = StableOffsetFetchRequest(requests::fetch(Arc::clone(&self.settings.group), &due));
+        let answered = self.ask_unless_flushing(&request).await;
+
+        if let Some(connection) = self.coordinator.connection()
+            && let Ok(version) = connection.version_of::<StableOffsetFetchRequest>()
         {
             let is_member = self.member.as_ref().is_some_and(|member| !member.bridge);
-            self.keeps_offsets.store(is_member && version >= KEEPS_OFFSETS, Relaxed);
+            self.keeps_offsets.store(is_member && version >= KEEPS_OFFSETS_VERSION, Relaxed);
         }
-        let mut outcome = self.outcome(answered.map(requests::fetched), OffsetAccess::ReadFromKafka);
-        self.reads.settle(due, self.retries(None), |job| outcome(&job.partition));
+
+        let mut result_of = self.end_attempt(answered.map(requests::fetched), OffsetAccess::ReadFromKafka);
+        let policy = self.retry_policy(None);
+        self.reads.settle(due, policy, |job| result_of(&job.partition));
     }
 
     /// Connects and sends a read. A drain deadline cancels it, because a read can be repeated and must not delay a
     /// release.
-    async fn ask_unless_flushing<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
-        let (began, limit, mut deferred) = (Instant::now(), self.settings.timeout(), Vec::new());
+    async fn ask_unless_flushing<R: Request>(&mut self, request: &R) -> Result<R::Response, FailedAttempt> {
+        let began = Instant::now();
+        let limit = self.settings.timeout();
+
+        // Commands that arrive meanwhile are applied afterwards. Only their drain deadlines count at once.
+        let mut deferred = Vec::new();
         let mut deadlines = self.flush_deadlines.clone();
-        let cut = {
-            let (coordinator, inbox) = (&mut self.coordinator, &mut self.inbox);
+
+        // The error of this block says why the request was abandoned.
+        let finished = {
+            let coordinator = &mut self.coordinator;
+            let inbox = &mut self.inbox;
             let member = self.member.as_ref().filter(|member| member.membership.identity().is_some());
+
             let mut asked = pin!(async {
-                // An isolated former coordinator serves stale offsets, so a member asks the one that assigns it.
-                let assigner = match member {
-                    Some(member) => member.coordinator().await,
-                    None => None,
-                };
-                if member.is_some() && assigner.is_none() {
-                    return Some(Err(Failure::later(
-                        "the member is looking for its group coordinator".to_owned(),
-                    )));
+                if let Err(failure) = open_for_read(coordinator, member, limit).await {
+                    return Ok(Err(failure));
                 }
-                match coordinator.open(assigner, limit).await {
-                    Ok(()) => timeout(limit, coordinator.call(request)).await.ok(),
-                    Err(failure) => Some(Err(failure)),
-                }
+                timeout(limit, coordinator.call(request)).await.map_err(|_| no_answer_in(limit))
             });
+
             loop {
-                let until = deadlines.iter().min().map(|until| (began + MIN_CONNECT_TIMEOUT).max(*until));
+                let cancel_at = deadlines.iter().min().map(|until| (began + MIN_CONNECT_TIMEOUT).max(*until));
                 select! {
-                    answer = &mut asked => break answer.ok_or_else(|| no_answer_in(limit)),
-                    Some(it) = inbox.recv() => {
-                        match &it {
+                    finished = &mut asked => break finished,
+                    Some(command) = inbox.recv() => {
+                        match &command {
                             Command::Flushing(until) => deadlines.push(*until),
-                            Command::Flushed(until) => deadlines.retain(|it| it != until),
+                            Command::Flushed(until) => deadlines.retain(|deadline| deadline != until),
                             _ => {}
                         }
-                        deferred.push(it);
+                        deferred.push(command);
                     }
-                    () = reached(until) => break Err("cancelled because partitions are being revoked".to_owned()),
+                    () = reached(cancel_at) => {
+                        break Err("cancelled because partitions are being revoked".to_owned());
+                    }
                 }
             }
         };
-        deferred.into_iter().for_each(|command| self.take(command));
-        cut.unwrap_or_else(|why| Err(self.coordinator.timed_out(why)))
+
+        for command in deferred {
+            self.apply(command);
+        }
+
+        match finished {
+            Ok(answered) => answered,
+            Err(why) => Err(self.coordinator.timed_out(why)),
+        }
     }
 
     /// Ends an attempt with its response, and returns a function that yields each partition's result.
-    pub(super) fn outcome<T>(
+    pub(super) fn end_attempt<T>(
         &mut self,
-        answered: Result<requests::Outcomes<T>, Failure>,
+        mut answered: Result<requests::Outcomes<T>, FailedAttempt>,
         access: OffsetAccess,
-    ) -> impl FnMut(&TopicPartition) -> Result<T, Failure> + use<T> {
+    ) -> impl FnMut(&TopicPartition) -> Result<T, FailedAttempt> + use<T> {
         let what = if access == OffsetAccess::ReadFromKafka { "read from" } else { "commit to" };
-        let place = format!("{what} Kafka, group {}, {}", self.settings.group, self.coordinator.release());
+        let broker = self.coordinator.release();
+        let place = format!("{what} Kafka, group {}, {broker}", self.settings.group);
+
         if answered.as_ref().is_ok_and(requests::Outcomes::coordinator_is_lost) {
             self.coordinator.leave(Retry::Later);
         }
         if answered.as_ref().is_ok_and(requests::Outcomes::is_refused) {
-            // back off even after a permanent error, because the caller for each partition retries immediately
+            // Back off even after a permanent error, because the caller for each partition retries immediately.
             self.coordinator.back_off();
         }
-        let (mut answered, group) = (answered, Arc::clone(&self.settings.group));
+
+        let group = Arc::clone(&self.settings.group);
         let cluster = Arc::clone(&self.cluster);
 
         move |partition| {
@@ -238,16 +268,35 @@ impl Task {
         }
     }
 
-    pub(super) fn retries(&self, until: Option<Instant>) -> RetryPolicy {
+    pub(super) fn retry_policy(&self, until: Option<Instant>) -> RetryPolicy {
         RetryPolicy { max_retries: self.settings.max_retries, backoff: self.settings.backoff, until }
     }
+}
+
+/// Begins the attempt of a read. `member` is set while the committer belongs to a group that brokers coordinate.
+///
+/// An isolated former coordinator serves stale offsets, so a member asks only the broker that assigns its partitions.
+async fn open_for_read(
+    coordinator: &mut GroupCoordinator,
+    member: Option<&GroupMember>,
+    limit: Duration,
+) -> Result<(), FailedAttempt> {
+    let mut required = None;
+    if let Some(member) = member {
+        required = member.coordinator().await;
+        if required.is_none() {
+            return Err(FailedAttempt::later("the member is looking for its group coordinator".to_owned()));
+        }
+    }
+
+    coordinator.open(required, limit).await
 }
 
 pub(super) fn no_answer_in(limit: Duration) -> String {
     format!("no response in {limit:?} (offsets.channel.socket.timeout.ms)")
 }
 
-/// Waits until the identity changes, which never happens in a ZooKeeper group.
+/// Waits until the member identity changes, which never happens in a ZooKeeper group.
 pub(super) async fn identity_changed(identities: &mut Identities) {
     let Some(identities) = identities else { return pending().await };
     if identities.changed().await.is_err() {

@@ -3,12 +3,15 @@
 //! A task in the committer's context, which performs the steps of
 //! [`Transaction`](kafka_troupe_proto::producer::transaction::Transaction) one at a time.
 //!
-//! - The writer adds each claim's output to the open transaction as fast as the brokers store it. At every interval, for
-//!   every request and for a letter that later records wait for, the transactor makes a last cut of all claims and commits the positions of those cuts.
-//! - Every write of an offset is such a request: commits, resets, seeks and the lease's proofs. A plain commit that
-//!   landed before the commit marker would discard the transaction's offset.
-//! - A claim whose last cut did not commit is [void](OwnedPartition::has_uncommitted_cut), and is [rewound](Rewind). That also
-//!   catches a copy of a claim that was made while the original's transaction was undecided.
+//! - The writer adds each claim's output to the open transaction as fast as the brokers store it. The transactor then
+//!   *seals* the transaction: it makes a last cut of all claims, and commits the positions of those cuts. It does so at
+//!   every interval, for every request, and for a letter that later records wait for.
+//! - Every write of an offset is such a request: commits, resets, seeks and the commits that renew the lease. Suppose that
+//!   a transaction has sent offset 50, and a plain commit repeats 40 before the commit marker arrives. The broker would
+//!   keep 40, although the output up to 50 is committed.
+//! - A claim whose last cut [did not commit](OwnedPartition::has_uncommitted_cut) is [rewound](Rewind). If 40 is committed
+//!   and the cut at 50 is aborted, the output of records 40 to 49 is gone, so they are delivered again. This also catches
+//!   a copy of a claim that was made while the original's transaction was undecided.
 //! - A transaction that holds the cut of a lost or released claim is aborted. The generation would not fence it, because
 //!   the member may have rejoined.
 
@@ -26,18 +29,29 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::commit_queue::CommitQueue;
-use super::kafka_sink::Carrier;
+use super::kafka_sink::CommitTransport;
 use super::offsets_channel::{Commit, OffsetsChannel};
+use super::sink::WriteOutcome;
 use super::{CommitError, GroupMember};
 use crate::base::failure_log::FailureLog;
 use crate::base::supervise::Inbox;
 use crate::clients::brokers::{ClusterClient, MEMORY};
 use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
-use crate::services::writer::Ledger;
-use offsets::Offer;
+use crate::services::writer::WriterState;
+use offsets::{PendingOffset, TransactionOutcome};
 pub(crate) use open::Transacting;
-use open::{Open, unstored_bytes};
-use requests::Trouble;
+use open::{OpenTransaction, unstored_bytes};
+use requests::StepError;
+
+/// The producer id and epoch until the transaction coordinator has assigned them.
+const NO_PRODUCER_ID: i64 = -1;
+const NO_PRODUCER_EPOCH: i16 = -1;
+
+/// The first backoff after a request has failed, in milliseconds.
+const FAILURE_BACKOFF_MS: u64 = 50;
+/// The first backoff while the transactor merely has to wait, in milliseconds.
+const BUSY_BACKOFF_MS: u64 = 1;
+const MAX_BACKOFF_MS: u64 = 1_000;
 
 /// Asks for claims to be delivered again from their committed positions. Their gates are closed.
 #[derive(Message)]
@@ -57,33 +71,48 @@ pub(crate) struct TransactorSetup {
     pub(crate) rewind: Inbox<Rewind>,
 }
 
-type Reply = oneshot::Sender<Result<bool, CommitError>>;
+type Reply = oneshot::Sender<Result<WriteOutcome, CommitError>>;
+
+/// Asks for an offset to be written in the next transaction.
+pub(super) struct CommitRequest {
+    commit: Commit,
+    reply: Reply,
+}
 
 /// A handle to the transactor.
-pub(super) struct Transactions {
-    requests: mpsc::UnboundedSender<(Commit, Reply)>,
+pub(super) struct TransactorHandle {
+    requests: mpsc::UnboundedSender<CommitRequest>,
+    /// How long a request waits for its transaction.
     limit: Duration,
 }
 
-impl Transactions {
-    pub(super) fn new(setup: &TransactorSetup) -> (Self, mpsc::UnboundedReceiver<(Commit, Reply)>) {
+impl TransactorHandle {
+    pub(super) fn new(setup: &TransactorSetup) -> (Self, mpsc::UnboundedReceiver<CommitRequest>) {
         let (requests, inbox) = mpsc::unbounded_channel();
         (Self { requests, limit: setup.timeout * 2 }, inbox)
     }
 }
 
-impl Carrier for Transactions {
+impl CommitTransport for TransactorHandle {
     /// Writes an offset in the next transaction. An ordinary commit writes the claim's last cut instead of its own offset.
-    async fn carry(&self, commit: Commit) -> Result<bool, CommitError> {
-        let (partition, (reply, replied)) = (commit.claim.topic_partition.clone(), oneshot::channel());
-        let _ = self.requests.send((commit, reply));
-        let why = format!("no transaction has committed in {:?} (twice transaction.timeout.ms)", self.limit);
-        let replied =
-            timeout(self.limit, replied).await.map_err(|_| CommitError::Store { partition, why })?;
-        replied.unwrap_or(Err(CommitError::NotRunning))
+    async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError> {
+        let partition = commit.claim.topic_partition.clone();
+        let (reply, replied) = oneshot::channel();
+        let _ = self.requests.send(CommitRequest { commit, reply });
+
+        match timeout(self.limit, replied).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err(CommitError::NotRunning),
+            Err(_) => {
+                let limit = self.limit;
+                let why = format!("no transaction has committed in {limit:?} (twice transaction.timeout.ms)");
+                Err(CommitError::Store { partition, why })
+            }
+        }
     }
 }
 
+/// The task that seals, commits and aborts a member's transactions.
 pub(super) struct Transactor {
     setup: TransactorSetup,
     queue: Arc<CommitQueue>,
@@ -92,15 +121,16 @@ pub(super) struct Transactor {
     member: GroupMember,
     producer: TxnProducer,
     /// The requests for the next transaction.
-    waiting: Vec<(Commit, Reply)>,
+    waiting: Vec<CommitRequest>,
     /// The offsets of the sealed transaction.
-    offers: Vec<Offer>,
+    offsets: Vec<PendingOffset>,
     /// Why the last transaction was given up, until that has been reported.
-    cause: Option<String>,
+    abort_cause: Option<String>,
     /// The aborts since the last commit.
     aborts: u32,
     log: FailureLog,
-    /// One interval after the last transaction has ended, so that distant brokers do not shorten the time for output.
+    /// When the open transaction is sealed. The interval counts from the end of the last transaction, so that slow
+    /// responses of distant brokers do not shorten the time for output.
     seal_at: Instant,
 }
 
@@ -113,8 +143,8 @@ impl Transactor {
         member: GroupMember,
     ) -> Self {
         let transactional_id = Arc::clone(&setup.shared.id);
-        let (producer, seal_at) = (TxnProducer { transactional_id, id: -1, epoch: -1 }, Instant::now());
-        let (waiting, offers, cause, aborts, log) = Default::default();
+        let producer = TxnProducer { transactional_id, id: NO_PRODUCER_ID, epoch: NO_PRODUCER_EPOCH };
+
         Self {
             setup,
             queue,
@@ -122,58 +152,76 @@ impl Transactor {
             registry,
             member,
             producer,
-            waiting,
-            offers,
-            cause,
-            aborts,
-            log,
-            seal_at,
+            waiting: Vec::new(),
+            offsets: Vec::new(),
+            abort_cause: None,
+            aborts: 0,
+            log: FailureLog::default(),
+            seal_at: Instant::now(),
         }
     }
 
-    fn with<T>(&self, step: impl FnOnce(&mut Ledger, &mut Open) -> T) -> T {
+    fn with<T>(&self, step: impl FnOnce(&mut WriterState, &mut OpenTransaction) -> T) -> T {
         self.setup.shared.with(step)
     }
 
     /// Runs until the transaction coordinator refuses the member for good.
-    pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<(Commit, Reply)>) {
+    pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<CommitRequest>) {
         self.restart();
-        let (shared, mut failures) = (Arc::clone(&self.setup.shared), 0);
+        let shared = Arc::clone(&self.setup.shared);
+        let mut failures = 0;
+
         loop {
-            self.waiting.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
+            while let Ok(request) = inbox.try_recv() {
+                self.waiting.push(request);
+            }
+
             let Some(step) = self.next_step() else {
-                let at = self.seal_at;
+                let seal_at = self.seal_at;
                 tokio::select! {
                     biased;
                     Some(request) = inbox.recv() => self.waiting.push(request),
                     () = shared.changed.notified() => {}
-                    () = sleep_until(at) => {}
+                    () = sleep_until(seal_at) => {}
                 }
                 continue;
             };
+
             let (setback, why) = match self.perform(step).await {
                 Ok(()) => {
                     failures = 0;
-                    shared.with(|ledger, open| self.advance(step, ledger, open));
-                    // each outcome restarts the interval, so frequent commits would postpone its check for ever
+                    shared.with(|writer, open| self.advance(step, writer, open));
+
+                    // `next_step` looks for aborted claims only when the interval has passed. Each outcome restarts the
+                    // interval, so frequent commits would postpone that for ever.
                     if matches!(step, Step::Fence | Step::Resolve | Step::End) {
                         self.rewind_aborted_claims();
                     }
                     continue;
                 }
-                Err(Trouble::Fatal(why)) => {
+                Err(StepError::Fatal(why)) => {
                     self.abort(why.clone());
                     shared.verdict.send_replace(Some(Err(why)));
                     return;
                 }
-                Err(Trouble::Busy) => (Setback::Retriable, None),
-                Err(Trouble::Setback(setback, why)) => (setback, Some(why)),
+                Err(StepError::Busy) => (Setback::Retriable, None),
+                Err(StepError::Setback(setback, why)) => (setback, Some(why)),
             };
-            if !self.with(|_, open| open.machine.answered(step, Err(setback))) {
+
+            let may_retry = self.with(|_, open| open.machine.answered(step, Err(setback)));
+            if !may_retry {
                 self.abort(why.unwrap_or_default());
                 continue;
             }
-            sleep(backoff(why.inspect(|why| self.report_delay(why)).map_or(1, |_| 50), failures)).await;
+
+            let first_backoff_ms = match why {
+                Some(why) => {
+                    self.report_delay(&why);
+                    FAILURE_BACKOFF_MS
+                }
+                None => BUSY_BACKOFF_MS,
+            };
+            sleep(backoff(first_backoff_ms, failures)).await;
             failures += 1;
         }
     }
@@ -181,111 +229,153 @@ impl Transactor {
     /// Gives up what an earlier instance has left.
     fn restart(&mut self) {
         let claims = self.with(|_, open| open.claims.clone());
-        self.offers = claims.values().map(Offer::progress).collect();
+        self.offsets = claims.values().map(PendingOffset::of_last_cut).collect();
+
         if self.setup.shared.verdict.borrow().is_some() {
             self.abort("the offset committer was restarted".to_owned());
         }
     }
 
+    /// Aborts or seals the transaction if that is due, and returns the request to send.
     fn next_step(&mut self) -> Option<Step> {
-        self.waiting.retain(|(_, reply)| !reply.is_closed());
-        if let Some(why) = self.with(|ledger, open| self.obstacle(ledger, open)) {
+        self.waiting.retain(|request| !request.reply.is_closed());
+
+        if let Some(why) = self.with(|writer, open| self.reason_to_abort(writer, open)) {
             self.abort(why);
         }
+
         let is_due = self.seal_at <= Instant::now();
         if is_due {
             self.seal_at = Instant::now() + self.setup.interval;
             self.rewind_aborted_claims();
         }
+
         let is_requested = !self.waiting.is_empty() || self.with(|_, open| open.is_awaited);
         if (is_due || is_requested) && self.with(|_, open| open.machine.is_open()) {
-            Arc::clone(&self.setup.shared).with(|ledger, open| self.seal(ledger, open));
+            let shared = Arc::clone(&self.setup.shared);
+            shared.with(|writer, open| self.seal(writer, open));
         }
-        self.with(|ledger, open| {
+
+        self.with(|writer, open| {
             open.machine.step(Contents {
                 has_begun: open.began.is_some(),
-                lacks_partitions: !ledger.producer.wanted().is_empty(),
-                is_stored: ledger.producer.batches().next().is_none(),
+                lacks_partitions: !writer.producer.wanted().is_empty(),
+                is_stored: writer.producer.batches().next().is_none(),
             })
         })
     }
 
     /// Why the current transaction cannot commit.
-    fn obstacle(&self, ledger: &Ledger, open: &mut Open) -> Option<String> {
-        let is_late = open.began?.elapsed() >= self.setup.timeout;
-        let offered = self.offers.iter().filter(|it| it.commit.repositions()).map(|it| &it.commit.claim);
-        if let Some(lost) = open.claims.values().chain(offered).find(|it| it.commits.is_superseded()) {
+    fn reason_to_abort(&self, writer: &WriterState, open: &mut OpenTransaction) -> Option<String> {
+        let began = open.began?;
+        let is_late = began.elapsed() >= self.setup.timeout;
+
+        let commits = self.offsets.iter().map(|pending| &pending.commit);
+        let repositioned = commits.filter(|commit| commit.repositions()).map(|commit| &commit.claim);
+        let lost = open.claims.values().chain(repositioned).find(|claim| claim.commits.is_superseded());
+        if let Some(lost) = lost {
             return Some(format!("the member no longer owns {}", lost.topic_partition));
         }
-        open.failure.take().or_else(|| {
-            is_late.then_some(())?;
-            let cause = match (&ledger.status.last_error, unstored_bytes(ledger)) {
-                (Some(error), _) => format!("; {error}"),
-                (None, 0) => String::new(),
-                (None, bytes) => format!(" with {bytes} bytes unstored; if that repeats, raise this timeout"),
-            };
-            Some(format!("it has lasted {:?} (transaction.timeout.ms){cause}", self.setup.timeout))
-        })
+
+        if let Some(failure) = open.failure.take() {
+            return Some(failure);
+        }
+        if !is_late {
+            return None;
+        }
+
+        let cause = match (&writer.status.last_error, unstored_bytes(writer)) {
+            (Some(error), _) => format!("; {error}"),
+            (None, 0) => String::new(),
+            (None, bytes) => format!(" with {bytes} bytes unstored; if that repeats, raise this timeout"),
+        };
+        Some(format!("it has lasted {:?} (transaction.timeout.ms){cause}", self.setup.timeout))
     }
 
-    /// Applies the success of a step. The ledger stays locked, because the writer may add to a reopened transaction.
-    fn advance(&mut self, step: Step, ledger: &mut Ledger, open: &mut Open) {
+    /// Applies the success of a step. The writer's state stays locked throughout, because the writer may add to the
+    /// transaction as soon as it is open again.
+    fn advance(&mut self, step: Step, writer: &mut WriterState, open: &mut OpenTransaction) {
         let _ = open.machine.answered(step, Ok(()));
+
         match step {
             Step::Fence => {
-                ledger.producer.transactional();
-                ledger.producer.identified(Ok(Some((self.producer.id, self.producer.epoch))));
-                ledger.status.is_idempotent = Some(true);
+                writer.producer.transactional();
+                writer.producer.identified(Ok(Some((self.producer.id, self.producer.epoch))));
+                writer.status.is_idempotent = Some(true);
                 self.setup.shared.verdict.send_replace(Some(Ok(())));
+
+                // Otherwise the last transaction is in doubt, and `Resolve` follows.
                 if open.machine.is_open() {
-                    self.conclude(ledger, open, false);
+                    self.conclude(writer, open, TransactionOutcome::Aborted);
                 }
             }
-            Step::Resolve => self.conclude(ledger, open, self.offers.iter().any(|it| it.is_confirmed)),
-            Step::End => self.conclude(ledger, open, true),
+            Step::Resolve => {
+                // A transaction commits all its offsets or none, so one of them decides.
+                let is_confirmed = self.offsets.iter().any(|pending| pending.is_confirmed);
+                let outcome =
+                    if is_confirmed { TransactionOutcome::Committed } else { TransactionOutcome::Aborted };
+                self.conclude(writer, open, outcome);
+            }
+            Step::End => self.conclude(writer, open, TransactionOutcome::Committed),
             Step::AddPartitions => {}
             Step::AddGroup | Step::SendOffsets => return,
         }
+
         self.setup.shared.collector.wake();
     }
 
     /// Gives up the current transaction. Its requests are answered once the coordinator has ended it.
     fn abort(&mut self, why: String) {
-        let had_begun = self.with(|ledger, open| {
-            if open.began.is_some_and(|at| at.elapsed() >= self.setup.timeout) {
-                open.timed_out(ledger, self.setup.timeout);
+        let had_begun = self.with(|writer, open| {
+            if open.began.is_some_and(|began| began.elapsed() >= self.setup.timeout) {
+                open.timed_out(writer, self.setup.timeout);
             }
+
             open.machine.abort();
-            open.claims.values().for_each(|it| it.positions.with(Outbox::aborted));
+            for claim in open.claims.values() {
+                claim.positions.with(Outbox::aborted);
+            }
+
+            // A transaction in doubt may have committed. It keeps its claims, so that they are not rewound until that
+            // is known.
             if !open.machine.is_in_doubt() {
                 open.claims.clear();
             }
-            ledger.producer.transactional();
+
+            writer.producer.transactional();
             open.failure = None;
             open.began.take().is_some()
         });
+
         if had_begun {
-            self.cause = Some(why);
+            self.abort_cause = Some(why);
         }
         self.rewind_aborted_claims();
     }
 
+    /// Closes and rewinds the claims with an uncommitted cut that no transaction can commit any more.
     fn rewind_aborted_claims(&self) {
-        let mut void = self.with(|_, open| {
-            let is_decided = |it: &OwnedPartition| !open.claims.contains_key(&it.topic_partition);
+        let aborted = self.with(|_, open| {
+            let is_decided = |claim: &OwnedPartition| !open.claims.contains_key(&claim.topic_partition);
+
             let mut claims = self.registry.matching(OwnedPartition::has_uncommitted_cut);
             claims.extend(self.registry.unflushed());
-            claims.retain(|it| it.has_uncommitted_cut() && is_decided(it));
+            claims.retain(|claim| claim.has_uncommitted_cut() && is_decided(claim));
             claims
         });
-        // a seek or a revocation that has closed the gate replaces or releases the claim itself
-        void.retain(|claim| {
+
+        let mut to_rewind = Vec::new();
+        for claim in aborted {
+            // A seek or a revocation that has closed the gate replaces or releases the claim itself.
             let was_open = !claim.gate.is_closed();
             claim.gate.close();
-            was_open
-        });
-        if !void.is_empty() {
-            (self.setup.rewind)(Rewind(void));
+            if was_open {
+                to_rewind.push(claim);
+            }
+        }
+
+        if !to_rewind.is_empty() {
+            (self.setup.rewind)(Rewind(to_rewind));
         }
     }
 
@@ -294,17 +384,20 @@ impl Transactor {
         if self.setup.client.cluster.is_news("transaction", why, MEMORY) {
             tracing::warn!(why, "a request to the transaction coordinator has failed; retrying");
         }
+
         for claim in self.registry.matching(OwnedPartition::is_uncommitted) {
-            self.fail(&claim, why.to_owned());
+            self.record_failure(&claim, why.to_owned());
         }
     }
 
-    fn fail(&self, claim: &OwnedPartition, why: String) {
+    fn record_failure(&self, claim: &OwnedPartition, why: String) {
         let error = CommitError::Store { partition: claim.topic_partition.clone(), why };
-        self.queue.failed(&claim.topic_partition, error, "troupe.exactly.once");
+        self.queue.record_failure(&claim.topic_partition, error, "troupe.exactly.once");
     }
 }
 
+/// A delay that doubles with each failure, up to [`MAX_BACKOFF_MS`].
 fn backoff(first_ms: u64, failures: u32) -> Duration {
-    Duration::from_millis((first_ms << failures.min(10)).min(1_000))
+    let doubled_ms = first_ms << failures.min(10);
+    Duration::from_millis(doubled_ms.min(MAX_BACKOFF_MS))
 }

@@ -14,32 +14,36 @@ use tokio::time::Instant;
 
 use crate::base::sync::lock;
 use crate::data::registry::OwnedPartition;
-use crate::services::writer::{Collector, Ledger, REVIEW, Source, TransactionStatus, WriterSetup};
+use crate::services::writer::{
+    Collector, REVIEW_INTERVAL, Source, TransactionStatus, WriterSetup, WriterState,
+};
 
-/// The bytes that are added between two looks at the producer's queues.
-const STEP: usize = 1 << 20;
-/// The fewest bytes of a claim's turn, if there is room for them.
-const SHARE: usize = 4 << 10;
+/// The most bytes that are added between two looks at the producer's queues.
+const MAX_STEP_BYTES: usize = 1 << 20;
+/// The fewest bytes that a claim may add at a time, if there is room for them.
+const MIN_SHARE_BYTES: usize = 4 << 10;
 /// A transaction with less indivisible output has timed out because of an outage, and not because of its size.
-const SMALL: usize = 64 << 10;
+const SMALL_OVERRUN_BYTES: usize = 64 << 10;
 
 /// The source of a transactional writer. It survives the restarts of the writer and of the committer.
 pub(crate) struct Transacting {
     pub(super) id: Arc<str>,
     pub(super) collector: Arc<Collector>,
-    ledger: Arc<Mutex<Ledger>>,
-    open: Mutex<Open>,
+    writer_state: Arc<Mutex<WriterState>>,
+    open: Mutex<OpenTransaction>,
     /// Wakes the transactor.
     pub(super) changed: Notify,
     /// `None` until the transaction coordinator has accepted the member, or has refused it for good.
     pub(crate) verdict: watch::Sender<Option<Result<(), String>>>,
 }
 
-pub(super) struct Open {
+/// The contents of the current transaction, which the writer and the transactor share.
+pub(super) struct OpenTransaction {
     /// Only the transactor advances the machine.
     pub(super) machine: Transaction,
     /// The claims whose last cuts are part of the transaction, or of the last one while that is in doubt.
     pub(super) claims: OrderedMap<TopicPartition, Arc<OwnedPartition>>,
+    /// When the transaction got its first cut or offset; `None` while it is empty.
     pub(super) began: Option<Instant>,
     /// Why the writer cannot store the transaction's output.
     pub(super) failure: Option<String>,
@@ -48,10 +52,10 @@ pub(super) struct Open {
     collector: Arc<Collector>,
     pace: Pace,
     /// The bytes of this transaction that brokers have stored.
-    stored: usize,
-    largest: Option<Overrun>,
+    stored_bytes: usize,
+    largest_overrun: Option<Overrun>,
     /// The partition that was last allowed to add output.
-    turn: Option<TopicPartition>,
+    last_served: Option<TopicPartition>,
     /// Released output waits for room.
     has_backlog: bool,
 }
@@ -59,22 +63,23 @@ pub(super) struct Open {
 /// Output that a cut has taken beyond its limit, because that output cannot be divided.
 struct Overrun {
     partition: TopicPartition,
-    /// The number of the last record.
+    /// The number of the last record in the claim's outbox.
     number: u64,
-    /// The offsets that finish with this output.
+    /// How many offsets finish with this output.
     inputs: usize,
+    /// By how much the cut exceeds its limit.
     bytes: usize,
 }
 
 impl Transacting {
-    /// Makes `writer`, which has no source yet, write the collector's records in transactions.
+    /// Makes a writer that has no source yet write the collector's records in transactions.
     pub(crate) fn install(
-        writer: &mut WriterSetup,
+        setup: &mut WriterSetup,
         collector: &Arc<Collector>,
         id: Arc<str>,
         timeout: Duration,
     ) -> Arc<Self> {
-        let open = Open {
+        let open = OpenTransaction {
             machine: Transaction::default(),
             claims: OrderedMap::new(),
             began: None,
@@ -82,130 +87,177 @@ impl Transacting {
             is_awaited: false,
             collector: Arc::clone(collector),
             pace: Pace::new(timeout),
-            stored: 0,
-            largest: None,
-            turn: None,
+            stored_bytes: 0,
+            largest_overrun: None,
+            last_served: None,
             has_backlog: false,
         };
         let this = Arc::new(Self {
             id: Arc::clone(&id),
             collector: Arc::clone(collector),
-            ledger: Arc::clone(&writer.ledger),
+            writer_state: Arc::clone(&setup.ledger),
             open: open.into(),
             changed: Notify::new(),
             verdict: watch::Sender::default(),
         });
-        this.with(|ledger, _| {
-            ledger.producer.transactional();
-            ledger.status.transactions = Some(TransactionStatus { id: id.to_string(), ..Default::default() });
+
+        this.with(|writer, _| {
+            writer.producer.transactional();
+            writer.status.transactions = Some(TransactionStatus { id: id.to_string(), ..Default::default() });
         });
-        writer.transactional_id = Some(id);
-        writer.sources.push(Arc::clone(&this) as _);
+        setup.transactional_id = Some(id);
+        setup.sources.push(Arc::clone(&this) as _);
+
         this
     }
 
     /// Runs a step of the transactor, during which the writer adds nothing.
-    pub(super) fn with<T>(&self, step: impl FnOnce(&mut Ledger, &mut Open) -> T) -> T {
-        let mut ledger = lock(&self.ledger);
-        step(&mut ledger, &mut lock(&self.open))
+    pub(super) fn with<T>(&self, step: impl FnOnce(&mut WriterState, &mut OpenTransaction) -> T) -> T {
+        let mut writer = lock(&self.writer_state);
+        let mut open = lock(&self.open);
+        step(&mut writer, &mut open)
     }
 }
 
-pub(super) fn unstored_bytes(ledger: &Ledger) -> usize {
-    ledger.producer.batches().map(Batch::bytes).sum()
+pub(super) fn unstored_bytes(writer: &WriterState) -> usize {
+    writer.producer.batches().map(Batch::bytes).sum()
 }
 
-impl Open {
-    /// Adds as much output of these claims as the pace allows. The claims take turns.
-    pub(super) fn fill(&mut self, ledger: &mut Ledger, mut claims: Vec<Arc<OwnedPartition>>) {
-        claims.retain(|claim| claim.positions.progress(|it| it.released().untaken_memory() > 0));
+impl OpenTransaction {
+    /// Adds as much output of these claims as the pace allows.
+    ///
+    /// The claims are served in rotation, beginning after the one that was served last, so that a partition with much
+    /// output cannot starve the others.
+    pub(super) fn fill(&mut self, writer: &mut WriterState, mut claims: Vec<Arc<OwnedPartition>>) {
+        claims.retain(|claim| claim.positions.progress(|progress| progress.released().untaken_memory() > 0));
         claims.shared_sort_by(|one, other| one.topic_partition.cmp(&other.topic_partition));
+
         let mut waiting = VecDeque::from(claims);
-        waiting.rotate_left(waiting.partition_point(|it| Some(&it.topic_partition) <= self.turn.as_ref()));
-        while !waiting.is_empty()
-            && let room @ 1.. = self.room(ledger).min(STEP)
-        {
-            let (share, mut added) = ((room / waiting.len()).max(SHARE).min(room), 0);
+        let served =
+            waiting.partition_point(|claim| Some(&claim.topic_partition) <= self.last_served.as_ref());
+        waiting.rotate_left(served);
+
+        while !waiting.is_empty() {
+            let room = self.room(writer).min(MAX_STEP_BYTES);
+            if room == 0 {
+                break;
+            }
+
+            let share = (room / waiting.len()).max(MIN_SHARE_BYTES).min(room);
+            let mut added = 0;
             while added < room
                 && let Some(claim) = waiting.pop_front()
             {
-                let bytes = self.cut(ledger, &claim, share).unwrap_or(0);
+                let bytes = self.cut(writer, &claim, share).unwrap_or(0);
                 added += bytes;
-                self.turn = Some(claim.topic_partition.clone());
-                waiting.extend((bytes >= share).then_some(claim));
+                self.last_served = Some(claim.topic_partition.clone());
+
+                // A claim that has used its whole share may have more.
+                if bytes >= share {
+                    waiting.push_back(claim);
+                }
             }
+
             if added > 0 {
-                self.pace.added(ledger.now(), unstored_bytes(ledger));
+                self.pace.added(writer.now(), unstored_bytes(writer));
             }
         }
+
         self.has_backlog = !waiting.is_empty();
     }
 
-    fn room(&self, ledger: &Ledger) -> usize {
+    fn room(&self, writer: &WriterState) -> usize {
         if !self.machine.is_open() {
             return 0;
         }
-        self.pace.room(ledger.now(), unstored_bytes(ledger), ledger.producer.depth())
+        self.pace.room(writer.now(), unstored_bytes(writer), writer.producer.depth())
     }
 
     /// Adds a claim's progress with about `limit` bytes of output, and returns their size. Returns `None` if the claim
     /// must wait for a later transaction.
     pub(super) fn cut(
         &mut self,
-        ledger: &mut Ledger,
+        writer: &mut WriterState,
         claim: &Arc<OwnedPartition>,
         limit: usize,
     ) -> Option<usize> {
-        let key = &claim.topic_partition;
-        let continues =
-            self.claims.get(key).map_or(!claim.has_uncommitted_cut(), |it| Arc::ptr_eq(it, claim));
+        let partition = &claim.topic_partition;
+
+        // A cut must continue from the committed position, or from the same claim's cut in this transaction. If 40 is
+        // committed and the cut at 50 was aborted, committing a cut at 60 would lose the output of records 40 to 49.
+        let continues = match self.claims.get(partition) {
+            Some(included) => Arc::ptr_eq(included, claim),
+            None => !claim.has_uncommitted_cut(),
+        };
         if !self.machine.is_open() || !continues || claim.has_left_transactions() {
             return None;
         }
-        let taken = claim.positions.report(|it| it.cut(limit));
+
+        let taken = claim.positions.report(|outbox| outbox.cut(limit));
         if claim.has_uncommitted_cut() {
-            self.claims.entry(key.clone()).or_insert_with(|| Arc::clone(claim));
+            self.claims.entry(partition.clone()).or_insert_with(|| Arc::clone(claim));
             self.began.get_or_insert_with(Instant::now);
             self.is_awaited |= claim.positions.with(|outbox| outbox.awaits_commit());
         }
+
         let Some((sender, taken)) = taken else { return Some(0) };
-        self.collector.push(ledger, claim, sender, &taken);
+        self.collector.push(writer, claim, sender, &taken);
+
         let bytes: usize = taken.blocks.iter().map(Vec::len).sum();
-        if bytes > limit + self.largest.as_ref().map_or(0, |it| it.bytes) {
-            let (number, end) = (taken.numbers.end - 1, claim.last_cut());
-            let start = claim.positions.progress(|it| it.released().position_of(number)).unwrap_or(end);
-            let inputs = end.abs_diff(start) as usize;
-            self.largest = Some(Overrun { partition: key.clone(), number, inputs, bytes: bytes - limit });
+        let largest_overrun = self.largest_overrun.as_ref().map_or(0, |overrun| overrun.bytes);
+        if bytes > limit + largest_overrun {
+            let number = taken.numbers.end - 1;
+            let end = claim.last_cut();
+            let start =
+                claim.positions.progress(|progress| progress.released().position_of(number)).unwrap_or(end);
+
+            self.largest_overrun = Some(Overrun {
+                partition: partition.clone(),
+                number,
+                inputs: end.abs_diff(start) as usize,
+                bytes: bytes - limit,
+            });
         }
+
         Some(bytes)
     }
 
-    /// Makes later transactions smaller, if this one has timed out with unstored output. The output of one input that is more than
-    /// working brokers have stored in that time is reported, and kept from aborting every transaction.
-    pub(super) fn timed_out(&mut self, ledger: &Ledger, timeout: Duration) {
-        let Some(topic) = ledger.producer.by_topic().find_map(|(topic, mut it)| it.next().and(Some(topic)))
-        else {
+    /// Makes later transactions smaller, if this one has timed out with unstored output.
+    ///
+    /// Indivisible output that is too large would abort every transaction. If it comes from a batch or a window, the
+    /// stream is made to form smaller ones. Otherwise it is reported as a failure of its input, provided that working
+    /// brokers have stored less than its size in the whole time.
+    pub(super) fn timed_out(&mut self, writer: &WriterState, timeout: Duration) {
+        let unstored_topic = writer.producer.by_topic().find_map(|(topic, mut batches)| {
+            let has_batches = batches.next().is_some();
+            has_batches.then_some(topic)
+        });
+        let Some(topic) = unstored_topic else { return };
+        self.pace.timed_out(self.stored_bytes);
+
+        let Some(Overrun { ref partition, number, inputs, bytes }) = self.largest_overrun else { return };
+        let is_large = bytes > SMALL_OVERRUN_BYTES.max(self.stored_bytes / 2);
+        if !is_large || writer.status.last_error.is_some() {
             return;
-        };
-        self.pace.timed_out(self.stored);
-        let overrun = self
-            .largest
-            .as_ref()
-            .filter(|it| it.bytes > SMALL.max(self.stored / 2) && ledger.status.last_error.is_none());
-        let Some(&Overrun { ref partition, number, inputs, bytes }) = overrun else { return };
+        }
         let Some(claim) = self.claims.get(partition) else { return };
-        if claim.credit.unit_limit.lower(inputs, bytes, self.stored) {
+
+        let is_lowered = claim.credit.unit_limit.lower(inputs, bytes, self.stored_bytes);
+        if is_lowered {
             let records = claim.credit.unit_limit.records();
             tracing::warn!(%partition, records, "the output of a batch or a window has outlasted transaction.timeout.ms; the stream forms smaller ones");
-        } else if (1..bytes).contains(&self.stored) {
+        } else if (1..bytes).contains(&self.stored_bytes) {
             claim.output_failed(number, topic, &OutputProblem::exceeds_transaction(bytes, timeout));
         }
     }
 
     /// Prepares for the next transaction, and returns the claims of the last.
     pub(super) fn end(&mut self) -> OrderedMap<TopicPartition, Arc<OwnedPartition>> {
-        (self.began, self.stored, self.largest) = (None, 0, None);
+        self.began = None;
+        self.stored_bytes = 0;
+        self.largest_overrun = None;
         self.is_awaited = false;
+
         std::mem::take(&mut self.claims)
     }
 }
@@ -213,50 +265,75 @@ impl Open {
 /// A transaction needs all its records or else is aborted, so it drops none when a claim ends. Only a discarded total is
 /// left out.
 impl Source for Transacting {
-    fn collect(&self, ledger: &mut Ledger) -> Option<Duration> {
+    fn collect(&self, writer: &mut WriterState) -> Option<Duration> {
         let mut claims = self.collector.review(drop);
-        let again = (!claims.is_empty()).then_some(REVIEW);
-        claims.retain(|it| it.gate.is_leased());
-        claims.iter().for_each(|claim| self.collector.drop_rejected(ledger, claim));
-        lock(&self.open).fill(ledger, claims);
-        again
+        let collect_again = (!claims.is_empty()).then_some(REVIEW_INTERVAL);
+
+        claims.retain(|claim| claim.gate.is_leased());
+        for claim in &claims {
+            self.collector.drop_rejected(writer, claim);
+        }
+        lock(&self.open).fill(writer, claims);
+
+        collect_again
     }
 
-    fn answered(&self, ledger: &mut Ledger, _: bool, throttle: Duration) {
+    fn answered(&self, writer: &mut WriterState, _: bool, throttle: Duration) {
         if !throttle.is_zero() {
-            lock(&self.open).pace.throttled(ledger.now() + throttle);
+            lock(&self.open).pace.throttled(writer.now() + throttle);
         }
     }
 
-    fn stored(&self, ledger: &mut Ledger, batch: &Batch, partition: &TopicPartition, offset: Option<i64>) {
-        self.collector.stored(ledger, batch, partition, offset);
+    fn stored(
+        &self,
+        writer: &mut WriterState,
+        batch: &Batch,
+        partition: &TopicPartition,
+        offset: Option<i64>,
+    ) {
+        self.collector.stored(writer, batch, partition, offset);
+
         let mut open = lock(&self.open);
-        open.stored += batch.bytes();
-        open.pace.stored(ledger.now(), batch.bytes());
+        open.stored_bytes += batch.bytes();
+        open.pace.stored(writer.now(), batch.bytes());
     }
 
-    fn failed(&self, ledger: &mut Ledger, topic: &Arc<str>, tickets: &[Ticket], problem: &OutputProblem) {
-        let is_of_epoch = matches!(problem, OutputProblem::Refused { error, .. } if error.ends_transaction());
-        if is_of_epoch || (problem.is_lasting() && !self.collector.discards(tickets, problem)) {
-            lock(&self.open).failure.get_or_insert(ledger.status.last_error.clone().unwrap_or_default());
+    fn failed(
+        &self,
+        writer: &mut WriterState,
+        topic: &Arc<str>,
+        tickets: &[Ticket],
+        problem: &OutputProblem,
+    ) {
+        let ends_transaction =
+            matches!(problem, OutputProblem::Refused { error, .. } if error.ends_transaction());
+
+        if ends_transaction || (problem.is_lasting() && !self.collector.discards(tickets, problem)) {
+            let why = writer.status.last_error.clone().unwrap_or_default();
+            lock(&self.open).failure.get_or_insert(why);
         }
-        if !is_of_epoch {
-            self.collector.failed(ledger, topic, tickets, problem);
+
+        // An error that ends the transaction says nothing about these records.
+        if !ends_transaction {
+            self.collector.failed(writer, topic, tickets, problem);
         }
     }
 
-    fn polled(&self, ledger: &mut Ledger) -> Option<Duration> {
+    fn polled(&self, writer: &mut WriterState) -> Option<Duration> {
         let open = lock(&self.open);
-        let needs_step = || {
-            !open.machine.is_open()
+
+        let needs_transactor = open.began.is_some()
+            && (!open.machine.is_open()
                 || open.failure.is_some()
                 || open.is_awaited
-                || !ledger.producer.wanted().is_empty()
-        };
-        if open.began.is_some() && needs_step() {
+                || !writer.producer.wanted().is_empty());
+        if needs_transactor {
             self.changed.notify_one();
         }
-        let muted_for = open.pace.muted_until().saturating_sub(ledger.now());
-        (open.has_backlog && (!muted_for.is_zero() || open.room(ledger) > 0)).then_some(muted_for)
+
+        // Waiting output is collected when the throttle ends, or at once if there is room.
+        let muted_for = open.pace.muted_until().saturating_sub(writer.now());
+        let has_more_to_add = open.has_backlog && (!muted_for.is_zero() || open.room(writer) > 0);
+        has_more_to_add.then_some(muted_for)
     }
 }

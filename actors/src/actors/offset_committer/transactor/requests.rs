@@ -1,6 +1,7 @@
 //! The requests to the transaction coordinator, and what each error leads to.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
@@ -14,19 +15,24 @@ use kafka_troupe_proto::{OutputProblem, TopicPartition};
 use tokio::time::{sleep, timeout};
 
 use super::{Transactor, backoff};
-use crate::clients::brokers::{Acl, Connection};
+use crate::clients::brokers::{Acl, BrokerAddress, Connection};
+
+/// The first delay of a transaction that follows an abort, in milliseconds.
+const ABORT_BACKOFF_MS: u64 = 10;
 
 /// Why a step did not succeed.
-pub(super) enum Trouble {
-    /// The coordinator is still ending the previous transaction, which is normal.
+pub(super) enum StepError {
+    /// The step has to wait, which is normal: the coordinator is still ending the previous transaction, or a static
+    /// member has not rejoined yet.
     Busy,
+    /// A failure and its description. The machine decides between a retry and an abort.
     Setback(Setback, String),
     /// The member must stop.
     Fatal(String),
 }
 
-fn retriable(why: impl Into<String>) -> Trouble {
-    Trouble::Setback(Setback::Retriable, why.into())
+fn retriable(why: impl Into<String>) -> StepError {
+    StepError::Setback(Setback::Retriable, why.into())
 }
 
 /// Whether an error of AddPartitionsToTxn concerns only its partition.
@@ -36,64 +42,81 @@ fn is_of_partition(error: ErrorCode) -> bool {
 }
 
 impl Transactor {
-    pub(super) async fn perform(&mut self, step: Step) -> Result<(), Trouble> {
+    pub(super) async fn perform(&mut self, step: Step) -> Result<(), StepError> {
         match step {
             Step::Fence => self.fence().await,
             Step::Resolve => self.resolve().await,
             Step::AddPartitions => self.add_partitions().await,
             Step::AddGroup => {
-                self.ask(&AddOffsetsToTxn(&self.producer, &self.setup.group), |it| it.error).await.map(drop)
+                let request = AddOffsetsToTxn(&self.producer, &self.setup.group);
+                self.ask(&request, |response| response.error).await.map(drop)
             }
             Step::SendOffsets => self.send_offsets().await,
-            Step::End => self.ask(&EndTxn(&self.producer), |it| it.error).await.map(drop),
+            Step::End => self.ask(&EndTxn(&self.producer), |response| response.error).await.map(drop),
         }
     }
 
-    async fn fence(&mut self) -> Result<(), Trouble> {
-        let client = &self.setup.client;
-        if self.setup.shared.verdict.borrow().is_none() {
-            let is_recent =
-                |it: Connection| async move { Ok(it.version_of::<TxnOffsetCommit<'_>>().is_ok()) };
-            if let (broker, false) =
-                client.ask_any(client.candidates(), is_recent).await.map_err(retriable)?
-            {
-                let why = format!(
-                    "troupe.exactly.once needs Kafka 2.5 or later, and {} is older",
-                    broker.address()
-                );
-                return Err(Trouble::Fatal(why));
-            }
+    /// Gets a new producer epoch, which ends the last transaction and fences its requests.
+    async fn fence(&mut self) -> Result<(), StepError> {
+        let is_first = self.setup.shared.verdict.borrow().is_none();
+        if is_first {
+            self.check_broker_version().await?;
         } else if self.setup.is_static && self.member.membership.identity().is_none() {
-            // the new epoch would abort a transaction of the process that has replaced this one
-            return Err(Trouble::Busy);
+            // The new epoch would abort a transaction of the process that has replaced this one.
+            return Err(StepError::Busy);
         }
+
         let timeout_ms = i32::try_from(self.setup.timeout.as_millis()).unwrap_or(i32::MAX);
         let request = InitProducerIdRequest(Some((Arc::clone(&self.producer.transactional_id), timeout_ms)));
-        let response = self.ask(&request, |it| it.error).await?;
-        (self.producer.id, self.producer.epoch) = (response.producer_id, response.epoch);
+        let response = self.ask(&request, |response| response.error).await?;
+        self.producer.id = response.producer_id;
+        self.producer.epoch = response.epoch;
+
         if self.aborts > 0 {
-            sleep(backoff(10, self.aborts)).await;
+            sleep(backoff(ABORT_BACKOFF_MS, self.aborts)).await;
         }
         Ok(())
     }
 
-    async fn add_partitions(&self) -> Result<(), Trouble> {
-        let wanted = self.with(|ledger, _| ledger.producer.wanted());
-        let verdict = |response: &ByPartition<3>| {
-            let mut errors = response.0.topics.iter().flat_map(|it| &it.partitions).map(|(_, error)| *error);
+    /// Fails for good if the first broker that responds is too old for transactional commits with a generation.
+    async fn check_broker_version(&self) -> Result<(), StepError> {
+        let client = &self.setup.client;
+        let check = |connection: Connection| async move {
+            Ok(connection.version_of::<TxnOffsetCommit<'_>>().is_ok())
+        };
+
+        let (broker, is_recent) = client.ask_any(client.candidates(), check).await.map_err(retriable)?;
+        if !is_recent {
+            let why =
+                format!("troupe.exactly.once needs Kafka 2.5 or later, and {} is older", broker.address());
+            return Err(StepError::Fatal(why));
+        }
+        Ok(())
+    }
+
+    async fn add_partitions(&self) -> Result<(), StepError> {
+        let wanted = self.with(|writer, _| writer.producer.wanted());
+
+        let error_of_request = |response: &ByPartition<3>| {
+            let partitions = response.0.topics.iter().flat_map(|topic| &topic.partitions);
+            let mut errors = partitions.map(|(_, error)| *error);
             errors.find(|error| !is_of_partition(*error)).unwrap_or(ErrorCode::None)
         };
-        let response = self.ask(&AddPartitionsToTxn(&self.producer, &wanted), verdict).await?;
-        self.with(|ledger, _| {
+        let response = self.ask(&AddPartitionsToTxn(&self.producer, &wanted), error_of_request).await?;
+
+        self.with(|writer, _| {
             for topic in response.0.topics {
                 for (partition, error) in topic.partitions {
-                    let result =
-                        error.ok().map_err(|it| OutputProblem::refused("the transaction coordinator", it));
-                    if error != ErrorCode::OperationNotAttempted {
-                        ledger
-                            .producer
-                            .added(TopicPartition::new(Arc::clone(&topic.topic), partition), result);
+                    // Another partition's error has kept this one from being added, so it stays wanted.
+                    if error == ErrorCode::OperationNotAttempted {
+                        continue;
                     }
+
+                    let partition = TopicPartition::new(Arc::clone(&topic.topic), partition);
+                    let result = error
+                        .ok()
+                        .map_err(|error| OutputProblem::refused("the transaction coordinator", error));
+                    writer.producer.added(partition, result);
                 }
             }
         });
@@ -105,64 +128,83 @@ impl Transactor {
         &self,
         request: &R,
         error_of: impl Fn(&R::Response) -> ErrorCode,
-    ) -> Result<R::Response, Trouble> {
-        let (client, limit) = (&self.setup.client, self.setup.timeout / 3);
+    ) -> Result<R::Response, StepError> {
+        let client = &self.setup.client;
+        let limit = self.setup.timeout / 3;
         let key = CoordinatorKey::Transaction(Arc::clone(&self.producer.transactional_id));
-        let found = timeout(limit, client.coordinator(&key)).await;
-        let broker =
-            match found.map_err(|_| retriable("no broker has named the transaction coordinator in time"))? {
-                Ok(broker) => broker,
-                Err(errors) => {
-                    return Err(match errors.refusal() {
-                        Some((address, error)) => {
-                            self.trouble(error, format!("the coordinator lookup at {address}"))
-                        }
-                        None => retriable(errors),
-                    });
-                }
-            };
+        let broker = self.find_coordinator(&key, limit).await?;
+
         let place = format!("{:?} at the transaction coordinator {}", R::API, broker.address());
-        let leave = |setback, why: String| {
+        let leave_broker = |setback, why: String| {
             client.cluster.forget_coordinator(&key, &broker);
-            Trouble::Setback(setback, format!("{place}: {why}"))
+            StepError::Setback(setback, format!("{place}: {why}"))
         };
+
         let mut connection = match timeout(limit, client.connect(&broker)).await {
-            Ok(connected) => {
-                connected.map_err(|error| leave(Setback::Retriable, error.problem.to_string()))?
-            }
-            Err(_) => return Err(leave(Setback::Retriable, format!("not connected in {limit:?}"))),
+            Ok(Ok(connection)) => connection,
+            Ok(Err(error)) => return Err(leave_broker(Setback::Retriable, error.problem.to_string())),
+            Err(_) => return Err(leave_broker(Setback::Retriable, format!("not connected in {limit:?}"))),
         };
+
+        // From here on, the broker may execute the request even if no response arrives.
         let response = match timeout(limit, connection.call(request)).await {
-            Ok(response) => response.map_err(|error| leave(Setback::Silent, error.problem.to_string()))?,
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return Err(leave_broker(Setback::Silent, error.problem.to_string())),
             Err(_) => {
                 connection.abort_all();
-                return Err(leave(Setback::Silent, format!("no response in {limit:?}")));
+                return Err(leave_broker(Setback::Silent, format!("no response in {limit:?}")));
             }
         };
+
         let error = error_of(&response);
         if error.disposition() == Disposition::Reconnect || error == ErrorCode::RequestTimedOut {
             client.cluster.forget_coordinator(&key, &broker);
         }
-        error.ok().map(|()| response).map_err(|error| self.trouble(error, place.clone()))
+
+        match error.ok() {
+            Ok(()) => Ok(response),
+            Err(error) => Err(self.classify(error, &place)),
+        }
     }
 
-    fn trouble(&self, error: ErrorCode, place: String) -> Trouble {
-        let (id, group) = (&self.producer.transactional_id, &self.setup.group);
-        let why = format!("{place} failed with {}", Acl::Read.explain(error, group));
+    async fn find_coordinator(
+        &self,
+        key: &CoordinatorKey,
+        limit: Duration,
+    ) -> Result<BrokerAddress, StepError> {
+        let errors = match timeout(limit, self.setup.client.coordinator(key)).await {
+            Ok(Ok(broker)) => return Ok(broker),
+            Ok(Err(errors)) => errors,
+            Err(_) => return Err(retriable("no broker has named the transaction coordinator in time")),
+        };
+
+        match errors.refusal() {
+            Some((address, error)) => {
+                Err(self.classify(error, &format!("the coordinator lookup at {address}")))
+            }
+            None => Err(retriable(errors)),
+        }
+    }
+
+    /// Decides what an error code means for the transaction. `place` describes the request and its broker.
+    fn classify(&self, error: ErrorCode, place: &str) -> StepError {
+        let id = &self.producer.transactional_id;
+        let why = format!("{place} failed with {}", Acl::Read.explain(error, &self.setup.group));
+
         match error {
-            ErrorCode::ConcurrentTransactions => Trouble::Busy,
-            ErrorCode::TransactionalIdAuthorizationFailed => Trouble::Fatal(format!(
+            ErrorCode::ConcurrentTransactions => StepError::Busy,
+            ErrorCode::TransactionalIdAuthorizationFailed => StepError::Fatal(format!(
                 "{why}; grant Write on the transactional id {id}, or on its prefix, to this client's principal"
             )),
             ErrorCode::InvalidTransactionTimeout
             | ErrorCode::InvalidRequest
-            | ErrorCode::UnsupportedVersion => Trouble::Fatal(why),
+            | ErrorCode::UnsupportedVersion => StepError::Fatal(why),
             ErrorCode::CoordinatorNotAvailable => retriable(format!(
                 "{place} failed: no transaction coordinator is available; if this lasts, check that the cluster has \
                  enough brokers for the replicas of __transaction_state"
             )),
             _ if error.ends_transaction() || error.disposition() == Disposition::Fatal => {
-                Trouble::Setback(Setback::Abortable, why)
+                StepError::Setback(Setback::Abortable, why)
             }
             _ => retriable(why),
         }

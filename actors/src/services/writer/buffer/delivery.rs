@@ -9,8 +9,8 @@ use super::{Buffer, Relay};
 use crate::base::sync::lock;
 use crate::services::writer::{Failed, OutputError};
 
-/// The records of a page.
-pub(super) const PAGE: u64 = u64::BITS as u64;
+/// The number of records in a page: one for each bit of a `u64`.
+pub(super) const PAGE_RECORDS: u64 = u64::BITS as u64;
 
 /// The location of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,9 @@ pub struct Written {
     pub offset: Option<i64>,
 }
 
+/// The state of one record, as its [`Delivery`] sees it.
 pub(super) enum Outcome {
+    /// The record has no outcome, and its [`Delivery`] has not been polled.
     Pending,
     Awaited(Waker),
     /// The record's [`Delivery`] was dropped.
@@ -31,8 +33,9 @@ pub(super) enum Outcome {
     Failed(Arc<Failed>),
 }
 
+/// The outcomes of consecutive records.
 pub(super) struct Page {
-    pub(super) outcomes: Mutex<[Outcome; PAGE as usize]>,
+    pub(super) outcomes: Mutex<[Outcome; PAGE_RECORDS as usize]>,
     /// Weak, because the buffer holds its open pages.
     buffer: Weak<Buffer>,
     relay: Arc<Relay>,
@@ -58,23 +61,24 @@ pub struct Delivery {
     pub(super) number: u64,
     /// The buffer knows that a caller awaits the record.
     pub(super) is_counted: bool,
+    /// The future has returned its result.
     has_ended: bool,
-    cancels: bool,
+    cancels_on_drop: bool,
 }
 
 impl Delivery {
     pub(super) fn new(page: Arc<Page>, number: u64) -> Self {
-        Self { page, number, is_counted: false, has_ended: false, cancels: false }
+        Self { page, number, is_counted: false, has_ended: false, cancels_on_drop: false }
     }
 
     /// Makes dropping this future give up its record, without a report.
     pub(crate) fn cancelling(mut self) -> Self {
-        self.cancels = true;
+        self.cancels_on_drop = true;
         self
     }
 
     fn index(&self) -> usize {
-        (self.number % PAGE) as usize
+        (self.number % PAGE_RECORDS) as usize
     }
 }
 
@@ -116,6 +120,7 @@ impl Future for Delivery {
         {
             buffer.awaited(self.number);
         }
+
         result.map_err(|failed| failed.error())
     }
 }
@@ -126,9 +131,14 @@ impl Drop for Delivery {
         if self.has_ended {
             return;
         }
-        if self.cancels {
-            return self.page.buffer.upgrade().into_iter().for_each(|buffer| buffer.cancel(self.number));
+
+        if self.cancels_on_drop {
+            if let Some(buffer) = self.page.buffer.upgrade() {
+                buffer.cancel(self.number);
+            }
+            return;
         }
+
         let outcome = std::mem::replace(&mut lock(&self.page.outcomes)[self.index()], Outcome::Unobserved);
         let Outcome::Failed(failed) = outcome else { return };
 

@@ -24,18 +24,26 @@ use delivery::{Outcome, Page};
 use relay::Relay;
 use unsettled::Unsettled;
 
-use super::{Announced, Failed, Ledger, Source, Undelivered, Writer};
+use super::{Announced, Failed, Source, Undelivered, Writer, WriterState};
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 
 /// The sender of a buffer's tickets. A writer has one buffer, and all its other tickets sort after the buffer's.
 const SENDER: u64 = 0;
-/// The size at which a block is handed over instead of grown, and the capacity of a new one.
-const BLOCK: (usize, usize) = (56 << 10, 64 << 10);
+/// The size at which a block is handed over instead of grown.
+const FULL_BLOCK_BYTES: usize = 56 << 10;
+/// The capacity of a new block.
+const BLOCK_CAPACITY: usize = 64 << 10;
 /// The linger ends once this many blocks are full, which the writer can still read from the processor's cache.
-const ENOUGH: usize = 9;
+const MAX_LINGERING_BLOCKS: usize = 9;
+/// The most emptied blocks that are kept for reuse.
+const MAX_SPARE_BLOCKS: usize = 4 * MAX_LINGERING_BLOCKS;
+/// Callers end the linger only if at most this many earlier records for each of them are unanswered.
+const UNANSWERED_PER_CALLER: u64 = 4;
+/// After a linger has run out, at most this many callers are expected for each that came, not counting the first.
+const EXPECTED_PER_CALLER: usize = 4;
 /// How long a record waits for a new topic or partition to appear in the metadata.
-const PROPAGATION: Duration = Duration::from_secs(1);
+const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
 
 /// The limits of a [`Buffer`].
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +65,7 @@ impl Limits {
     };
 }
 
+/// The [`Source`] of single records, each of which has a [`Delivery`].
 pub(crate) struct Buffer {
     writer: Slot<Writer>,
     limits: Limits,
@@ -84,30 +93,34 @@ struct State {
     /// No record from this number on has failed or was cancelled.
     given_up_end: u64,
     /// The topics whose last attempt has failed.
-    troubles: OrderedMap<Arc<str>, Trouble>,
+    topic_failures: OrderedMap<Arc<str>, TopicFailure>,
     failed: Undelivered,
     /// The failed records whose [`Delivery`] has returned the error. `last_error` is not kept.
     observed: Undelivered,
+    /// The failed records whose [`Delivery`] was dropped without returning the error.
     unobserved: Undelivered,
 }
 
 /// The records since the last collection.
 #[derive(Default)]
 struct Gathered {
+    /// The number of the first of them.
     first: u64,
     blocks: Vec<Vec<u8>>,
     /// How many of them are awaited.
     callers: usize,
+    /// The writer was told to collect without lingering.
     is_urgent: bool,
 }
 
 /// The last failure of a topic.
 #[derive(Clone)]
-pub(crate) struct Trouble {
+pub(crate) struct TopicFailure {
     pub(crate) problem: OutputProblem,
     /// The failure's place in the writer's count of failures.
     pub(crate) number: u64,
     at: Instant,
+    /// Records have failed for good since the topic last stored one.
     has_lost_records: bool,
 }
 
@@ -141,6 +154,7 @@ impl Buffer {
             self.hurry(state);
             return None;
         }
+
         Some(self.append(state, is_awaited, |out| record.encode(out)))
     }
 
@@ -160,46 +174,58 @@ impl Buffer {
         if let Some(problem) = closed {
             return Err(problem.clone());
         }
+
         let is_first = blocks.is_empty();
-        if blocks.last().is_none_or(|it| it.len() >= BLOCK.0) {
-            blocks.push(spare.pop().unwrap_or_else(|| Vec::with_capacity(BLOCK.1)));
+        if blocks.last().is_none_or(|block| block.len() >= FULL_BLOCK_BYTES) {
+            let block = spare.pop().unwrap_or_else(|| Vec::with_capacity(BLOCK_CAPACITY));
+            blocks.push(block);
             unsettled.stamp(Instant::now());
         }
+
         let last = blocks.len() - 1;
         let start = blocks[last].len();
         encode(&mut blocks[last]);
-        let mut delivery = unsettled.open(blocks[last].len() - start, || Page::new(self));
+        let size = blocks[last].len() - start;
+
+        let mut delivery = unsettled.open(size, || Page::new(self));
         delivery.is_counted = is_awaited;
-        if (is_awaited && state.count_caller(delivery.number))
-            || last >= ENOUGH
-            || self.limits.linger.is_zero()
-        {
+
+        let is_last_caller = is_awaited && state.count_caller(delivery.number);
+        if is_last_caller || last >= MAX_LINGERING_BLOCKS || self.limits.linger.is_zero() {
             self.hurry(state);
         } else if is_first {
             drop(state);
             self.writer.do_send(Announced { linger: self.limits.linger });
         }
+
         Ok(delivery)
     }
 
     /// Ends the linger.
     fn hurry(&self, mut state: MutexGuard<'_, State>) {
-        if !std::mem::replace(&mut state.gathered.is_urgent, true) {
-            drop(state);
-            self.writer.do_send(Announced::NOW);
+        if state.gathered.is_urgent {
+            return;
         }
+        state.gathered.is_urgent = true;
+
+        drop(state);
+        self.writer.do_send(Announced::NOW);
     }
 
+    /// Notes that a caller has begun to await a record that it had enqueued earlier.
     fn awaited(&self, number: u64) {
         let mut state = lock(&self.state);
-        if state.count_caller(number) {
+        let is_last_caller = state.count_caller(number);
+        if is_last_caller {
             self.hurry(state);
         }
     }
 
+    /// Gives up a record without a report. The next collection takes it out of the producer.
     fn cancel(&self, number: u64) {
         let mut state = lock(&self.state);
         let _settled = state.unsettled.settle([(number, Outcome::Unobserved)].into_iter());
+
         state.has_orphans = true;
         state.given_up_end = state.given_up_end.max(number + 1);
         self.hurry(state);
@@ -251,9 +277,9 @@ impl Buffer {
     }
 
     /// Fails the open records before the number `end`, because nobody can wait for them any longer.
-    pub(crate) fn give_up(&self, ledger: &mut Ledger, end: u64, why: &'static str) {
-        self.collect(ledger);
-        self.expire(ledger, end, why);
+    pub(crate) fn give_up(&self, writer: &mut WriterState, end: u64, why: &'static str) {
+        self.collect(writer);
+        self.expire(writer, end, why);
         self.relay.wake_all();
     }
 }
@@ -283,47 +309,62 @@ impl Buffer {
         lock(&self.state).observed.clone()
     }
 
-    pub(crate) fn trouble(&self, topic: &str) -> Option<Trouble> {
-        lock(&self.state).troubles.get(topic).cloned()
+    /// The last failure of a topic, unless it has stored a batch since.
+    pub(crate) fn last_failure(&self, topic: &str) -> Option<TopicFailure> {
+        lock(&self.state).topic_failures.get(topic).cloned()
     }
 
     /// Why records are not stored, if that needs an operator. The report ends by itself, because a service that is not
     /// ready gets no records with which it could recover.
     pub(crate) fn problem(&self) -> Option<String> {
         let state = lock(&self.state);
-        let waited = state.unsettled.age().filter(|age| *age >= GRACE);
-        let mut recent = state.troubles.iter().filter(|(_, it)| it.at.elapsed() < GRACE);
-        let trouble = recent.find(|(_, it)| waited.is_some() || it.has_lost_records);
-        let why = trouble.map(|(topic, it)| format!("cannot write to topic {topic}: {}", it.problem));
-        let Some(waited) = waited else { return why };
-        Some(format!(
-            "a record has waited for {} s: {}",
-            waited.as_secs(),
-            why.as_deref().unwrap_or("no response yet")
-        ))
+        let long_wait = state.unsettled.age().filter(|age| *age >= GRACE);
+
+        let mut recent = state.topic_failures.iter().filter(|(_, failure)| failure.at.elapsed() < GRACE);
+        let failing = recent.find(|(_, failure)| long_wait.is_some() || failure.has_lost_records);
+        let why =
+            failing.map(|(topic, failure)| format!("cannot write to topic {topic}: {}", failure.problem));
+
+        let Some(waited) = long_wait else { return why };
+        let why = why.as_deref().unwrap_or("no response yet");
+        Some(format!("a record has waited for {} s: {why}", waited.as_secs()))
     }
 }
 
 /// How records fail.
 impl Buffer {
-    fn expire(&self, ledger: &mut Ledger, end: u64, why: &'static str) {
+    /// Fails the open records before the number `end`. `why` says what has ended their retries.
+    fn expire(&self, writer: &mut WriterState, end: u64, why: &'static str) {
         let first_open = lock(&self.state).unsettled.first();
-        let expired = ledger.producer.by_topic().map(|(topic, batches)| {
-            (Arc::clone(topic), numbers_before(batches, end).filter(|number| *number >= first_open).collect())
+        let expired = writer.producer.by_topic().map(|(topic, batches)| {
+            let numbers = numbers_before(batches, end).filter(|number| *number >= first_open);
+            (Arc::clone(topic), numbers.collect())
         });
 
         for (topic, numbers) in expired.collect::<Vec<_>>() {
-            let silence =
-                || OutputProblem::NoAnswer { why: "the brokers have not responded in time".to_owned() };
-            let stopped = lock(&self.state).closed.clone().filter(|it| *it == OutputProblem::NotRunning);
-            let problem = stopped.or_else(|| Some(self.trouble(&topic)?.problem)).unwrap_or_else(silence);
-            self.fail(ledger, numbers, &topic, &problem, Some(why));
+            let problem = self.cause_of_expiry(&topic);
+            self.fail(writer, numbers, &topic, &problem, Some(why));
         }
     }
 
+    /// Why the records of a topic were not stored in time.
+    fn cause_of_expiry(&self, topic: &str) -> OutputProblem {
+        let has_stopped = lock(&self.state).closed == Some(OutputProblem::NotRunning);
+        if has_stopped {
+            return OutputProblem::NotRunning;
+        }
+
+        match self.last_failure(topic) {
+            Some(failure) => failure.problem,
+            None => OutputProblem::NoAnswer { why: "the brokers have not responded in time".to_owned() },
+        }
+    }
+
+    /// Fails those of these records that are still open, and takes them out of the producer if possible. `limit` says
+    /// what has ended their retries, unless the problem allows none.
     fn fail(
         &self,
-        ledger: &mut Ledger,
+        writer: &mut WriterState,
         mut failed: Vec<u64>,
         topic: &Arc<str>,
         problem: &OutputProblem,
@@ -337,13 +378,15 @@ impl Buffer {
         failed.shared_sort();
         let Some(&last) = failed.last() else { return };
 
-        // callers need the state's lock to enqueue, so it is not held while batches are read
-        let stragglers = withdraw(ledger, &failed, first_open);
+        // Callers need the state's lock to enqueue, so it is not held while batches are read.
+        let stragglers = withdraw(writer, &failed, first_open);
 
         let mut state = lock(&self.state);
         state.given_up_end = state.given_up_end.max(last + 1);
         state.has_stragglers |= !stragglers.is_empty();
-        stragglers.into_iter().for_each(|number| state.unsettled.set_in_doubt(number));
+        for number in stragglers {
+            state.unsettled.set_in_doubt(number);
+        }
 
         let (in_doubt, not_stored): (Vec<_>, Vec<_>) =
             failed.iter().partition(|number| state.unsettled.is_in_doubt(**number));
@@ -361,8 +404,9 @@ impl Buffer {
                 unobserved.push((failed, settled.unobserved));
             }
         }
+
         if !problem.is_of_record() {
-            state.note(topic, problem).has_lost_records = true;
+            state.note_failure(topic, problem).has_lost_records = true;
         }
         state.expected_callers += wakers.len();
         drop(state);
@@ -385,23 +429,23 @@ impl Buffer {
     }
 
     /// Takes the records out of the producer that have failed or were cancelled, as far as no broker may have them.
-    fn drop_orphans(&self, ledger: &mut Ledger) {
+    fn drop_orphans(&self, writer: &mut WriterState) {
         let mut state = lock(&self.state);
         let first_open = state.unsettled.first();
         let end = state.given_up_end;
         let is_open = |number: u64| number >= first_open && state.unsettled.is_open(number);
 
-        ledger.producer.retain_before(ticket(end), |ticket| is_open(ticket.number));
-        let has_stragglers = !numbers_before(ledger.producer.batches(), end).all(is_open);
+        writer.producer.retain_before(ticket(end), |ticket| is_open(ticket.number));
+        let has_stragglers = !numbers_before(writer.producer.batches(), end).all(is_open);
         state.has_stragglers = has_stragglers;
     }
 }
 
 /// Takes the `failed` records, in ascending order, out of the producer. Returns those that stay, because a batch that a
 /// broker may have received cannot change, and may still be stored.
-fn withdraw(ledger: &mut Ledger, failed: &[u64], first_open: u64) -> Vec<u64> {
+fn withdraw(writer: &mut WriterState, failed: &[u64], first_open: u64) -> Vec<u64> {
     if let [number] = *failed
-        && ledger.producer.drop_rejected(ticket(number))
+        && writer.producer.drop_rejected(ticket(number))
     {
         return Vec::new();
     }
@@ -409,34 +453,52 @@ fn withdraw(ledger: &mut Ledger, failed: &[u64], first_open: u64) -> Vec<u64> {
     let end = failed.last().map_or(0, |last| last + 1);
     let is_failed = |number: &u64| *number >= first_open && failed.binary_search(number).is_ok();
 
-    ledger
+    writer
         .producer
         .retain_before(ticket(end), |ticket| ticket.number >= first_open && !is_failed(&ticket.number));
-    numbers_before(ledger.producer.batches(), end).filter(is_failed).collect()
+    numbers_before(writer.producer.batches(), end).filter(is_failed).collect()
 }
 
 impl State {
     /// Notes that a caller awaits the record with this number. Returns whether that ends the linger.
     fn count_caller(&mut self, number: u64) -> bool {
-        let is_gathered = number >= self.gathered.first;
         self.expected_callers = self.expected_callers.saturating_sub(1);
-        self.gathered.callers += usize::from(is_gathered);
-        // a few callers beside many unanswered ones wait for those, or they would keep sending small requests
-        let unanswered = || self.gathered.first.saturating_sub(self.unsettled.first());
-        is_gathered && self.expected_callers == 0 && unanswered() <= 4 * self.gathered.callers as u64
+
+        let is_gathered = number >= self.gathered.first;
+        if !is_gathered {
+            return false;
+        }
+
+        self.gathered.callers += 1;
+        if self.expected_callers > 0 {
+            return false;
+        }
+
+        // Two callers that are back while a hundred still await their responses keep lingering. Otherwise those two
+        // would go on sending small requests of their own.
+        let unanswered = self.gathered.first.saturating_sub(self.unsettled.first());
+        unanswered <= UNANSWERED_PER_CALLER * self.gathered.callers as u64
     }
 
-    fn note(&mut self, topic: &Arc<str>, problem: &OutputProblem) -> &mut Trouble {
-        let new =
-            Trouble { problem: problem.clone(), number: 0, at: Instant::now(), has_lost_records: false };
-        let trouble = self.troubles.entry(Arc::clone(topic)).or_insert_with(|| new.clone());
-        (trouble.problem, trouble.at) = (new.problem, new.at);
-        trouble
+    /// Records the latest problem of a topic, and keeps the rest of its entry.
+    fn note_failure(&mut self, topic: &Arc<str>, problem: &OutputProblem) -> &mut TopicFailure {
+        let now = Instant::now();
+        let failure = self.topic_failures.entry(Arc::clone(topic)).or_insert_with(|| TopicFailure {
+            problem: problem.clone(),
+            number: 0,
+            at: now,
+            has_lost_records: false,
+        });
+
+        failure.problem = problem.clone();
+        failure.at = now;
+        failure
     }
 }
 
+/// The numbers of those tickets that belong to the buffer.
 fn numbers(tickets: impl Iterator<Item = Ticket>) -> impl Iterator<Item = u64> {
-    tickets.filter(|it| it.sender == SENDER).map(|it| it.number)
+    tickets.filter(|ticket| ticket.sender == SENDER).map(|ticket| ticket.number)
 }
 
 /// The buffer's records in these batches whose numbers are below `end`.
@@ -449,79 +511,120 @@ fn ticket(number: u64) -> Ticket {
 }
 
 impl Source for Buffer {
-    fn collect(&self, ledger: &mut Ledger) -> Option<Duration> {
-        let (mut state, timeout) = (lock(&self.state), self.limits.delivery_timeout);
+    fn collect(&self, writer: &mut WriterState) -> Option<Duration> {
+        let timeout = self.limits.delivery_timeout;
+
+        let mut state = lock(&self.state);
         let next = Gathered { first: state.unsettled.next(), ..Gathered::default() };
         let Gathered { first, mut blocks, callers, is_urgent } = std::mem::replace(&mut state.gathered, next);
+
+        // A linger that has run out shows that most of the expected callers are not coming back.
         if !is_urgent && !blocks.is_empty() {
-            // a linger that has run out shows that most of the others are not coming back
-            state.expected_callers = state.expected_callers.min(4 * callers.saturating_sub(1));
+            let still_expected = EXPECTED_PER_CALLER * callers.saturating_sub(1);
+            state.expected_callers = state.expected_callers.min(still_expected);
         }
-        state.troubles.retain(|_, it| it.at.elapsed() < timeout.max(GRACE));
-        let (has_orphans, expired) = (take(&mut state.has_orphans), state.unsettled.older_than(timeout));
+
+        state.topic_failures.retain(|_, failure| failure.at.elapsed() < timeout.max(GRACE));
+        let has_orphans = take(&mut state.has_orphans);
+        let expired_end = state.unsettled.older_than(timeout);
         drop(state);
-        // before the push, so that the backoff of orphans delays no new record, and after it for cancelled new ones
-        has_orphans.then(|| self.drop_orphans(ledger));
-        ledger.push(ticket(first), &blocks);
-        has_orphans.then(|| self.drop_orphans(ledger));
-        if !self.is_settled(expired) {
-            self.expire(ledger, expired, self.limits.expiry);
+
+        // Orphans are dropped before the push, so that their backoff delays no new record. They are dropped again
+        // after it, because some of the new records may be cancelled already.
+        if has_orphans {
+            self.drop_orphans(writer);
         }
-        blocks.retain(|it| it.capacity() == BLOCK.1);
-        blocks.iter_mut().for_each(Vec::clear);
+        writer.push(ticket(first), &blocks);
+        if has_orphans {
+            self.drop_orphans(writer);
+        }
+
+        if !self.is_settled(expired_end) {
+            self.expire(writer, expired_end, self.limits.expiry);
+        }
+
+        // A block that has grown for a large record is not reused.
+        blocks.retain(|block| block.capacity() == BLOCK_CAPACITY);
+        for block in &mut blocks {
+            block.clear();
+        }
+
         let mut state = lock(&self.state);
         state.spare.extend(blocks);
-        state.spare.truncate(4 * ENOUGH);
+        state.spare.truncate(MAX_SPARE_BLOCKS);
+
+        // The next collection is due when the oldest record expires.
         state.unsettled.age().map(|age| timeout.saturating_sub(age))
     }
 
-    fn answered(&self, ledger: &mut Ledger, has_failed: bool, _: Duration) {
+    fn answered(&self, writer: &mut WriterState, has_failed: bool, _: Duration) {
         if has_failed && lock(&self.state).has_stragglers {
-            self.drop_orphans(ledger);
+            self.drop_orphans(writer);
         }
     }
 
-    fn stored(&self, _: &mut Ledger, batch: &Batch, key: &TopicPartition, first: Option<i64>) {
+    fn stored(
+        &self,
+        _: &mut WriterState,
+        batch: &Batch,
+        partition: &TopicPartition,
+        base_offset: Option<i64>,
+    ) {
         let mut state = lock(&self.state);
-        state.troubles.remove(&key.topic);
+        state.topic_failures.remove(&partition.topic);
         if state.unsettled.bytes() == 0 {
             return;
         }
+
         let own = batch.tickets().zip(0..).filter(|(ticket, _)| ticket.sender == SENDER);
-        let written =
-            |index| Written { partition: key.partition, offset: first.map(|it| it.saturating_add(index)) };
-        let settled =
-            state.unsettled.settle(own.map(|(it, index)| (it.number, Outcome::Stored(written(index)))));
+        let outcomes = own.map(|(ticket, index)| {
+            let offset = base_offset.map(|base| base.saturating_add(index));
+            (ticket.number, Outcome::Stored(Written { partition: partition.partition, offset }))
+        });
+
+        let settled = state.unsettled.settle(outcomes);
         self.publish(state, settled.wakers);
     }
 
-    fn failed(&self, ledger: &mut Ledger, topic: &Arc<str>, tickets: &[Ticket], problem: &OutputProblem) {
-        use OutputProblem::*;
+    fn failed(
+        &self,
+        writer: &mut WriterState,
+        topic: &Arc<str>,
+        tickets: &[Ticket],
+        problem: &OutputProblem,
+    ) {
         let mut affected = numbers(tickets.iter().copied()).peekable();
         if affected.peek().is_none() {
             return;
         }
+
         if !problem.is_of_record() {
-            lock(&self.state).note(topic, problem).number = ledger.status.failures;
+            lock(&self.state).note_failure(topic, problem).number = writer.status.failures;
             self.changed.notify_waiters();
         }
+
+        // The records before this number fail for good. The others are retried.
         let end = match problem {
-            UnknownTopic { .. } | UnknownPartition { .. } => {
-                lock(&self.state).unsettled.older_than(PROPAGATION)
+            OutputProblem::UnknownTopic { .. } | OutputProblem::UnknownPartition { .. } => {
+                lock(&self.state).unsettled.older_than(METADATA_PROPAGATION)
             }
             _ if problem.is_lasting() => u64::MAX,
-            _ => return ledger.warn(topic, problem),
+            _ => return writer.warn(topic, problem),
         };
-        self.fail(ledger, affected.filter(|it| *it < end).collect(), topic, problem, None);
+
+        let failed = affected.filter(|number| *number < end).collect();
+        self.fail(writer, failed, topic, problem, None);
     }
 
-    fn polled(&self, _: &mut Ledger) -> Option<Duration> {
+    fn polled(&self, _: &mut WriterState) -> Option<Duration> {
         self.relay.begin();
         None
     }
 
     fn in_doubt(&self, batch: &Batch) {
         let mut state = lock(&self.state);
-        numbers(batch.tickets()).for_each(|number| state.unsettled.set_in_doubt(number));
+        for number in numbers(batch.tickets()) {
+            state.unsettled.set_in_doubt(number);
+        }
     }
 }

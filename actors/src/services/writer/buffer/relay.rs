@@ -12,9 +12,11 @@ use crate::base::sync::lock;
 use crate::base::tasks;
 
 /// Fewer callers are woken directly, which costs less than the timer.
-const MANY: usize = 16;
-const PATIENCE: Duration = Duration::from_millis(2);
+const MIN_RELAYED_CALLERS: usize = 16;
+/// How long the first caller has to wake the others.
+const RELAY_TIMEOUT: Duration = Duration::from_millis(2);
 
+/// The callers whose records have outcomes, and who have not been woken yet.
 #[derive(Default)]
 pub(super) struct Relay {
     wakers: Mutex<Vec<Waker>>,
@@ -28,22 +30,28 @@ impl Relay {
         lock(&self.wakers).extend(wakers);
     }
 
-    /// Must be called in the writer's runtime.
+    /// Wakes the first caller, or all of them if they are few. Must be called in the writer's runtime.
     pub(super) fn begin(self: &Arc<Self>) {
         let wakers = lock(&self.wakers);
-        if wakers.len() < MANY {
+        if wakers.len() < MIN_RELAYED_CALLERS {
             drop(wakers);
             return self.wake_all();
         }
-        if !self.has_begun.swap(true, Relaxed) {
-            let (first, this) = (wakers[0].clone(), Arc::clone(self));
-            drop(wakers);
-            first.wake();
-            tasks::spawn(async move {
-                tokio::time::sleep(PATIENCE).await;
-                this.pass_on();
-            });
+
+        let had_begun = self.has_begun.swap(true, Relaxed);
+        if had_begun {
+            return;
         }
+
+        let first = wakers[0].clone();
+        drop(wakers);
+        first.wake();
+
+        let this = Arc::clone(self);
+        tasks::spawn(async move {
+            tokio::time::sleep(RELAY_TIMEOUT).await;
+            this.pass_on();
+        });
     }
 
     /// Wakes the remaining callers, if there are any.
@@ -59,6 +67,9 @@ impl Relay {
         let wakers = std::mem::take(&mut *guard);
         self.has_begun.store(false, Relaxed);
         drop(guard);
-        wakers.into_iter().for_each(Waker::wake);
+
+        for waker in wakers {
+            waker.wake();
+        }
     }
 }

@@ -18,19 +18,32 @@ pub(crate) struct Emitted {
 
 impl Output {
     pub(super) fn emit_locked(&self, input: &Record, record: &Outgoing<'_>) -> Result<(), OutputError> {
-        let staged = record.check(self.0.record_max_bytes).and_then(|()| {
-            self.0.is_running.load(Relaxed).then_some(()).ok_or(OutputProblem::NotRunning)?;
-            if self.0.transactional_writer.is_some() {
-                let why = "a record of a share group cannot join a transaction; use the Output of its own member";
-                return Err(OutputProblem::Invalid { why });
-            }
-            let mut encoded = Vec::with_capacity(record.encoded_limit());
-            record.encode(&mut encoded);
-            let emitted = Box::new(Emitted { output: self.clone(), topic: record.topic().to_owned(), encoded });
+        self.stage_locked(input, record).map_err(|problem| OutputError::new(record.topic(), problem))
+    }
+
+    fn stage_locked(&self, input: &Record, record: &Outgoing<'_>) -> Result<(), OutputProblem> {
+        record.check(self.0.record_max_bytes)?;
+        if !self.0.is_running.load(Relaxed) {
+            return Err(OutputProblem::NotRunning);
+        }
+        if self.0.transactional_writer.is_some() {
+            let why = "a record of a share group cannot join a transaction; use the Output of its own member";
+            return Err(OutputProblem::Invalid { why });
+        }
+
+        let mut encoded = Vec::with_capacity(record.encoded_limit());
+        record.encode(&mut encoded);
+        let emitted = Box::new(Emitted { output: self.clone(), topic: record.topic().to_owned(), encoded });
+
+        let is_staged = match input.locked() {
+            Some(locked) => locked.stage(input.offset(), emitted),
+            None => false,
+        };
+        if !is_staged {
             let why = "the call that received the input has ended; emit before the handler returns, or use Output::send";
-            input.locked().filter(|it| it.stage(input.offset(), emitted)).map(drop).ok_or(OutputProblem::Invalid { why })
-        });
-        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+            return Err(OutputProblem::Invalid { why });
+        }
+        Ok(())
     }
 }
 
@@ -51,8 +64,10 @@ impl Emitted {
 
     /// Why the record is not stored yet.
     pub(crate) fn delay(&self) -> String {
-        let trouble = self.output.buffer().trouble(&self.topic);
-        let why = trouble.map_or_else(|| "no response yet".to_owned(), |it| it.problem.to_string());
+        let why = match self.output.buffer().last_failure(&self.topic) {
+            Some(failure) => failure.problem.to_string(),
+            None => "no response yet".to_owned(),
+        };
         format!("cannot write to topic {}: {why}", self.topic)
     }
 }

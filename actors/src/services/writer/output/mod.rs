@@ -64,6 +64,7 @@ impl Output {
     #[inline]
     pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
         trace_context::add(&mut record, input.headers());
+
         match input.source() {
             #[cfg(feature = "share")]
             None if input.locked().is_some() => self.emit_locked(&input.undecoded(), &record),
@@ -88,11 +89,13 @@ impl Output {
         let Some((claim, attempt)) = input.source() else { return self.emit(input, record) };
         trace_context::add(&mut record, input.headers());
 
-        let stage = |progress: &mut Progress| {
+        let error = |problem| OutputError::new(record.topic(), problem);
+        record.check(self.0.record_max_bytes).map_err(error)?;
+
+        let staged = self.stage(claim, |progress| {
             progress.emit_total(input.offset(), attempt, || claim.actor.caller(), |out| record.encode(out))
-        };
-        let staged = record.check(self.0.record_max_bytes).and_then(|()| self.stage(claim, stage));
-        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+        });
+        staged.map_err(error)
     }
 
     fn emit_for(
@@ -101,13 +104,19 @@ impl Output {
         input: i64,
         record: &Outgoing<'_>,
     ) -> Result<(), OutputError> {
-        let why =
-            "the input was read without a group, so no commit can wait for its output; use Output::send";
-        let staged = record.check(self.0.record_max_bytes).and_then(|()| {
-            let (claim, attempt) = source.ok_or(OutputProblem::Invalid { why })?;
-            self.stage(claim, |it| it.emit(input, attempt, || claim.actor.caller(), |out| record.encode(out)))
+        let error = |problem| OutputError::new(record.topic(), problem);
+        record.check(self.0.record_max_bytes).map_err(error)?;
+
+        let Some((claim, attempt)) = source else {
+            let why =
+                "the input was read without a group, so no commit can wait for its output; use Output::send";
+            return Err(error(OutputProblem::Invalid { why }));
+        };
+
+        let staged = self.stage(claim, |progress| {
+            progress.emit(input, attempt, || claim.actor.caller(), |out| record.encode(out))
         });
-        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+        staged.map_err(error)
     }
 
     /// Emits a record of a partition's actor that has no input. `claim` is `None` unless that actor is running.
@@ -117,15 +126,20 @@ impl Output {
         mut record: Outgoing<'_>,
     ) -> Result<(), OutputError> {
         trace_context::add(&mut record, std::iter::empty());
-        let why = "the partition's actor has not started or has ended; use Output::send";
-        let staged = record.check(self.0.record_max_bytes).and_then(|()| {
-            let claim = claim.ok_or(OutputProblem::Invalid { why })?;
-            self.stage(claim, |progress| {
-                progress.emit_unbound(claim.actor.caller(), |out| record.encode(out));
-                Ok(())
-            })
+
+        let error = |problem| OutputError::new(record.topic(), problem);
+        record.check(self.0.record_max_bytes).map_err(error)?;
+
+        let Some(claim) = claim else {
+            let why = "the partition's actor has not started or has ended; use Output::send";
+            return Err(error(OutputProblem::Invalid { why }));
+        };
+
+        let staged = self.stage(claim, |progress| {
+            progress.emit_unbound(claim.actor.caller(), |out| record.encode(out));
+            Ok(())
         });
-        staged.map_err(|problem| OutputError::new(record.topic(), problem))
+        staged.map_err(error)
     }
 
     /// Binds a claim to this writer, and lets `stage` add to its output.
@@ -143,9 +157,12 @@ impl Output {
             let why = "with troupe.exactly.once, an input and its Output must belong to the same member";
             return Err(OutputProblem::Invalid { why });
         }
-        let staged = claim
-            .positions
-            .with(|it| it.bind(collector.id(), || collector.bind(claim)).then(|| stage(&mut it.progress)));
+
+        let staged = claim.positions.with(|outbox| {
+            let is_bound = outbox.bind(collector.id(), || collector.bind(claim));
+            if is_bound { Some(stage(&mut outbox.progress)) } else { None }
+        });
+
         let why = match staged {
             Some(Ok(())) => return Ok(()),
             Some(Err(Refusal::Acknowledged)) => {
@@ -173,13 +190,25 @@ impl Output {
         mut record: Outgoing<'_>,
     ) -> impl Future<Output = Result<Written, OutputError>> + Send + use<> {
         trace_context::add(&mut record, std::iter::empty());
-        let (this, topic, mut encoded) = (Arc::clone(&self.0), record.topic().to_owned(), Vec::new());
-        let checked = record.check(this.record_max_bytes).map(|()| record.encode(&mut encoded));
+
+        // The record is encoded at once, so that the future borrows nothing.
+        let shared = Arc::clone(&self.0);
+        let topic = record.topic().to_owned();
+        let checked = record.check(shared.record_max_bytes);
+        let mut encoded = Vec::new();
+        if checked.is_ok() {
+            record.encode(&mut encoded);
+        }
+
         async move {
-            let running = this.is_running.load(Relaxed).then_some(()).ok_or(OutputProblem::NotRunning);
-            let delivery = checked.and(running).and_then(|()| this.buffer.enqueue(&encoded));
+            let queued = match checked {
+                Ok(()) if shared.is_running.load(Relaxed) => shared.buffer.enqueue(&encoded),
+                Ok(()) => Err(OutputProblem::NotRunning),
+                Err(problem) => Err(problem),
+            };
             drop(encoded);
-            delivery.map_err(|problem| OutputError::new(&topic, problem))?.cancelling().await
+
+            queued.map_err(|problem| OutputError::new(&topic, problem))?.cancelling().await
         }
     }
 }
