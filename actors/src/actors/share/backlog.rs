@@ -1,8 +1,8 @@
 //! The acquired records of a subscription, from which all its streams take their work.
 //!
-//! A partition is *held back* while it is stopped, or has as many records in [trouble](Trouble) as the handlers have places.
-//! It is then neither fetched nor delivered, and its records leave their room to the other partitions. A pause only ends the
-//! fetches, because a record that stays locked would block its partition for the whole group.
+//! A partition is *held back* while it is stopped, or has as many [stalled records](StalledRecord) as the handlers have
+//! places. It is then neither fetched nor delivered, and its records leave their room to the other partitions. A pause
+//! only ends the fetches, because a record that stays locked would block its partition for the whole group.
 //!
 //! Records near their delivery limit wait apart from the others, in the [`Isolation`].
 
@@ -20,7 +20,7 @@ use kafka_troupe_proto::share::{Demand, Portion, Risk};
 use tokio::sync::Notify;
 
 use super::isolation::Isolation;
-use super::{MemberParts, ProbeRight, Stop, Trouble, now};
+use super::{MemberParts, ProbePermit, StalledRecord, now};
 use crate::actors::stream_queue::Marks;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Outlet;
@@ -32,6 +32,8 @@ use crate::data::registry::{Halt, HaltReason, TopicRegistry};
 
 /// How long the other subscriptions wait for the response to a probe.
 const PROBE_TIME: Duration = Duration::from_secs(1);
+/// A count of held records that leaves no room for a fetch, and to which the reserved records can still be added.
+const NO_ROOM: usize = usize::MAX / 2;
 
 /// The handlers have room for the records of a fetcher that has asked in vain.
 #[derive(Message)]
@@ -39,7 +41,7 @@ const PROBE_TIME: Duration = Duration::from_secs(1);
 pub(super) struct RoomFreed;
 
 /// Records of one lock that no handler has had yet.
-pub(super) struct Run {
+pub(super) struct RecordRun {
     pub(super) lock: Arc<Lock>,
     pub(super) batch: Arc<SharedBatch>,
     pub(super) records: VecDeque<RawRecord>,
@@ -48,6 +50,7 @@ pub(super) struct Run {
 /// One record on its way through a handler.
 pub(super) struct Job {
     pub(super) record: Record,
+    /// `None` until the record fails or stalls.
     pub(super) history: Option<Box<History>>,
 }
 
@@ -56,8 +59,10 @@ pub(super) struct Job {
 pub(super) struct History {
     pub(super) failures: u32,
     pub(super) marks: Marks,
-    /// Identifies the record's trouble.
-    pub(super) ticket: Option<u64>,
+    /// The record's key among the stalled records of its partition, once it has been reported.
+    ///
+    /// The entry stays until the job is finished. If it is missing before that, an operator has given the record up.
+    pub(super) stall_id: Option<u64>,
 }
 
 impl Job {
@@ -70,13 +75,24 @@ impl Job {
         self.record.offset()..self.record.offset() + 1
     }
 
-    fn ticket(&self) -> Option<u64> {
-        self.history.as_ref()?.ticket
+    fn stall_id(&self) -> Option<u64> {
+        self.history.as_ref()?.stall_id
     }
 }
 
+/// What the backlog knows of an unfinished [`Job`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JobState {
+    /// The record has no [`Stop`](super::Stop), or that has been lifted.
+    Runnable,
+    Stopped,
+    /// An operator has skipped the record or written its dead letter, so it already has its acknowledgement.
+    GivenUp,
+}
+
+/// What a driver takes from the backlog, or puts back.
 pub(super) enum Work {
-    New(Run),
+    New(RecordRun),
     Again(Job),
 }
 
@@ -90,12 +106,20 @@ impl Work {
 }
 
 /// Consecutive records that need no more work.
-pub(super) struct Done {
+pub(super) struct FinishedRange {
     pub(super) lock: Arc<Lock>,
     pub(super) offsets: Range<i64>,
     pub(super) ack: Ack,
     /// The bytes of their keys and values.
     pub(super) bytes: u64,
+}
+
+/// The records that the handlers have accepted or rejected.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct FinishedCount {
+    pub(crate) records: u64,
+    /// The bytes of their keys and values.
+    pub(crate) bytes: u64,
 }
 
 /// See the [module documentation](self). No code of the application runs under its lock.
@@ -109,14 +133,15 @@ pub(crate) struct Backlog {
 #[derive(Default)]
 struct State {
     streams: usize,
+    /// The most calls that all streams together have at once.
     places: usize,
     max_queued_bytes: usize,
     max_unstored_bytes: usize,
-    partitions: BTreeMap<TopicPartition, Partition>,
-    runs: VecDeque<Run>,
+    partitions: BTreeMap<TopicPartition, PartitionState>,
+    runs: VecDeque<RecordRun>,
     retries: VecDeque<Job>,
     isolation: Isolation,
-    probe_right: ProbeRight,
+    probe_permit: ProbePermit,
     /// The records in `runs`, `retries` and `isolation`.
     queued: usize,
     /// Counts an equal part of the queued records as waiting for each stream's handler.
@@ -124,21 +149,23 @@ struct State {
     demand: Demand,
     fetchers: BTreeMap<i32, Outlet<RoomFreed>>,
     /// The drivers that have asked for work in vain, by stream.
-    idle: BTreeMap<u32, Waker>,
-    /// Nothing is fetched while no handler runs.
+    idle_drivers: BTreeMap<u32, Waker>,
+    /// The number of running handlers. Nothing is fetched while there is none.
     drivers: usize,
-    tickets: u64,
+    last_stall_id: u64,
     unstored_bytes: usize,
+    /// A record has stopped the whole subscription.
     is_stopped: bool,
     is_draining: bool,
-    /// The finished records and their bytes.
-    counted: (u64, u64),
+    finished: FinishedCount,
 }
 
 #[derive(Default)]
-struct Partition {
+struct PartitionState {
+    /// The readable records that are queued, with a driver or stalled.
     unfinished: usize,
-    troubles: BTreeMap<u64, Trouble>,
+    /// By stall id, and so the oldest first.
+    stalled: BTreeMap<u64, StalledRecord>,
     is_held_back: bool,
     /// A probe has shown that the partition's next record is far from its delivery limit.
     is_probed: bool,
@@ -147,61 +174,80 @@ struct Partition {
     skipped_batch: Option<i64>,
 }
 
+impl PartitionState {
+    /// The number of `unfinished` records that have a [`Stop`](super::Stop).
+    fn stopped_records(&self) -> usize {
+        self.stalled.values().filter(|stalled| stalled.stop.is_some() && !stalled.is_unreadable()).count()
+    }
+}
+
 impl State {
-    fn partition(&mut self, key: &TopicPartition) -> &mut Partition {
+    fn partition(&mut self, key: &TopicPartition) -> &mut PartitionState {
         self.partitions.entry(key.clone()).or_default()
     }
 
-    /// A drain gives each record an attempt, because returning it would use up a delivery.
-    fn delivers(&self, key: &TopicPartition) -> bool {
-        self.is_draining || !(self.is_stopped || self.partitions.get(key).is_some_and(|it| it.is_held_back))
+    fn all_stalled(&self) -> impl Iterator<Item = &StalledRecord> {
+        self.partitions.values().flat_map(|partition| partition.stalled.values())
     }
 
-    /// The records that count against the demand.
-    fn held(&self) -> usize {
-        let queued = self.runs.iter().filter(|run| self.delivers(&run.lock.partition));
-        let queued_bytes: usize = queued.map(|run| run.batch.batch.payload.len()).sum();
-        if queued_bytes >= self.max_queued_bytes || self.is_isolating() {
-            return usize::MAX / 2;
+    /// Whether new records of this partition may begin.
+    fn delivers(&self, key: &TopicPartition) -> bool {
+        // A drain gives each record an attempt, because returning it would use up a delivery.
+        if self.is_draining {
+            return true;
         }
-        let moving = self.partitions.values().filter(|it| !it.is_held_back);
-        moving.map(|it| it.unfinished.saturating_sub(it.troubles.len())).sum()
+
+        !self.is_stopped && !self.partitions.get(key).is_some_and(|partition| partition.is_held_back)
+    }
+
+    /// The records that count against the demand, or [`NO_ROOM`] if nothing may be fetched.
+    fn held(&self) -> usize {
+        let deliverable = self.runs.iter().filter(|run| self.delivers(&run.lock.partition));
+        let queued_bytes: usize = deliverable.map(|run| run.batch.batch.payload.len()).sum();
+        if queued_bytes >= self.max_queued_bytes || self.is_isolating() {
+            return NO_ROOM;
+        }
+
+        let moving = self.partitions.values().filter(|partition| !partition.is_held_back);
+        moving.map(|partition| partition.unfinished.saturating_sub(partition.stalled.len())).sum()
     }
 
     /// Whether a record is handled alone, or waits for that.
     fn is_isolating(&self) -> bool {
-        self.isolation.has_turn() || self.isolation.next(|key| self.delivers(key)).is_some()
+        self.isolation.has_active() || self.isolation.next(|key| self.delivers(key)).is_some()
     }
 
-    /// Lets other subscriptions probe, unless this one still needs the right. Their fetchers ask again at their next tick.
-    fn release_probe_right(&self) {
+    /// Lets other subscriptions probe, unless this one still needs the permit. Their fetchers ask again at their next
+    /// tick.
+    fn release_probe_permit(&self) {
         if !self.is_isolating() && !self.demand.is_probe_in_flight() {
-            self.probe_right.release();
+            self.probe_permit.release();
         }
     }
 
-    /// Whether the streams have no record other than failing ones, and no fetch can bring any.
+    /// Whether the streams have no record other than stalled ones, and no fetch can bring any.
     fn is_quiet(&self) -> bool {
         let unfinished: usize = self.partitions.values().map(|partition| partition.unfinished).sum();
-        let troubles = self.partitions.values().flat_map(|partition| partition.troubles.values());
-        let failing = troubles.filter(|trouble| !trouble.is_unreadable()).count();
+        let stalled = self.all_stalled().filter(|stalled| !stalled.is_unreadable()).count();
         let queued: usize = self.runs.iter().map(|run| run.records.len()).sum();
 
-        unfinished <= failing + queued + self.isolation.waiting_records() && !self.demand.is_fetching()
+        unfinished <= stalled + queued + self.isolation.waiting_records() && !self.demand.is_fetching()
     }
 
-    /// Applies a change of a partition's troubles.
-    fn review(&mut self, key: &TopicPartition) {
-        let (places, partition) = (self.places, self.partition(key));
-        let is_stopped =
-            partition.troubles.values().any(|it| it.stop.is_some_and(|stop| stop != Stop::Reported));
-        partition.is_held_back = is_stopped || partition.troubles.len() >= places;
+    /// Decides anew what is held back, after a change of the stalled records of this partition.
+    fn review_stalled(&mut self, key: &TopicPartition) {
+        let places = self.places;
+        let partition = self.partition(key);
+        let is_stopped = partition.stalled.values().any(StalledRecord::stops_partition);
+        partition.is_held_back = is_stopped || partition.stalled.len() >= places;
+
         if is_stopped || self.is_stopped {
-            let mut all = self.partitions.values().flat_map(|it| it.troubles.values());
-            self.is_stopped = all.any(|it| matches!(it.stop, Some(Stop::Subscription | Stop::ActorEnded)));
+            let is_any_stopping = self.all_stalled().any(StalledRecord::stops_subscription);
+            self.is_stopped = is_any_stopping;
         }
+
         self.wake_drivers();
-        self.fetchers.values().for_each(|fetcher| fetcher.do_send(RoomFreed));
+        self.wake_fetchers();
     }
 
     fn set_queued(&mut self, queued: usize) {
@@ -212,87 +258,113 @@ impl State {
         }
     }
 
-    /// Takes a retry, or new records for the `free` places or for a millisecond.
-    fn take(&mut self, free: usize) -> Option<Work> {
+    /// Chooses a driver's next work: a retry, or else an isolated record, or else other new records.
+    fn take(&mut self, free_places: usize) -> Option<Work> {
         if self.unstored_bytes >= self.max_unstored_bytes {
             return None;
         }
+
         if self.is_draining {
-            // a record that has not begun when the shutdown ends loses a delivery too
+            // A record that has not begun when the shutdown ends loses a delivery too.
             if let Some(run) = self.isolation.take_at_once() {
                 return Some(Work::New(run));
             }
-        } else if self.isolation.has_turn() {
-            let has_turn = |job: &Job| self.isolation.is_turn_of(&job.locked().lock, &job.offsets());
-            let place = self.retries.iter().position(has_turn)?;
-            return self.retries.remove(place).map(Work::Again);
+        } else if self.isolation.has_active() {
+            // Nothing may run beside the isolated record, so only its own retry is work.
+            let is_active = |job: &Job| self.isolation.is_active(&job.locked().lock, &job.offsets());
+            let index = self.retries.iter().position(is_active)?;
+            return self.retries.remove(index).map(Work::Again);
         }
 
         if let Some(job) = self.retries.pop_front() {
             return Some(Work::Again(job));
         }
-        if let Some(place) = self.isolation.next(|key| self.delivers(key)) {
+
+        if let Some(index) = self.isolation.next(|key| self.delivers(key)) {
             let is_alone = self.is_quiet();
-            return self.isolation.begin(place, is_alone, now()).map(Work::New);
+            return self.isolation.begin(index, is_alone, now()).map(Work::New);
         }
 
-        let at = self.runs.iter().position(|run| self.delivers(&run.lock.partition))?;
+        self.take_new(free_places).map(Work::New)
+    }
+
+    /// Takes one record for each free place, or as many as a stream finishes in a millisecond if that is more.
+    fn take_new(&mut self, free_places: usize) -> Option<RecordRun> {
+        let index = self.runs.iter().position(|run| self.delivers(&run.lock.partition))?;
         self.isolation.others_began();
 
-        let most = free.max(self.demand.pace() / self.streams);
-        let run = &mut self.runs[at];
+        let most = free_places.max(self.demand.pace() / self.streams);
+        let run = &mut self.runs[index];
         if run.records.len() <= most {
-            return self.runs.remove(at).map(Work::New);
+            return self.runs.remove(index);
         }
 
         let records = run.records.drain(..most).collect();
-        Some(Work::New(Run { lock: Arc::clone(&run.lock), batch: Arc::clone(&run.batch), records }))
+        Some(RecordRun { lock: Arc::clone(&run.lock), batch: Arc::clone(&run.batch), records })
     }
 
     fn wake_drivers(&mut self) {
-        std::mem::take(&mut self.idle).into_values().for_each(Waker::wake);
+        for waker in std::mem::take(&mut self.idle_drivers).into_values() {
+            waker.wake();
+        }
     }
 
-    /// Wakes the fetcher that may fetch now, and the drivers if an isolated record waits for its turn.
-    fn wake_next(&mut self) {
-        self.release_probe_right();
+    fn wake_fetchers(&self) {
+        for fetcher in self.fetchers.values() {
+            fetcher.do_send(RoomFreed);
+        }
+    }
 
-        if self.isolation.waiting_records() > 0 && !self.isolation.has_turn() {
+    /// Wakes the fetcher that may fetch now, and the drivers if an isolated record waits to begin.
+    fn wake_next(&mut self) {
+        self.release_probe_permit();
+
+        if self.isolation.waiting_records() > 0 && !self.isolation.has_active() {
             self.wake_drivers();
         }
 
-        let next = self.demand.next(self.held(), now()).and_then(|broker| self.fetchers.get(&broker));
-        next.inspect(|fetcher| fetcher.do_send(RoomFreed));
+        let held = self.held();
+        let next_broker = self.demand.next(held, now());
+        if let Some(fetcher) = next_broker.and_then(|broker| self.fetchers.get(&broker)) {
+            fetcher.do_send(RoomFreed);
+        }
     }
 
-    fn add_trouble(&mut self, trouble: Trouble) -> u64 {
-        self.tickets += 1;
-        let (ticket, key) = (self.tickets, trouble.lock.partition.clone());
-        self.partition(&key).troubles.insert(ticket, trouble);
-        self.review(&key);
-        ticket
+    /// Lists a record as stalled, and returns its stall id.
+    fn add_stalled(&mut self, stalled: StalledRecord) -> u64 {
+        self.last_stall_id += 1;
+        let stall_id = self.last_stall_id;
+
+        let key = stalled.lock.partition.clone();
+        self.partition(&key).stalled.insert(stall_id, stalled);
+        self.review_stalled(&key);
+
+        stall_id
     }
 }
 
 impl Backlog {
     pub(super) fn new(parts: &MemberParts, handlers: &[ActorMeter], window: usize) -> Self {
-        /// Renewals queue behind a fetch.
-        const LONGEST_WAIT: Duration = Duration::from_millis(500);
+        /// Limits the wait of a fetch, because renewals queue behind it.
+        const LONGEST_FETCH_WAIT: Duration = Duration::from_millis(500);
         /// How long an isolated record waits for other calls, if `troupe.handler.stuck.ms` is 0.
-        const DEFAULT_PATIENCE: Duration = Duration::from_secs(30);
+        const DEFAULT_ISOLATION_WAIT: Duration = Duration::from_secs(30);
 
         let config = &parts.config;
-        let patience = if config.handler_stuck.is_zero() { DEFAULT_PATIENCE } else { config.handler_stuck };
+        let fetch_wait = config.fetch_wait_max.min(LONGEST_FETCH_WAIT);
+        let isolation_wait =
+            if config.handler_stuck.is_zero() { DEFAULT_ISOLATION_WAIT } else { config.handler_stuck };
         let streams = handlers.len();
         let places = streams.saturating_mul(window).min(i32::MAX as usize);
+
         let state = State {
             streams,
             places,
             max_queued_bytes: streams.saturating_mul(config.queued_max_bytes as usize),
             max_unstored_bytes: streams.saturating_mul(config.output_max_bytes as usize),
-            demand: Demand::new(places, config.share_max_records, config.fetch_wait_max.min(LONGEST_WAIT)),
-            isolation: Isolation::new(patience),
-            probe_right: parts.probe_right.clone(),
+            demand: Demand::new(places, config.share_max_records, fetch_wait),
+            isolation: Isolation::new(isolation_wait),
+            probe_permit: parts.probe_permit.clone(),
             waiting: handlers.iter().map(|handler| handler.enqueue(0)).collect(),
             ..State::default()
         };
@@ -313,8 +385,11 @@ impl Backlog {
         state.fetchers = fetchers;
     }
 
+    /// Whether the partition may be fetched.
     pub(super) fn wants(&self, key: &TopicPartition) -> bool {
-        let (is_paused, state) = (self.pauses(key).next().is_some(), self.state());
+        let is_paused = self.pauses(key).next().is_some();
+        let state = self.state();
+
         !is_paused && !state.is_draining && state.drivers > 0 && state.delivers(key)
     }
 
@@ -344,39 +419,49 @@ impl Backlog {
 
     /// Reserves room for a fetch, until [`withdraw`](Self::withdraw). Otherwise the fetcher gets [`RoomFreed`] later.
     pub(super) fn reserve(&self, broker: i32) -> Option<Portion> {
-        let mut state = Some(self.state()).filter(|it| !it.is_draining)?;
+        let mut state = self.state();
+        if state.is_draining {
+            return None;
+        }
+
         let held = state.held();
         let now = now();
 
-        let needs_right = state.demand.needs_probe(broker) && !state.is_isolating();
-        if needs_right && !state.probe_right.take(now, PROBE_TIME) {
-            return None;
+        if state.demand.needs_probe(broker) && !state.is_isolating() {
+            let has_permit = state.probe_permit.take(now, PROBE_TIME);
+            if !has_permit {
+                return None;
+            }
         }
 
         let portion = state.demand.reserve(broker, held, now);
         match portion {
             Some(_) => state.wake_next(),
-            None => state.release_probe_right(),
+            None => state.release_probe_permit(),
         }
         portion
     }
 
+    /// Ends a fetcher's reservation, or its wait for one.
     pub(super) fn withdraw(&self, broker: i32) {
         let mut state = self.state();
         state.demand.withdraw(broker);
         state.wake_next();
     }
 
-    pub(super) fn add(&self, runs: Vec<Run>, round_trip: Duration) {
+    /// Queues the records of a fetch, which took `round_trip` beyond the wait that it allowed.
+    pub(super) fn add(&self, runs: Vec<RecordRun>, round_trip: Duration) {
         let mut state = self.state();
         state.demand.note_round_trip(round_trip);
         if runs.is_empty() {
             return;
         }
 
-        // a member that has crashed held records of any partition
+        // Such a record suggests that a member has crashed, and that member may have held records of any partition.
         if runs.iter().any(|run| run.lock.risk > Risk::Low) {
-            state.partitions.values_mut().for_each(|partition| partition.is_probed = false);
+            for partition in state.partitions.values_mut() {
+                partition.is_probed = false;
+            }
         }
 
         let mut queued = state.queued;
@@ -385,13 +470,14 @@ impl Backlog {
             state.partition(&run.lock.partition).unfinished += run.records.len();
 
             if run.lock.is_isolated() {
-                // if another subscription has the right, it is too late to keep their records apart
-                state.probe_right.take(now(), state.isolation.patience());
+                // If another subscription has the permit, it is too late to keep their records apart.
+                state.probe_permit.take(now(), state.isolation.max_wait());
                 state.isolation.add(run);
             } else {
                 state.runs.push_back(run);
             }
         }
+
         state.set_queued(queued);
         state.wake_drivers();
     }
@@ -410,32 +496,40 @@ impl Backlog {
     }
 
     /// Stops the partition of unreadable records. Returns `false` if an operator has already given up their batch.
-    pub(super) fn add_unreadable(&self, trouble: Trouble) -> bool {
+    ///
+    /// A batch with the offsets 0 to 99 can take several fetches. One skip covers all of them, also the later ones.
+    pub(super) fn add_unreadable(&self, unreadable: StalledRecord) -> bool {
         let mut state = self.state();
-        let is_kept = state.partition(&trouble.lock.partition).skipped_batch != Some(trouble.next());
-        is_kept.then(|| state.add_trouble(trouble)).is_some()
+        if state.partition(&unreadable.lock.partition).skipped_batch == Some(unreadable.next()) {
+            return false;
+        }
+
+        state.add_stalled(unreadable);
+        true
     }
 
     /// Ends the waits of the partition's records whose locks are lost.
     pub(super) fn locks_lost(&self, key: &TopicPartition) {
-        self.change_troubles(key, |it| !(it.is_unreadable() && it.lock.has_ended()));
+        // Unreadable records have no job that could notice the loss and remove their entry.
+        self.retain_stalled(key, |stalled| !(stalled.is_unreadable() && stalled.lock.has_ended()));
     }
 
-    fn change_troubles(&self, key: &TopicPartition, mut is_kept: impl FnMut(&mut Trouble) -> bool) {
+    /// Changes or removes the stalled records of a partition, and wakes the jobs that wait.
+    fn retain_stalled(&self, key: &TopicPartition, mut is_kept: impl FnMut(&mut StalledRecord) -> bool) {
         let mut state = self.state();
-        state.partition(key).troubles.retain(|_, it| is_kept(it));
-        state.review(key);
+        state.partition(key).stalled.retain(|_, stalled| is_kept(stalled));
+        state.review_stalled(key);
         self.changed.notify_waiters();
     }
 }
 
 /// What the streams do.
 impl Backlog {
-    /// Takes a retry, or new records for the `free` places or for a millisecond. Otherwise `waker` is woken later.
-    pub(super) fn take(&self, stream: u32, free: usize, waker: &Waker) -> Option<Work> {
+    /// Takes a retry, or new records for the free places or for a millisecond. Otherwise `waker` is woken later.
+    pub(super) fn take(&self, stream: u32, free_places: usize, waker: &Waker) -> Option<Work> {
         let mut state = self.state();
-        let Some(work) = state.take(free) else {
-            state.idle.insert(stream, waker.clone());
+        let Some(work) = state.take(free_places) else {
+            state.idle_drivers.insert(stream, waker.clone());
             return None;
         };
 
@@ -447,9 +541,10 @@ impl Backlog {
     pub(super) fn count_drivers(&self, change: isize) {
         let mut state = self.state();
         state.drivers = state.drivers.saturating_add_signed(change);
-        state.fetchers.values().for_each(|fetcher| fetcher.do_send(RoomFreed));
+        state.wake_fetchers();
     }
 
+    /// Returns unfinished records, for any stream to take.
     pub(super) fn put_back(&self, work: Work) {
         let mut state = self.state();
         let queued = state.queued + work.records();
@@ -458,7 +553,7 @@ impl Backlog {
         match work {
             Work::New(run) if run.lock.is_isolated() => {
                 let offset = run.records[0].offset;
-                state.isolation.end_turn_of(&run.lock, &(offset..offset + 1));
+                state.isolation.deactivate(&run.lock, &(offset..offset + 1));
                 state.isolation.add(run);
             }
             Work::New(run) => state.runs.push_front(run),
@@ -467,58 +562,82 @@ impl Backlog {
         state.wake_drivers();
     }
 
-    pub(super) fn finish(&self, all: impl IntoIterator<Item = Done>) {
-        let (mut state, now) = (self.state(), now());
-        for Done { lock, offsets, ack, bytes } in all {
+    /// Counts finished records, and passes their acknowledgements to their fetchers.
+    pub(super) fn finish(&self, ranges: impl IntoIterator<Item = FinishedRange>) {
+        let mut state = self.state();
+        let now = now();
+
+        for FinishedRange { lock, offsets, ack, bytes } in ranges {
             let records = (offsets.end - offsets.start) as usize;
             state.partition(&lock.partition).unfinished -= records;
+
             if ack != Ack::Release {
                 state.demand.count_finished(records, now);
-                state.counted = (state.counted.0 + records as u64, state.counted.1 + bytes);
+                state.finished.records += records as u64;
+                state.finished.bytes += bytes;
             }
+
             if lock.is_isolated() {
                 state.isolation.finished(&lock, &offsets);
                 state.wake_drivers();
             }
+
             lock.finish(offsets, ack);
         }
+
         state.wake_next();
     }
 
-    /// Finishes one record, and ends its trouble.
+    /// Finishes one record, and removes it from the stalled ones.
     pub(super) fn finish_job(&self, job: &Job, ack: Ack) {
         let lock = &job.locked().lock;
-        self.finish([Done { lock: Arc::clone(lock), offsets: job.offsets(), ack, bytes: job.record.size() }]);
-        if let Some(ticket) = job.ticket() {
+        let range =
+            FinishedRange { lock: Arc::clone(lock), offsets: job.offsets(), ack, bytes: job.record.size() };
+        self.finish([range]);
+
+        if let Some(stall_id) = job.stall_id() {
             let mut state = self.state();
-            state.partition(&lock.partition).troubles.remove(&ticket);
-            state.review(&lock.partition);
+            state.partition(&lock.partition).stalled.remove(&stall_id);
+            state.review_stalled(&lock.partition);
         }
     }
 
-    /// Adds or updates the trouble of a record, unless an operator has given the record up.
-    pub(super) fn report(&self, job: &mut Job, trouble: Trouble) {
-        let (mut state, key) = (self.state(), trouble.lock.partition.clone());
-        if !trouble.has_retry_limit && state.isolation.end_turn_of(&trouble.lock, &trouble.offsets) {
-            state.review(&key);
+    /// Lists a record as stalled or updates its entry, unless an operator has given the record up.
+    pub(super) fn report_stalled(&self, job: &mut Job, stalled: StalledRecord) {
+        let mut state = self.state();
+        let key = stalled.lock.partition.clone();
+
+        // An isolated record that may never finish must not keep the member from all other records.
+        if !stalled.has_retry_limit {
+            let was_active = state.isolation.deactivate(&stalled.lock, &stalled.offsets);
+            if was_active {
+                state.review_stalled(&key);
+            }
         }
 
-        let Some(ticket) = job.ticket() else {
-            job.history.get_or_insert_default().ticket = Some(state.add_trouble(trouble));
+        let Some(stall_id) = job.stall_id() else {
+            let stall_id = state.add_stalled(stalled);
+            job.history.get_or_insert_default().stall_id = Some(stall_id);
             return;
         };
-        let Some(known) = state.partition(&key).troubles.get_mut(&ticket) else { return };
-        let has_changed = known.stop != trouble.stop;
-        *known = Trouble { since: known.since, ..trouble };
-        if has_changed {
-            state.review(&key);
+
+        let Some(known) = state.partition(&key).stalled.get_mut(&stall_id) else { return };
+        let has_stop_changed = known.stop != stalled.stop;
+        *known = StalledRecord { since: known.since, ..stalled };
+        if has_stop_changed {
+            state.review_stalled(&key);
         }
     }
 
-    /// What the record stops. Returns `None` if an operator has given it up.
-    pub(super) fn stop_of(&self, job: &Job) -> Option<Option<Stop>> {
-        let Some(ticket) = job.ticket() else { return Some(None) };
-        self.state().partition(&job.locked().lock.partition).troubles.get(&ticket).map(|it| it.stop)
+    pub(super) fn state_of(&self, job: &Job) -> JobState {
+        let Some(stall_id) = job.stall_id() else { return JobState::Runnable };
+
+        let mut state = self.state();
+        match state.partition(&job.locked().lock.partition).stalled.get(&stall_id) {
+            None => JobState::GivenUp,
+            Some(stalled) if stalled.stop.is_some() => JobState::Stopped,
+            Some(_) => JobState::Runnable,
+        }
     }
 
     /// Changes the bytes of output that wait to be stored. No call begins while they exceed their limit.
@@ -533,81 +652,96 @@ impl Backlog {
 
 /// What the application and its operators do.
 impl Backlog {
-    /// Begins or ends a pause. Returns whether the partition was paused before.
+    /// Begins a pause for this reason, or ends it if there is none. Returns whether the partition was paused before.
     pub(crate) fn set_pause(&self, key: &TopicPartition, why: Option<&str>) -> bool {
         let mut state = self.state();
         let pause = &mut state.partition(key).pause;
         let was_paused = pause.is_some();
-        *pause = why.map(|why| pause.take().unwrap_or_else(|| Halt::now(why)));
+
+        match why {
+            // An earlier pause keeps its reason and its time.
+            Some(_) if was_paused => {}
+            Some(why) => *pause = Some(Halt::now(why)),
+            None => *pause = None,
+        }
         was_paused
     }
 
+    /// The partition's own pause, and that of its topic.
     pub(crate) fn pauses(&self, key: &TopicPartition) -> impl Iterator<Item = (HaltReason, Halt)> + use<> {
-        let own = self.state().partitions.get(key).and_then(|it| it.pause.clone());
-        let of_topic = self.registry.topic_pause(&key.topic).map(|it| (HaltReason::TopicPaused, it));
-        own.map(|it| (HaltReason::Paused, it)).into_iter().chain(of_topic)
+        let own = self.state().partitions.get(key).and_then(|partition| partition.pause.clone());
+        let own = own.map(|halt| (HaltReason::Paused, halt));
+        let of_topic = self.registry.topic_pause(&key.topic).map(|halt| (HaltReason::TopicPaused, halt));
+
+        own.into_iter().chain(of_topic)
     }
 
     /// Delivers the stopped records of a partition again. Unreadable ones must be released for that.
     pub(crate) fn retry(&self, key: &TopicPartition) {
         self.registry.give_up_counts.renew(key);
-        self.change_troubles(key, |it| {
-            let is_unreadable = it.is_unreadable();
+
+        self.retain_stalled(key, |stalled| {
+            let is_unreadable = stalled.is_unreadable();
             if is_unreadable {
-                it.lock.finish(it.offsets.clone(), Ack::Release);
+                stalled.lock.finish(stalled.offsets.clone(), Ack::Release);
             }
-            it.stop = None;
+
+            stalled.stop = None;
             !is_unreadable
         });
     }
 
     /// Delivers the records again that have found the application's actor ended.
     pub(super) fn retry_for_new_actor(&self) {
-        let awaits_actor = |trouble: &Trouble| trouble.stop == Some(Stop::ActorEnded);
-
-        for waiting in self.troubles().iter().filter(|trouble| awaits_actor(trouble)) {
-            self.change_troubles(&waiting.lock.partition, |trouble| {
-                trouble.stop = trouble.stop.filter(|_| !awaits_actor(trouble));
+        for waiting in self.stalled_records().iter().filter(|stalled| stalled.awaits_actor()) {
+            self.retain_stalled(&waiting.lock.partition, |stalled| {
+                if stalled.awaits_actor() {
+                    stalled.stop = None;
+                }
                 true
             });
         }
     }
 
     /// Acknowledges a record, or all of an unreadable batch, whatever a handler still does with it.
-    pub(crate) fn give_up(&self, trouble: &Trouble, ack: Ack) {
-        let key = &trouble.lock.partition;
-        if trouble.is_unreadable() {
-            self.state().partition(key).skipped_batch = Some(trouble.next());
+    pub(crate) fn give_up(&self, target: &StalledRecord, ack: Ack) {
+        let key = &target.lock.partition;
+        if target.is_unreadable() {
+            self.state().partition(key).skipped_batch = Some(target.next());
         }
-        trouble.lock.finish(trouble.offsets.clone(), ack);
-        self.change_troubles(key, |it| {
-            let is_given_up = (it.next(), it.is_unreadable()) == (trouble.next(), trouble.is_unreadable());
+
+        // The record of a stuck call may not be listed as stalled.
+        target.lock.finish(target.offsets.clone(), ack);
+
+        // The parts of an unreadable batch can have several locks, and all have the same end.
+        self.retain_stalled(key, |stalled| {
+            let is_given_up =
+                stalled.next() == target.next() && stalled.is_unreadable() == target.is_unreadable();
             if is_given_up {
-                it.lock.finish(it.offsets.clone(), ack);
+                stalled.lock.finish(stalled.offsets.clone(), ack);
             }
             !is_given_up
         });
     }
 
-    /// The troubles by partition, oldest first.
-    pub(crate) fn troubles(&self) -> Vec<Trouble> {
-        self.state().partitions.values().flat_map(|it| it.troubles.values().cloned()).collect()
+    /// The stalled records by partition, oldest first.
+    pub(crate) fn stalled_records(&self) -> Vec<StalledRecord> {
+        self.state().all_stalled().cloned().collect()
     }
 
-    /// The records that the handlers have finished, and their bytes.
-    pub(crate) fn counted(&self) -> (u64, u64) {
-        self.state().counted
+    pub(crate) fn finished_count(&self) -> FinishedCount {
+        self.state().finished
     }
 
     /// Ends all fetching. Returns whether each acquired record is finished or stopped.
     pub(crate) fn drain(&self) -> bool {
         let mut state = self.state();
-        if !std::mem::replace(&mut state.is_draining, true) {
+        if !state.is_draining {
+            state.is_draining = true;
             state.wake_drivers();
         }
-        let stopped = |it: &Partition| {
-            it.troubles.values().filter(|it| it.stop.is_some() && !it.is_unreadable()).count()
-        };
-        !state.demand.is_fetching() && state.partitions.values().all(|it| it.unfinished <= stopped(it))
+
+        let is_drained = |partition: &PartitionState| partition.unfinished <= partition.stopped_records();
+        !state.demand.is_fetching() && state.partitions.values().all(is_drained)
     }
 }

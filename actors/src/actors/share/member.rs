@@ -15,7 +15,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::backlog::Backlog;
-use super::{ProbeRight, ShareFetcher};
+use super::{ProbePermit, ShareFetcher};
 use crate::actors::group_session::new_member_id;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::failure_log::FailureLog;
@@ -54,7 +54,7 @@ pub(crate) struct MemberParts {
     pub(crate) name: String,
     /// The meter of the session, which starts the fetchers.
     pub(crate) session_meter: ActorMeter,
-    pub(crate) probe_right: ProbeRight,
+    pub(crate) probe_permit: ProbePermit,
 }
 
 /// One subscription, as a member of its share group.
@@ -69,9 +69,14 @@ pub(crate) struct Member {
     /// Asks the session to look up the leaders, and to assign the partitions to fetchers again.
     pub(super) misplaced: Notify,
     pub(super) log: FailureLog,
-    /// Not a `watch`, which wakes its waiters in random order.
-    phase: Arc<(Mutex<Phase>, Notify)>,
+    phase: Arc<SharedPhase>,
     standing: Mutex<Standing>,
+}
+
+/// A [`Phase`] that tasks can wait for. It is not a `watch`, which wakes its waiters in random order.
+struct SharedPhase {
+    current: Mutex<Phase>,
+    changed: Notify,
 }
 
 /// What the brokers have told a member.
@@ -90,8 +95,15 @@ pub(crate) struct Standing {
     pub(crate) fetchers: BTreeMap<i32, Fetcher>,
     /// The log has named `troupe.share.max.records`.
     pub(super) has_suggested_limit: bool,
-    /// What fails now, since when, and why.
-    failing: BTreeMap<Subject, (Instant, String)>,
+    failing: BTreeMap<Subject, Problem>,
+}
+
+/// The failures in a row of one [`Subject`].
+struct Problem {
+    /// The time of the first failure.
+    since: Instant,
+    /// The cause of the latest failure.
+    why: String,
 }
 
 /// The fetcher of one broker, and the counts of all its instances.
@@ -156,7 +168,7 @@ impl Member {
             joined: watch::Sender::new(None),
             misplaced: Notify::new(),
             log: FailureLog::default(),
-            phase: Arc::new((Mutex::new(Phase::Running), Notify::new())),
+            phase: Arc::new(SharedPhase { current: Mutex::new(Phase::Running), changed: Notify::new() }),
             standing: Mutex::default(),
         })
     }
@@ -173,18 +185,21 @@ impl Member {
         lock(&self.standing)
     }
 
+    /// Advances to `phase`. The member never returns to an earlier one.
     pub(crate) fn enter(&self, phase: Phase) {
-        let mut current = lock(&self.phase.0);
+        let mut current = lock(&self.phase.current);
         *current = phase.max(*current);
-        self.phase.1.notify_waiters();
+        self.phase.changed.notify_waiters();
     }
 
+    /// Waits until the member is in `phase` or a later one.
     pub(super) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + use<> {
-        let current = Arc::clone(&self.phase);
+        let shared = Arc::clone(&self.phase);
+
         async move {
             loop {
-                let changed = current.1.notified();
-                if *lock(&current.0) >= phase {
+                let changed = shared.changed.notified();
+                if *lock(&shared.current) >= phase {
                     return;
                 }
                 changed.await;
@@ -192,20 +207,26 @@ impl Member {
         }
     }
 
+    /// Changes the figures of a partition, and adds it to the status if it is new.
     pub(super) fn count(&self, partition: &TopicPartition, count: impl FnOnce(&mut SharePartitionStatus)) {
         count(self.standing().partitions.entry(partition.clone()).or_default());
     }
 
     /// Notes the latest outcome of `subject`, and logs a failure that is new.
     pub(super) fn note(&self, subject: Subject, failure: Option<String>) {
-        let Some(why) = failure else { return drop(self.standing().failing.remove(&subject)) };
-        let since = self.standing().failing.get(&subject).map_or_else(Instant::now, |(since, _)| *since);
-        // a new cluster, a new group and a leader election each cause a short failure
-        let is_lasting = since.elapsed() >= if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
-        if is_lasting && self.parts.client.cluster.is_news(&subject, &why, MEMORY) {
+        let Some(why) = failure else {
+            self.standing().failing.remove(&subject);
+            return;
+        };
+        let since = self.standing().failing.get(&subject).map_or_else(Instant::now, |problem| problem.since);
+
+        // A new cluster, a new group and a leader election each cause a short failure, which is not worth a warning.
+        let tolerated = if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
+        if since.elapsed() >= tolerated && self.parts.client.cluster.is_news(&subject, &why, MEMORY) {
             tracing::warn!(group = self.parts.config.group_id, why, "{subject}; retrying");
         }
-        self.standing().failing.insert(subject, (since, why));
+
+        self.standing().failing.insert(subject, Problem { since, why });
     }
 
     pub(super) fn forget_problems(&self, is_over: impl Fn(&Subject) -> bool) {
@@ -216,9 +237,9 @@ impl Member {
 impl Standing {
     /// The problems that have lasted for too long.
     pub(crate) fn faults(&self, taken_ms: i64) -> impl Iterator<Item = Fault> {
-        let overdue = self.failing.iter().filter(|(_, (since, _))| since.elapsed() >= GRACE);
+        let overdue = self.failing.iter().filter(|(_, problem)| problem.since.elapsed() >= GRACE);
 
-        overdue.map(move |(subject, (since, why))| {
+        overdue.map(move |(subject, Problem { since, why })| {
             let lasted = since.elapsed();
             let sentence = format!("for {} s, {subject}: {why}", lasted.as_secs());
             let since_ms = taken_ms - lasted.as_millis() as i64;
@@ -238,6 +259,6 @@ impl Standing {
 
     /// Why the last attempt to join or the last heartbeat has failed.
     pub(crate) fn membership_problem(&self) -> Option<&str> {
-        self.failing.get(&Subject::Membership).map(|(_, why)| why.as_str())
+        self.failing.get(&Subject::Membership).map(|problem| problem.why.as_str())
     }
 }

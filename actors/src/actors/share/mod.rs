@@ -1,7 +1,7 @@
 //! # The actors of a share group
 //!
-//! These are siblings of the rebalance coordinator, the fetchers, the stream queues and the committer. A share group has no
-//! owners and no positions, so they use no claim.
+//! These are siblings of the rebalance coordinator, the fetchers, the stream queues and the committer. A share group
+//! has no owners and no positions, so they use no claim.
 //!
 //! ```text
 //! ShareSession ──Assign──▶ ShareFetcher (per broker) ──runs──▶ Backlog ──▶ driver in each ShareStream's handler
@@ -9,24 +9,24 @@
 //!                                └───────────────────Finished────────────────────┘
 //! ```
 //!
-//! One fetch has one limit of records for all its partitions. Each subscription is therefore a [`Member`] of its own, so that
-//! it can take records at the pace of its handler.
+//! One fetch has one limit of records for all its partitions. Each subscription is therefore a [`Member`] of its own,
+//! so that it can take records at the pace of its handler.
 
 mod backlog;
 mod fetcher;
 mod isolation;
 mod member;
-mod probe_right;
+mod probe_permit;
 mod session;
+mod stalled;
 mod stream;
-mod trouble;
 
 pub(crate) use fetcher::{Close, ShareFetcher};
 pub(crate) use member::{Member, MemberParts, Phase, Refused};
-pub(crate) use probe_right::ProbeRight;
+pub(crate) use probe_permit::ProbePermit;
 pub(crate) use session::{Describe, Leave, ShareSession};
+pub(crate) use stalled::{StalledRecord, Stop};
 pub(crate) use stream::{Launch, ShareStream, Stream};
-pub(crate) use trouble::{Stop, Trouble};
 
 /// The time on the lease's clock, which also advances while the machine sleeps.
 fn now() -> std::time::Duration {

@@ -56,17 +56,22 @@ impl Handling {
     /// # Errors
     /// Describes the policy's limit if the records would exceed it. They are then not counted.
     pub(crate) fn count_given_up(&self, claim: &OwnedPartition, records: &[Record]) -> Result<(), String> {
-        claim.give_up_counts.get().map_or(Ok(()), |it| self.allow(it, &claim.topic_partition, records))
+        match claim.give_up_counts.get() {
+            Some(counts) => self.count_given_up_in(counts, &claim.topic_partition, records),
+            None => Ok(()),
+        }
     }
 
     /// Like [`Self::count_given_up`], for records that were read from `partition` with or without a claim.
-    pub(crate) fn allow(
+    pub(crate) fn count_given_up_in(
         &self,
         give_up_counts: &GiveUpCounts,
         partition: &TopicPartition,
         records: &[Record],
     ) -> Result<(), String> {
         let Some(limit @ (most, of)) = self.on_failure.limit() else { return Ok(()) };
+
+        // A record of a retry topic counts as the record that it retries.
         let origin = |record: &Record| match self.stage {
             0 => (partition.clone(), record.offset()),
             _ => {
@@ -74,9 +79,13 @@ impl Handling {
                 (TopicPartition::new(topic, partition), offset)
             }
         };
-        if give_up_counts.take(partition, &Vec::from_iter(records.iter().map(origin)), limit) {
+        let origins = Vec::from_iter(records.iter().map(origin));
+
+        let is_within_limit = give_up_counts.take(partition, &origins, limit);
+        if is_within_limit {
             return Ok(());
         }
+
         Err(format!(
             "the failure policy gives up at most {most} of {of} records (give_up_at_most), and a retry of the \
              partition begins that count again"
@@ -85,6 +94,8 @@ impl Handling {
 
     /// The delay of the retry topic that the stream reads.
     pub(crate) fn delay(&self) -> Option<Duration> {
-        Some(self.on_failure.stages().get(self.stage.checked_sub(1)?)?.1)
+        let index = self.stage.checked_sub(1)?;
+        let (_topic, delay) = self.on_failure.stages().get(index)?;
+        Some(*delay)
     }
 }

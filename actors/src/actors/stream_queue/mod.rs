@@ -2,14 +2,15 @@
 //!
 //! Several partitions may share one stream. Fetchers send chunks while the stream has [`Credit`], and the queue passes
 //! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler with the driver of its mode
-//! (`delivery`). An actor runs that driver in its context, and a closure in a plain task. An existing actor does so on its
-//! own thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
+//! (`delivery`). An actor runs that driver in its context, and a closure in a plain task. An existing actor does so on
+//! its own thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
 //! (`partition_actors`), each of them is a consumer of its own queue.
 //!
-//! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`], [`ChunkFailed`],
-//!   [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`; decisions of the failure policy ([`PartitionFailed`],
-//!   [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`] once a letter is stored; `ActorEnded`, `ActorReplaced` and
-//!   `StandInRelieved`, if the handler is an actor of the application.
+//! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`],
+//!   [`ChunkFailed`], [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`;
+//!   decisions of the failure policy ([`PartitionFailed`], [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`]
+//!   once a letter is stored; `ActorEnded`, `ActorReplaced` and `StandInRelieved`, if the handler is an actor of the
+//!   application.
 //! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
 //!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
 //!   (`telemetry/report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
@@ -224,6 +225,7 @@ impl StreamQueue {
         committer: Slot<OffsetCommitter>,
     ) -> Self {
         report.restart();
+
         Self {
             parts,
             queues: Queues::default(),
@@ -247,53 +249,83 @@ impl StreamQueue {
     }
 
     fn launch_handler(&mut self, ctx: &mut Context<Self>) {
-        if let Some(factory) = &self.parts.handler
-            && !self.stopped
-            && !self.has_partition_actors()
-        {
-            self.known.clean();
-            let delivered = self.delivered();
-            let parts = factory.parts(Address::of(ctx), &self.parts, self.life, self.known.clone());
-            self.report.lock().running = Arc::clone(&parts.running);
-            let panic = panic_of(|| factory.launch(parts));
-            panic.iter().for_each(|message| self.report.meter.actor().count_panic(message.clone()));
-            self.report.lock().endings.made(delivered, panic);
+        let Some(factory) = &self.parts.handler else { return };
+        if self.stopped || self.has_partition_actors() {
+            return;
         }
+
+        self.known.clean();
+        let delivered = self.delivered();
+        let parts = factory.parts(Address::of(ctx), &self.parts, self.life, self.known.clone());
+        self.report.lock().running = Arc::clone(&parts.running);
+
+        let panic = panic_of(|| factory.launch(parts));
+        if let Some(message) = &panic {
+            self.report.meter.actor().count_panic(message.clone());
+        }
+        self.report.lock().endings.made(delivered, panic);
     }
 
     /// The number of records handled from the stream's current partitions.
     fn delivered(&self) -> u64 {
-        self.assigned_partitions().iter().map(|partition| self.parts.registry.counted_of(partition).0).sum()
+        self.assigned_partitions().iter().map(|claim| self.parts.registry.counted_of(claim).0).sum()
     }
 
     /// Requests the missing records once. Chunks past the gap are dropped until they arrive.
-    fn fill_gap(&mut self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
-        if self.gaps.insert(partition.topic_partition.clone()) {
-            let assigned = Assigned { partition: Arc::clone(partition), stream: ctx.address().recipient() };
+    fn fill_gap(&mut self, claim: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
+        let is_new_gap = self.gaps.insert(claim.topic_partition.clone());
+        if is_new_gap {
+            let assigned = Assigned { partition: Arc::clone(claim), stream: ctx.address().recipient() };
             self.parts.fetchers.do_send(StartFetching(vec![assigned]));
         }
     }
 
     /// Drops the queued chunks, and refetches every partition that is not halted from its acknowledged position.
     fn refetch(&mut self, ctx: &mut Context<Self>) {
-        self.partitions.retain(|_, partition| !partition.gate.is_closed());
-        let again: Vec<_> = self.partitions.values().filter(|it| it.restart_delivery()).cloned().collect();
+        self.partitions.retain(|_, claim| !claim.gate.is_closed());
+
+        let mut restarted = Vec::new();
+        for claim in self.partitions.values() {
+            let has_restarted = claim.restart_delivery();
+            if has_restarted {
+                restarted.push(Arc::clone(claim));
+            }
+        }
+
         self.drop_stale();
-        self.fetch_anew(again, ctx);
+        self.fetch_anew(restarted, ctx);
     }
 
-    fn fetch_anew(
+    /// Asks the fetchers to start these partitions again, at their fetched positions.
+    fn fetch_anew(&mut self, claims: impl IntoIterator<Item = Arc<OwnedPartition>>, ctx: &mut Context<Self>) {
+        let stream = ctx.address().recipient();
+
+        let mut assigned = Vec::new();
+        for claim in claims {
+            self.gaps.remove(&claim.topic_partition);
+            assigned.push(Assigned { partition: claim, stream: stream.clone() });
+        }
+
+        self.parts.fetchers.do_send(StartFetching(assigned));
+    }
+
+    /// Moves a partition to `next`, past unreadable records that are already given up, and refetches from there.
+    fn skip_unreadable(
         &mut self,
-        partitions: impl IntoIterator<Item = Arc<OwnedPartition>>,
+        claim: &Arc<OwnedPartition>,
+        next: i64,
+        error: &ConsumeError,
         ctx: &mut Context<Self>,
     ) {
-        let stream = ctx.address().recipient();
-        let assigned = partitions.into_iter().map(|partition| {
-            self.gaps.remove(&partition.topic_partition);
-            Assigned { partition, stream: stream.clone() }
-        });
-        let assigned = assigned.collect();
-        self.parts.fetchers.do_send(StartFetching(assigned));
+        claim.positions.advance_delivered(next);
+        claim.positions.ack(next);
+
+        // The halt is lifted at once. It only ends the round, which makes the queued chunks stale.
+        claim.gate.halt(HaltReason::Unreadable, Halt::now(&error.to_string()));
+        claim.gate.lift(&[HaltReason::Unreadable]);
+
+        self.drop_stale();
+        self.proceed(claim, ctx);
     }
 }
 
@@ -304,7 +336,8 @@ impl Actor for StreamQueue {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.launch_handler(ctx);
-        // the previous instance may have missed a replacement
+
+        // The previous instance of this actor may have ended with `ActorReplaced` in its mailbox.
         self.continue_with_new_actor(ctx);
     }
 }
@@ -314,22 +347,30 @@ impl Handler<FetchedChunk> for StreamQueue {
 
     fn handle(&mut self, mut chunk: FetchedChunk, ctx: &mut Self::Context) {
         chunk.leave_mailbox();
-        let partition = Arc::clone(&chunk.partition);
-        // a halted partition refetches these records when it resumes
-        if partition.gate.is_closed() || partition.gate.is_halted() || self.is_stopped_with_stream(&partition)
-        {
+        let claim = Arc::clone(&chunk.partition);
+
+        // A halted partition refetches these records when it resumes.
+        if claim.gate.is_closed() || claim.gate.is_halted() {
             return;
         }
-        self.partitions.insert(partition.topic_partition.clone(), Arc::clone(&partition));
+        let is_stopped = self.stop_with_stream(&claim);
+        if is_stopped {
+            return;
+        }
+
+        self.partitions.insert(claim.topic_partition.clone(), Arc::clone(&claim));
         match chunk.take_in() {
-            Joint::Next => self.gaps.remove(&partition.topic_partition),
+            Joint::Next => {}
             Joint::Repeated => return,
-            Joint::Gap => return self.fill_gap(&partition, ctx),
-        };
+            Joint::Gap => return self.fill_gap(&claim, ctx),
+        }
+        self.gaps.remove(&claim.topic_partition);
+
         self.report.lock().status.chunks += 1;
         self.queues.push(chunk);
+
         self.offer(ctx);
-        self.offer_to(&partition.topic_partition, ctx);
+        self.offer_to(&claim.topic_partition, ctx);
         self.make_room(ctx);
     }
 }
@@ -339,11 +380,12 @@ impl Handler<Clear> for StreamQueue {
 
     fn handle(&mut self, Clear(partitions): Clear, ctx: &mut Self::Context) {
         self.drop_stale();
-        for tp in partitions {
-            self.place_actor(&tp, ctx);
-            if self.partitions.get(&tp).is_some_and(|partition| partition.gate.is_closed()) {
-                self.partitions.remove(&tp);
-                self.gaps.remove(&tp);
+
+        for partition in partitions {
+            self.place_actor(&partition, ctx);
+            if self.partitions.get(&partition).is_some_and(|claim| claim.gate.is_closed()) {
+                self.partitions.remove(&partition);
+                self.gaps.remove(&partition);
             }
         }
     }
@@ -352,33 +394,37 @@ impl Handler<Clear> for StreamQueue {
 impl Handler<ChunkFailed> for StreamQueue {
     type Result = ();
 
-    fn handle(&mut self, ChunkFailed { partition, error }: ChunkFailed, ctx: &mut Self::Context) {
-        if partition.gate.is_closed() {
+    fn handle(&mut self, ChunkFailed { partition: claim, error }: ChunkFailed, ctx: &mut Self::Context) {
+        if claim.gate.is_closed() {
             return;
         }
-        let positions = &partition.positions;
-        let is_reached = positions.acked() == positions.delivered() && !partition.gate.is_halted();
-        if let Some(next) =
-            partition.omits(error.offset).filter(|next| is_reached && positions.acked() < *next)
+
+        // Records that are given up are passed only once all earlier ones are acknowledged. If offset 7 were still with
+        // the handler, passing an unreadable batch from 8 to 20 would acknowledge 7 too.
+        let positions = &claim.positions;
+        let is_reached = positions.acked() == positions.delivered() && !claim.gate.is_halted();
+        if let Some(next) = claim.omits(error.offset)
+            && is_reached
+            && positions.acked() < next
         {
-            positions.advance_delivered(next);
-            positions.ack(next);
-            partition.gate.halt(HaltReason::Unreadable, Halt::now(&error.to_string()));
-            partition.gate.lift(&[HaltReason::Unreadable]);
-            self.drop_stale();
-            return self.proceed(&partition, ctx);
+            return self.skip_unreadable(&claim, next, &error, ctx);
         }
+
         self.report.lock().status.last_error = Some(error.to_string());
-        let known = self.report.lock().unreadable.failed(&partition, error, &self.parts.name, self.group());
+        let known = self.report.lock().unreadable.failed(&claim, error, &self.parts.name, self.group());
         let Unreadable { error, since, attempts } = known;
-        partition.name(partition.blocking_input(error.offset..error.resume_at, &error.why, attempts));
+        let input = claim.blocking_input(error.offset..error.resume_at, &error.why, attempts);
+        claim.name(input);
+
         let halt = Halt { offset: Some(error.offset), since, attempts, ..Halt::now(&error.to_string()) };
-        partition.gate.halt(HaltReason::Unreadable, halt);
-        // the queued chunks lie past the error
+        claim.gate.halt(HaltReason::Unreadable, halt);
+
+        // The queued chunks lie past the error, so delivering them would skip the unreadable records.
         self.drop_stale();
+
         ctx.run_later(failure::unreadable::pause_after(attempts), move |this, ctx| {
-            partition.gate.retry_unreadable();
-            this.proceed(&partition, ctx);
+            claim.gate.retry_unreadable();
+            this.proceed(&claim, ctx);
         });
     }
 }
@@ -400,8 +446,9 @@ impl Handler<Stop> for StreamQueue {
         self.stopped = true;
         self.queues = Queues::default();
         self.places.clear();
+
         if let Some(waiting) = self.waiting.take() {
-            // the consumer may already be gone
+            // The consumer may already be gone.
             let _ = waiting.send(None);
         }
         ctx.stop();

@@ -12,9 +12,9 @@ use kafka_troupe_proto::kafka::records::{DecodeOptions, RecordsError};
 use kafka_troupe_proto::kafka::share_fetch::{Ack, SharePartition};
 use kafka_troupe_proto::share::{Acquisition, Change, Gaps, LockId, Locks, Loss};
 
-use super::unpack::{Absence, unpack};
-use crate::actors::share::backlog::Run;
-use crate::actors::share::{Member, Stop, Trouble, now};
+use super::unpack::{Absence, AbsentRange, LockedRange, unpack};
+use crate::actors::share::backlog::RecordRun;
+use crate::actors::share::{Member, StalledRecord, Stop, now};
 use crate::actors::stream_queue::{Advice, PARTITION_STOPPED};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
@@ -22,10 +22,12 @@ use crate::base::supervise::Inbox;
 use crate::data::record::locked::{Finished, Lock, Memory};
 use crate::data::record::{ConsumeError, ReadOptions, why_unreadable};
 
-/// The locks of one fetcher. Dropping them closes their gates.
-pub(super) struct Holdings {
+/// The locks of one fetcher. Dropping this ends them, so that no further call begins under one, unless it is a last
+/// delivery.
+pub(super) struct HeldLocks {
     pub(super) machine: Locks,
     pub(super) gaps: Gaps,
+    /// The streams' view of each lock of the `machine`.
     gates: BTreeMap<LockId, Arc<Lock>>,
     member: Arc<Member>,
     inbox: Inbox<Finished>,
@@ -38,14 +40,15 @@ fn count(offsets: &Range<i64>) -> u64 {
 }
 
 /// The offsets as the log shows them.
-fn listed(all: &[Range<i64>]) -> String {
-    let show = |it: &Range<i64>| {
-        if count(it) == 1 { it.start.to_string() } else { format!("{}-{}", it.start, it.end - 1) }
+fn listed(ranges: &[Range<i64>]) -> String {
+    let show = |range: &Range<i64>| match count(range) {
+        1 => range.start.to_string(),
+        _ => format!("{}-{}", range.start, range.end - 1),
     };
-    Vec::from_iter(all.iter().map(show)).join(",")
+    Vec::from_iter(ranges.iter().map(show)).join(",")
 }
 
-impl Holdings {
+impl HeldLocks {
     pub(super) fn new(member: Arc<Member>, inbox: Inbox<Finished>) -> Self {
         let read = ReadOptions::from(&*member.parts.config);
         Self {
@@ -63,12 +66,13 @@ impl Holdings {
     pub(super) fn step<T>(&mut self, step: impl FnOnce(&mut Locks, &mut Vec<(LockId, Change)>) -> T) -> T {
         let mut changes = Vec::new();
         let result = step(&mut self.machine, &mut changes);
+
         for (id, change) in changes {
             let Some(lock) = self.gates.get(&id) else { continue };
             match change {
                 Change::Renewed { until, records } => {
                     lock.set_deadline(until);
-                    self.member.count(&lock.partition, |it| it.renewed += records);
+                    self.member.count(&lock.partition, |figures| figures.renewed += records);
                 }
                 Change::Settled { ack: Ack::Gap, .. } => {}
                 Change::Settled { offsets, ack } => self.settled(lock, offsets, ack),
@@ -79,6 +83,7 @@ impl Holdings {
                 }
             }
         }
+
         result
     }
 
@@ -87,40 +92,57 @@ impl Holdings {
             self.member.backlog.confirmed(lock, &offsets);
         }
 
-        let (partition, records) = (&lock.partition, count(&offsets));
-        self.member.count(partition, |it| {
-            it.locked = it.locked.saturating_sub(records);
+        let partition = &lock.partition;
+        let records = count(&offsets);
+        self.member.count(partition, |figures| {
+            figures.locked = figures.locked.saturating_sub(records);
             match ack {
-                Ack::Accept => it.accepted += records,
-                Ack::Reject => it.rejected += records,
-                _ => it.released += records,
+                Ack::Accept => figures.accepted += records,
+                Ack::Reject => figures.rejected += records,
+                _ => figures.released += records,
             }
         });
-        if ack == Ack::Release && lock.is_last {
-            let (offsets, kept_in) =
-                (listed(&[offsets]), self.member.standing().settings.dead_letter_topic.clone());
+
+        if ack != Ack::Release {
+            return;
+        }
+
+        let offsets = listed(&[offsets]);
+        if lock.is_last {
+            let kept_in = self.brokers_dead_letter_topic();
             tracing::error!(%partition, offsets, kept_in, "records were released on their last delivery, so the broker gives them up");
-        } else if ack == Ack::Release {
-            let (message, offsets) =
-                ("unfinished records were released, which uses up a delivery", listed(&[offsets]));
+        } else {
+            let message = "unfinished records were released, which uses up a delivery";
             log_failure!(self.member.log, warn, message, "", %partition, offsets, lock.delivery);
         }
     }
 
     fn lost(&self, lock: &Lock, records: u64, unfinished: &[Range<i64>], why: &Loss) {
-        let (partition, offsets, why) = (&lock.partition, listed(unfinished), why.to_string());
+        let partition = &lock.partition;
+        let offsets = listed(unfinished);
+        let why = why.to_string();
+
+        // The deadline comes first, because the jobs that `locks_lost` wakes check it.
         lock.set_deadline(Duration::ZERO);
         self.member.backlog.locks_lost(partition);
-        self.member.count(partition, |it| {
-            (it.locked, it.lost) = (it.locked.saturating_sub(records), it.lost + records);
+
+        self.member.count(partition, |figures| {
+            figures.locked = figures.locked.saturating_sub(records);
+            figures.lost += records;
         });
+
         if lock.is_last && !unfinished.is_empty() {
-            let kept_in = self.member.standing().settings.dead_letter_topic.clone();
+            let kept_in = self.brokers_dead_letter_topic();
             tracing::error!(%partition, offsets, kept_in, why, "a lock was lost on its last delivery, so the broker may give up its records; this member keeps working on them until it ends");
         } else if records > 0 {
             let message = "a lock was lost, which repeats its records and can use up a delivery";
             log_failure!(self.member.log, warn, message, &why, %partition, records, unfinished = offsets, lock.delivery, why);
         }
+    }
+
+    /// Where the brokers keep the records that they give up.
+    fn brokers_dead_letter_topic(&self) -> Option<String> {
+        self.member.standing().settings.dead_letter_topic.clone()
     }
 
     /// Takes the locks that a response grants in one partition, and returns their records.
@@ -129,12 +151,11 @@ impl Holdings {
         partition: &TopicPartition,
         mut response: SharePartition,
         memory: Memory,
-    ) -> Vec<Run> {
+    ) -> Vec<RecordRun> {
         response.acquired.retain(|(offsets, _)| !offsets.is_empty());
         response.acquired.shared_sort_by_key(|(offsets, _)| offsets.start);
-        let Some(((first, _), (last, _))) = response.acquired.first().zip(response.acquired.last()) else {
-            return Vec::new();
-        };
+        let Some((first, _)) = response.acquired.first() else { return Vec::new() };
+        let Some((last, _)) = response.acquired.last() else { return Vec::new() };
         let span = first.start..last.end;
 
         let settings = self.member.standing().settings.clone();
@@ -142,6 +163,7 @@ impl Holdings {
         for (offsets, delivery) in response.acquired {
             let (id, until) =
                 self.step(|locks, changes| locks.acquired(response.id, offsets.clone(), changes));
+
             let delivery = delivery.max(1).unsigned_abs();
             let lock = Arc::new(Lock {
                 id,
@@ -153,11 +175,12 @@ impl Holdings {
                 fetcher: Arc::clone(&self.inbox),
             });
             self.gates.insert(id, Arc::clone(&lock));
-            acquired.push((offsets, lock));
+            acquired.push(LockedRange { offsets, lock });
         }
+
         let unpacked = unpack(&response.records, acquired, memory, self.options, &mut self.decompressor);
 
-        // a batch begins with its first offset
+        // The first field of a batch is its base offset.
         let begins_batch = response.records.starts_with(&span.start.to_be_bytes());
         let acquisition = Acquisition { offsets: span, begins_batch, next_record: unpacked.next_record };
         self.gaps.note(response.id, &acquisition, now());
@@ -166,7 +189,8 @@ impl Holdings {
             let first = run.records[0].offset;
             self.count_acquired(&run.lock, first..first + run.records.len() as i64);
         }
-        for (lock, offsets, why) in unpacked.absent {
+
+        for AbsentRange { lock, offsets, why } in unpacked.absent {
             if !matches!(why, Absence::Gap) {
                 self.count_acquired(&lock, offsets.clone());
             }
@@ -176,45 +200,56 @@ impl Holdings {
                 Absence::Unreadable(error) => self.unreadable(&lock, offsets, &error),
             }
         }
+
         unpacked.runs
     }
 
     fn count_acquired(&self, lock: &Lock, offsets: Range<i64>) {
-        let (partition, records) = (&lock.partition, count(&offsets));
-        self.member.count(partition, |it| {
-            it.acquired += records;
-            it.locked += records;
-            it.redelivered += if lock.delivery > 1 { records } else { 0 };
-            it.last_deliveries += if lock.is_last { records } else { 0 };
+        let partition = &lock.partition;
+        let records = count(&offsets);
+        self.member.count(partition, |figures| {
+            figures.acquired += records;
+            figures.locked += records;
+            if lock.delivery > 1 {
+                figures.redelivered += records;
+            }
+            if lock.is_last {
+                figures.last_deliveries += records;
+            }
         });
+
         if lock.is_last {
-            let (offsets, kept_in) =
-                (listed(&[offsets]), self.member.standing().settings.dead_letter_topic.clone());
+            let offsets = listed(&[offsets]);
+            let kept_in = self.brokers_dead_letter_topic();
             tracing::warn!(%partition, offsets, lock.delivery, kept_in, "records are on their last delivery; the broker gives them up unless this member finishes them");
         }
     }
 
-    /// Keeps the lock, because each further fetch would use up a delivery.
+    /// Stops the partition of unreadable offsets. Their lock is kept, because each further fetch would use up a delivery.
     fn unreadable(&mut self, lock: &Arc<Lock>, offsets: Range<i64>, error: &RecordsError) {
-        let (partition, next) = (&lock.partition, error.resume_at.max(offsets.end));
+        let partition = &lock.partition;
+        let next = error.resume_at.max(offsets.end);
         let why =
             ConsumeError::new(partition, offsets.start, next, why_unreadable(&error.problem)).to_string();
-        let stop = Some(Stop::Unreadable { next });
-        if self.member.backlog.add_unreadable(Trouble {
-            stop,
+
+        let stalled = StalledRecord {
+            stop: Some(Stop::Unreadable { next }),
             attempts: 1,
-            ..Trouble::new(lock, offsets.clone(), why.clone())
-        }) {
-            let advice =
-                Advice { group: &self.member.parts.config.group_id, partition, offsets: offsets.start..next };
-            tracing::error!(why, %advice, "{PARTITION_STOPPED}");
-        } else {
-            self.machine.finish(lock.id, offsets, Ack::Reject);
+            ..StalledRecord::new(lock, offsets.clone(), why.clone())
+        };
+        let is_stopped = self.member.backlog.add_unreadable(stalled);
+        if !is_stopped {
+            // An operator has already skipped this batch.
+            return self.machine.finish(lock.id, offsets, Ack::Reject);
         }
+
+        let group = &self.member.parts.config.group_id;
+        let advice = Advice { group, partition, offsets: offsets.start..next };
+        tracing::error!(why, %advice, "{PARTITION_STOPPED}");
     }
 }
 
-impl Drop for Holdings {
+impl Drop for HeldLocks {
     fn drop(&mut self) {
         self.step(|locks, changes| locks.end("its fetcher has stopped", changes));
     }

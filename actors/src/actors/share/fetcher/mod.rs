@@ -3,18 +3,20 @@
 //! - *Mailbox*: requests [`Assign`], [`Close`]; events [`Finished`], [`RoomFreed`].
 //! - *State*: the connection with its session, the assigned partitions, and the locks and known gaps (`holdings.rs`).
 //! - *Supervision*: the `ShareSession` starts another after a panic. The locks end with the connection.
-//! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch. It also tells the backlog what
-//!   its probes have found, and which results the broker has confirmed.
+//! - *Talks to*: its broker, and the backlog, from which it reserves room before each fetch. It also tells the backlog
+//!   what its probes have found, and which results the broker has confirmed.
 //!
 //! # Rules
 //! * One request is in flight. A renewal goes first, and acknowledgements go with a fetch if one is due.
 //! * A fetch adds each partition that it names to the session, so it carries acknowledgements only for wanted partitions.
-//! * A broker begins a fetch at the partition whose place is the epoch modulo their number. If the step between two fetches
-//!   shared a factor with that number, a backlog could starve some partitions, so a further request then adds an epoch.
-//! * A *probe* fetches one record from partitions whose next one may be near its delivery limit. A *crossing* also asks for
-//!   offsets that compaction has emptied. One limit covers all partitions of a fetch, so each names only its own ([`Plan`]).
-//! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled or replaced,
-//!   and logs in again in place.
+//! * A broker begins a fetch at the partition whose index is the epoch modulo their number. If the step between two
+//!   fetches shared a factor with that number, a backlog could starve some partitions, so a further request then adds
+//!   an epoch.
+//! * A *probe* fetches one record from partitions whose next one may be near its delivery limit. A *gap fetch* also
+//!   asks for offsets that compaction has emptied. One limit covers all partitions of a fetch, so each of these names
+//!   only the partitions that need it ([`FetchPlan`]).
+//! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled or
+//!   replaced, and logs in again in place.
 
 mod holdings;
 mod unpack;
@@ -45,21 +47,21 @@ use crate::base::supervise::Slot;
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{Acl, BrokerAddress};
 use crate::data::record::locked::{Finished, Memory};
-use holdings::Holdings;
+use holdings::HeldLocks;
 
 /// How often an idle fetcher checks its connection, its renewals and its backoffs.
 const TICK: Duration = Duration::from_millis(100);
 /// How long acknowledgements wait for others or for a fetch. Each request costs the broker a replicated write.
 const LINGER: Duration = Duration::from_millis(20);
 /// How long a fetch that crosses a gap may wait for its partition.
-const CROSSING_WAIT: Duration = Duration::from_millis(5);
-/// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and the broker need
-/// not track each offset.
-const MANY: usize = 2_000;
+const GAP_FETCH_WAIT: Duration = Duration::from_millis(5);
+/// From this many records, a fetch locks whole batches. Handlers at that pace finish the excess quickly, and the broker
+/// need not track each offset.
+const WHOLE_BATCHES_FROM: usize = 2_000;
 /// What a fetch allows each partition beyond twice the last response.
 const SPARE_BYTES: usize = 32 << 10;
 /// The time without records after which a session frees its buffer.
-const IDLE: Duration = Duration::from_secs(1);
+const FREE_BUFFER_AFTER: Duration = Duration::from_secs(1);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Replaces the fetcher's partitions. Locks in other partitions are kept until their records are finished.
@@ -76,18 +78,38 @@ pub(super) struct Assign {
 #[rtype(result = "()")]
 pub(crate) struct Close;
 
-struct Link {
+/// A connection, and the share session that lives and ends with it.
+struct SessionConnection {
     connection: BrokerConnection,
     buffer: BytesMut,
     session: ShareSession,
-    /// The epoch of the last fetch, other than one that has crossed a gap.
+    /// The epoch of the last fetch that was not a gap fetch.
     fetch_epoch: i32,
     /// The partitions of the session.
     partitions: BTreeMap<PartitionId, TopicPartition>,
 }
 
+impl SessionConnection {
+    /// A request that only acknowledges or renews. It takes the session's next epoch.
+    fn acknowledge_request(&mut self, partitions: Acknowledgements) -> ShareAcknowledgeRequest {
+        ShareAcknowledgeRequest { session: self.session.advance(), partitions }
+    }
+
+    /// Whether a fetch of this many partitions could starve some of them, if it took the next epoch.
+    ///
+    /// Suppose that there are 4 partitions, and that one acknowledgement lies between any two fetches. The fetches then
+    /// have the epochs 2, 4, 6 and so on, and the broker always begins at partition 2 or 0. While those two have enough
+    /// records, the partitions 1 and 3 deliver none.
+    fn is_unfair_epoch(&self, partitions: usize) -> bool {
+        let step = self.session.epoch.abs_diff(self.fetch_epoch) as usize;
+        let is_common_factor = |factor| step.is_multiple_of(factor) && partitions.is_multiple_of(factor);
+
+        (2..=step.min(partitions)).any(is_common_factor)
+    }
+}
+
 /// What the next fetch is for, and the partitions that it names.
-struct Plan {
+struct FetchPlan {
     purpose: Purpose,
     partitions: BTreeSet<PartitionId>,
 }
@@ -97,7 +119,17 @@ enum Purpose {
     Usual,
     /// Takes a single record from partitions whose next one may be near its delivery limit.
     Probe,
-    Crossing(Crossing),
+    /// Also asks for offsets of one partition that are known to have no record.
+    GapFetch(Crossing),
+}
+
+impl Purpose {
+    fn gap(self) -> Option<Crossing> {
+        match self {
+            Self::GapFetch(gap) => Some(gap),
+            Self::Usual | Self::Probe => None,
+        }
+    }
 }
 
 enum Request {
@@ -106,47 +138,75 @@ enum Request {
     Renew(ShareAcknowledgeRequest),
 }
 
+/// What can fail, and then has a backoff of its own.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum FailureScope {
+    Connection,
+    Partition(PartitionId),
+}
+
+#[derive(Default)]
+struct FailureStreak {
+    /// The failures in a row.
+    count: u32,
+    /// The end of the backoff.
+    retry_at: Duration,
+}
+
+/// A timer that calls [`ShareFetcher::advance`].
+#[derive(Clone, Copy)]
+struct Alarm {
+    at: Duration,
+    handle: SpawnHandle,
+}
+
 /// See the [module documentation](self).
 pub(crate) struct ShareFetcher {
     member: Arc<Member>,
+    /// The broker's id.
     id: i32,
     assigned: Assign,
     /// `None` without a connection, and while a request has it.
-    link: Option<Box<Link>>,
+    open: Option<Box<SessionConnection>>,
+    /// A request or an attempt to connect is in flight.
     is_busy: bool,
-    locks: Holdings,
+    locks: HeldLocks,
     throttle: Throttle,
-    /// The failures in a row of each partition, or of the connection for `None`, and when their backoff ends.
-    failures: BTreeMap<Option<PartitionId>, (u32, Duration)>,
+    failures: BTreeMap<FailureScope, FailureStreak>,
     /// The most bytes that one partition had in the last response with records.
-    largest: usize,
+    largest_partition_bytes: usize,
+    /// When a fetch last brought records.
     acquired_at: Duration,
     /// Until when the next fetch waits for the acknowledgements of the last.
     gathers_until: Duration,
     /// When the first unsent acknowledgement was seen.
     finished_at: Option<Duration>,
-    alarm: Option<(Duration, SpawnHandle)>,
-    /// Dropped with the actor.
+    alarm: Option<Alarm>,
+    /// Set by [`Close`], whose reply is sent when this is dropped with the actor.
     closing: Option<oneshot::Sender<()>>,
 }
 
 impl ShareFetcher {
     pub(super) fn spawn(member: &Arc<Member>, id: i32, meter: ActorMeter) -> Address<Self> {
-        let (arbiter, member) = (&member.parts.fetching, Arc::clone(member));
+        let arbiter = &member.parts.fetching;
+        let member = Arc::clone(member);
+
         Address::start(arbiter, meter, move |ctx| {
-            // lock ids are those of one instance, so each has its own slot
+            // Each instance numbers its locks from 0, so each has its own slot. Otherwise a late result for lock 3 of a
+            // previous instance would acknowledge offsets under lock 3 of this one.
             let slot = Slot::default();
             slot.put(Address::of(ctx));
+
             Self {
-                locks: Holdings::new(Arc::clone(&member), slot.inbox()),
+                locks: HeldLocks::new(Arc::clone(&member), slot.inbox()),
                 member,
                 id,
                 assigned: Assign::default(),
-                link: None,
+                open: None,
                 is_busy: false,
                 throttle: Throttle::default(),
                 failures: BTreeMap::new(),
-                largest: 0,
+                largest_partition_bytes: 0,
                 acquired_at: Duration::ZERO,
                 gathers_until: Duration::ZERO,
                 finished_at: None,
@@ -161,44 +221,65 @@ impl ShareFetcher {
         if self.is_busy {
             return;
         }
-        let Some(mut link) = self.link.take() else { return self.connect(ctx) };
+        let Some(mut open) = self.open.take() else { return self.connect(ctx) };
+
         let now = now();
         self.locks.step(|locks, changes| locks.expire(now, changes));
-        if now > self.acquired_at + IDLE {
-            link.buffer = BytesMut::new();
+        if now > self.acquired_at + FREE_BUFFER_AFTER {
+            open.buffer = BytesMut::new();
         }
         if self.closing.is_some() {
             self.locks.machine.release_all();
         }
-        let Some(request) = self.next_request(&mut link, now, ctx) else {
-            self.link = Some(link);
-            return;
+
+        match self.next_request(&mut open, now, ctx) {
+            Some(request) => self.send(open, request, now, ctx),
+            None => self.open = Some(open),
+        }
+    }
+
+    fn send(
+        &mut self,
+        mut open: Box<SessionConnection>,
+        request: Request,
+        now: Duration,
+        ctx: &mut Context<Self>,
+    ) {
+        let max_wait_ms = match &request {
+            Request::Fetch(fetch, _) => fetch.max_wait_ms.unsigned_abs(),
+            Request::Acknowledge(_) | Request::Renew(_) => 0,
         };
+
+        // While this fetcher cannot fetch, it must not keep the others waiting behind it in the queue for room.
         if !matches!(request, Request::Fetch(..)) {
             self.member.backlog.withdraw(self.id);
         }
         self.is_busy = true;
-        let hold_ms =
-            if let Request::Fetch(fetch, _) = &request { fetch.max_wait_ms.unsigned_abs() } else { 0 };
+
         let exchange = async move {
-            let _request = ActorMeter::current().begin_long_poll(Duration::from_millis(hold_ms.into()));
+            let _request = ActorMeter::current().begin_long_poll(Duration::from_millis(max_wait_ms.into()));
             let response = match &request {
-                Request::Fetch(it, _) => link.connection.share_fetch(it, &mut link.buffer).await,
-                Request::Acknowledge(it) | Request::Renew(it) => {
-                    link.connection.call(it).await.map(|it| it.0)
+                Request::Fetch(fetch, _) => open.connection.share_fetch(fetch, &mut open.buffer).await,
+                Request::Acknowledge(acknowledge) | Request::Renew(acknowledge) => {
+                    open.connection.call(acknowledge).await.map(|response| response.0)
                 }
             };
-            (link, request, response)
+            (open, request, response)
         };
-        ctx.spawn(exchange.into_actor(self).map(move |(link, request, response), this, ctx| {
+
+        ctx.spawn(exchange.into_actor(self).map(move |(open, request, response), this, ctx| {
+            // Only `answered` keeps the connection.
             match response {
-                _ if link.session.epoch == ShareSession::CLOSE => this.update(|it| it.connected = false),
+                _ if open.session.epoch == ShareSession::CLOSE => {
+                    this.update_status(|status| status.connected = false);
+                }
                 Err(error) => this.disconnected(error.to_string()),
                 Ok(ShareResponse { result: Err(refusal), .. }) => {
                     this.disconnected(this.explain(&refusal, ""));
                 }
-                Ok(response) => this.answered(link, &request, response, now),
+                Ok(response) => this.answered(open, &request, response, now),
             }
+
             this.is_busy = false;
             this.member.backlog.withdraw(this.id);
             this.advance(ctx);
@@ -209,178 +290,271 @@ impl ShareFetcher {
         if self.closing.is_some() {
             return ctx.stop();
         }
-        let Some(broker) = self.assigned.broker.clone().filter(|_| self.may_try(None, now())) else { return };
+        let Some(broker) = self.assigned.broker.clone() else { return };
+        if !self.may_try(FailureScope::Connection, now()) {
+            return;
+        }
+
         self.is_busy = true;
         let options = self.member.parts.client.options.clone();
         let opening = async move { BrokerConnection::connect(&broker.host, broker.port, options).await };
+
         ctx.spawn(opening.into_actor(self).map(|opened, this, ctx| {
-            let (group, member) =
-                (this.member.parts.config.group_id.as_str().into(), Arc::clone(&this.member.id));
-            let session = ShareSession { group, member, epoch: ShareSession::OPEN };
             match opened {
-                Ok(connection) => {
-                    let (buffer, fetch_epoch, partitions) = Default::default();
-                    this.link = Some(Box::new(Link { connection, buffer, session, fetch_epoch, partitions }));
-                    // handlers without room send no fetch that could end the problem
-                    this.member.note(Subject::Connection(this.id), None);
-                }
+                Ok(connection) => this.connected(connection),
                 Err(error) => this.connection_failed(Subject::Connection(this.id), error.to_string()),
             }
+
             this.is_busy = false;
             this.advance(ctx);
         }));
     }
 
-    fn next_request(&mut self, link: &mut Link, now: Duration, ctx: &mut Context<Self>) -> Option<Request> {
-        let step = link.session.epoch.abs_diff(link.fetch_epoch) as usize;
-        let mut request =
-            |partitions| ShareAcknowledgeRequest { session: link.session.advance(), partitions };
+    fn connected(&mut self, connection: BrokerConnection) {
+        let session = ShareSession {
+            group: self.member.parts.config.group_id.as_str().into(),
+            member: Arc::clone(&self.member.id),
+            epoch: ShareSession::OPEN,
+        };
+        self.open = Some(Box::new(SessionConnection {
+            connection,
+            buffer: BytesMut::new(),
+            session,
+            fetch_epoch: 0,
+            partitions: BTreeMap::new(),
+        }));
+
+        // The problem ends here and not with the first response, because handlers without room cause no fetch.
+        self.member.note(Subject::Connection(self.id), None);
+    }
+
+    /// Chooses the request that is due: a renewal, the end of the session, a fetch or an acknowledgement, in that order.
+    fn next_request(
+        &mut self,
+        open: &mut SessionConnection,
+        now: Duration,
+        ctx: &mut Context<Self>,
+    ) -> Option<Request> {
         if let Some(renewals) = self.locks.machine.renew(now) {
-            return Some(Request::Renew(request(renewals)));
+            return Some(Request::Renew(open.acknowledge_request(renewals)));
         }
+
         if self.locks.machine.is_empty() && (self.closing.is_some() || self.assigned.broker.is_none()) {
-            link.session.epoch = ShareSession::CLOSE;
-            let (session, partitions) = (link.session.clone(), Acknowledgements::new());
-            return Some(Request::Acknowledge(ShareAcknowledgeRequest { session, partitions }));
+            open.session.epoch = ShareSession::CLOSE;
+            let close = ShareAcknowledgeRequest {
+                session: open.session.clone(),
+                partitions: Acknowledgements::new(),
+            };
+            return Some(Request::Acknowledge(close));
         }
+
         let is_working = self.locks.machine.has_unfinished();
         if is_working && now < self.gathers_until {
             self.wake_at(self.gathers_until, now, ctx);
             return None;
         }
-        // the wait for a muted connection would count against the new locks
-        let is_throttled = now < self.throttle.next_fetch() || !link.connection.deaf_for().is_zero();
+
+        // A deadline counts from when the fetch is sent, so the wait for a muted connection would shorten the new locks.
+        let is_throttled = now < self.throttle.next_fetch() || !open.connection.deaf_for().is_zero();
         let wanted = if is_throttled { BTreeSet::new() } else { self.wanted(now) };
         let plan = self.plan(wanted, now);
         self.member.backlog.set_probing(self.id, plan.purpose == Purpose::Probe);
 
-        let count = plan.partitions.len();
-        let has_strays = self.locks.machine.has_acknowledgements(now, |id| !plan.partitions.contains(id));
-        let is_unfair = plan.purpose == Purpose::Usual
-            && (2..=step.min(count))
-                .any(|factor| step.is_multiple_of(factor) && count.is_multiple_of(factor));
+        // The fetch cannot carry the acknowledgements of partitions that it does not name, so those go first.
+        let has_other_acks = self.locks.machine.has_acknowledgements(now, |id| !plan.partitions.contains(id));
         if plan.partitions.is_empty() {
             self.member.backlog.withdraw(self.id);
-        } else if is_unfair {
-            return Some(Request::Acknowledge(request(self.locks.machine.acknowledge(now, |_| true))));
-        } else if !has_strays && let Some(portion) = self.member.backlog.reserve(self.id) {
-            return Some(Request::Fetch(self.fetch(link, &plan, portion, now), plan.purpose));
+        } else if plan.purpose == Purpose::Usual && open.is_unfair_epoch(plan.partitions.len()) {
+            // This request adds an epoch, even if it has nothing to acknowledge.
+            return Some(self.acknowledge_all(open, now));
+        } else if !has_other_acks && let Some(portion) = self.member.backlog.reserve(self.id) {
+            let fetch = self.fetch(open, &plan, portion, now);
+            return Some(Request::Fetch(fetch, plan.purpose));
         }
-        self.locks.machine.has_acknowledgements(now, |_| true).then_some(())?;
-        let due = *self.finished_at.get_or_insert(now) + LINGER;
-        if is_working && !has_strays && now < due {
+
+        if !self.locks.machine.has_acknowledgements(now, |_| true) {
+            return None;
+        }
+
+        let finished_at = *self.finished_at.get_or_insert(now);
+        let due = finished_at + LINGER;
+        if is_working && !has_other_acks && now < due {
             self.wake_at(due, now, ctx);
             return None;
         }
+
         self.finished_at = None;
-        Some(Request::Acknowledge(request(self.locks.machine.acknowledge(now, |_| true))))
+        Some(self.acknowledge_all(open, now))
+    }
+
+    fn acknowledge_all(&mut self, open: &mut SessionConnection, now: Duration) -> Request {
+        let partitions = self.locks.machine.acknowledge(now, |_| true);
+        Request::Acknowledge(open.acknowledge_request(partitions))
     }
 
     /// The partitions that may be fetched now.
     fn wanted(&self, now: Duration) -> BTreeSet<PartitionId> {
-        let assigned = self.assigned.partitions.iter().filter(|(id, _)| self.may_try(Some(**id), now));
-        assigned.filter(|(_, key)| self.member.backlog.wants(key)).map(|(id, _)| *id).collect()
+        self.assigned
+            .partitions
+            .iter()
+            .filter(|(id, _)| self.may_try(FailureScope::Partition(**id), now))
+            .filter(|(_, key)| self.member.backlog.wants(key))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
-    fn plan(&self, wanted: BTreeSet<PartitionId>, now: Duration) -> Plan {
+    fn plan(&self, wanted: BTreeSet<PartitionId>, now: Duration) -> FetchPlan {
         let needs_probe = |id: &&PartitionId| self.member.backlog.needs_probe(&self.assigned.partitions[*id]);
         let unprobed: BTreeSet<_> = wanted.iter().filter(needs_probe).copied().collect();
         if !unprobed.is_empty() {
-            return Plan { purpose: Purpose::Probe, partitions: unprobed };
+            return FetchPlan { purpose: Purpose::Probe, partitions: unprobed };
         }
 
         match self.locks.gaps.next(&wanted, now) {
-            Some(crossing) => {
-                Plan { purpose: Purpose::Crossing(crossing), partitions: [crossing.partition].into() }
-            }
-            None => Plan { purpose: Purpose::Usual, partitions: wanted },
+            Some(gap) => FetchPlan { purpose: Purpose::GapFetch(gap), partitions: [gap.partition].into() },
+            None => FetchPlan { purpose: Purpose::Usual, partitions: wanted },
         }
     }
 
-    fn fetch(&mut self, link: &mut Link, plan: &Plan, portion: Portion, now: Duration) -> ShareFetchRequest {
+    /// Makes the planned fetch, with the acknowledgements of its partitions.
+    fn fetch(
+        &mut self,
+        open: &mut SessionConnection,
+        plan: &FetchPlan,
+        portion: Portion,
+        now: Duration,
+    ) -> ShareFetchRequest {
         let wanted = &plan.partitions;
-        let crossing = if let Purpose::Crossing(crossing) = plan.purpose { Some(crossing) } else { None };
-        let offsets = portion.records.saturating_add(crossing.map_or(0, |crossing| crossing.offsets));
-        self.locks.gaps.fetching(crossing);
+        let gap = plan.purpose.gap();
+        let offsets = portion.records.saturating_add(gap.map_or(0, |gap| gap.offsets));
+        self.locks.gaps.fetching(gap);
 
-        // Acknowledgements queue behind the fetch, which may itself be waiting for them at the partition's limit of locks.
-        let short = (now.saturating_sub(self.acquired_at) / 2).max(LINGER / 2);
-        let wait = if self.locks.machine.has_unfinished() { portion.wait.min(short) } else { portion.wait };
-        // after a wait, other members may have crossed the gap
-        let wait = if crossing.is_some() { wait.min(CROSSING_WAIT) } else { wait };
-
-        let mut partitions = self.locks.machine.acknowledge(now, |it| wanted.contains(it));
-        wanted.iter().for_each(|id| _ = partitions.entry(*id).or_default());
-        let forgotten = link.partitions.keys().filter(|id| !wanted.contains(id)).copied().collect();
-        link.partitions = wanted.iter().map(|id| (*id, self.assigned.partitions[id].clone())).collect();
-        self.finished_at = None;
-        if crossing.is_none() {
-            link.fetch_epoch = link.session.epoch;
+        let mut wait = portion.wait;
+        if self.locks.machine.has_unfinished() {
+            // Acknowledgements queue behind the fetch, which may itself be waiting for them at the partition's limit of
+            // locks.
+            let short_wait = (now.saturating_sub(self.acquired_at) / 2).max(LINGER / 2);
+            wait = wait.min(short_wait);
+        }
+        if gap.is_some() {
+            // After a wait, other members may have crossed the gap.
+            wait = wait.min(GAP_FETCH_WAIT);
         }
 
-        let config = &self.member.parts.config;
-        // a broker reads the header of each batch within this size, however few records it then locks
-        let useful =
-            (2 * self.largest + SPARE_BYTES).saturating_mul(wanted.len()).try_into().unwrap_or(u32::MAX);
-        let max_bytes = useful.max(config.fetch_min_bytes).min(config.fetch_response_max_bytes);
+        let mut partitions = self.locks.machine.acknowledge(now, |id| wanted.contains(id));
+        for id in wanted {
+            partitions.entry(*id).or_default();
+        }
+        self.finished_at = None;
+
+        let forgotten = open.partitions.keys().filter(|id| !wanted.contains(id)).copied().collect();
+        open.partitions = wanted.iter().map(|id| (*id, self.assigned.partitions[id].clone())).collect();
+        if gap.is_none() {
+            open.fetch_epoch = open.session.epoch;
+        }
+
         ShareFetchRequest {
-            session: link.session.advance(),
+            session: open.session.advance(),
             max_wait_ms: wait.as_millis() as i32,
-            min_bytes: config.fetch_min_bytes as i32,
-            max_bytes: max_bytes.min(self.throttle.max_bytes(now)) as i32,
+            min_bytes: self.member.parts.config.fetch_min_bytes as i32,
+            max_bytes: self.max_bytes(wanted.len(), now) as i32,
             max_records: offsets.try_into().unwrap_or(i32::MAX),
-            is_exact: portion.records < MANY,
+            is_exact: portion.records < WHOLE_BATCHES_FROM,
             partitions,
             forgotten,
         }
     }
 
+    /// The size of a fetch of this many partitions.
+    ///
+    /// It stays near that of the last response, because a broker reads the header of each batch within this size, however
+    /// few records it then locks.
+    fn max_bytes(&self, partitions: usize, now: Duration) -> u32 {
+        let config = &self.member.parts.config;
+        let per_partition = 2 * self.largest_partition_bytes + SPARE_BYTES;
+        let useful = u32::try_from(per_partition.saturating_mul(partitions)).unwrap_or(u32::MAX);
+
+        let configured = useful.max(config.fetch_min_bytes).min(config.fetch_response_max_bytes);
+        configured.min(self.throttle.max_bytes(now))
+    }
+
+    /// Advances again at this time, unless an alarm is already set for no later.
     fn wake_at(&mut self, at: Duration, now: Duration, ctx: &mut Context<Self>) {
-        if self.alarm.is_none_or(|(set, _)| at < set) {
-            let alarm = ctx.run_later(at - now, |this, ctx| {
-                this.alarm = None;
-                this.advance(ctx);
-            });
-            self.alarm.replace((at, alarm)).inspect(|(_, later)| _ = ctx.cancel_future(*later));
+        if self.alarm.is_some_and(|alarm| alarm.at <= at) {
+            return;
+        }
+
+        let handle = ctx.run_later(at - now, |this, ctx| {
+            this.alarm = None;
+            this.advance(ctx);
+        });
+        if let Some(later) = self.alarm.replace(Alarm { at, handle }) {
+            ctx.cancel_future(later.handle);
         }
     }
 
-    fn answered(&mut self, link: Box<Link>, request: &Request, response: ShareResponse, sent: Duration) {
-        let (now, duration) = (now(), Duration::from_millis(response.lock_ms.try_into().unwrap_or_default()));
-        let (mut results, missing) =
-            (Vec::new(), Refusal { error: ErrorCode::OperationNotAttempted, message: None });
+    /// Applies a response that has not ended the session.
+    fn answered(
+        &mut self,
+        open: Box<SessionConnection>,
+        request: &Request,
+        response: ShareResponse,
+        sent: Duration,
+    ) {
+        let now = now();
+        let lock_duration = Duration::from_millis(response.lock_ms.try_into().unwrap_or_default());
+        self.apply_acknowledgements(request, &response, lock_duration, now);
+
+        if self.failures.remove(&FailureScope::Connection).is_some() {
+            self.member.note(Subject::Broker(self.id), None);
+        }
+
+        if let Request::Fetch(fetch, purpose) = request {
+            if !lock_duration.is_zero() {
+                self.member.standing().lock_duration = Some(lock_duration);
+            }
+            if *purpose == Purpose::Probe {
+                self.probed(&open, &response);
+            }
+            self.fetched(&open, fetch, response, now.saturating_sub(sent));
+        }
+
+        self.open = Some(open);
+    }
+
+    /// Applies the results of a request's acknowledgements or renewals, and reports whether the broker stores the former.
+    fn apply_acknowledgements(
+        &mut self,
+        request: &Request,
+        response: &ShareResponse,
+        lock_duration: Duration,
+        now: Duration,
+    ) {
+        let mut results = Vec::new();
         let result_of = |id: &PartitionId| {
-            let found = response.partitions.iter().find(|it| it.id == *id);
-            let result = found.map_or_else(|| Err(missing.clone()), |it| it.acknowledged.clone());
+            let result = match response.partitions.iter().find(|partition| partition.id == *id) {
+                Some(partition) => partition.acknowledged.clone(),
+                None => Err(Refusal { error: ErrorCode::OperationNotAttempted, message: None }),
+            };
             results.push(result.clone());
             result
         };
-        self.locks.step(|locks, changes| locks.answered(now, duration, result_of, changes));
+        self.locks.step(|locks, changes| locks.answered(now, lock_duration, result_of, changes));
+
         if self.locks.machine.is_empty() {
             self.member.note(Subject::Acknowledgements(self.id), None);
         } else if !results.is_empty() && !matches!(request, Request::Renew(_)) {
-            let is_unsent = self.locks.machine.has_acknowledgements(Duration::MAX, |_| true);
-            let refusal = results.iter().find_map(|it| it.as_ref().err()).filter(|_| is_unsent);
-            self.member.note(Subject::Acknowledgements(self.id), refusal.map(ToString::to_string));
+            // A refusal is a lasting problem only while acknowledgements remain to be sent, also after a backoff.
+            let has_unsent = self.locks.machine.has_acknowledgements(Duration::MAX, |_| true);
+            let refusal = results.iter().find_map(|result| result.as_ref().err());
+            let problem = if has_unsent { refusal.map(ToString::to_string) } else { None };
+            self.member.note(Subject::Acknowledgements(self.id), problem);
         }
-        if self.failures.remove(&None).is_some() {
-            self.member.note(Subject::Broker(self.id), None);
-        }
-        if let Request::Fetch(fetch, purpose) = request {
-            if !duration.is_zero() {
-                self.member.standing().lock_duration = Some(duration);
-            }
-            if *purpose == Purpose::Probe {
-                self.probed(&link, &response);
-            }
-            self.fetched(&link, fetch, response, now.saturating_sub(sent));
-        }
-        self.link = Some(link);
     }
 
     /// Notes the partitions that need no further probe: the one that has delivered a record of low risk, or all that have
     /// nothing to deliver.
-    fn probed(&self, link: &Link, response: &ShareResponse) {
+    fn probed(&self, open: &SessionConnection, response: &ShareResponse) {
         let delivered = response.partitions.iter().find_map(|partition| {
             let (_, delivery) = partition.acquired.first()?;
             Some((partition.id, delivery.unsigned_abs()))
@@ -388,11 +562,14 @@ impl ShareFetcher {
 
         if let Some((id, delivery)) = delivered {
             let risk = self.member.standing().settings.risk(delivery);
-            self.member.backlog.probed(link.partitions.get(&id).filter(|_| risk == Risk::Low));
+            if risk == Risk::Low {
+                self.member.backlog.probed(open.partitions.get(&id));
+            }
         } else if response.throttle_ms == 0 {
+            // A throttled response is empty whatever the partitions have, so only this one shows anything.
             let has_failed =
                 |id| response.partitions.iter().any(|found| found.id == id && found.fetched.is_err());
-            let empty = link.partitions.iter().filter(|(id, _)| !has_failed(**id));
+            let empty = open.partitions.iter().filter(|(id, _)| !has_failed(**id));
             self.member.backlog.probed(empty.map(|(_, key)| key));
         }
     }
@@ -404,7 +581,8 @@ impl ShareFetcher {
             return;
         }
 
-        if !std::mem::replace(&mut self.member.standing().has_suggested_limit, true) {
+        let has_suggested = std::mem::replace(&mut self.member.standing().has_suggested_limit, true);
+        if !has_suggested {
             tracing::info!(
                 group = config.group_id,
                 "the handlers are quick, but the member takes few records at a time, so that slow jobs spread over the \
@@ -413,10 +591,22 @@ impl ShareFetcher {
         }
     }
 
-    fn fetched(&mut self, link: &Link, request: &ShareFetchRequest, response: ShareResponse, took: Duration) {
-        let (now, bytes) = (now(), response.partitions.iter().map(|it| it.records.len()).sum());
-        let largest = response.partitions.iter().map(|it| it.records.len()).max();
-        self.largest = largest.filter(|it| *it > 0).unwrap_or(self.largest);
+    /// Takes the locks of a fetch's response, and passes their records to the backlog.
+    fn fetched(
+        &mut self,
+        open: &SessionConnection,
+        request: &ShareFetchRequest,
+        response: ShareResponse,
+        took: Duration,
+    ) {
+        let now = now();
+        let sizes = response.partitions.iter().map(|partition| partition.records.len());
+        let bytes: usize = sizes.clone().sum();
+        let largest = sizes.max().unwrap_or(0);
+        if largest > 0 {
+            self.largest_partition_bytes = largest;
+        }
+
         let is_withheld = response.throttle_ms > 0 && bytes == 0;
         self.throttle.fetched(bytes, is_withheld, now);
         if is_withheld {
@@ -424,72 +614,101 @@ impl ShareFetcher {
                            withheld; the member slows down; raise this client's consumer_byte_rate or request_percentage";
             log_failure!(self.member.log, warn, message, "", broker = self.id, response.throttle_ms);
         }
-        // an exact fetch can bring a whole batch for one record, and each call in flight could keep a response of its own
+
+        // An exact fetch can bring a whole batch for one record, and each call in flight could keep a response of its
+        // own. Copies keep less memory alive in both cases.
         let memory =
             if request.is_exact || self.member.window > 1 { Memory::Copied } else { Memory::InPlace };
         let mut runs = Vec::new();
         for partition in response.partitions {
-            let Some(key) = link.partitions.get(&partition.id) else { continue };
+            let Some(key) = open.partitions.get(&partition.id) else { continue };
             if let Err(refusal) = &partition.fetched {
-                self.locks.step(|locks, changes| locks.fetch_failed(partition.id, refusal, changes));
-                self.failed(
-                    Some(partition.id),
-                    Subject::Fetch(self.id, key.clone()),
-                    self.explain(refusal, &key.topic),
-                );
+                self.partition_failed(partition.id, key, refusal);
             }
             runs.extend(self.locks.acquire(key, partition, memory));
         }
-        for (id, key) in &link.partitions {
-            // a response omits the partitions that have nothing to report
-            if self.may_try(Some(*id), now) && self.failures.remove(&Some(*id)).is_some() {
-                self.member.note(Subject::Fetch(self.id, key.clone()), None);
-            }
-        }
+        self.end_partition_failures(open, now);
+
         if runs.iter().any(|run| run.lock.risk > Risk::Low) {
             self.throttle.postpone_recovery(now);
         }
         if !runs.is_empty() {
             self.suggest_higher_limit();
-            (self.acquired_at, self.gathers_until) =
-                (now, now + if request.is_exact { LINGER / 10 } else { LINGER });
+
+            let gathering = if request.is_exact { LINGER / 10 } else { LINGER };
+            self.acquired_at = now;
+            self.gathers_until = now + gathering;
         }
-        let allowed = Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
-        self.member.backlog.add(runs, took.saturating_sub(allowed));
-        self.update(|it| {
-            it.connected = true;
-            it.requests += 1;
-            it.bytes += bytes as u64;
-            it.waited_ms += took.as_millis() as u64;
+
+        let allowed_wait = Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
+        self.member.backlog.add(runs, took.saturating_sub(allowed_wait));
+
+        self.update_status(|status| {
+            status.connected = true;
+            status.requests += 1;
+            status.bytes += bytes as u64;
+            status.waited_ms += took.as_millis() as u64;
         });
+    }
+
+    fn partition_failed(&mut self, id: PartitionId, key: &TopicPartition, refusal: &Refusal) {
+        self.locks.step(|locks, changes| locks.fetch_failed(id, refusal, changes));
+
+        let why = self.explain(refusal, &key.topic);
+        self.failed(FailureScope::Partition(id), Subject::Fetch(self.id, key.clone()), why);
+    }
+
+    /// Ends the failures of the session's partitions that have not just begun a backoff.
+    ///
+    /// The response cannot be used for this, because it omits the partitions that have nothing to report.
+    fn end_partition_failures(&mut self, open: &SessionConnection, now: Duration) {
+        for (id, key) in &open.partitions {
+            let scope = FailureScope::Partition(*id);
+            if !self.may_try(scope, now) {
+                continue;
+            }
+
+            if self.failures.remove(&scope).is_some() {
+                self.member.note(Subject::Fetch(self.id, key.clone()), None);
+            }
+        }
     }
 
     fn disconnected(&mut self, why: String) {
         self.locks.step(|locks, changes| locks.end(&why, changes));
         self.member.backlog.set_probing(self.id, false);
         self.member.backlog.withdraw(self.id);
+
         self.member.note(Subject::Acknowledgements(self.id), None);
         self.connection_failed(Subject::Broker(self.id), why);
     }
 
     fn connection_failed(&mut self, subject: Subject, why: String) {
-        self.update(|it| (it.connected, it.errors, it.last_error) = (false, it.errors + 1, why.clone()));
-        self.failed(None, subject, why);
+        self.update_status(|status| {
+            status.connected = false;
+            status.errors += 1;
+            status.last_error = why.clone();
+        });
+        self.failed(FailureScope::Connection, subject, why);
     }
 
-    fn failed(&mut self, partition: Option<PartitionId>, subject: Subject, why: String) {
-        let (count, until) = self.failures.entry(partition).or_default();
-        *count = count.saturating_add(1);
-        *until = now() + backoff(self.member.parts.config.refresh_leader_backoff, *count, LONGEST_BACKOFF);
-        // one failure can be the last request for long, if the handlers have no room
-        if *count > 1 {
+    /// Begins a backoff, and asks the session to look up the leaders.
+    fn failed(&mut self, scope: FailureScope, subject: Subject, why: String) {
+        let first_backoff = self.member.parts.config.refresh_leader_backoff;
+        let streak = self.failures.entry(scope).or_default();
+        streak.count = streak.count.saturating_add(1);
+        streak.retry_at = now() + backoff(first_backoff, streak.count, LONGEST_BACKOFF);
+
+        // A single failure is not reported. If the handlers have no room, no request would end the problem for a long
+        // time.
+        if streak.count > 1 {
             self.member.note(subject, Some(why));
         }
         self.member.misplaced.notify_one();
     }
 
-    fn may_try(&self, partition: Option<PartitionId>, now: Duration) -> bool {
-        self.failures.get(&partition).is_none_or(|(_, until)| *until <= now)
+    fn may_try(&self, scope: FailureScope, now: Duration) -> bool {
+        self.failures.get(&scope).is_none_or(|streak| streak.retry_at <= now)
     }
 
     fn explain(&self, refusal: &Refusal, topic: &str) -> String {
@@ -501,7 +720,27 @@ impl ShareFetcher {
         }
     }
 
-    fn update(&self, update: impl FnOnce(&mut Broker)) {
+    /// Forgets the failures that no request under this assignment would end.
+    fn forget_failures_outside(&mut self, assigned: &Assign) {
+        let is_fetched =
+            |id: &PartitionId| assigned.partitions.get(id).is_some_and(|key| self.member.backlog.wants(key));
+        self.failures.retain(|scope, _| match scope {
+            FailureScope::Connection => true,
+            FailureScope::Partition(id) => is_fetched(id),
+        });
+
+        let is_failing = |wanted: &TopicPartition| {
+            let has_failures = |id: &PartitionId| self.failures.contains_key(&FailureScope::Partition(*id));
+            assigned.partitions.iter().any(|(id, key)| key == wanted && has_failures(id))
+        };
+        self.member.forget_problems(|subject| match subject {
+            _ if subject.broker() != Some(self.id) => false,
+            Subject::Fetch(_, key) => !is_failing(key),
+            _ => assigned.broker.is_none() && self.locks.machine.is_empty(),
+        });
+    }
+
+    fn update_status(&self, update: impl FnOnce(&mut Broker)) {
         update(&mut self.member.standing().fetchers.entry(self.id).or_default().status);
     }
 }
@@ -512,9 +751,12 @@ impl Actor for ShareFetcher {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.spawn(self.member.reached(Phase::Ended).into_actor(self).map(|(), _, ctx| ctx.stop()));
+        let ended = self.member.reached(Phase::Ended);
+        ctx.spawn(ended.into_actor(self).map(|(), _, ctx| ctx.stop()));
+
         ctx.run_interval(TICK, |this, ctx| {
-            if this.link.take_if(|link| !link.connection.is_open()).is_some() {
+            if this.open.as_mut().is_some_and(|open| !open.connection.is_open()) {
+                this.open = None;
                 this.disconnected("the broker has closed the connection".to_owned());
             }
             this.advance(ctx);
@@ -525,7 +767,7 @@ impl Actor for ShareFetcher {
 impl Drop for ShareFetcher {
     fn drop(&mut self) {
         self.member.backlog.withdraw(self.id);
-        self.member.forget_problems(|it| it.broker() == Some(self.id));
+        self.member.forget_problems(|subject| subject.broker() == Some(self.id));
         self.member.misplaced.notify_one();
     }
 }
@@ -534,21 +776,16 @@ impl Handler<Assign> for ShareFetcher {
     type Result = ();
 
     fn handle(&mut self, assigned: Assign, ctx: &mut Self::Context) {
-        // no fetch would end the failures of the other partitions
-        let is_fetched = |id| assigned.partitions.get(&id).is_some_and(|key| self.member.backlog.wants(key));
-        self.failures.retain(|id, _| id.is_none_or(is_fetched));
-        let is_failing = |key| {
-            assigned.partitions.iter().any(|(id, it)| *it == key && self.failures.contains_key(&Some(*id)))
-        };
-        self.member.forget_problems(|subject| match subject {
-            _ if subject.broker() != Some(self.id) => false,
-            Subject::Fetch(_, key) => !is_failing(key.clone()),
-            _ => assigned.broker.is_none() && self.locks.machine.is_empty(),
+        self.forget_failures_outside(&assigned);
+
+        self.update_status(|status| {
+            status.id = self.id;
+            status.partitions = assigned.partitions.len() as u32;
+            if let Some(broker) = &assigned.broker {
+                status.address = broker.address().to_string();
+            }
         });
-        self.update(|it| {
-            (it.id, it.partitions) = (self.id, assigned.partitions.len() as u32);
-            assigned.broker.iter().for_each(|broker| it.address = broker.address().to_string());
-        });
+
         self.assigned = assigned;
         self.advance(ctx);
     }
@@ -578,6 +815,10 @@ impl Handler<Close> for ShareFetcher {
         let (closing, closed) = oneshot::channel();
         self.closing = Some(closing);
         self.advance(ctx);
-        Box::pin(async { _ = closed.await })
+
+        Box::pin(async {
+            // Nothing is ever sent, so this ends with an error when the actor is dropped.
+            let _ = closed.await;
+        })
     }
 }

@@ -9,13 +9,32 @@ use kafka_troupe_proto::kafka::records::{
     DecodeOptions, RawRecord, RecordBatch, RecordBatches, RecordsError,
 };
 
-use crate::actors::share::backlog::Run;
+use crate::actors::share::backlog::RecordRun;
 use crate::data::record::locked::{Lock, Locked, Memory, SPAN};
 
-/// The keys and values after which a run ends. A call keeps the memory of its whole run.
+/// The bytes of keys and values after which a run ends. A call keeps the memory of its whole run.
 const RUN_BYTES: u64 = 64 << 10;
 
+/// The end of a range that covers all remaining offsets.
+const ALL_REMAINING: i64 = i64::MAX;
+
+/// Acquired offsets, and their lock.
+pub(super) struct LockedRange {
+    pub(super) offsets: Range<i64>,
+    pub(super) lock: Arc<Lock>,
+}
+
+/// Acquired offsets that yield no record.
+pub(super) struct AbsentRange {
+    pub(super) lock: Arc<Lock>,
+    pub(super) offsets: Range<i64>,
+    pub(super) why: Absence,
+}
+
 /// Why acquired offsets yield no record.
+///
+/// Only a gap is acknowledged as empty. If a response ends within the batch of the offsets 2 and 3, calling those a gap
+/// would finish two records that no handler has had.
 #[derive(Clone)]
 pub(super) enum Absence {
     /// The log has a transaction marker there, or compaction has removed the record.
@@ -28,45 +47,51 @@ pub(super) enum Absence {
 /// Accounts for each acquired offset exactly once.
 #[derive(Default)]
 pub(super) struct Unpacked {
-    pub(super) runs: Vec<Run>,
-    pub(super) absent: Vec<(Arc<Lock>, Range<i64>, Absence)>,
+    pub(super) runs: Vec<RecordRun>,
+    pub(super) absent: Vec<AbsentRange>,
     /// The first offset after the acquired ones that has a record, or else the end of their last batch.
     pub(super) next_record: i64,
     /// The offsets that are not accounted for yet, the last first.
-    open: Vec<(Range<i64>, Arc<Lock>)>,
+    open: Vec<LockedRange>,
     memory: Memory,
+    /// The consecutive records of the next run. All belong to the lock of the last entry of `open`.
     run: Vec<RawRecord>,
     run_bytes: u64,
 }
 
-/// `acquired` must be in ascending order.
+/// Divides the acquired offsets into runs of records and absent ranges. `acquired` must be in ascending order.
 pub(super) fn unpack(
     records: &Bytes,
-    mut acquired: Vec<(Range<i64>, Arc<Lock>)>,
+    mut acquired: Vec<LockedRange>,
     memory: Memory,
     options: DecodeOptions,
     decompressor: &mut Decompressor,
 ) -> Unpacked {
     acquired.reverse();
     let mut unpacked = Unpacked { open: acquired, memory, ..Unpacked::default() };
-    while let Some(from) = unpacked.next() {
+
+    while let Some(from) = unpacked.next_open() {
         let mut batches = RecordBatches::new(records.clone(), from, options);
         match unpacked.read(&mut batches, decompressor) {
             Ok(()) if records.is_empty() || batches.partial().is_some() => {
-                unpacked.pass(i64::MAX, &Absence::Truncated);
+                unpacked.skip_to(ALL_REMAINING, &Absence::Truncated);
             }
-            Ok(()) => unpacked.pass(i64::MAX, &Absence::Gap),
-            // a damaged header hides all later batches
-            Err(error) if error.resume_at <= from => unpacked.pass(i64::MAX, &Absence::Unreadable(error)),
-            Err(error) => unpacked.pass(error.resume_at, &Absence::Unreadable(error)),
+            Ok(()) => unpacked.skip_to(ALL_REMAINING, &Absence::Gap),
+            // A damaged header hides all later batches.
+            Err(error) if error.resume_at <= from => {
+                unpacked.skip_to(ALL_REMAINING, &Absence::Unreadable(error));
+            }
+            Err(error) => unpacked.skip_to(error.resume_at, &Absence::Unreadable(error)),
         }
     }
+
     unpacked
 }
 
 impl Unpacked {
-    fn next(&self) -> Option<i64> {
-        self.open.last().map(|(offsets, _)| offsets.start)
+    /// The first offset that is not accounted for.
+    fn next_open(&self) -> Option<i64> {
+        self.open.last().map(|open| open.offsets.start)
     }
 
     fn read(
@@ -74,19 +99,26 @@ impl Unpacked {
         batches: &mut RecordBatches,
         decompressor: &mut Decompressor,
     ) -> Result<(), RecordsError> {
-        while let Some(batch) = self.next().and_then(|_| batches.next_batch(decompressor)).transpose()? {
+        while !self.open.is_empty() {
+            let Some(batch) = batches.next_batch(decompressor) else { break };
+            let batch = batch?;
+
+            // The records before an unreadable one are still delivered.
             let read = self.read_batch(&batch);
             self.end_run(&batch);
             read?;
-            self.pass(batch.next_offset, &Absence::Gap);
+
+            self.skip_to(batch.next_offset, &Absence::Gap);
         }
+
         Ok(())
     }
 
     fn read_batch(&mut self, batch: &RecordBatch) -> Result<(), RecordsError> {
         let mut cursor = batch.records();
         self.next_record = batch.next_offset;
-        while let Some((open, _)) = self.open.last() {
+
+        while let Some(open) = self.open.last() {
             let raw = match cursor.next_usual() {
                 Some(raw) => raw,
                 None => match cursor.next() {
@@ -94,44 +126,55 @@ impl Unpacked {
                     None => break,
                 },
             };
-            if raw.offset != open.start
-                || open.is_empty()
-                || self.run.len() == SPAN
-                || self.run_bytes >= RUN_BYTES
-            {
+
+            let continues_run = raw.offset == open.offsets.start
+                && !open.offsets.is_empty()
+                && self.run.len() != SPAN
+                && self.run_bytes < RUN_BYTES;
+            if !continues_run {
                 self.end_run(batch);
-                self.pass(raw.offset, &Absence::Gap);
+                self.skip_to(raw.offset, &Absence::Gap);
                 if self.open.is_empty() {
                     self.next_record = raw.offset;
                 }
             }
-            if let Some((open, _)) = self.open.last_mut().filter(|(open, _)| open.start == raw.offset) {
-                open.start += 1;
+
+            // A batch can also have records that this member has not acquired.
+            if let Some(open) = self.open.last_mut()
+                && open.offsets.start == raw.offset
+            {
+                open.offsets.start += 1;
                 self.run_bytes += raw.size();
                 self.run.push(raw);
             }
         }
+
         Ok(())
     }
 
     fn end_run(&mut self, batch: &RecordBatch) {
-        if let Some((_, lock)) = self.open.last().filter(|_| !self.run.is_empty()) {
-            let batch = Locked::batch(batch, &mut self.run, lock, self.memory);
-            self.runs.push(Run { lock: Arc::clone(lock), batch, records: self.run.clone().into() });
-            self.run.clear();
-            self.run_bytes = 0;
+        let Some(LockedRange { lock, .. }) = self.open.last() else { return };
+        if self.run.is_empty() {
+            return;
         }
+
+        let batch = Locked::batch(batch, &mut self.run, lock, self.memory);
+        self.runs.push(RecordRun { lock: Arc::clone(lock), batch, records: self.run.clone().into() });
+
+        self.run.clear();
+        self.run_bytes = 0;
     }
 
-    /// Accounts for the open offsets before `end`.
-    fn pass(&mut self, end: i64, why: &Absence) {
-        while let Some((open, lock)) = self.open.last_mut() {
-            let passed = open.start..end.min(open.end);
-            if !passed.is_empty() {
-                open.start = passed.end;
-                self.absent.push((Arc::clone(lock), passed, why.clone()));
+    /// Accounts for the open offsets before `end` as absent.
+    fn skip_to(&mut self, end: i64, why: &Absence) {
+        while let Some(LockedRange { offsets, lock }) = self.open.last_mut() {
+            let skipped = offsets.start..end.min(offsets.end);
+            if !skipped.is_empty() {
+                offsets.start = skipped.end;
+                self.absent.push(AbsentRange { lock: Arc::clone(lock), offsets: skipped, why: why.clone() });
             }
-            if !Range::is_empty(open) {
+
+            if !Range::is_empty(offsets) {
                 return;
             }
             self.open.pop();
@@ -165,7 +208,10 @@ mod tests {
             fetcher: Arc::new(drop),
         });
         let mut fates = vec!['.'; acquired.last().unwrap().1 as usize];
-        let acquired = acquired.iter().map(|it| (it.0..it.1, Arc::clone(&lock))).collect();
+        let acquired = acquired
+            .iter()
+            .map(|&(start, end)| LockedRange { offsets: start..end, lock: Arc::clone(&lock) })
+            .collect();
         let found = unpack(
             &batches.concat().into(),
             acquired,
@@ -177,7 +223,7 @@ mod tests {
             |offset: i64, fate| assert_eq!(std::mem::replace(&mut fates[offset as usize], fate), '.');
         assert!(found.runs.iter().all(|run| run.records.len() <= SPAN));
         found.runs.iter().flat_map(|run| &run.records).for_each(|raw| set(raw.offset, 'r'));
-        for (_, offsets, why) in found.absent {
+        for AbsentRange { offsets, why, .. } in found.absent {
             let fate = match why {
                 Absence::Gap => 'g',
                 Absence::Unreadable(_) => 'u',

@@ -6,7 +6,7 @@ use kafka_troupe_proto::kafka::share_fetch::ShareFetchRequest;
 use kafka_troupe_proto::share::{BROKER_KEYS, GroupSettings};
 use kafka_troupe_proto::{Disposition, ErrorCode};
 
-use super::Failure;
+use super::MembershipFailure;
 use crate::actors::share::{Member, Refused};
 use crate::base::tasks::Erase as _;
 use crate::clients::brokers::{BrokerAddress, Connection, MEMORY, Topics, check_security};
@@ -24,19 +24,23 @@ pub(super) fn state_topic_advice(brokers: usize) -> String {
     )
 }
 
-pub(super) async fn before_joining(member: &Member) -> Result<(), Failure> {
-    let (client, topics) = (&member.parts.client, &Topics::from([STATE_TOPIC.into()]));
-    let probe = |mut connection: Connection| async move {
+/// Checks the brokers' version, the group's settings, and that the brokers can store the group.
+pub(super) async fn before_joining(member: &Member) -> Result<(), MembershipFailure> {
+    let client = &member.parts.client;
+    let topics = &Topics::from([STATE_TOPIC.into()]);
+
+    // This yields `None` for a broker that is too old.
+    let read_metadata = |mut connection: Connection| async move {
         match connection.version_of::<ShareFetchRequest>() {
             Ok(_) => connection.metadata(Some(topics)).await.map(Some),
-            // the port of a controller is no old broker
+            // The port of a controller has no share fetch either, but it also lacks Metadata, and so gives an error.
             Err(_) => connection.version_of::<MetadataRequest>().map(|_| None),
         }
     };
-    let metadata = match client.ask_any(client.candidates(), probe).erased().await {
+    let metadata = match client.ask_any(client.candidates(), read_metadata).erased().await {
         Ok((_, Some(metadata))) => metadata,
         Ok((broker, None)) => {
-            return Err(Failure::lasting(format!(
+            return Err(MembershipFailure::lasting(format!(
                 "the broker at {} is too old for troupe.coordination=share, which must renew locks; upgrade the brokers to \
                  Kafka 4.2 or later, or set troupe.coordination=kafka",
                 broker.address()
@@ -44,25 +48,39 @@ pub(super) async fn before_joining(member: &Member) -> Result<(), Failure> {
         }
         Err(unanswered) => {
             let checked = Box::pin(check_security(&client.candidates(), &client.options)).await;
-            checked.map_err(|why| Failure::Lasting(Refused::Security(why)))?;
-            return Err(Failure::Passing(unanswered.into()));
+            checked.map_err(|why| MembershipFailure::Lasting(Refused::Security(why)))?;
+            return Err(MembershipFailure::Passing(unanswered.into()));
         }
     };
-    metadata.cluster_id.iter().for_each(|id| client.options.cluster.set(id.clone()));
-    if let Some(conflict) = read_settings(member).await? {
-        return Err(Failure::lasting(conflict));
+    if let Some(id) = &metadata.cluster_id {
+        client.options.cluster.set(id.clone());
     }
-    if metadata.topics.iter().any(|it| it.error == ErrorCode::UnknownTopicOrPartition) {
+
+    if let Some(conflict) = read_settings(member).await? {
+        return Err(MembershipFailure::lasting(conflict));
+    }
+
+    let lacks_state_topic =
+        metadata.topics.iter().any(|topic| topic.error == ErrorCode::UnknownTopicOrPartition);
+    if lacks_state_topic {
         let brokers = BrokerAddress::listed(&metadata);
-        // without the ACL to read this, the missing assignment is reported instead
-        if let Some(needed) = replication(member, &brokers).await.filter(|needed| *needed > brokers.len()) {
-            let (live, advice) = (brokers.len(), state_topic_advice(brokers.len()));
-            return Err(Failure::Passing(format!("only {live} of {needed} brokers are live, and {advice}")));
+        let live = brokers.len();
+
+        // Without the ACL to read this, the missing assignment is reported instead.
+        if let Some(needed) = replication(member, &brokers).await
+            && needed > live
+        {
+            let advice = state_topic_advice(live);
+            return Err(MembershipFailure::Passing(format!(
+                "only {live} of {needed} brokers are live, and {advice}"
+            )));
         }
     }
+
     Ok(())
 }
 
+/// The replication factor with which the brokers would create the state topic.
 async fn replication(member: &Member, brokers: &[BrokerAddress]) -> Option<usize> {
     let response = describe_broker(member, brokers, &[REPLICATION]).await;
     response.ok()?.value(REPLICATION)?.parse().ok()
@@ -73,8 +91,8 @@ async fn describe_broker(
     member: &Member,
     brokers: &[BrokerAddress],
     keys: &[&str],
-) -> Result<DescribeConfigsResponse, Failure> {
-    let mut result = Err(Failure::Passing("the metadata lists no broker".to_owned()));
+) -> Result<DescribeConfigsResponse, MembershipFailure> {
+    let mut result = Err(MembershipFailure::Passing("the metadata lists no broker".to_owned()));
 
     for broker in brokers {
         let request = DescribeConfigsRequest {
@@ -91,13 +109,16 @@ async fn describe_broker(
 }
 
 /// Reads the group's settings, and warns of new ways to lose records. Returns how the settings contradict the member's.
-pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Failure> {
-    let (client, config) = (&member.parts.client, &member.parts.config);
+pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, MembershipFailure> {
+    let client = &member.parts.client;
+    let config = &member.parts.config;
+
     let name = config.group_id.as_str().into();
     let request = DescribeConfigsRequest { resource_type: DescribeConfigsRequest::GROUP, name, keys: None };
     let response = describe(member, client.candidates(), &request).await?;
-    if let Some(result) = response.results.iter().find(|it| it.error.disposition() == Disposition::Retry) {
-        return Err(Failure::Passing(format!(
+    let retriable = response.results.iter().find(|result| result.error.disposition() == Disposition::Retry);
+    if let Some(result) = retriable {
+        return Err(MembershipFailure::Passing(format!(
             "cannot read the settings of the share group: {}",
             result.error
         )));
@@ -106,17 +127,24 @@ pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Fai
     let mut settings = GroupSettings::from(&response);
     if settings.lacks_limits() {
         let metadata = client.metadata(Some(&member.parts.topics)).await;
-        let metadata = metadata.map_err(|unanswered| Failure::Passing(unanswered.into()))?;
-        settings.complete(&describe_broker(member, &BrokerAddress::listed(&metadata), &BROKER_KEYS).await?);
+        let metadata = metadata.map_err(|unanswered| MembershipFailure::Passing(unanswered.into()))?;
+        let brokers = BrokerAddress::listed(&metadata);
+        let of_broker = describe_broker(member, &brokers, &BROKER_KEYS).await?;
+        settings.complete(&of_broker);
     }
 
-    let has_changed = std::mem::replace(&mut member.standing().settings, settings.clone()) != settings;
+    let previous = std::mem::replace(&mut member.standing().settings, settings.clone());
+    let has_changed = previous != settings;
+
     let conflict = settings.conflict(config);
     if conflict.is_none() && (has_changed || member.joined.borrow().is_none()) {
-        let warnings =
-            settings.warnings(config).into_iter().filter(|it| client.cluster.is_news("settings", it, MEMORY));
-        warnings.for_each(|warning| tracing::warn!(group = config.group_id, "{warning}"));
+        for warning in settings.warnings(config) {
+            if client.cluster.is_news("settings", &warning, MEMORY) {
+                tracing::warn!(group = config.group_id, "{warning}");
+            }
+        }
     }
+
     Ok(conflict)
 }
 
@@ -124,8 +152,8 @@ async fn describe(
     member: &Member,
     brokers: Vec<BrokerAddress>,
     request: &DescribeConfigsRequest,
-) -> Result<DescribeConfigsResponse, Failure> {
+) -> Result<DescribeConfigsResponse, MembershipFailure> {
     let ask = |mut connection: Connection| async move { connection.call(request).await };
     let answered = member.parts.client.ask_any(brokers, ask).erased().await;
-    answered.map(|(_, response)| response).map_err(|unanswered| Failure::Passing(unanswered.into()))
+    answered.map(|(_, response)| response).map_err(|unanswered| MembershipFailure::Passing(unanswered.into()))
 }

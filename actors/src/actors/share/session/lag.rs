@@ -4,7 +4,8 @@
 //! partition's locks, it delivers no record that could be acknowledged. Under `read_uncommitted`, only another member can
 //! block a partition, and that member reports it.
 //!
-//! The brokers report no lag at all before a partition's first acknowledgement, so the member then derives it from the log.
+//! The brokers report no lag at all before a partition's first acknowledgement, so the member then derives it from the
+//! log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use crate::services::admin::KafkaAdmin;
 /// The time for all requests of one update.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-type Progress = BTreeMap<TopicPartition, ShareProgress>;
+type ProgressByPartition = BTreeMap<TopicPartition, ShareProgress>;
 
 pub(super) struct LagWatch {
     admin: KafkaAdmin,
@@ -40,8 +41,8 @@ impl LagWatch {
     }
 
     pub(super) async fn update(&mut self, member: &Member) {
-        let mut known = Progress::new();
-        // what the brokers have not reported in time stays unknown
+        let mut known = ProgressByPartition::new();
+        // What the brokers have not reported in time stays unknown.
         let _ = timeout(TIMEOUT, self.read(member, &mut known).erased()).await;
 
         let keys = Vec::from_iter(member.standing().partitions.keys().cloned());
@@ -54,7 +55,8 @@ impl LagWatch {
         }
     }
 
-    async fn read(&mut self, member: &Member, known: &mut Progress) {
+    /// Fills `known` step by step, so that a timeout keeps what has arrived.
+    async fn read(&mut self, member: &Member, known: &mut ProgressByPartition) {
         let Ok(reported) = self.admin.share_progress(&member.parts.config.group_id).await else { return };
         *known =
             reported.into_iter().filter_map(|(key, progress)| Some((key, progress.ok()?))).collect_tree();
@@ -70,14 +72,16 @@ impl LagWatch {
         }
 
         let starts_at_beginning = member.standing().settings.starts_at_beginning();
-        let log_starts = match starts_at_beginning {
-            true => self.admin.log_positions(&unstarted, EARLIEST).await,
-            false => BTreeMap::new(),
+        let log_starts = if starts_at_beginning {
+            self.admin.log_positions(&unstarted, EARLIEST).await
+        } else {
+            BTreeMap::new()
         };
 
         for (key, end) in self.admin.log_positions(&unstarted, LATEST).await {
             let Ok(Some(end)) = end else { continue };
-            // a group that starts later must still finish what has arrived since
+
+            // A group that does not start at the beginning must still finish what has arrived since the first look.
             let first_end = *self.first_ends.entry(key.clone()).or_insert(end);
             let start = log_starts.get(&key).and_then(|start| start.clone().ok()?).unwrap_or(first_end);
 
@@ -94,8 +98,8 @@ impl LagWatch {
 
         let config = &member.parts.config;
         let settings = member.standing().settings.clone();
-        let lasted =
-            self.standstills.entry(key.clone()).or_default().observe(observation, settings.lock_limit())?;
+        let standstill = self.standstills.entry(key.clone()).or_default();
+        let lasted = standstill.observe(observation, settings.lock_limit())?;
 
         (lasted >= config.handler_stuck).then(|| settings.explain_standstill(config, observation.lag))
     }

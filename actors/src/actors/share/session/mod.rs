@@ -1,12 +1,12 @@
 //! # ShareSession: keeps one subscription in its share group
 //!
 //! - *Mailbox*: requests [`Describe`], [`Leave`].
-//! - *State*: the earlier observations of the lag (`lag.rs`), which begin anew after a restart. The [`Member`] has the epoch,
-//!   the assignment and the fetchers.
+//! - *State*: the earlier observations of the lag (`lag.rs`), which begin anew after a restart. The [`Member`] has the
+//!   epoch, the assignment and the fetchers.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic, which ends no lock. Starts and restarts the fetchers
 //!   (`placement.rs`).
-//! - *Talks to*: the group coordinator (heartbeats and lag), any broker (leaders, and the settings in `checks.rs`), the leaders
-//!   (log ends, while no lag is reported), the fetchers, and the backlog, whose wait for a hung call it ends.
+//! - *Talks to*: the group coordinator (heartbeats and lag), any broker (leaders, and the settings in `checks.rs`), the
+//!   leaders (log ends, while no lag is reported), the fetchers, and the backlog, whose wait for a hung call it ends.
 //!
 //! Membership fences nothing, so a member that cannot reach its coordinator keeps reading its last assignment.
 
@@ -37,7 +37,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// How often the group's lag and settings are read.
 const REFRESH: Duration = Duration::from_secs(10);
 
-/// Requests the number of messages that the actor has handled.
+/// Requests an empty reply, which shows that the actor responds.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Describe;
@@ -48,14 +48,14 @@ pub(crate) struct Describe;
 pub(crate) struct Leave;
 
 /// Why an attempt to join or to stay has failed.
-enum Failure {
+enum MembershipFailure {
     /// The cause may pass by itself.
     Passing(String),
     /// The cause fails a start. A member that has joined keeps trying.
     Lasting(Refused),
 }
 
-impl Failure {
+impl MembershipFailure {
     fn lasting(why: impl Into<String>) -> Self {
         Self::Lasting(Refused::Group(why.into()))
     }
@@ -65,6 +65,7 @@ impl Failure {
 pub(crate) struct ShareSession {
     member: Arc<Member>,
     guard: ExitGuard,
+    /// The heartbeats and the lookups, which [`Leave`] cancels.
     work: SpawnHandle,
 }
 
@@ -83,13 +84,17 @@ impl Actor for ShareSession {
         let member = Arc::clone(&self.member);
         self.work = ctx.spawn(fut::wrap_future(async move {
             let reading = async {
-                if member.joined.subscribe().wait_for(|it| matches!(it, Some(Ok(())))).await.is_ok() {
+                let has_joined =
+                    member.joined.subscribe().wait_for(|join| matches!(join, Some(Ok(())))).await.is_ok();
+                if has_joined {
                     tokio::join!(Box::pin(placement::keep_placed(&member)), Box::pin(refresh(&member)));
                 }
             };
             tokio::join!(Box::pin(stay(&member)), reading);
         }));
-        ctx.spawn(self.member.reached(Phase::Ended).into_actor(self).map(|(), this, ctx| {
+
+        let ended = self.member.reached(Phase::Ended);
+        ctx.spawn(ended.into_actor(self).map(|(), this, ctx| {
             this.guard.dismiss();
             ctx.stop();
         }));
@@ -107,20 +112,28 @@ impl Handler<Leave> for ShareSession {
 
     fn handle(&mut self, _: Leave, ctx: &mut Self::Context) -> Self::Result {
         ctx.cancel_future(self.work);
+
         let member = Arc::clone(&self.member);
         let may_be_listed =
             member.standing().coordinator.is_some() && !matches!(*member.joined.borrow(), Some(Err(_)));
+
         Box::pin(async move {
+            if !may_be_listed {
+                return true;
+            }
+
+            // There are two attempts, because the coordinator may have moved since the last heartbeat.
             let leave = async || heartbeat(&member, ShareGroupHeartbeatRequest::LEAVE).await.is_ok();
-            // the coordinator may have moved since the last heartbeat
-            !may_be_listed || leave().await || leave().await
+            leave().await || leave().await
         })
     }
 }
 
 /// Joins the group, and sends heartbeats. Returns only if the first join is refused.
 async fn stay(member: &Member) {
+    // The attempts in a row that have failed or brought no partitions.
     let mut fruitless = 0_u32;
+
     loop {
         let is_starting = member.joined.borrow().is_none();
         let attempt = async {
@@ -130,85 +143,109 @@ async fn stay(member: &Member) {
             let epoch = member.standing().epoch;
             heartbeat(member, epoch).await
         };
-        let (longest, problem) = match attempt.await {
+
+        let (interval, problem) = match attempt.await {
             Ok(response) => (apply(member, response), None),
-            Err(Failure::Lasting(refused)) if is_starting => {
-                return drop(member.joined.send_replace(Some(Err(refused))));
+            Err(MembershipFailure::Lasting(refused)) if is_starting => {
+                member.joined.send_replace(Some(Err(refused)));
+                return;
             }
-            Err(Failure::Passing(why) | Failure::Lasting(Refused::Group(why) | Refused::Security(why))) => {
-                (member.parts.config.offsets_channel_backoff, Some(why))
-            }
+            Err(
+                MembershipFailure::Passing(why)
+                | MembershipFailure::Lasting(Refused::Group(why) | Refused::Security(why)),
+            ) => (member.parts.config.offsets_channel_backoff, Some(why)),
         };
+
         let is_assigned = !member.standing().assignment.is_empty();
         fruitless = if problem.is_none() && is_assigned { 0 } else { fruitless.saturating_add(1) };
         member.note(Subject::Membership, problem);
-        sleep(if fruitless == 0 { longest } else { backoff(FIRST_PAUSE, fruitless / 2, longest) }).await;
+
+        let pause = if fruitless == 0 { interval } else { backoff(FIRST_PAUSE, fruitless / 2, interval) };
+        sleep(pause).await;
     }
 }
 
 /// Takes the epoch and the assignment of a response, and returns the time until the next heartbeat.
 fn apply(member: &Member, response: ConsumerGroupHeartbeatResponse) -> Duration {
-    let (mut standing, group) = (member.standing(), &member.parts.config.group_id);
+    let mut standing = member.standing();
+    let group = &member.parts.config.group_id;
+
     if !response.error.is_ok() {
         tracing::info!(group, why = %response.error, "joining the share group again");
         standing.epoch = ShareGroupHeartbeatRequest::JOIN;
         return FIRST_PAUSE;
     }
-    if std::mem::replace(&mut standing.epoch, response.epoch) == ShareGroupHeartbeatRequest::JOIN {
+
+    let is_join = standing.epoch == ShareGroupHeartbeatRequest::JOIN;
+    standing.epoch = response.epoch;
+    if is_join {
         tracing::info!(group, member = &*member.id, "joined the share group");
         standing.joins += 1;
         member.joined.send_replace(Some(Ok(())));
     }
+
     if let Some(topics) = response.assignment {
         let partitions =
             topics.iter().flat_map(|(topic, numbers)| numbers.iter().map(|number| (*topic, *number)));
-        if std::mem::replace(&mut standing.assignment, partitions.collect()) != standing.assignment {
+        let previous = std::mem::replace(&mut standing.assignment, partitions.collect());
+        if previous != standing.assignment {
             member.misplaced.notify_one();
         }
     }
-    Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into()).max(FIRST_PAUSE)
+
+    let interval = Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into());
+    interval.max(FIRST_PAUSE)
 }
 
 /// Sends one heartbeat. The response has an error only if the coordinator does not know the member at this epoch.
-async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeatResponse, Failure> {
-    let (client, config) = (&member.parts.client, &member.parts.config);
+async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeatResponse, MembershipFailure> {
+    let client = &member.parts.client;
+    let config = &member.parts.config;
     let request = &ShareGroupHeartbeatRequest {
         group: config.group_id.as_str().into(),
         member: Arc::clone(&member.id),
         epoch,
         rack: config.client_rack.as_deref().map(Into::into),
-        // so that a lost response cannot lose an assignment
+        // Each heartbeat names the topics, so that a lost response cannot lose an assignment.
         topics: Some(member.parts.topics.iter().cloned().collect()),
     };
+
     let key = CoordinatorKey::Group(Arc::clone(&request.group));
     let coordinator = client.coordinator(&key).await.map_err(|unanswered| match unanswered.refusal() {
         Some((_, error)) => refused(member, Refusal { error, message: None }),
-        None => Failure::Passing(unanswered.into()),
+        None => MembershipFailure::Passing(unanswered.into()),
     })?;
     member.standing().coordinator = Some(coordinator.clone());
+
     let asked =
         client.ask(&coordinator, |mut connection: Connection| async move { connection.call(request).await });
     let failure = match timeout(config.offsets_channel_socket_timeout, Box::pin(asked)).await {
-        Ok(Ok(it)) if matches!(it.error.disposition(), Disposition::None | Disposition::Rebalance) => {
-            return Ok(it);
-        }
-        // the group was deleted while the member was absent
-        Ok(Ok(it)) if it.error == ErrorCode::GroupIdNotFound && epoch != ShareGroupHeartbeatRequest::JOIN => {
-            return Ok(it);
-        }
-        Ok(Ok(it)) => refused(member, Refusal { error: it.error, message: it.message }),
-        Ok(Err(error)) => Failure::Passing(error.to_string()),
-        Err(_) => {
-            Failure::Passing(format!("the group coordinator at {} does not respond", coordinator.address()))
-        }
+        Ok(Ok(response)) if is_applicable(response.error, epoch) => return Ok(response),
+        Ok(Ok(response)) => refused(member, Refusal { error: response.error, message: response.message }),
+        Ok(Err(error)) => MembershipFailure::Passing(error.to_string()),
+        Err(_) => MembershipFailure::Passing(format!(
+            "the group coordinator at {} does not respond",
+            coordinator.address()
+        )),
     };
+
     client.cluster.forget_coordinator(&key, &coordinator);
     Err(failure)
 }
 
-fn refused(member: &Member, refusal: Refusal) -> Failure {
+/// Whether the response to a heartbeat with this epoch is a success, or asks the member to join again.
+fn is_applicable(error: ErrorCode, epoch: i32) -> bool {
+    // The group was deleted while the member was absent.
+    let is_deleted = error == ErrorCode::GroupIdNotFound && epoch != ShareGroupHeartbeatRequest::JOIN;
+
+    matches!(error.disposition(), Disposition::None | Disposition::Rebalance) || is_deleted
+}
+
+/// Explains a refusal, and decides whether it can pass by itself.
+fn refused(member: &Member, refusal: Refusal) -> MembershipFailure {
     let group = &member.parts.config.group_id;
-    Failure::lasting(match refusal.error {
+
+    let why = match refusal.error {
         ErrorCode::UnsupportedVersion => format!(
             "share groups are turned off in this cluster; run kafka-features.sh --bootstrap-server {} upgrade --feature \
              share.version=1",
@@ -219,11 +256,13 @@ fn refused(member: &Member, refusal: Refusal) -> Failure {
             "the share group is full, and each subscription counts as a member; raise group.share.max.size on the brokers".to_owned()
         }
         ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed => {
-            Acl::Read.explain_offset(refusal.error, group, &Vec::from_iter(member.parts.topics.clone()).join(", "))
+            let topics = Vec::from_iter(member.parts.topics.clone()).join(", ");
+            Acl::Read.explain_offset(refusal.error, group, &topics)
         }
         error if error.disposition() == Disposition::Fatal => refusal.to_string(),
-        _ => return Failure::Passing(refusal.to_string()),
-    })
+        _ => return MembershipFailure::Passing(refusal.to_string()),
+    };
+    MembershipFailure::lasting(why)
 }
 
 /// Keeps the lag and the group's settings current.
@@ -235,7 +274,7 @@ async fn refresh(member: &Member) {
         lag.update(member).await;
         member.backlog.review_isolation();
 
-        // the heartbeats report brokers that do not respond
+        // An error is ignored here, because the heartbeats report brokers that do not respond.
         if let Ok(conflict) = checks::read_settings(member).await {
             member.note(Subject::Settings, conflict);
         }

@@ -16,72 +16,111 @@ use crate::clients::brokers::Leaders;
 
 /// Looks up the leaders every `metadata.max.age.ms`, and sooner after a failure or a new assignment.
 pub(super) async fn keep_placed(member: &Arc<Member>) {
-    let (parts, mut failures) = (&member.parts, 0_u32);
-    let (pause, max_age) = (parts.config.refresh_leader_backoff, parts.config.metadata_max_age);
+    let parts = &member.parts;
+    let pause = parts.config.refresh_leader_backoff;
+    let max_age = parts.config.metadata_max_age;
+    let mut failures = 0_u32;
+
     loop {
-        let suspects = member
+        let disconnected = member
             .standing()
             .fetchers
             .iter()
-            .filter(|(_, it)| !it.status.connected)
+            .filter(|(_, fetcher)| !fetcher.status.connected)
             .map(|(id, _)| *id)
             .collect();
-        let leaders = parts.client.routine().leaders(parts.topics.clone(), suspects).await;
-        let problem = leaders.and_then(|leaders| place(member, &leaders)).err();
+        let leaders = parts.client.routine().leaders(parts.topics.clone(), disconnected).await;
+
+        let problem = match leaders {
+            Ok(leaders) => place(member, &leaders).err(),
+            Err(why) => Some(why),
+        };
         failures = if problem.is_some() { failures.saturating_add(1) } else { 0 };
         member.note(Subject::Leaders, problem);
+
+        // Nothing shortens the first part of the wait, which limits the rate of lookups.
         sleep(pause).await;
         let longest = if failures == 0 { max_age } else { backoff(pause, failures, max_age) };
-        _ = timeout(longest.saturating_sub(pause), member.misplaced.notified()).await;
+        let _ = timeout(longest.saturating_sub(pause), member.misplaced.notified()).await;
     }
 }
 
-/// The error describes a partition that has no fetcher.
+/// Sends each fetcher the partitions that its broker leads. The error describes a partition that has no fetcher.
 fn place(member: &Arc<Member>, leaders: &Leaders) -> Result<(), String> {
-    let (topics, assignment) = (&member.parts.topics, member.standing().assignment.clone());
+    let topics = &member.parts.topics;
+    let assignment = member.standing().assignment.clone();
     for topic in topics {
         member.parts.registry.partition_counts.insert(Arc::clone(topic), leaders.partitions_of(topic) as u32);
     }
-    let is_left_out = assignment.is_empty() && topics.iter().any(|it| leaders.partitions_of(it) > 0);
-    let why = || {
-        format!(
-            "the brokers may be unable to store the group: {}",
-            state_topic_advice(leaders.brokers.len().min(3))
-        )
-    };
-    member.note(Subject::Assignment, is_left_out.then(why));
-    let (mut shares, mut assigned, mut result) = (BTreeMap::<i32, Assign>::new(), BTreeSet::new(), Ok(()));
-    for id in assignment {
-        let Some(topic) = topics.iter().find(|it| leaders.topic_id(it) == Some(id.0)) else {
+
+    let is_left_out = assignment.is_empty() && topics.iter().any(|topic| leaders.partitions_of(topic) > 0);
+    member.note(Subject::Assignment, is_left_out.then(|| why_left_out(leaders)));
+
+    let mut by_broker = BTreeMap::<i32, Assign>::new();
+    let mut assigned = BTreeSet::new();
+    let mut result = Ok(());
+    for id @ (topic_id, number) in assignment {
+        let Some(topic) = topics.iter().find(|topic| leaders.topic_id(topic) == Some(topic_id)) else {
             result = Err("the metadata lacks a topic that the group coordinator has assigned".to_owned());
             continue;
         };
-        let key = TopicPartition::new(Arc::clone(topic), id.1);
+
+        let key = TopicPartition::new(Arc::clone(topic), number);
         match leaders.broker_of(&key) {
             Ok((_, broker)) => {
-                let share = shares.entry(broker.id).or_default();
-                share.broker = Some(broker.clone());
-                share.partitions.insert(id, key.clone());
+                let assign = by_broker.entry(broker.id).or_default();
+                assign.broker = Some(broker.clone());
+                assign.partitions.insert(id, key.clone());
             }
             Err(why) => result = Err(format!("{key}: {why}")),
         }
         assigned.insert(key);
     }
-    assigned.iter().for_each(|key| member.count(key, |_| {}));
-    member.standing().partitions.iter_mut().for_each(|(key, it)| it.is_assigned = assigned.contains(key));
-    member.backlog.set_fetchers(shares.keys().map(|id| (*id, fetcher_of(member, *id).outlet())).collect());
-    for (id, fetcher) in &member.standing().fetchers {
-        fetcher.actor.iter().for_each(|actor| actor.do_send(shares.remove(id).unwrap_or_default()));
-    }
+
+    mark_assigned(member, &assigned);
+    assign_fetchers(member, by_broker);
     member.standing().is_placed = true;
     result
 }
 
-fn fetcher_of(member: &Arc<Member>, broker: i32) -> Address<ShareFetcher> {
+/// The likely reason why the member has no partitions, although its topics have some.
+fn why_left_out(leaders: &Leaders) -> String {
+    let advice = state_topic_advice(leaders.brokers.len().min(3));
+    format!("the brokers may be unable to store the group: {advice}")
+}
+
+/// Shows the assignment in the status, which also keeps the partitions that the member had earlier.
+fn mark_assigned(member: &Member, assigned: &BTreeSet<TopicPartition>) {
+    // Counting nothing adds a partition that is new.
+    for key in assigned {
+        member.count(key, |_| {});
+    }
+
+    for (key, figures) in &mut member.standing().partitions {
+        figures.is_assigned = assigned.contains(key);
+    }
+}
+
+/// Starts the missing fetchers, and sends each its partitions. One whose broker leads none gets an empty assignment.
+fn assign_fetchers(member: &Arc<Member>, mut by_broker: BTreeMap<i32, Assign>) {
+    let outlets = by_broker.keys().map(|id| (*id, ensure_fetcher(member, *id).outlet())).collect();
+    member.backlog.set_fetchers(outlets);
+
+    for (id, fetcher) in &member.standing().fetchers {
+        if let Some(actor) = &fetcher.actor {
+            actor.do_send(by_broker.remove(id).unwrap_or_default());
+        }
+    }
+}
+
+/// Returns the fetcher of a broker, after starting or restarting it if necessary.
+fn ensure_fetcher(member: &Arc<Member>, broker: i32) -> Address<ShareFetcher> {
     let meter = member.fetcher_meter(broker);
     let mut standing = member.standing();
     let fetcher = standing.fetchers.entry(broker).or_default();
-    if fetcher.actor.take_if(|it| !it.connected()).is_some() {
+
+    if fetcher.actor.as_ref().is_some_and(|actor| !actor.connected()) {
+        fetcher.actor = None;
         meter.count_restart();
         tracing::error!(
             child = "share-fetcher",
@@ -91,5 +130,6 @@ fn fetcher_of(member: &Arc<Member>, broker: i32) -> Address<ShareFetcher> {
             "restarting actor"
         );
     }
+
     fetcher.actor.get_or_insert_with(|| ShareFetcher::spawn(member, broker, meter)).clone()
 }

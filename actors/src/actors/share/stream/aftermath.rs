@@ -1,6 +1,14 @@
-//! What follows a call that has output or has failed: writes, backoffs, letters and stops.
+//! What follows a call that has output or has failed: writes, backoffs, dead letters and stops.
 //!
-//! The record keeps its lock throughout, and is never released for a retry, because each release uses up a delivery.
+//! The record keeps its lock throughout. It is never released for a retry, because each release uses up a delivery: with
+//! the default limit of five, the broker would drop a record after its fifth failure, whatever the failure policy says.
+//!
+//! | Acknowledgement | When |
+//! |---|---|
+//! | Accept | All the record's output is stored, or its dead letter is |
+//! | Reject | The failure policy skips the record |
+//! | Release | The record is [abandoned](FollowUp::is_abandoned) |
+//! | None | The record returns to the backlog, under the same lock |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +20,9 @@ use kafka_troupe_proto::{Decision, OutputProblem};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-use super::{Life, Stream};
-use crate::actors::share::backlog::{Backlog, Job, Work};
-use crate::actors::share::{Phase, Stop, Trouble};
+use super::{HandlerInstance, Stream};
+use crate::actors::share::backlog::{Backlog, Job, JobState, Work};
+use crate::actors::share::{Phase, StalledRecord, Stop};
 use crate::actors::stream_queue::{Advice, Cause, Ending, PARTITION_STOPPED, PassedOver};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
@@ -26,75 +34,143 @@ use crate::services::dead_letters::{DeadLetterError, Route};
 use crate::services::writer::{Delivery, Emitted, OutputError};
 
 /// The pause before a failed write is repeated.
-const REWRITE: Duration = Duration::from_secs(1);
+const REWRITE_DELAY: Duration = Duration::from_secs(1);
+/// How often the status of a record that waits for its decoder is updated.
+const DECODER_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before a record is delivered again, once its decoder is ready.
+const DECODER_READY_DELAY: Duration = Duration::from_millis(1);
+/// The wait of a stopped record, which only an [`Interruption`] or a shutdown ends.
+const FOREVER: Duration = Duration::MAX;
 
 /// What a record needs next.
 enum Step {
-    Store(Vec<(Result<Delivery, OutputError>, Emitted)>),
-    Letter(Arc<str>),
-    Decoder(NotReady),
+    StoreOutput(Vec<OutputWrite>),
+    /// A dead letter in this topic.
+    WriteLetter(Arc<str>),
+    AwaitDecoder(NotReady),
     /// A backoff or a stop, after which the record is delivered again.
     Wait(Duration),
     Retry,
     Finish(Ack),
 }
 
-/// A record between two calls, or after its last. Dropping this returns an unfinished record to the backlog.
-pub(super) struct Aftermath {
+/// An emitted record, and the first attempt to write it.
+struct OutputWrite {
+    write: Result<Delivery, OutputError>,
+    /// Kept so that a failed write can be repeated without another call of the handler.
+    output: Emitted,
+}
+
+/// Why a wait has ended before its event.
+enum Interruption {
+    /// See [`FollowUp::is_abandoned`].
+    Abandoned,
+    /// An operator or a new actor has ended the record's stop.
+    StopLifted,
+}
+
+/// A record between two calls, or after its last.
+///
+/// Dropping this is the only way out: it finishes the record if `ack` is set, and otherwise returns it to the backlog. A
+/// task that is cancelled therefore cannot leave a record that nobody works on, while the fetcher keeps renewing its
+/// lock.
+pub(super) struct FollowUp {
     stream: Arc<Stream>,
     runtime: Handle,
     job: Job,
     /// The last error.
     why: String,
-    /// What the record has stopped, unless an operator has ended that since.
+    /// The stop that was last reported to the backlog. An operator may have lifted it there since.
     stop: Option<Stop>,
+    /// What the record's output adds to the backlog's count of unstored bytes, until this is dropped.
     unstored_bytes: isize,
+    /// Set once the record needs no more work.
     ack: Option<Ack>,
 }
 
 /// Decisions. The first is made before the driver takes another record.
-impl Aftermath {
-    pub(super) fn new(life: &Life, job: Job) -> Self {
-        // drops the output of a cancelled call
+///
+/// If offset 7 stops its partition, the backlog therefore knows that before the driver could begin offset 8.
+impl FollowUp {
+    pub(super) fn new(handler: &HandlerInstance, job: Job) -> Self {
+        // A call that was cancelled may have emitted records. They are dropped here, since the call has not succeeded.
         job.locked().end_call(job.record.offset());
-        let (stream, runtime) = (Arc::clone(&life.stream), life.runtime.clone());
-        Self { stream, runtime, job, why: String::new(), stop: None, unstored_bytes: 0, ack: None }
+
+        Self {
+            stream: Arc::clone(&handler.stream),
+            runtime: handler.runtime.clone(),
+            job,
+            why: String::new(),
+            stop: None,
+            unstored_bytes: 0,
+            ack: None,
+        }
     }
 
-    pub(super) fn succeeded(mut self, output: Vec<Staged>) {
-        let writes = Vec::from_iter(output.into_iter().map(Emitted::of).map(|it| (it.write(), it)));
-        self.unstored_bytes = writes.iter().map(|(_, it)| it.bytes() as isize).sum();
+    /// Writes the output of a successful call, and accepts the record once all of it is stored.
+    ///
+    /// If offset 7 were accepted first and the process then crashed, its output would be lost, because no member would
+    /// get offset 7 again.
+    pub(super) fn succeeded(mut self, staged: Vec<Staged>) {
+        let mut writes = Vec::with_capacity(staged.len());
+        for record in staged {
+            let output = Emitted::of(record);
+            let write = output.write();
+            writes.push(OutputWrite { write, output });
+        }
+
+        self.unstored_bytes = writes.iter().map(|write| write.output.bytes() as isize).sum();
         self.backlog().count_unstored(self.unstored_bytes);
-        self.continue_with(Step::Store(writes));
+
+        self.continue_with(Step::StoreOutput(writes));
     }
 
-    /// `error` is absent if the record has ended its handler.
+    /// Continues after a failed call. `error` is absent if the record has ended its handler.
     #[cold]
     pub(super) fn failed(mut self, error: Option<&HandlerError>) {
+        // Suppose that the lock of offset 7 has expired, and another member handles the record successfully. This member
+        // must not write a dead letter for it, or stop the partition.
         if self.is_abandoned() {
             return self.continue_with(Step::Finish(Ack::Release));
         }
+
+        // The wait for a decoder is no attempt at the record, so the policy does not see it.
         if let Some(not_ready) = error.and_then(HandlerError::not_ready) {
             self.report_wait(FaultKind::DecoderWaiting, not_ready.to_string());
-            return self.continue_with(Step::Decoder(not_ready));
+            return self.continue_with(Step::AwaitDecoder(not_ready));
         }
-        self.why = error.map_or_else(|| Ending::current().reason(), |error| format!("{error:#}"));
-        let (key, handling) = (self.job.locked().lock.partition.clone(), &self.stream.handling);
+
+        self.why = match error {
+            Some(error) => format!("{error:#}"),
+            None => Ending::current().reason(),
+        };
+
+        let step = self.apply_policy(error);
+        self.continue_with(step);
+    }
+
+    /// Counts a failed attempt, and reports what the failure policy makes of it.
+    fn apply_policy(&mut self, error: Option<&HandlerError>) -> Step {
+        let partition = self.job.locked().lock.partition.clone();
+        let offset = self.job.record.offset();
+        let handling = &self.stream.handling;
+
         let history = self.job.history.get_or_insert_default();
         history.failures = history.failures.saturating_add(1);
-        let (decision, is_stopped) =
-            history.marks.decide(handling, (&key, self.job.record.offset()), history.failures, error);
+        let decided = history.marks.decide(handling, (&partition, offset), history.failures, error);
         let has_retry_limit = history.marks.limits_retries(handling, history.failures);
-        handling.meter.failed(Cause::of(error), matches!(decision, Decision::RetryAfter(_)));
-        let step = match decision {
-            Decision::RetryAfter(delay) if is_stopped => self.stop(Stop::Reported, delay),
+
+        let is_retried = matches!(decided.decision, Decision::RetryAfter(_));
+        handling.meter.failed(Cause::of(error), is_retried);
+
+        match decided.decision {
+            Decision::RetryAfter(delay) if decided.reports_stop => self.stop(Stop::Reported, delay),
             Decision::RetryAfter(delay) => {
                 let message = "the record could not be handled; retrying";
                 log_failure!(handling.log, warn, message, &self.why, failure = %self.failure(), ?delay);
-                self.report_trouble(Trouble {
-                    has_retry_limit,
-                    ..self.trouble(self.why.clone(), self.attempts())
-                });
+
+                let stalled = self.as_stalled(self.why.clone(), self.attempts());
+                self.report_stalled(StalledRecord { has_retry_limit, ..stalled });
                 Step::Wait(delay)
             }
             Decision::Skip => self.give_up(None),
@@ -102,44 +178,45 @@ impl Aftermath {
             Decision::StopStream if error.is_some_and(HandlerError::is::<Detached>) => {
                 self.stop_for_ended_actor()
             }
-            Decision::StopStream => self.stop(Stop::Subscription, Duration::MAX),
-            _ => self.stop(Stop::Partition, Duration::MAX),
-        };
-        self.continue_with(step);
-    }
-
-    /// Reports a call that has ended with its handler for no known cause. No policy applies, so this can repeat forever.
-    pub(super) fn interrupted(mut self) {
-        self.report(
-            "the handler ended while it had this and other records".to_owned(),
-            self.attempts(),
-            None,
-        );
-    }
-
-    /// Skips the record, or sends its letter to `topic`, unless that exceeds the policy's limit.
-    fn give_up(&mut self, topic: Option<Arc<str>>) -> Step {
-        let (key, give_up_counts) =
-            (&self.job.locked().lock.partition, &self.stream.member.parts.registry.give_up_counts);
-        if let Err(limit) =
-            self.stream.handling.allow(give_up_counts, key, std::slice::from_ref(&self.job.record))
-        {
-            self.why = format!("{}; {limit}", self.why);
-            return self.stop(Stop::Partition, Duration::MAX);
+            Decision::StopStream => self.stop(Stop::Subscription, FOREVER),
+            _ => self.stop(Stop::Partition, FOREVER),
         }
-        topic.map(Step::Letter).unwrap_or_else(|| {
-            tracing::error!(failure = %self.failure(), "the record is skipped by the failure policy");
-            self.stream.count_given_up(self.passed_over(), false);
-            Step::Finish(Ack::Reject)
-        })
     }
 
-    /// Applies `FailurePolicy::rejected_output`. Returns `None` if the write must be repeated.
-    fn rejected(&mut self, record: Unstored<'_>, problem: &OutputProblem, why: String) -> Option<Step> {
+    /// Reports a call that has ended with its handler for no known cause, and returns its record to the backlog.
+    ///
+    /// No policy applies, so this can repeat forever.
+    pub(super) fn interrupted(mut self) {
+        let why = "the handler ended while it had this and other records".to_owned();
+        self.report(why, self.attempts(), None);
+    }
+
+    /// Skips the record, or sends its letter to `letter_topic`. Stops the partition instead, if that would exceed the
+    /// policy's give-up limit.
+    fn give_up(&mut self, letter_topic: Option<Arc<str>>) -> Step {
+        let partition = &self.job.locked().lock.partition;
+        let give_up_counts = &self.stream.member.parts.registry.give_up_counts;
+        let records = std::slice::from_ref(&self.job.record);
+        if let Err(limit) = self.stream.handling.count_given_up_in(give_up_counts, partition, records) {
+            self.why = format!("{}; {limit}", self.why);
+            return self.stop(Stop::Partition, FOREVER);
+        }
+
+        if let Some(topic) = letter_topic {
+            return Step::WriteLetter(topic);
+        }
+
+        tracing::error!(failure = %self.failure(), "the record is skipped by the failure policy");
+        self.stream.count_skipped(self.passed_over());
+        Step::Finish(Ack::Reject)
+    }
+
+    /// Applies `FailurePolicy::rejected_output` to a failed write. Returns `None` if the write must be repeated.
+    fn write_failed(&mut self, record: Unstored<'_>, problem: &OutputProblem, why: String) -> Option<Step> {
         let letter_topic = match self.stream.handling.on_failure.remedy(record, problem) {
             Remedy::SkipInput => None,
             Remedy::DeadLetterInput(topic) => Some(topic),
-            // a share group has no totals
+            // Only totals are discarded, and a share group has none.
             Remedy::Wait | Remedy::DiscardOutput => return None,
         };
 
@@ -148,79 +225,101 @@ impl Aftermath {
     }
 
     fn stop_for_ended_actor(&mut self) -> Step {
-        let (handling, stream) = (&self.stream.handling, &self.stream.name);
+        let handling = &self.stream.handling;
+        let stream = &self.stream.name;
         log_failure!(handling.log, error, "the stream is stopped", ACTOR_ENDED, stream, why = ACTOR_ENDED);
 
         self.report(ACTOR_ENDED.to_owned(), 0, Some(Stop::ActorEnded));
-        // the replacement may have overtaken this record
+
+        // The replacement may have overtaken this record: the call fails, `ActorReplaced` finds no stop to lift, and only
+        // then is the stop reported. Without a second look, the record would wait for an actor that it already has.
         self.stream.continue_with_new_actor();
-        Step::Wait(Duration::MAX)
+        Step::Wait(FOREVER)
     }
 
+    /// Logs and reports a stop. The record is delivered again after `until_retry`, or when the stop is lifted.
     fn stop(&mut self, stop: Stop, until_retry: Duration) -> Step {
-        let (handling, partition) = (&self.stream.handling, &self.job.locked().lock.partition);
+        let handling = &self.stream.handling;
+        let partition = &self.job.locked().lock.partition;
         let advice = Advice { group: &handling.group, partition, offsets: self.job.offsets() };
         let effect = "the record stays locked, which soon blocks its partition for the whole share group";
         log_failure!(handling.log, error, PARTITION_STOPPED, &self.why, failure = %self.failure(), effect, %advice);
+
         self.report(self.why.clone(), self.attempts(), Some(stop));
         Step::Wait(until_retry)
     }
 
     fn report(&mut self, why: String, attempts: u32, stop: Option<Stop>) {
-        self.report_trouble(Trouble { stop, ..self.trouble(why, attempts) });
+        let stalled = self.as_stalled(why, attempts);
+        self.report_stalled(StalledRecord { stop, ..stalled });
     }
 
+    /// Reports a wait for the decoder or for a write, which has no attempts.
     fn report_wait(&mut self, kind: FaultKind, why: String) {
-        self.report_trouble(Trouble { kind, ..self.trouble(why, 0) });
+        let stalled = self.as_stalled(why, 0);
+        self.report_stalled(StalledRecord { kind, ..stalled });
     }
 
-    fn report_trouble(&mut self, trouble: Trouble) {
-        self.stop = trouble.stop;
-        self.stream.member.backlog.report(&mut self.job, trouble);
+    fn report_stalled(&mut self, stalled: StalledRecord) {
+        self.stop = stalled.stop;
+        self.stream.member.backlog.report_stalled(&mut self.job, stalled);
     }
 
-    fn trouble(&self, why: String, attempts: u32) -> Trouble {
-        let trouble = Trouble::new(&self.job.locked().lock, self.job.offsets(), why);
-        Trouble { record: Some(self.job.record.clone()), attempts, ..trouble }
+    fn as_stalled(&self, why: String, attempts: u32) -> StalledRecord {
+        let stalled = StalledRecord::new(&self.job.locked().lock, self.job.offsets(), why);
+        StalledRecord { record: Some(self.job.record.clone()), attempts, ..stalled }
     }
 
-    /// Whether the record is left to its next delivery, or an operator has given it up.
+    /// Whether the record's lock is lost and it is left to its next delivery, or an operator has given it up.
+    ///
+    /// Such a record is finished with a release. That cannot undo an operator's skip, because the first acknowledgement
+    /// of an offset is the one that counts.
     fn is_abandoned(&self) -> bool {
-        !self.job.locked().lock.is_open() || self.backlog().stop_of(&self.job).is_none()
+        !self.job.locked().lock.is_open() || self.backlog().state_of(&self.job) == JobState::GivenUp
     }
 
     fn backlog(&self) -> &Backlog {
         &self.stream.member.backlog
     }
 
+    /// The failed attempts, or 1 if no call has failed.
     fn attempts(&self) -> u32 {
-        self.job.history.as_ref().map_or(0, |it| it.failures).max(1)
+        let failures = self.job.history.as_ref().map_or(0, |history| history.failures);
+        failures.max(1)
     }
 
+    /// The failure as the log shows it.
     fn failure(&self) -> String {
-        let (partition, offset) = (&self.job.locked().lock.partition, self.job.record.offset());
-        format!(
-            "{partition}@{offset}, tried {}: {}",
-            times(self.attempts()),
-            without_direction_controls(&self.why)
-        )
+        let partition = &self.job.locked().lock.partition;
+        let offset = self.job.record.offset();
+        let why = without_direction_controls(&self.why);
+
+        format!("{partition}@{offset}, tried {}: {why}", times(self.attempts()))
     }
 
     fn passed_over(&self) -> PassedOver {
-        let (partition, offset) = (self.job.locked().lock.partition.clone(), self.job.record.offset());
-        PassedOver { partition, offset, why: self.why.clone(), attempts: self.attempts(), at: clock::now() }
+        PassedOver {
+            partition: self.job.locked().lock.partition.clone(),
+            offset: self.job.record.offset(),
+            why: self.why.clone(),
+            attempts: self.attempts(),
+            at: clock::now(),
+        }
     }
 }
 
 /// Waits and writes.
-impl Aftermath {
+impl FollowUp {
+    /// Finishes the record at once, or continues in a task that outlives the handler.
     fn continue_with(mut self, step: Step) {
         if let Step::Finish(ack) = step {
             self.ack = Some(ack);
             return;
         }
+
         let closing = self.stream.member.reached(Phase::Closing);
-        tasks::spawn_on(&self.runtime.clone(), async move {
+        let runtime = self.runtime.clone();
+        tasks::spawn_on(&runtime, async move {
             tokio::select! {
                 biased;
                 () = self.run(step) => {}
@@ -229,35 +328,54 @@ impl Aftermath {
         });
     }
 
+    /// Runs steps until the record is finished or needs another call.
     async fn run(&mut self, mut step: Step) {
         loop {
-            step = match step {
-                Step::Store(writes) => self.store(writes).await,
-                Step::Letter(topic) => Box::pin(self.write_letter(&topic)).await,
-                Step::Decoder(not_ready) => Box::pin(self.await_decoder(&not_ready)).await,
+            let outcome = match step {
+                Step::StoreOutput(writes) => self.store_output(writes).await,
+                Step::WriteLetter(topic) => Box::pin(self.write_letter(&topic)).await,
+                Step::AwaitDecoder(not_ready) => Box::pin(self.await_decoder(&not_ready)).await,
                 Step::Wait(delay) => self.wait(sleep(delay)).await.map(|()| Step::Retry),
                 Step::Retry => return,
                 Step::Finish(ack) => {
                     self.ack = Some(ack);
                     return;
                 }
-            }
-            .unwrap_or_else(|instead| instead);
+            };
+
+            step = match outcome {
+                Ok(next) => next,
+                Err(Interruption::Abandoned) => Step::Finish(Ack::Release),
+                Err(Interruption::StopLifted) => Step::Retry,
+            };
         }
     }
 
-    /// Waits for `event`. The error is what follows if the lock ends or an operator acts first.
-    async fn wait<T>(&mut self, event: impl Future<Output = T>) -> Result<T, Step> {
-        let (member, mut event) = (Arc::clone(&self.stream.member), Box::pin(event));
+    /// Waits for `event`, unless the lock is lost or an operator acts first.
+    async fn wait<T>(&mut self, event: impl Future<Output = T>) -> Result<T, Interruption> {
+        let member = Arc::clone(&self.stream.member);
+        let mut event = Box::pin(event);
+
         loop {
+            // This comes before the checks. Otherwise an operator's retry between the checks and the wait would go
+            // unnoticed, and a stopped record would wait forever.
             let changed = member.backlog.changed.notified();
+
             if self.is_abandoned() {
-                return Err(Step::Finish(Ack::Release));
+                return Err(Interruption::Abandoned);
             }
-            if self.stop.is_some() && member.backlog.stop_of(&self.job) == Some(None) {
-                self.job.history.iter_mut().for_each(|it| it.marks.excuse(it.failures));
-                return Err(Step::Retry);
+
+            let is_stop_lifted =
+                self.stop.is_some() && member.backlog.state_of(&self.job) == JobState::Runnable;
+            if is_stop_lifted {
+                // The record gets all its retries anew. If it has stopped after 4 failures, its fifth counts as the
+                // first.
+                if let Some(history) = &mut self.job.history {
+                    history.marks.excuse(history.failures);
+                }
+                return Err(Interruption::StopLifted);
             }
+
             tokio::select! {
                 biased;
                 result = &mut event => return Ok(result),
@@ -266,82 +384,103 @@ impl Aftermath {
         }
     }
 
-    async fn await_decoder(&mut self, not_ready: &NotReady) -> Result<Step, Step> {
+    /// Waits until the decoder is ready. Stops the partition if the decoder gives up.
+    async fn await_decoder(&mut self, not_ready: &NotReady) -> Result<Step, Interruption> {
         loop {
-            match self.wait(timeout(REWRITE, not_ready.wait())).await? {
-                Ok(Ok(())) => return Ok(Step::Wait(Duration::from_millis(1))),
+            match self.wait(timeout(DECODER_REPORT_INTERVAL, not_ready.wait())).await? {
+                Ok(Ok(())) => return Ok(Step::Wait(DECODER_READY_DELAY)),
                 Ok(Err(why)) => {
                     self.why = why;
-                    return Ok(self.stop(Stop::Partition, Duration::MAX));
+                    return Ok(self.stop(Stop::Partition, FOREVER));
                 }
-                Err(_) => self.report_wait(FaultKind::DecoderWaiting, not_ready.to_string()),
+                Err(_elapsed) => self.report_wait(FaultKind::DecoderWaiting, not_ready.to_string()),
             }
         }
     }
 
-    async fn store(&mut self, writes: Vec<(Result<Delivery, OutputError>, Emitted)>) -> Result<Step, Step> {
-        let mut has_waited = false;
-        for (mut write, record) in writes {
-            while let Err(error) = self.delivered(write, &record).await? {
-                if let Some(step) = self.rejected(Unstored::Result, &error.problem, error.to_string()) {
+    /// Waits until each output is stored, and repeats failed writes unless the policy gives up the record.
+    async fn store_output(&mut self, writes: Vec<OutputWrite>) -> Result<Step, Interruption> {
+        // All writes began together. Suppose that an outage has failed 100 of them: once the first is stored, the outage
+        // has passed, so each of the other 99 is repeated at once instead of after a pause of its own.
+        let mut repeats_at_once = false;
+
+        for OutputWrite { mut write, output } in writes {
+            while let Err(error) = self.await_write(write, &output).await? {
+                if let Some(step) = self.write_failed(Unstored::Result, &error.problem, error.to_string()) {
                     return Ok(step);
                 }
-                let (message, why) = ("output is not stored yet; retrying", error.to_string());
-                log_failure!(self.stream.handling.log, warn, message, &why, input = ?self.job.record, why);
-                let is_rejected = error.problem.is_of_record();
-                let kind = if is_rejected { FaultKind::OutputRejected } else { FaultKind::OutputUnstored };
-                self.report_wait(kind, why);
-                // the later records have usually failed for the same cause, which has passed
-                if !std::mem::take(&mut has_waited) {
-                    self.wait(sleep(REWRITE)).await?;
+                self.report_unstored_output(&error);
+
+                if !repeats_at_once {
+                    self.wait(sleep(REWRITE_DELAY)).await?;
                 }
-                write = record.write();
+                repeats_at_once = false;
+                write = output.write();
             }
-            has_waited = true;
+            repeats_at_once = true;
         }
+
         Ok(Step::Finish(Ack::Accept))
     }
 
-    /// Waits for one write, and reports it if it is slow.
-    async fn delivered(
+    fn report_unstored_output(&mut self, error: &OutputError) {
+        let message = "output is not stored yet; retrying";
+        let why = error.to_string();
+        log_failure!(self.stream.handling.log, warn, message, &why, input = ?self.job.record, why);
+
+        let is_rejected = error.problem.is_of_record();
+        let kind = if is_rejected { FaultKind::OutputRejected } else { FaultKind::OutputUnstored };
+        self.report_wait(kind, why);
+    }
+
+    /// Waits for the result of one write, and reports it if it is slow.
+    async fn await_write(
         &mut self,
         write: Result<Delivery, OutputError>,
-        record: &Emitted,
-    ) -> Result<Result<(), OutputError>, Step> {
+        output: &Emitted,
+    ) -> Result<Result<(), OutputError>, Interruption> {
         let mut delivery = std::pin::pin!(async { write?.await.map(drop) });
+
         loop {
             match timeout(GRACE / 3, &mut delivery).await {
                 Ok(result) => return Ok(result),
-                Err(_) if self.is_abandoned() => return Err(Step::Finish(Ack::Release)),
-                Err(_) => self.report_wait(FaultKind::OutputUnstored, record.delay()),
+                Err(_elapsed) if self.is_abandoned() => return Err(Interruption::Abandoned),
+                Err(_elapsed) => self.report_wait(FaultKind::OutputUnstored, output.delay()),
             }
         }
     }
 
-    async fn write_letter(&mut self, topic: &Arc<str>) -> Result<Step, Step> {
+    /// Writes the record's dead letter until it is stored. Only then is the record accepted, so that a crash in between
+    /// repeats the record instead of losing it.
+    async fn write_letter(&mut self, topic: &Arc<str>) -> Result<Step, Interruption> {
         while let Err(error) = self.stream.write_letter(topic, &self.job.record, self.passed_over()).await {
             let why = format!("{}; {error}", self.why);
-            if let Some(step) = self.rejected(Unstored::Letter(topic), &error.cause, why) {
+            if let Some(step) = self.write_failed(Unstored::Letter(topic), &error.cause, why) {
                 return Ok(step);
             }
+
             let is_rejected = error.cause.is_of_record();
             let kind = if is_rejected { FaultKind::LetterRejected } else { FaultKind::LetterUnstored };
             self.report_wait(kind, error.to_string());
-            self.wait(sleep(REWRITE)).await?;
+
+            self.wait(sleep(REWRITE_DELAY)).await?;
         }
+
         Ok(Step::Finish(Ack::Accept))
     }
 }
 
-impl Drop for Aftermath {
+impl Drop for FollowUp {
     fn drop(&mut self) {
         let backlog = &self.stream.member.backlog;
         backlog.count_unstored(-self.unstored_bytes);
+
         match self.ack {
             Some(ack) => backlog.finish_job(&self.job, ack),
             None => {
                 let record = self.job.record.for_next_attempt(&self.job.locked().lock);
-                backlog.put_back(Work::Again(Job { record, history: self.job.history.take() }));
+                let history = self.job.history.take();
+                backlog.put_back(Work::Again(Job { record, history }));
             }
         }
     }
@@ -361,9 +500,11 @@ impl Stream {
             ..Route::default()
         };
         let PassedOver { partition, offset, why, attempts, .. } = &failure;
-        self.letters.write_encoded(self.letters.encode(&route, record, why, *attempts)?).await?;
+        let letter = self.letters.encode(&route, record, why, *attempts)?;
+        self.letters.write_encoded(letter).await?;
+
         log_failure!(self.handling.log, warn, "dead letter written", why, %partition, offset, attempts, why, %topic);
-        self.count_given_up(failure, true);
+        self.count_dead_letter(failure);
         Ok(())
     }
 }

@@ -1,32 +1,48 @@
 //! What other threads can see of a handler's calls, even while it blocks its thread.
+//!
+//! A call can be stuck in two ways. One that awaits something is found by the driver's reviews. One that blocks the
+//! thread also blocks the driver, so the reader of the status finds it from the time for which the driver has been
+//! busy.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::actors::share::Trouble;
+use crate::actors::share::StalledRecord;
 use crate::actors::share::backlog::Job;
 use crate::base::clock;
 use crate::base::sync::lock;
 use crate::data::record::Record;
 use crate::data::record::locked::Lock;
 
-/// Written by the stream's driver. Times are those of the lease's clock.
+/// The value of [`Calls::busy_since`] while the driver rests.
+pub(super) const NOT_BUSY: u64 = 0;
+
+/// The calls of one stream, as written by its driver. Times are those of the lease's clock.
 #[derive(Default)]
 pub(crate) struct Calls {
-    /// The lock, the offset and the beginning of the latest call. A call can block at any of its polls.
+    /// The lock of the latest call.
     lock: Mutex<Option<Arc<Lock>>>,
+    /// The offset of the latest call.
     offset: AtomicI64,
+    /// When the latest call began.
     began: AtomicU64,
-    /// When the driver began the step that it has not ended; 0 while it rests.
+    /// When the driver began the work that it has not ended, or [`NOT_BUSY`].
     busy_since: AtomicU64,
     running: AtomicUsize,
     /// The calls that were unanswered for too long at the last review.
-    overdue: Mutex<Vec<(Arc<Lock>, Record, u64)>>,
+    overdue: Mutex<Vec<OverdueCall>>,
+}
+
+struct OverdueCall {
+    lock: Arc<Lock>,
+    record: Record,
+    began: u64,
 }
 
 impl Calls {
-    pub(super) fn turn_to(&self, next: &Arc<Lock>) {
+    /// Sets the lock of the calls that begin from here on.
+    pub(super) fn set_lock(&self, next: &Arc<Lock>) {
         *lock(&self.lock) = Some(Arc::clone(next));
     }
 
@@ -36,47 +52,78 @@ impl Calls {
         self.began.store(now, Relaxed);
     }
 
-    /// Notes that the driver works from `now` on, or rests if that is 0.
-    pub(super) fn set_busy(&self, now: u64, running: usize) {
-        self.busy_since.store(now, Relaxed);
+    /// Notes that the driver works from `since` on, or rests if that is [`NOT_BUSY`].
+    pub(super) fn set_busy(&self, since: u64, running: usize) {
+        self.busy_since.store(since, Relaxed);
         self.running.store(running, Relaxed);
     }
 
+    /// The number of unanswered calls. A busy driver counts as having at least one.
     pub(super) fn running(&self) -> usize {
-        self.running.load(Relaxed).max((self.busy_since.load(Relaxed) > 0).into())
+        let running = self.running.load(Relaxed);
+        let is_busy = self.busy_since.load(Relaxed) != NOT_BUSY;
+
+        running.max(is_busy.into())
     }
 
-    /// Keeps the calls that have lasted for `limit`, and logs the new ones.
+    /// Keeps the calls that have lasted for `limit`, and logs the first new one. A limit of zero keeps none.
     pub(super) fn review<'a>(&self, running: impl Iterator<Item = (&'a Job, u64)>, limit: Duration) {
-        let (mut overdue, latest) =
-            (lock(&self.overdue), clock::lease_nanos().saturating_sub(clock::nanos(limit)));
-        let known = overdue.drain(..).map(|(.., began)| began).max();
-        let late = running.filter(|(_, began)| !limit.is_zero() && *began <= latest);
-        overdue.extend(late.map(|(job, began)| (Arc::clone(&job.locked().lock), job.record.clone(), began)));
-        if let Some((lock, record, _)) = overdue.iter().find(|(.., began)| Some(*began) > known) {
-            tracing::warn!(partition = %lock.partition, offset = record.offset(), ?limit, why = "troupe.handler.stuck.ms", "handler is stuck on a record, whose lock can block the partition for the whole group; set a timeout on the subscription");
+        let mut overdue = lock(&self.overdue);
+        let cutoff = clock::lease_nanos().saturating_sub(clock::nanos(limit));
+        let newest_known = overdue.drain(..).map(|call| call.began).max();
+
+        for (job, began) in running {
+            if !limit.is_zero() && began <= cutoff {
+                let lock = Arc::clone(&job.locked().lock);
+                overdue.push(OverdueCall { lock, record: job.record.clone(), began });
+            }
+        }
+
+        // Calls become overdue in the order in which they began.
+        let is_new = |call: &&OverdueCall| newest_known.is_none_or(|known| call.began > known);
+        if let Some(call) = overdue.iter().find(is_new) {
+            tracing::warn!(
+                partition = %call.lock.partition,
+                offset = call.record.offset(),
+                ?limit,
+                why = "troupe.handler.stuck.ms",
+                "handler is stuck on a record, whose lock can block the partition for the whole group; set a timeout on the subscription"
+            );
         }
     }
 
     /// The calls that have lasted for `limit`.
-    pub(crate) fn stuck(&self, limit: Duration) -> Vec<Trouble> {
-        let age = |began: u64| Duration::from_nanos(clock::lease_nanos().saturating_sub(began));
-        let call = |lock: &Arc<Lock>, offset: i64, record, began| {
-            let mut call = Trouble {
-                record,
-                ..Trouble::new(lock, offset..offset + 1, "the handler has not answered".to_owned())
-            };
-            call.since.1 -= age(began);
-            call
-        };
+    pub(crate) fn stuck(&self, limit: Duration) -> Vec<StalledRecord> {
         let overdue = lock(&self.overdue);
-        let mut stuck = Vec::from_iter(
-            overdue.iter().map(|(lock, it, began)| call(lock, it.offset(), Some(it.clone()), *began)),
-        );
-        let (busy_since, began) = (self.busy_since.load(Relaxed), self.began.load(Relaxed));
-        if stuck.is_empty() && !limit.is_zero() && busy_since > 0 && age(busy_since.max(began)) >= limit {
-            stuck.extend(lock(&self.lock).iter().map(|it| call(it, self.offset.load(Relaxed), None, began)));
+        let mut stuck = Vec::new();
+        for call in overdue.iter() {
+            stuck.push(unanswered(&call.lock, call.record.offset(), Some(call.record.clone()), call.began));
         }
+
+        // A call can block at any of its polls, so the time counts from the driver's poll if that began after the call.
+        let busy_since = self.busy_since.load(Relaxed);
+        let began = self.began.load(Relaxed);
+        let is_blocked = stuck.is_empty()
+            && !limit.is_zero()
+            && busy_since != NOT_BUSY
+            && age(busy_since.max(began)) >= limit;
+        if is_blocked && let Some(latest) = &*lock(&self.lock) {
+            stuck.push(unanswered(latest, self.offset.load(Relaxed), None, began));
+        }
+
         stuck
     }
+}
+
+/// Describes the record of a call that `began` at this time, and is still running.
+fn unanswered(lock: &Arc<Lock>, offset: i64, record: Option<Record>, began: u64) -> StalledRecord {
+    let why = "the handler has not answered".to_owned();
+    let mut stalled = StalledRecord::new(lock, offset..offset + 1, why);
+    stalled.record = record;
+    stalled.since.wall_time -= age(began);
+    stalled
+}
+
+fn age(began: u64) -> Duration {
+    Duration::from_nanos(clock::lease_nanos().saturating_sub(began))
 }

@@ -1,4 +1,7 @@
 //! Takes records from the backlog and calls the handler, on the handler's thread.
+//!
+//! The driver works in *time slices*. Within one, it keeps the records that it has taken and the results that it has
+//! collected in a [`JobBuffer`], so that a quick record needs neither the backlog's lock nor a message to its fetcher.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -10,9 +13,10 @@ use kafka_troupe_proto::share::LockId;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
 
-use super::Life;
-use super::aftermath::Aftermath;
-use crate::actors::share::backlog::{Backlog, Done, Job, Run, Work};
+use super::HandlerInstance;
+use super::aftermath::FollowUp;
+use super::calls::NOT_BUSY;
+use crate::actors::share::backlog::{Backlog, FinishedRange, Job, JobState, RecordRun, Work};
 use crate::actors::stream_queue::{Outcome, Part, Pending, RecordCallee, RecordDriver};
 use crate::base::clock;
 use crate::data::record::{HandlerResult, Record};
@@ -20,259 +24,388 @@ use crate::data::record::{HandlerResult, Record};
 /// How many steps run before the handler's mailbox is served.
 const STEPS_PER_POLL: u32 = 256;
 /// How long a driver keeps taken and finished records to itself.
-const TURN: Duration = Duration::from_millis(2);
+const TIME_SLICE: Duration = Duration::from_millis(2);
+/// The value of [`JobBuffer::slice_ends`] between two time slices. Every time is past it.
+const NO_SLICE: u64 = 0;
 /// How often the running calls are checked for stuck ones.
-const REVIEW: Duration = Duration::from_secs(1);
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Driver {
     pending: Pending<Job>,
-    /// The record whose call is being made.
+    /// The record whose call is being made. If the driver is dropped with one, that call has ended the handler.
     current: Option<Job>,
-    /// The lock and the offset of the last pending call, if that has stopped the handler.
-    stopper: Option<(LockId, i64)>,
-    desk: Desk,
-    review: Option<Pin<Box<Sleep>>>,
+    /// The record of the last pending call, if that call has stopped the handler.
+    stopped_by: Option<JobId>,
+    buffer: JobBuffer,
+    review_timer: Option<Pin<Box<Sleep>>>,
+}
+
+/// Identifies one delivery of a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct JobId {
+    lock: LockId,
+    offset: i64,
+}
+
+impl JobId {
+    #[inline]
+    fn of(job: &Job) -> Self {
+        Self { lock: job.locked().lock.id, offset: job.record.offset() }
+    }
 }
 
 /// The records that a driver has taken or finished, but that are not with its handler.
-struct Desk {
-    life: Life,
-    run: Option<Run>,
-    done: Vec<Done>,
-    /// On the lease's clock.
-    turn_ends: u64,
-    /// Ends the turn while all places are taken.
-    alarm: Option<Pin<Box<Sleep>>>,
-    /// The handler has started, and counts in the backlog.
+///
+/// No other stream can take these records, and no fetcher can acknowledge them, until the buffer is
+/// [flushed](Self::flush). Suppose that a driver takes the offsets 0 to 99, finishes 0 to 4, and then awaits offset 5 for
+/// a minute. The flush at the end of its time slice gets 0 to 4 accepted, and leaves 6 to 99 to the other streams.
+struct JobBuffer {
+    handler: HandlerInstance,
+    /// The records that are taken from the backlog, and have not begun.
+    run: Option<RecordRun>,
+    /// The results that the backlog does not know yet.
+    finished: Vec<FinishedRange>,
+    /// The end of the time slice on the lease's clock, or [`NO_SLICE`].
+    slice_ends: u64,
+    /// Ends the time slice while all places are taken.
+    slice_timer: Option<Pin<Box<Sleep>>>,
+    /// The handler has started, and the backlog counts its driver.
     is_counted: bool,
 }
 
-impl Desk {
+/// What a driver has got from the backlog.
+enum Taken {
+    /// There is no work. The driver is woken when there may be some.
+    Nothing,
+    /// New records, which are in the buffer.
+    NewRun,
+    Retry(Job),
+    /// A retry that gets no call, because an operator has given up its record.
+    GivenUp,
+}
+
+impl JobBuffer {
+    fn new(handler: HandlerInstance) -> Self {
+        Self {
+            handler,
+            run: None,
+            finished: Vec::new(),
+            slice_ends: NO_SLICE,
+            slice_timer: None,
+            is_counted: false,
+        }
+    }
+
     fn backlog(&self) -> &Backlog {
-        &self.life.stream.member.backlog
+        &self.handler.stream.member.backlog
     }
 
     #[inline]
-    fn next_job(&mut self, free: usize, waker: &Waker) -> Option<Job> {
+    fn next_job(&mut self, free_places: usize, waker: &Waker) -> Option<Job> {
         loop {
             if let Some(run) = &mut self.run
                 && let Some(raw) = run.records.pop_front()
             {
-                return Some(Job { record: Record::new(Arc::clone(&run.batch), raw), history: None });
+                let record = Record::new(Arc::clone(&run.batch), raw);
+                return Some(Job { record, history: None });
             }
-            if let Some(retry) = self.take(free, waker)? {
-                return Some(retry);
+
+            match self.take(free_places, waker) {
+                Taken::Nothing => return None,
+                Taken::Retry(job) => return Some(job),
+                Taken::NewRun | Taken::GivenUp => {}
             }
         }
     }
 
-    /// Takes more work, if there is any. A retry is returned.
-    fn take(&mut self, free: usize, waker: &Waker) -> Option<Option<Job>> {
-        let stream = &self.life.stream;
-        match self.backlog().take(stream.index, free, waker)? {
-            Work::New(run) => stream.calls.turn_to(&self.run.insert(run).lock),
-            Work::Again(job) if self.backlog().stop_of(&job).is_none() => {
+    /// Takes more work from the backlog, if there is any.
+    fn take(&mut self, free_places: usize, waker: &Waker) -> Taken {
+        let stream = &self.handler.stream;
+        let Some(work) = self.backlog().take(stream.index, free_places, waker) else {
+            return Taken::Nothing;
+        };
+
+        match work {
+            Work::New(run) => {
+                let run = self.run.insert(run);
+                stream.calls.set_lock(&run.lock);
+                Taken::NewRun
+            }
+            // An operator has skipped the record while it was queued. That acknowledgement came first and stands, so
+            // this release only ends the backlog's count of the record.
+            Work::Again(job) if self.backlog().state_of(&job) == JobState::GivenUp => {
                 self.backlog().finish_job(&job, Ack::Release);
+                Taken::GivenUp
             }
             Work::Again(job) => {
-                stream.calls.turn_to(&job.locked().lock);
-                return Some(Some(job));
+                stream.calls.set_lock(&job.locked().lock);
+                Taken::Retry(job)
             }
         }
-        Some(None)
     }
 
-    /// Empties `place`. The usual record is not moved, because a copy of freshly written memory stalls the processor.
+    /// Ends the call with the record in `slot`, and empties that.
+    ///
+    /// A record that has succeeded without output is not moved, because a copy of freshly written memory stalls the
+    /// processor.
     #[inline(always)]
-    fn answered(&mut self, place: &mut Option<Job>, result: HandlerResult) {
-        let Some(job) = place else { return };
+    fn answered(&mut self, slot: &mut Option<Job>, result: HandlerResult) {
+        let Some(job) = slot else { return };
         let output = job.locked().end_call(job.record.offset());
+
         if result.is_ok() && output.is_empty() {
             self.finish(job, Ack::Accept);
-            *place = None;
+            *slot = None;
+            return;
         }
-        let Some(job) = place.take() else { return };
+
+        let Some(job) = slot.take() else { return };
         match result {
-            Ok(()) => Aftermath::new(&self.life, job).succeeded(output),
+            Ok(()) => FollowUp::new(&self.handler, job).succeeded(output),
             Err(error) => {
-                Aftermath::new(&self.life, job).failed(Some(&error));
-                // the failure may hold back the rest of the run
-                self.clear();
+                FollowUp::new(&self.handler, job).failed(Some(&error));
+
+                // If offset 7 has stopped its partition, the offsets 8 to 99 of the same run must not begin. Only the
+                // backlog knows of stops, so they return there.
+                self.flush();
             }
         }
     }
 
+    /// Notes the result of a record, and joins it to the previous one if both fit one acknowledgement.
     #[inline]
     fn finish(&mut self, job: &Job, ack: Ack) {
-        let (lock, offsets, bytes) = (&job.locked().lock, job.offsets(), job.record.size());
-        match self.done.last_mut() {
-            _ if job.history.is_some() => self.backlog().finish_job(job, ack),
-            Some(last)
-                if last.offsets.end == offsets.start && last.ack == ack && Arc::ptr_eq(&last.lock, lock) =>
-            {
-                (last.offsets.end, last.bytes) = (offsets.end, last.bytes + bytes);
-            }
-            _ => self.done.push(Done { lock: Arc::clone(lock), offsets, ack, bytes }),
+        let lock = &job.locked().lock;
+        let offsets = job.offsets();
+        let bytes = job.record.size();
+
+        // A record with a history may be listed as stalled, which only `finish_job` ends.
+        if job.history.is_some() {
+            return self.backlog().finish_job(job, ack);
+        }
+
+        if let Some(last) = self.finished.last_mut()
+            && last.offsets.end == offsets.start
+            && last.ack == ack
+            && Arc::ptr_eq(&last.lock, lock)
+        {
+            last.offsets.end = offsets.end;
+            last.bytes += bytes;
+        } else {
+            self.finished.push(FinishedRange { lock: Arc::clone(lock), offsets, ack, bytes });
         }
     }
 
-    /// Reports the finished records, and returns the others for any stream to take.
-    fn clear(&mut self) {
-        let backlog = &self.life.stream.member.backlog;
-        if !self.done.is_empty() {
-            backlog.finish(self.done.drain(..));
+    /// Ends the time slice: reports the finished records, and returns the others for any stream to take.
+    fn flush(&mut self) {
+        let backlog = &self.handler.stream.member.backlog;
+
+        if !self.finished.is_empty() {
+            backlog.finish(self.finished.drain(..));
         }
-        if let Some(run) = self.run.take().filter(|run| !run.records.is_empty()) {
+
+        if let Some(run) = self.run.take()
+            && !run.records.is_empty()
+        {
             backlog.put_back(Work::New(run));
         }
-        (self.turn_ends, self.alarm) = (0, None);
+
+        self.slice_ends = NO_SLICE;
+        self.slice_timer = None;
     }
 
-    /// Waits for calls. Brief ones keep the turn, or each of them would wake the fetcher's thread.
+    /// Prepares for a wait for calls or for work.
+    ///
+    /// While taken records remain, a brief wait does not end the time slice. Otherwise each call would wake the fetcher's
+    /// thread.
     fn rest(&mut self, task: &mut Task<'_>) {
         let has_more = self.run.as_ref().is_some_and(|run| !run.records.is_empty());
-        if !has_more || self.alarm.get_or_insert_with(|| Box::pin(sleep(TURN))).as_mut().poll(task).is_ready()
-        {
-            self.clear();
+        if !has_more {
+            return self.flush();
+        }
+
+        let timer = self.slice_timer.get_or_insert_with(|| Box::pin(sleep(TIME_SLICE)));
+        if timer.as_mut().poll(task).is_ready() {
+            self.flush();
         }
     }
 }
 
 impl Driver {
-    pub(super) fn new(life: Life) -> Self {
-        let pending = Pending::new(&life.stream.handling);
-        let desk = Desk { life, run: None, done: Vec::new(), turn_ends: 0, alarm: None, is_counted: false };
-        Self { pending, current: None, stopper: None, desk, review: None }
+    pub(super) fn new(handler: HandlerInstance) -> Self {
+        let pending = Pending::new(&handler.stream.handling);
+        let buffer = JobBuffer::new(handler);
+
+        Self { pending, current: None, stopped_by: None, buffer, review_timer: None }
     }
 
-    /// Polls a call or begins one. Returns `false` if there is nothing to do.
+    /// Polls a call, and begins one if a place is free. Returns `false` if there is nothing to do.
     #[inline]
     fn step(&mut self, callee: &mut dyn RecordCallee, waker: &Waker) -> bool {
-        // calls that keep waking themselves must not keep free places empty
+        // Only one call is polled, so that calls which keep waking themselves cannot keep free places empty.
         let polled = self.pending.poll_next(callee);
         let has_polled = polled.is_some();
         if let Some(Poll::Ready((job, Outcome::Answer(result)))) = polled {
-            self.desk.answered(&mut Some(job), result);
+            self.buffer.answered(&mut Some(job), result);
         }
-        let free = self.desk.life.stream.member.window - self.pending.calls();
-        let is_overdue = has_polled && self.pending.timer.now() >= self.desk.turn_ends;
-        if free == 0 || is_overdue || callee.is_waiting() {
+
+        let free_places = self.buffer.handler.stream.member.window - self.pending.calls();
+        let is_slice_over = has_polled && self.pending.timer.now() >= self.buffer.slice_ends;
+        if free_places == 0 || is_slice_over || callee.is_waiting() {
             return has_polled;
         }
-        self.current = self.desk.next_job(free, waker);
+
+        self.current = self.buffer.next_job(free_places, waker);
         let Some(job) = &self.current else { return has_polled };
+
+        // Suppose that the process was frozen for a minute with offset 7 in its buffer. The lock has expired, and another
+        // member may have the record, so no call begins. The deadline shows that without any message from the fetcher.
         let now = self.pending.timer.now();
         if !job.locked().lock.is_open_at(now) {
-            self.desk.finish(job, Ack::Release);
+            self.buffer.finish(job, Ack::Release);
             self.current = None;
             return true;
         }
-        self.desk.life.stream.calls.begin(job.record.offset(), now);
-        let place = (job.locked().lock.id, job.record.offset());
+
+        self.buffer.handler.stream.calls.begin(job.record.offset(), now);
+        let job_id = JobId::of(job);
         match callee.call_with(&job.record, self.pending.traced()) {
             Ok(answer) => {
                 if let Some(result) = self.pending.continue_in_place(&mut self.current, answer, callee) {
                     self.pending.timer.end_at_once();
-                    self.desk.answered(&mut self.current, result);
+                    self.buffer.answered(&mut self.current, result);
                 } else {
-                    self.stopper = callee.is_stopping().then_some(place);
+                    self.stopped_by = callee.is_stopping().then_some(job_id);
                 }
             }
-            Err(error) => {
+            Err(undecodable) => {
                 self.pending.timer.interrupt();
-                self.desk.answered(&mut self.current, Err(error));
+                self.buffer.answered(&mut self.current, Err(undecodable));
             }
         }
+
         true
     }
 
-    /// Runs steps for at most one turn. Returns whether more are ready.
+    /// Runs steps for at most one time slice. Returns whether more may be ready.
     fn work(&mut self, callee: &mut dyn RecordCallee, waker: &Waker) -> bool {
         let now = self.pending.timer.now();
-        self.desk.life.stream.calls.set_busy(now, self.pending.calls());
-        if now >= self.desk.turn_ends {
-            self.desk.clear();
-            self.desk.turn_ends = now + clock::nanos(TURN);
+        self.buffer.handler.stream.calls.set_busy(now, self.pending.calls());
+
+        if now >= self.buffer.slice_ends {
+            self.buffer.flush();
+            self.buffer.slice_ends = now + clock::nanos(TIME_SLICE);
         }
+
         for _ in 0..STEPS_PER_POLL {
             if !self.step(callee, waker) {
                 return false;
             }
-            // nothing polls the driver while the handler is in `ctx.wait` or is stopping
-            if callee.is_waiting() || self.pending.timer.now() >= self.desk.turn_ends {
-                self.desk.clear();
+
+            // Nothing polls the driver while the handler is in `ctx.wait` or is stopping, so no timer could flush the
+            // buffer then.
+            if callee.is_waiting() || self.pending.timer.now() >= self.buffer.slice_ends {
+                self.buffer.flush();
                 break;
             }
             if !has_budget_remaining() {
                 break;
             }
         }
+
         true
     }
 
-    fn review(&mut self, task: &mut Task<'_>) {
-        while (self.review.is_some() || self.pending.calls() > 0)
-            && self.review.get_or_insert_with(|| Box::pin(sleep(REVIEW))).as_mut().poll(task).is_ready()
-        {
-            let stream = &self.desk.life.stream;
+    /// Looks for stuck calls once in each [`REVIEW_INTERVAL`]. The timer ends with the first review that finds no call.
+    fn review_calls(&mut self, task: &mut Task<'_>) {
+        while self.review_timer.is_some() || self.pending.calls() > 0 {
+            let timer = self.review_timer.get_or_insert_with(|| Box::pin(sleep(REVIEW_INTERVAL)));
+            if timer.as_mut().poll(task).is_pending() {
+                return;
+            }
+
+            let stream = &self.buffer.handler.stream;
             stream.calls.review(self.pending.running(), stream.member.parts.config.handler_stuck);
-            self.review = None;
+            self.review_timer = None;
+        }
+    }
+
+    /// Ends the running calls, and returns their records to the backlog without counting a failure.
+    fn cancel_calls(&mut self) {
+        for (job, _) in self.pending.cancel() {
+            drop(FollowUp::new(&self.buffer.handler, job));
         }
     }
 }
 
 impl RecordDriver for Driver {
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
-        if Pin::new(&mut self.desk.life.dismissed).poll(task).is_ready() {
-            self.pending.cancel().into_iter().for_each(|(job, _)| drop(Aftermath::new(&self.desk.life, job)));
+        if Pin::new(&mut self.buffer.handler.dismissed).poll(task).is_ready() {
+            self.cancel_calls();
             return Poll::Ready(());
         }
-        if !std::mem::replace(&mut self.desk.is_counted, true) {
-            self.desk.backlog().count_drivers(1);
+
+        if !self.buffer.is_counted {
+            self.buffer.is_counted = true;
+            self.buffer.backlog().count_drivers(1);
         }
-        self.review(task);
+
+        self.review_calls(task);
         self.pending.register(task.waker());
-        match self.work(callee, task.waker()) {
-            // between turns the runtime serves its timers and sockets, which a plain wake-up would postpone
-            true if self.desk.turn_ends == 0 => _ = pin!(tokio::task::yield_now()).poll(task),
-            true => task.waker().wake_by_ref(),
-            false => {
-                self.desk.rest(task);
-                self.pending.rest();
-            }
+
+        let has_more = self.work(callee, task.waker());
+        if !has_more {
+            self.buffer.rest(task);
+            self.pending.rest();
+        } else if self.buffer.slice_ends == NO_SLICE {
+            // Between time slices the runtime serves its timers and sockets, which a plain wake-up would postpone.
+            let _ = pin!(tokio::task::yield_now()).poll(task);
+        } else {
+            task.waker().wake_by_ref();
         }
-        if self.review.is_none() {
-            self.review(task);
+
+        // This poll may have begun the first call that needs a review.
+        if self.review_timer.is_none() {
+            self.review_calls(task);
         }
         self.pending.timer.interrupt();
-        // a call in `ctx.wait` cannot be reviewed, and counts as one that blocks
+
+        // A call in `ctx.wait` cannot be reviewed. The driver stays busy, so that the call counts as one that blocks.
         if !callee.is_waiting() {
-            self.desk.life.stream.calls.set_busy(0, self.pending.calls());
+            self.buffer.handler.stream.calls.set_busy(NOT_BUSY, self.pending.calls());
         }
         Poll::Pending
     }
 }
 
+/// Decides on the records whose calls end with the handler.
+///
+/// Suppose that the offsets 7, 8 and 9 are running, and the call with 8 panics. Only 8 meets the failure policy, and the
+/// other two return to the backlog without a failure. If no call is known as the cause, all three are only reported,
+/// because the policy could otherwise skip a good record.
 impl Drop for Driver {
     fn drop(&mut self) {
         let current = self.current.take().map(|job| (job, Part::Cause));
         let calls = Vec::from_iter(current.into_iter().chain(self.pending.cancel()));
-        let is_stopper = |job: &Job| self.stopper == Some((job.locked().lock.id, job.record.offset()));
-        let cause = calls.iter().position(|(job, part)| *part == Part::Cause || is_stopper(job));
-        self.desk.life.is_explained = cause.is_some();
-        for (at, (job, _)) in calls.into_iter().enumerate() {
-            // dropping an aftermath returns its record to the backlog
-            let aftermath = Aftermath::new(&self.desk.life, job);
+
+        let has_stopped_handler = |job: &Job| self.stopped_by == Some(JobId::of(job));
+        let cause = calls.iter().position(|(job, part)| *part == Part::Cause || has_stopped_handler(job));
+        self.buffer.handler.is_ended_by_record = cause.is_some();
+
+        for (index, (job, _)) in calls.into_iter().enumerate() {
+            let follow_up = FollowUp::new(&self.buffer.handler, job);
             match cause {
-                Some(cause) if cause == at => aftermath.failed(None),
-                Some(_) => {}
-                None => aftermath.interrupted(),
+                Some(cause) if cause == index => follow_up.failed(None),
+                Some(_) => drop(follow_up),
+                None => follow_up.interrupted(),
             }
         }
-        self.desk.clear();
-        self.desk.backlog().count_drivers(-isize::from(self.desk.is_counted));
-        let calls = &self.desk.life.stream.calls;
-        calls.set_busy(0, 0);
+
+        self.buffer.flush();
+        self.buffer.backlog().count_drivers(-isize::from(self.buffer.is_counted));
+
+        let calls = &self.buffer.handler.stream.calls;
+        calls.set_busy(NOT_BUSY, 0);
         calls.review(std::iter::empty(), Duration::ZERO);
     }
 }

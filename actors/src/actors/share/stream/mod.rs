@@ -4,9 +4,10 @@
 //! has output or has failed continues as a task, which outlives the handler (`aftermath.rs`).
 //!
 //! - *Mailbox*: events `HandlerGone`, `ActorReplaced`.
-//! - *State*: the handler's restart budget. The status is in the shared [`Stream`], because the handler can block this thread.
-//! - *Supervision*: restarts its handler, and is restarted by the `ConsumerSystem`. Either way, the records of the cancelled
-//!   calls return to the backlog under their locks.
+//! - *State*: the handler's restart budget. The status is in the shared [`Stream`], because the handler can block this
+//!   thread.
+//! - *Supervision*: restarts its handler, and is restarted by the `ConsumerSystem`. Either way, the records of the
+//!   cancelled calls return to the backlog under their locks.
 //! - *Talks to*: the backlog, the fetchers (`Finished`) and the writer.
 
 mod aftermath;
@@ -36,9 +37,12 @@ use crate::services::dead_letters::DeadLetters;
 use calls::Calls;
 use driver::Driver;
 
+/// The pause before a restart, once the handler has used up its restart budget.
+const SLOWEST_RESTART: Duration = Duration::from_secs(5);
+
 /// Creates or reaches a handler, and starts a driver for it. Fails if the handler has ended for good.
 #[derive(Clone)]
-pub(crate) struct Launch(Arc<dyn Fn(Life) -> Result<(), Detached> + Send + Sync>);
+pub(crate) struct Launch(Arc<dyn Fn(HandlerInstance) -> Result<(), Detached> + Send + Sync>);
 
 impl fmt::Debug for Launch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -48,15 +52,15 @@ impl fmt::Debug for Launch {
 
 impl Launch {
     pub(crate) fn creating(host: RecordHost) -> Self {
-        Self(Arc::new(move |life| {
-            host.start(Box::new(Driver::new(life)));
+        Self(Arc::new(move |instance| {
+            host.start(Box::new(Driver::new(instance)));
             Ok(())
         }))
     }
 
     pub(crate) fn attaching(actor: Arc<dyn ExistingActor>) -> Self {
-        Self(Arc::new(move |life| {
-            actor.attach(Box::new(move || Box::new(Driver::new(life))));
+        Self(Arc::new(move |instance| {
+            actor.attach(Box::new(move || Box::new(Driver::new(instance))));
             if actor.is_connected() { Ok(()) } else { Err(Detached) }
         }))
     }
@@ -77,11 +81,18 @@ pub(crate) struct Stream {
 
 impl Stream {
     pub(crate) fn describe(&self) -> StreamStatus {
-        let (handled, reported) = (self.handled(), self.report.lock());
-        let (name, handler_ending) = (self.name.clone(), reported.endings.now(handled));
-        StreamStatus { name, in_flight: self.calls.running(), handler_ending, ..reported.status.clone() }
+        let handled = self.handled();
+        let reported = self.report.lock();
+
+        StreamStatus {
+            name: self.name.clone(),
+            handler_ending: reported.endings.now(handled),
+            in_flight: self.calls.running(),
+            ..reported.status.clone()
+        }
     }
 
+    /// The number of calls that have ended, with any result.
     fn handled(&self) -> u64 {
         self.handling.meter.describe(&self.name).calls
     }
@@ -93,38 +104,43 @@ impl Stream {
         }
     }
 
-    /// Counts a record that has a dead letter, or is skipped.
-    pub(crate) fn count_given_up(&self, record: PassedOver, has_letter: bool) {
+    pub(crate) fn count_skipped(&self, record: PassedOver) {
         let status = &mut self.report.lock().status;
-        let (count, last) = match has_letter {
-            true => (&mut status.dead_letters, &mut status.last_dead_letter),
-            false => (&mut status.skipped, &mut status.last_skipped),
-        };
-        (*count, *last) = (*count + 1, Some(record));
+        status.skipped += 1;
+        status.last_skipped = Some(record);
+    }
+
+    fn count_dead_letter(&self, record: PassedOver) {
+        let status = &mut self.report.lock().status;
+        status.dead_letters += 1;
+        status.last_dead_letter = Some(record);
     }
 }
 
 /// Ties one handler instance to its supervisor. Each learns of the other's end.
-struct Life {
+struct HandlerInstance {
     stream: Arc<Stream>,
     /// The stream's own runtime, even if the handler runs elsewhere.
     runtime: Handle,
     supervisor: Address<ShareStream>,
+    /// Ready once the supervisor has ended.
     dismissed: oneshot::Receiver<()>,
     /// A record has ended the handler, and meets the failure policy.
-    is_explained: bool,
+    is_ended_by_record: bool,
 }
 
+/// A handler and its driver have ended.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct HandlerGone {
-    is_explained: bool,
+    is_ended_by_record: bool,
     ending: Ending,
 }
 
-impl Drop for Life {
+impl Drop for HandlerInstance {
     fn drop(&mut self) {
-        self.supervisor.do_send(HandlerGone { is_explained: self.is_explained, ending: Ending::current() });
+        let gone = HandlerGone { is_ended_by_record: self.is_ended_by_record, ending: Ending::current() };
+        self.supervisor.do_send(gone);
     }
 }
 
@@ -154,21 +170,38 @@ impl ShareStream {
     }
 
     fn launch(&mut self, ctx: &mut Context<Self>) {
-        let (stream, (handler, dismissed)) = (&self.stream, oneshot::channel());
+        let stream = &self.stream;
+        let (handler, dismissed) = oneshot::channel();
         self.handler = Some(handler);
         self.relaunch = None;
-        let (runtime, supervisor) = (Handle::current(), Address::of(ctx));
-        let life = Life { stream: Arc::clone(stream), runtime, supervisor, dismissed, is_explained: false };
-        let (handled, mut launched) = (stream.handled(), Ok(()));
-        let panic = panic_of(|| launched = (stream.launch.0)(life));
-        panic.iter().for_each(|message| stream.report.meter.actor().count_panic(message.clone()));
+
+        let instance = HandlerInstance {
+            stream: Arc::clone(stream),
+            runtime: Handle::current(),
+            supervisor: Address::of(ctx),
+            dismissed,
+            is_ended_by_record: false,
+        };
+
+        let handled = stream.handled();
+        let mut launched = Ok(());
+        let panic = panic_of(|| launched = (stream.launch.0)(instance));
+        if let Some(message) = &panic {
+            stream.report.meter.actor().count_panic(message.clone());
+        }
 
         let mut reported = stream.report.lock();
         reported.endings.made(handled, panic);
-        reported.status.stopped = launched.err().map(|Detached| why_stopped(&self.last_ending));
-        match reported.status.stopped.clone() {
-            Some(why) => reported.endings.actor_lost(why),
-            None => self.last_ending = Ending::Unknown,
+        match launched {
+            Ok(()) => {
+                reported.status.stopped = None;
+                self.last_ending = Ending::Unknown;
+            }
+            Err(Detached) => {
+                let why = why_stopped(&self.last_ending);
+                reported.status.stopped = Some(why.clone());
+                reported.endings.actor_lost(why);
+            }
         }
     }
 }
@@ -180,9 +213,12 @@ impl Actor for ShareStream {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.launch(ctx);
-        // the previous instance may have missed a replacement
+
+        // The previous instance of this actor may have ended with `ActorReplaced` in its mailbox.
         self.stream.continue_with_new_actor();
-        ctx.spawn(self.stream.member.reached(Phase::Closing).into_actor(self).map(|(), this, ctx| {
+
+        let closing = self.stream.member.reached(Phase::Closing);
+        ctx.spawn(closing.into_actor(self).map(|(), this, ctx| {
             this.guard.dismiss();
             ctx.stop();
         }));
@@ -192,19 +228,23 @@ impl Actor for ShareStream {
 impl Handler<HandlerGone> for ShareStream {
     type Result = ();
 
-    fn handle(&mut self, HandlerGone { is_explained, ending }: HandlerGone, ctx: &mut Self::Context) {
+    fn handle(&mut self, HandlerGone { is_ended_by_record, ending }: HandlerGone, ctx: &mut Self::Context) {
         if let Some(message) = ending.panic() {
             self.stream.report.meter.actor().count_panic(message.to_owned());
             self.last_ending = ending.clone();
         }
 
-        let (stream, mut delay) = (&self.stream, Duration::ZERO);
+        let stream = &self.stream;
         stream.report.lock().status.handler_restarts += 1;
-        // otherwise the failure policy supplies the backoff
-        if !is_explained {
+
+        let delay = if is_ended_by_record {
+            // The failure policy supplies the backoff.
+            Duration::ZERO
+        } else {
             stream.report.lock().endings.ended(stream.handled(), &ending);
-            delay = self.budget.next_delay().unwrap_or(Duration::from_secs(5));
-        }
+            self.budget.next_delay().unwrap_or(SLOWEST_RESTART)
+        };
+
         let why = &ending.describe_panic().unwrap_or_else(|| "handler ended".to_owned());
         log_failure!(
             stream.handling.log,
@@ -215,6 +255,7 @@ impl Handler<HandlerGone> for ShareStream {
             ?delay,
             why
         );
+
         self.relaunch = Some(ctx.run_later(delay, Self::launch));
     }
 }
@@ -224,6 +265,7 @@ impl Handler<ActorReplaced> for ShareStream {
 
     fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
         self.stream.report.lock().endings.actor_replaced();
+
         if let Some(timer) = self.relaunch.take() {
             ctx.cancel_future(timer);
             self.launch(ctx);

@@ -16,11 +16,13 @@ pub(crate) struct Advice<'a> {
 impl fmt::Display for Advice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { group, partition: TopicPartition { topic, partition, .. }, offsets } = self;
+
         f.write_str(
             "Retry, Skip or Dead-letter the record in the dashboard, if it has actions (Dashboard::with_actions), or \
              post retry, skip or dead-letter: \
              curl -X POST -H \"Authorization: Bearer $ACTION_TOKEN\" \"$DASHBOARD/actions/skip?",
         )?;
+
         if !group.is_empty() {
             write!(f, "group={}&", InQuery(group))?;
         }
@@ -32,15 +34,20 @@ impl fmt::Display for Advice<'_> {
     }
 }
 
-/// A name without any character that has a meaning in a URL or a shell.
+/// Shows a name percent-encoded, so that no character of it has a meaning in a URL or a shell.
 struct InQuery<'a>(&'a str);
 
 impl fmt::Display for InQuery<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.bytes().try_for_each(|byte| match byte.is_ascii_alphanumeric() || b"._-".contains(&byte) {
-            true => f.write_char(byte.into()),
-            false => write!(f, "%{byte:02X}"),
-        })
+        for byte in self.0.bytes() {
+            if byte.is_ascii_alphanumeric() || b"._-".contains(&byte) {
+                f.write_char(byte.into())?;
+            } else {
+                write!(f, "%{byte:02X}")?;
+            }
+        }
+
+        Ok(())
     }
 }
 

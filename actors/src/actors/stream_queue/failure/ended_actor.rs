@@ -33,21 +33,21 @@ pub(crate) fn why_stopped(ending: &Ending) -> String {
 }
 
 /// Halts a partition until its stream has a new actor. One that the failure policy has stopped keeps its own reason.
-pub(crate) fn halt_for_ended_actor(partition: &OwnedPartition, why: &str) {
-    if !partition.gate.is_halted_as(HaltReason::Failed) {
-        partition.gate.halt(HaltReason::Failed, Halt { awaits_actor: true, ..Halt::now(why) });
+pub(crate) fn halt_for_ended_actor(claim: &OwnedPartition, why: &str) {
+    if !claim.gate.is_halted_as(HaltReason::Failed) {
+        claim.gate.halt(HaltReason::Failed, Halt { awaits_actor: true, ..Halt::now(why) });
     }
 }
 
-fn awaits_actor(partition: &OwnedPartition) -> bool {
-    partition.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.awaits_actor)
+fn awaits_actor(claim: &OwnedPartition) -> bool {
+    claim.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.awaits_actor)
 }
 
 impl StreamQueue {
     /// Halts a partition of a stream that has lost its actor.
-    pub(crate) fn wait_for_actor(&mut self, partition: &OwnedPartition) {
-        halt_for_ended_actor(partition, &why_stopped(&self.last_ending));
-        self.known.forget_unexplained(partition);
+    pub(crate) fn wait_for_actor(&mut self, claim: &OwnedPartition) {
+        halt_for_ended_actor(claim, &why_stopped(&self.last_ending));
+        self.known.forget_unexplained(claim);
         self.drop_stale();
     }
 
@@ -58,14 +58,15 @@ impl StreamQueue {
             return;
         }
 
-        if self.parts.credit.actor_replaced() {
+        let had_lost_actor = self.parts.credit.actor_replaced();
+        if had_lost_actor {
             tracing::info!(stream = self.parts.name, "the stream continues with a new actor");
             self.report.lock().status.stopped = self.failed.as_ref().map(|failure| failure.why.clone());
         }
 
-        for partition in self.assigned_partitions().iter().filter(|partition| awaits_actor(partition)) {
-            partition.gate.lift(&[HaltReason::Failed]);
-            self.proceed(partition, ctx);
+        for claim in self.assigned_partitions().iter().filter(|claim| awaits_actor(claim)) {
+            claim.gate.lift(&[HaltReason::Failed]);
+            self.proceed(claim, ctx);
         }
     }
 }
@@ -81,12 +82,13 @@ impl Handler<ActorEnded> for StreamQueue {
             tracing::error!(stream = self.parts.name, why, "the stream is stopped");
             self.report.lock().status.stopped = Some(why);
 
-            for partition in self.assigned_partitions() {
-                self.wait_for_actor(&partition);
+            for assigned in self.assigned_partitions() {
+                self.wait_for_actor(&assigned);
             }
         }
 
-        // the replacement may have overtaken this message
+        // `ActorReplaced` may have overtaken this message, and found no halt to lift. Without a second look, the
+        // partitions would wait for an actor that the stream already has.
         self.continue_with_new_actor(ctx);
     }
 }

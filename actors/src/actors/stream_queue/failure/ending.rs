@@ -23,11 +23,26 @@ pub struct HandlerEnding {
     pub(crate) awaits_actor: bool,
 }
 
+/// The creation of a handler.
+#[derive(Clone, Copy)]
+struct Creation {
+    at: Instant,
+    /// The stream's count of records at that time.
+    delivered: u64,
+}
+
+impl Creation {
+    /// Whether the handler has survived for [`GRACE`] or handled a record, given the stream's current count.
+    fn has_done_well(self, delivered: u64) -> bool {
+        self.at.elapsed() >= GRACE || delivered != self.delivered
+    }
+}
+
 /// The restart history of a stream's handler.
 #[derive(Default)]
 pub(crate) struct Endings {
-    /// When the current handler was created, and the stream's record count at that time.
-    made: Option<(Instant, u64)>,
+    /// `None` between the end of a handler and the creation of the next.
+    current: Option<Creation>,
     /// Why the current handler could not be created.
     cause: Option<String>,
     /// That cause is the end of the application's actor.
@@ -38,7 +53,7 @@ pub(crate) struct Endings {
 impl Endings {
     /// Notes that a handler was created, or that its factory panicked with this text.
     pub(crate) fn made(&mut self, delivered: u64, panic: Option<String>) {
-        self.made = Some((Instant::now(), delivered));
+        self.current = Some(Creation { at: Instant::now(), delivered });
         self.cause = panic.map(|panic| format!("the handler factory panicked: {panic}"));
         self.has_lost_actor = false;
     }
@@ -52,19 +67,22 @@ impl Endings {
 
     /// Notes that the handler ended with no record at fault.
     pub(crate) fn ended(&mut self, delivered: u64, ending: &Ending) {
-        let did_well = |(at, before): (Instant, u64)| at.elapsed() >= GRACE || delivered != before;
-        if self.made.take().is_some_and(did_well) {
+        let ended = self.current.take();
+        if ended.is_some_and(|handler| handler.has_done_well(delivered)) {
             self.last = None;
         }
-        let known = self.cause.take().or_else(|| ending.describe_panic());
-        let why = known.unwrap_or_else(|| "the handler panicked or stopped".to_owned());
+
+        let known_cause = self.cause.take().or_else(|| ending.describe_panic());
+        let why = known_cause.unwrap_or_else(|| "the handler panicked or stopped".to_owned());
+
         let last = self.last.get_or_insert_with(|| HandlerEnding {
             since: clock::now(),
             times: 0,
             why: String::new(),
             awaits_actor: false,
         });
-        (last.times, last.why) = (last.times.saturating_add(1), why);
+        last.times = last.times.saturating_add(1);
+        last.why = why;
         last.awaits_actor = self.has_lost_actor;
     }
 
@@ -76,7 +94,10 @@ impl Endings {
 
     /// The current restart loop, which is over once a handler survives for [`GRACE`] or handles a record.
     pub(crate) fn now(&self, delivered: u64) -> Option<HandlerEnding> {
-        let is_well = self.made.is_some_and(|(at, before)| at.elapsed() >= GRACE || delivered != before);
-        self.last.clone().filter(|_| !is_well)
+        if self.current.is_some_and(|handler| handler.has_done_well(delivered)) {
+            return None;
+        }
+
+        self.last.clone()
     }
 }

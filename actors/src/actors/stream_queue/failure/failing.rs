@@ -10,11 +10,14 @@ use kafka_troupe_proto::health::{times, without_direction_controls};
 
 use super::advice::Advice;
 use super::policy::PARTITION_STOPPED;
-use crate::actors::stream_queue::{FailedWith, HandlerGone, KnownFailures, StreamQueue};
+use crate::actors::stream_queue::{FailedWith, FetchedChunk, HandlerGone, KnownFailures, StreamQueue};
 use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
+
+/// The pause before a restart, once the handler has used up its restart budget.
+const SLOWEST_RESTART: Duration = Duration::from_secs(5);
 
 /// A record that could not be handled.
 #[derive(Clone)]
@@ -32,11 +35,8 @@ pub struct Failure {
 impl Failure {
     /// Remembers that the log or the status names this record.
     pub(crate) fn name(&self) {
-        self.partition.name(self.partition.blocking_input(
-            self.offset..self.offset + 1,
-            &self.why,
-            self.attempts,
-        ));
+        let input = self.partition.blocking_input(self.offset..self.offset + 1, &self.why, self.attempts);
+        self.partition.name(input);
     }
 
     pub(crate) fn advice<'a>(&'a self, group: &'a str) -> Advice<'a> {
@@ -107,47 +107,52 @@ impl From<Failure> for PassedOver {
 
 impl StreamQueue {
     pub(crate) fn failure_log(&self) -> FailureLog {
-        self.parts.handler.as_ref().map(|it| it.handling().log.clone()).unwrap_or_default()
+        self.parts.handler.as_ref().map(|handler| handler.handling().log.clone()).unwrap_or_default()
     }
 
     /// The member's group, if the stream has a handler.
     pub(crate) fn group(&self) -> &str {
-        self.parts.handler.as_ref().map_or("", |it| &it.handling().group)
+        self.parts.handler.as_ref().map_or("", |handler| &handler.handling().group)
     }
 
     /// The partitions assigned to this stream, including those that have sent no chunk yet.
     pub(crate) fn assigned_partitions(&self) -> Vec<Arc<OwnedPartition>> {
         let all = self.parts.registry.all();
-        all.into_iter().filter(|partition| Arc::ptr_eq(&partition.credit, &self.parts.credit)).collect()
+        all.into_iter().filter(|claim| Arc::ptr_eq(&claim.credit, &self.parts.credit)).collect()
     }
 
-    fn stop_partition(&mut self, failure: &Failure, partition: &Arc<OwnedPartition>, why: String) {
+    /// Halts `claim` because of a failure, which may be that of another partition of the stream.
+    fn stop_partition(&mut self, failure: &Failure, claim: &Arc<OwnedPartition>, why: String) {
         let Failure { offset, attempts, .. } = *failure;
-        let its_own = Arc::ptr_eq(partition, &failure.partition);
+        let is_own_failure = Arc::ptr_eq(claim, &failure.partition);
 
-        let halt = if its_own {
+        let halt = if is_own_failure {
             Halt { offset: Some(offset), attempts, ..Halt::now(&why) }
         } else {
             Halt::now(&why)
         };
 
-        partition.gate.halt(HaltReason::Failed, halt);
-        self.known.forget(partition);
+        claim.gate.halt(HaltReason::Failed, halt);
+        self.known.forget(claim);
         self.drop_stale();
     }
 
-    /// Reports the end of a handler, and keeps the failures for its successor. `is_explained` means that the status already
-    /// shows the cause.
+    /// Reports the end of a handler, and keeps the failures for its successor. `is_explained` means that the status
+    /// already shows the cause.
     pub(crate) fn note_restart(&mut self, failed: Vec<FailedWith>, delay: Duration, is_explained: bool) {
         self.report.lock().status.handler_restarts += 1;
-        let ended_with = self.known.blames(&failed);
-        if ended_with.is_none() && !is_explained {
+
+        let blamed = self.known.blames(&failed);
+        if blamed.is_none() && !is_explained {
             let delivered = self.delivered();
             self.report.lock().endings.ended(delivered, &self.last_ending);
         }
-        let (at, failures) = ended_with.map(|it| (it.offset, it.failures)).unzip();
-        let partition = ended_with.map(|it| it.partition.topic_partition.to_string());
-        let (stream, message) = (&self.parts.name, "restarting the handler");
+
+        let stream = &self.parts.name;
+        let partition = blamed.map(|record| record.partition.topic_partition.to_string());
+        let offset = blamed.map(|record| record.offset);
+        let failures = blamed.map(|record| record.failures);
+        let message = "restarting the handler";
         let why = &self.last_ending.describe_panic().unwrap_or_else(|| "handler ended".to_owned());
         log_failure!(
             self.failure_log(),
@@ -156,24 +161,27 @@ impl StreamQueue {
             why,
             stream,
             partition,
-            offset = at,
+            offset,
             failures,
             ?delay,
             why
         );
-        failed.into_iter().for_each(|failed| self.known.note(failed));
+
+        for failure in failed {
+            self.known.note(failure);
+        }
     }
 
     /// Stops a partition that is new to a stopped stream; returns whether it did.
-    pub(crate) fn is_stopped_with_stream(&mut self, partition: &Arc<OwnedPartition>) -> bool {
-        if self.partitions.contains_key(&partition.topic_partition) {
+    pub(crate) fn stop_with_stream(&mut self, claim: &Arc<OwnedPartition>) -> bool {
+        if self.partitions.contains_key(&claim.topic_partition) {
             return false;
         }
 
         if let Some(failure) = self.failed.clone() {
-            self.stop_partition(&failure, partition, stopped_with(&failure));
+            self.stop_partition(&failure, claim, stopped_with(&failure));
         } else if self.parts.credit.has_lost_actor() {
-            self.wait_for_actor(partition);
+            self.wait_for_actor(claim);
         } else {
             return false;
         }
@@ -182,18 +190,26 @@ impl StreamQueue {
 
     /// Drops the chunks that were fetched before their claim was halted or closed.
     pub(crate) fn drop_stale(&mut self) {
-        self.queues.retain(crate::actors::stream_queue::FetchedChunk::is_current);
+        self.queues.retain(FetchedChunk::is_current);
     }
 
-    /// Refetches a partition from its acknowledged position, if no halt remains. Waits for the handler first, because
-    /// rewinding while a record is being handled would deliver that record twice.
-    pub(crate) fn proceed(&self, partition: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
-        let partition = Arc::clone(partition);
-        let halted = Arc::clone(&partition);
+    /// Refetches a partition from its acknowledged position, if no halt remains.
+    ///
+    /// This waits for the handler first. If it still has offset 7, the acknowledged position is 7, and a rewind to there
+    /// would deliver that record twice.
+    pub(crate) fn proceed(&self, claim: &Arc<OwnedPartition>, ctx: &mut Context<Self>) {
+        let claim = Arc::clone(claim);
+        let halted = Arc::clone(&claim);
         let idle = async move { halted.gate.idle().await };
+
         ctx.spawn(idle.into_actor(self).map(move |(), this, ctx| {
-            if partition.gate.is_halted() && partition.restart_delivery() {
-                this.fetch_anew([partition], ctx);
+            if !claim.gate.is_halted() {
+                return;
+            }
+
+            let has_restarted = claim.restart_delivery();
+            if has_restarted {
+                this.fetch_anew([claim], ctx);
             }
         }));
     }
@@ -206,9 +222,9 @@ pub(crate) fn restart_delay(
     budget: &mut RestartBudget,
 ) -> Duration {
     match known.blames(failed) {
-        // the failure policy supplies the backoff
+        // The failure policy supplies the backoff.
         Some(_) => Duration::ZERO,
-        None => budget.next_delay().unwrap_or(Duration::from_secs(5)),
+        None => budget.next_delay().unwrap_or(SLOWEST_RESTART),
     }
 }
 
@@ -222,13 +238,15 @@ impl Handler<PartitionFailed> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, PartitionFailed(failure): PartitionFailed, _: &mut Self::Context) {
-        let partition = Arc::clone(&failure.partition);
-        if partition.gate.is_closed() {
+        let claim = Arc::clone(&failure.partition);
+        if claim.gate.is_closed() {
             return;
         }
+
         failure.name();
         tracing::error!(%failure, advice = %failure.advice(self.group()), "{PARTITION_STOPPED}");
-        self.stop_partition(&failure, &partition, failure.why.clone());
+
+        self.stop_partition(&failure, &claim, failure.why.clone());
     }
 }
 
@@ -239,13 +257,16 @@ impl Handler<StreamFailed> for StreamQueue {
         if failure.partition.gate.is_closed() {
             return;
         }
+
         let stream = &self.parts.name;
         tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
-        for partition in self.assigned_partitions() {
-            let its_own = Arc::ptr_eq(&partition, &failure.partition);
-            let why = if its_own { failure.why.clone() } else { stopped_with(&failure) };
-            self.stop_partition(&failure, &partition, why);
+
+        for claim in self.assigned_partitions() {
+            let is_own_failure = Arc::ptr_eq(&claim, &failure.partition);
+            let why = if is_own_failure { failure.why.clone() } else { stopped_with(&failure) };
+            self.stop_partition(&failure, &claim, why);
         }
+
         self.report.lock().status.stopped = Some(failure.why.clone());
         self.failed = Some(failure);
     }
@@ -266,6 +287,7 @@ impl Handler<DeadLettered> for StreamQueue {
 
     fn handle(&mut self, DeadLettered(failure): DeadLettered, _: &mut Self::Context) {
         self.known.take_at(&failure.partition, failure.offset);
+
         let status = &mut self.report.lock().status;
         status.dead_letters += 1;
         status.last_dead_letter = Some(failure.into());
@@ -283,23 +305,26 @@ impl Handler<GivenUp> for StreamQueue {
 impl Handler<HaltsChanged> for StreamQueue {
     type Result = ();
 
-    fn handle(&mut self, HaltsChanged(partitions): HaltsChanged, ctx: &mut Self::Context) {
+    fn handle(&mut self, HaltsChanged(claims): HaltsChanged, ctx: &mut Self::Context) {
         self.drop_stale();
-        for partition in &partitions {
-            // a seek has replaced the claim
-            self.place_actor(&partition.topic_partition, ctx);
-            if partition.gate.may_open() {
-                // after a resume or a seek
+
+        for claim in &claims {
+            // A seek may have replaced the claim.
+            self.place_actor(&claim.topic_partition, ctx);
+
+            // A resume or a seek of any partition also ends the stop of its stream.
+            if claim.gate.may_open() {
                 self.failed = None;
                 self.report.lock().status.stopped = None;
             }
-            if partition.gate.is_halted() {
-                self.proceed(partition, ctx);
+
+            if claim.gate.is_halted() {
+                self.proceed(claim, ctx);
             }
         }
 
-        // a claim that replaces another may have inherited its wait for an actor
-        if partitions.iter().any(|partition| partition.gate.is_halted_as(HaltReason::Failed)) {
+        // A claim that replaces another may have inherited its wait for an actor.
+        if claims.iter().any(|claim| claim.gate.is_halted_as(HaltReason::Failed)) {
             self.continue_with_new_actor(ctx);
         }
     }
@@ -320,8 +345,10 @@ impl Handler<HandlerGone> for StreamQueue {
         if self.stopped || life != self.life {
             return;
         }
+
         self.life += 1;
         self.waiting = None;
+
         let delay = restart_delay(&self.known, &failed, &mut self.budget);
         self.note_restart(failed, delay, false);
         ctx.run_later(delay, |this, ctx| {

@@ -19,11 +19,16 @@ pub(crate) struct FailedWith {
     pub(crate) partition: Arc<OwnedPartition>,
     /// The partition's count of resets when the record was read.
     pub(crate) resets: u64,
-    /// The leader epoch of the record before `next`. A truncation needs no reset if the stream has rewound to before it.
+    /// The leader epoch of the record before `next`, which shows whether a truncation has replaced the records.
+    ///
+    /// `resets` does not always show that, because a truncation needs no reset if the stream has rewound to before it.
     pub(crate) epoch: Option<i32>,
     /// The offset of the first record.
     pub(crate) offset: i64,
-    /// The end of the range that every attempt included. The policy must not skip records that had fewer attempts.
+    /// The end of the range that every attempt included.
+    ///
+    /// If one attempt had the offsets 0 to 4 and the next had 0 to 9, this is 5. The policy must not skip 5 to 9, which
+    /// had fewer attempts.
     pub(crate) next: i64,
     /// The number of records.
     pub(crate) records: u32,
@@ -40,18 +45,19 @@ pub(crate) struct FailedWith {
 
 impl FailedWith {
     /// The first failure of the records in `offset..next`, which has ended the handler unless the policy sees it.
-    pub(crate) fn new(partition: Arc<OwnedPartition>, offset: i64, next: i64, records: u32) -> Self {
-        let (resets, marks) = (partition.positions.resets(), Marks::default());
-        let epoch = partition.evidence.epoch_before(next);
+    pub(crate) fn new(claim: Arc<OwnedPartition>, offset: i64, next: i64, records: u32) -> Self {
+        let resets = claim.positions.resets();
+        let epoch = claim.evidence.epoch_before(next);
+
         Self {
-            partition,
+            partition: claim,
             resets,
             offset,
             epoch,
             next,
             records,
             failures: 1,
-            marks,
+            marks: Marks::default(),
             ended_handler: true,
             ending: Ending::Unknown,
             last: None,
@@ -59,13 +65,15 @@ impl FailedWith {
     }
 
     /// Whether the failure belongs to this claim, and its offset still means the same record.
-    pub(crate) fn is_of(&self, partition: &Arc<OwnedPartition>) -> bool {
-        Arc::ptr_eq(&self.partition, partition)
-            && self.resets == partition.positions.resets()
-            && self
-                .epoch
-                .zip(partition.evidence.epoch_before(self.next))
-                .is_none_or(|(then, now)| then == now)
+    pub(crate) fn is_of(&self, claim: &Arc<OwnedPartition>) -> bool {
+        if !Arc::ptr_eq(&self.partition, claim) || self.resets != claim.positions.resets() {
+            return false;
+        }
+
+        match (self.epoch, claim.evidence.epoch_before(self.next)) {
+            (Some(then), Some(now)) => then == now,
+            _ => true,
+        }
     }
 
     /// Whether all that is known of the last attempt is that the handler has ended during it.
@@ -75,16 +83,18 @@ impl FailedWith {
 
     /// Adds this failure to `before`, if both have the same claim and offset.
     pub(crate) fn after(self, before: Option<&Self>) -> Self {
-        match before {
-            Some(it) if it.offset == self.offset && it.is_of(&self.partition) => Self {
-                next: self.next.min(it.next),
-                epoch: if it.next < self.next { it.epoch } else { self.epoch },
-                records: self.records.min(it.records),
-                failures: it.failures.saturating_add(1),
-                marks: it.marks,
-                ..self
-            },
-            _ => self,
+        let Some(before) = before else { return self };
+        if before.offset != self.offset || !before.is_of(&self.partition) {
+            return self;
+        }
+
+        Self {
+            next: self.next.min(before.next),
+            epoch: if before.next < self.next { before.epoch } else { self.epoch },
+            records: self.records.min(before.records),
+            failures: before.failures.saturating_add(1),
+            marks: before.marks,
+            ..self
         }
     }
 }
@@ -97,13 +107,26 @@ impl fmt::Display for FailedWith {
 }
 
 /// Failures that survive handler restarts, so that the policy also applies to a record that always ends its handler.
-/// The key includes the offset: otherwise, records in flight together would erase each other's counts forever.
 #[derive(Clone, Default)]
-pub(crate) struct KnownFailures(BTreeMap<(TopicPartition, i64), FailedWith>);
+pub(crate) struct KnownFailures(BTreeMap<RecordKey, FailedWith>);
+
+/// Includes the offset, because records that are in flight together would otherwise erase each other's counts forever.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct RecordKey {
+    partition: TopicPartition,
+    offset: i64,
+}
+
+impl RecordKey {
+    fn new(claim: &OwnedPartition, offset: i64) -> Self {
+        Self { partition: claim.topic_partition.clone(), offset }
+    }
+}
 
 impl KnownFailures {
     pub(crate) fn note(&mut self, failed: FailedWith) {
-        self.0.insert((failed.partition.topic_partition.clone(), failed.offset), failed);
+        let key = RecordKey::new(&failed.partition, failed.offset);
+        self.0.insert(key, failed);
     }
 
     /// Removes the failures of acknowledged records, closed claims and positions that were reset.
@@ -115,65 +138,78 @@ impl KnownFailures {
     }
 
     /// The next record of this claim that is known to fail.
-    pub(crate) fn of(&self, partition: &Arc<OwnedPartition>) -> Option<&FailedWith> {
-        self.0.values().find(|failed| failed.is_of(partition) && failed.offset >= partition.positions.acked())
+    pub(crate) fn of(&self, claim: &Arc<OwnedPartition>) -> Option<&FailedWith> {
+        self.0.values().find(|failed| failed.is_of(claim) && failed.offset >= claim.positions.acked())
     }
 
     /// Whether a record of this partition that is still to be delivered may have failed.
-    pub(crate) fn has_undelivered(&self, partition: &OwnedPartition) -> bool {
-        let at = |offset| (partition.topic_partition.clone(), offset);
-        !self.0.is_empty()
-            && self.0.range(at(partition.positions.delivered())..=at(i64::MAX)).next().is_some()
+    pub(crate) fn has_undelivered(&self, claim: &OwnedPartition) -> bool {
+        if self.0.is_empty() {
+            return false;
+        }
+
+        let first = RecordKey::new(claim, claim.positions.delivered());
+        let last = RecordKey::new(claim, i64::MAX);
+        self.0.range(first..=last).next().is_some()
     }
 
     /// Moves the failures of `old` to `new`, at which a partition's actor starts, and returns them.
     pub(crate) fn carry_over(&mut self, old: &Arc<OwnedPartition>, new: &Arc<OwnedPartition>) -> Self {
-        let kept = self.0.iter().filter(|(_, it)| it.is_of(old) && it.offset >= new.positions.acked());
         let resets = new.positions.resets();
-        let moved = |it: &FailedWith| FailedWith { partition: Arc::clone(new), resets, ..it.clone() };
-        let kept: BTreeMap<_, _> = kept.map(|(key, it)| (key.clone(), moved(it))).collect_tree();
+        let is_kept = |failed: &FailedWith| failed.is_of(old) && failed.offset >= new.positions.acked();
+        let moved = |failed: &FailedWith| FailedWith { partition: Arc::clone(new), resets, ..failed.clone() };
+        let kept: BTreeMap<_, _> = self
+            .0
+            .iter()
+            .filter(|(_, failed)| is_kept(failed))
+            .map(|(key, failed)| (key.clone(), moved(failed)))
+            .collect_tree();
+
         self.forget(old);
         self.0.extend(kept.clone());
         Self(kept)
     }
 
-    /// The failure that ended a handler. A record that was only waiting for a retry is not at fault; blaming it would
-    /// bypass the restart backoff.
+    /// The failure that ended a handler.
+    ///
+    /// A record that was only waiting for a retry is not at fault. Blaming it would bypass the restart backoff, because
+    /// the failure policy supplies the backoff of a record that is blamed.
     pub(crate) fn blames<'a>(&self, failed: &'a [FailedWith]) -> Option<&'a FailedWith> {
-        failed.iter().find(|it| it.ended_handler && !self.has(it))
+        failed.iter().find(|failure| failure.ended_handler && !self.has(failure))
     }
 
     /// Whether at least this many failures of the record are already known, in a batch that was no larger.
     fn has(&self, failed: &FailedWith) -> bool {
-        let known = self.0.get(&(failed.partition.topic_partition.clone(), failed.offset));
-        known.is_some_and(|it| {
-            it.is_of(&failed.partition) && it.failures >= failed.failures && it.records <= failed.records
-        })
+        let Some(known) = self.0.get(&RecordKey::new(&failed.partition, failed.offset)) else { return false };
+
+        known.is_of(&failed.partition) && known.failures >= failed.failures && known.records <= failed.records
     }
 
     /// Removes and returns the first failure of a claim.
-    pub(crate) fn take(&mut self, partition: &Arc<OwnedPartition>) -> Option<FailedWith> {
-        self.take_at(partition, self.of(partition)?.offset)
+    pub(crate) fn take(&mut self, claim: &Arc<OwnedPartition>) -> Option<FailedWith> {
+        let offset = self.of(claim)?.offset;
+        self.take_at(claim, offset)
     }
 
     /// Removes and returns the failure of one record.
     #[inline]
-    pub(crate) fn take_at(&mut self, partition: &Arc<OwnedPartition>, offset: i64) -> Option<FailedWith> {
+    pub(crate) fn take_at(&mut self, claim: &Arc<OwnedPartition>, offset: i64) -> Option<FailedWith> {
         if self.0.is_empty() {
             return None;
         }
-        let known = self.0.remove(&(partition.topic_partition.clone(), offset))?;
-        known.is_of(partition).then_some(known)
+
+        let known = self.0.remove(&RecordKey::new(claim, offset))?;
+        known.is_of(claim).then_some(known)
     }
 
     /// Removes the failures of a partition for which no record need be at fault, such as that of a call whose actor the
     /// application has stopped.
-    pub(crate) fn forget_unexplained(&mut self, partition: &OwnedPartition) {
-        self.0.retain(|(of, _), failed| *of != partition.topic_partition || !failed.is_unexplained());
+    pub(crate) fn forget_unexplained(&mut self, claim: &OwnedPartition) {
+        self.0.retain(|key, failed| key.partition != claim.topic_partition || !failed.is_unexplained());
     }
 
     /// Removes all failures of a partition.
-    pub(crate) fn forget(&mut self, partition: &OwnedPartition) {
-        self.0.retain(|(of, _), _| *of != partition.topic_partition);
+    pub(crate) fn forget(&mut self, claim: &OwnedPartition) {
+        self.0.retain(|key, _| key.partition != claim.topic_partition);
     }
 }

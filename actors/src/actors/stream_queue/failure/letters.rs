@@ -31,9 +31,10 @@ pub(crate) struct Destination {
 impl Destination {
     pub(crate) fn new(handling: &Handling, letters: &DeadLetters, topic: Arc<str>) -> Self {
         let stages = handling.on_failure.stages();
-        let delay = stages.iter().find(|(its, _)| *its == topic).map(|(_, delay)| *delay);
+        let delay = stages.iter().find(|(retry_topic, _)| *retry_topic == topic).map(|(_, delay)| *delay);
         let format = if delay.is_some() { LetterFormat::Spring } else { handling.on_failure.letter_format() };
         let first_retry = stages.first().map(|(first, _)| Arc::clone(first));
+
         let route = Route { topic, format, delay, first_retry, is_retried: handling.stage > 0 };
         Self { letters: letters.clone(), route, log: handling.log.clone() }
     }
@@ -49,11 +50,12 @@ impl Destination {
         failure: &Failure,
         queue: &mailbox::Address<StreamQueue>,
     ) -> Result<Letter, DeadLetterError> {
-        let (why, attempts) = (shortened(&failure.why, REASON), failure.attempts);
+        let why = shortened(&failure.why, REASON);
+        let attempts = failure.attempts;
         let encoded = self.letters.encode(&self.route, record, &failure.why, attempts)?;
-        let address = encoded.address.clone();
+
         let note = Note {
-            address,
+            address: encoded.address.clone(),
             offset: record.offset(),
             why,
             attempts,
@@ -64,18 +66,23 @@ impl Destination {
         Ok(Letter { letters: self.letters.clone(), encoded, note: Arc::new(note) })
     }
 
-    /// Gives up a record, which may be acknowledged afterwards. The error is the failure with which its partition must stop.
+    /// Gives up a record, which may be acknowledged afterwards. The error is the failure with which its partition must
+    /// stop.
     pub(crate) fn send(
         &self,
         record: &Record,
         failure: &Failure,
         queue: &mailbox::Address<StreamQueue>,
     ) -> Result<(), Failure> {
-        let (claim, offset) = (&failure.partition, record.offset());
+        let claim = &failure.partition;
+        let offset = record.offset();
         let stop = |error| Failure { offset, why: format!("{}; {error}", failure.why), ..failure.clone() };
         let letter = self.letter(record, failure, queue).map_err(stop)?;
+
         queue.do_send(GivenUp(Arc::clone(claim), offset));
-        if !letter.stage(claim) {
+
+        let is_staged = letter.stage(claim);
+        if !is_staged {
             letter.write_alone(Arc::clone(claim), queue);
         }
         Ok(())
@@ -104,12 +111,15 @@ impl Letter {
         Ok(())
     }
 
+    /// Writes the letter of a record that a transaction has already committed.
+    ///
     /// No commit can wait for this letter any more, so the partition and its drain do.
     fn write_alone(self, claim: Arc<OwnedPartition>, queue: &mailbox::Address<StreamQueue>) {
-        let (wait, mut hold) =
-            (Wait::begin(&claim, queue), GateGuard::new(Arc::clone(&claim), claim.gate.round()));
-        hold.open();
+        let wait = Wait::begin(&claim, queue);
+        let mut gate_guard = GateGuard::new(Arc::clone(&claim), claim.gate.round());
+        gate_guard.open();
         claim.give_up(self.note.offset);
+
         tasks::spawn_local(async move {
             while let Err(error) = self.write(&claim).await {
                 if claim.gate.has_ended() {
@@ -117,12 +127,14 @@ impl Letter {
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
-            drop((wait, hold));
+
+            drop(wait);
+            drop(gate_guard);
         });
     }
 }
 
-/// A [`Failure`] without its claim, which holds the note.
+/// The [`Failure`] that has caused a letter. It leaves out the claim, because the claim holds the note.
 struct Note {
     address: Address,
     offset: i64,

@@ -1,4 +1,5 @@
-//! What happens to a record that cannot be handled or read. `policy` decides and executes, and `failing` is the stream's side.
+//! What happens to a record that cannot be handled or read. `policy` decides and executes, and `failing` is the
+//! stream's side.
 
 pub(super) mod advice;
 pub(super) mod ended_actor;

@@ -77,6 +77,7 @@ pub(crate) fn spawn_handler(handler: LocalBoxFuture<'static, ()>) {
     actix::spawn(Watched(Some(handler)));
 }
 
+/// Polls a handler, and drops it at once if it panics, so that its driver sees the message.
 struct Watched(Option<LocalBoxFuture<'static, ()>>);
 
 impl Future for Watched {
@@ -86,8 +87,10 @@ impl Future for Watched {
         let mut polled = Poll::Ready(());
         let Some(handler) = &mut self.0 else { return polled };
 
-        if let Some(message) = panic_of(|| polled = handler.as_mut().poll(task)) {
-            Ending::Panic(message.into()).explain_drop_of(self.0.take());
+        let panic = panic_of(|| polled = handler.as_mut().poll(task));
+        if let Some(message) = panic {
+            let handler = self.0.take();
+            Ending::Panic(message.into()).explain_drop_of(handler);
         }
         polled
     }

@@ -21,8 +21,12 @@ pub(crate) const PARTITION_STOPPED: &str = "the partition is stopped";
 /// The time between attempts at a record that has stopped its partition, without a policy or with `keep_retrying`.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the marks of a record's errors have said so far. It is kept wherever the number of failures is, because the
-/// policy decides again from both after a handler restart.
+/// The time between attempts while the actix system is stopping.
+const SYSTEM_STOPPED_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What the marks of a record's errors, such as transient or permanent, have said so far.
+///
+/// It is kept wherever the number of failures is, because the policy decides again from both after a handler restart.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Marks {
     /// The attempts that use up no retry: those with a transient error, and those before a resume.
@@ -33,11 +37,24 @@ pub(crate) struct Marks {
     last: Option<MarkedAttempt>,
 }
 
-/// An attempt whose error takes precedence over the number of retries.
+/// The number of an attempt whose error takes precedence over the number of retries.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MarkedAttempt {
     Transient(u32),
     Undecodable(u32),
+}
+
+/// What follows a record's last attempt.
+pub(crate) struct MarkedDecision {
+    pub(crate) decision: Decision,
+    /// The partition must be reported as stopped, although the record is retried.
+    pub(crate) reports_stop: bool,
+}
+
+impl MarkedDecision {
+    fn plain(decision: Decision) -> Self {
+        Self { decision, reports_stop: false }
+    }
 }
 
 /// Why the policy is asked about a record.
@@ -95,7 +112,8 @@ impl Executor {
         Self { handling, queue, letters }
     }
 
-    /// Decides on a failure, adds it to `marks`, and carries out the decision. `records` is called for the records to give up.
+    /// Decides on a failure, adds it to `marks`, and carries out the decision. `records` is called for the records to
+    /// give up.
     pub(crate) fn execute(
         &self,
         failure: Failure,
@@ -108,29 +126,13 @@ impl Executor {
             failure.partition.credit.actor_lost();
         }
 
-        match (self.resolve(&failure, cause, marks), &self.letters) {
+        let decision = self.resolve(&failure, cause, marks);
+        match (decision, &self.letters) {
             (Decision::RetryAfter(delay), _) => FailureOutcome::RetryAfter(delay),
-            (Decision::Skip, _) => {
-                let records = records();
-                if let Err(limit) = self.handling.count_given_up(&failure.partition, &records) {
-                    return self.stop_at_limit(failure, &limit);
-                }
-                for offset in records.iter().map(Record::offset) {
-                    failure.partition.give_up(offset);
-                    self.queue.do_send(Skipped(Failure { offset, ..failure.clone() }));
-                }
-                FailureOutcome::GivenUp
-            }
+            (Decision::Skip, _) => self.skip(failure, &records()),
             (Decision::DeadLetter(topic), Some(letters)) => {
-                let (destination, records) = (Destination::new(&self.handling, letters, topic), records());
-                if !destination.is_retry_topic()
-                    && let Err(limit) = self.handling.count_given_up(&failure.partition, &records)
-                {
-                    return self.stop_at_limit(failure, &limit);
-                }
-                let sent =
-                    records.iter().try_for_each(|record| destination.send(record, &failure, &self.queue));
-                sent.map_or_else(|failure| self.stop_partition(failure), |()| FailureOutcome::GivenUp)
+                let destination = Destination::new(&self.handling, letters, topic);
+                self.send_letters(failure, &destination, &records())
             }
             (Decision::StopStream, _) if has_lost_actor => {
                 self.queue.do_send(ActorEnded(failure.partition));
@@ -143,6 +145,39 @@ impl Executor {
             // Includes a dead letter without a writer: continuing would acknowledge a record that is stored nowhere.
             _ => self.stop_partition(failure),
         }
+    }
+
+    fn skip(&self, failure: Failure, records: &[Record]) -> FailureOutcome {
+        if let Err(limit) = self.handling.count_given_up(&failure.partition, records) {
+            return self.stop_at_limit(failure, &limit);
+        }
+
+        for offset in records.iter().map(Record::offset) {
+            failure.partition.give_up(offset);
+            self.queue.do_send(Skipped(Failure { offset, ..failure.clone() }));
+        }
+        FailureOutcome::GivenUp
+    }
+
+    fn send_letters(
+        &self,
+        failure: Failure,
+        destination: &Destination,
+        records: &[Record],
+    ) -> FailureOutcome {
+        // A record in a retry topic gets further attempts, so it does not count towards the give-up limit.
+        if !destination.is_retry_topic()
+            && let Err(limit) = self.handling.count_given_up(&failure.partition, records)
+        {
+            return self.stop_at_limit(failure, &limit);
+        }
+
+        for record in records {
+            if let Err(unsent) = destination.send(record, &failure, &self.queue) {
+                return self.stop_partition(unsent);
+            }
+        }
+        FailureOutcome::GivenUp
     }
 
     fn stop_at_limit(&self, failure: Failure, limit: &str) -> FailureOutcome {
@@ -158,33 +193,39 @@ impl Executor {
     fn resolve(&self, failure: &Failure, cause: Cause<'_>, marks: &mut Marks) -> Decision {
         let error = cause.error();
         let problems = &failure.partition.problems;
-        // Without an error, the failure may be one that was resolved before the handler restarted.
-        let before = failure.attempts.saturating_sub(error.is_some().into());
-        marks.excuse(problems.attempts_before_resume(failure.offset, before));
-        let (decision, is_stopped) = marks.decide(
-            &self.handling,
-            (&failure.partition.topic_partition, failure.offset),
-            failure.attempts,
-            error,
-        );
-        self.handling.meter.failed(cause, matches!(decision, Decision::RetryAfter(_)));
+
+        // An error belongs to a new attempt. Without one, the failure may have been resolved before the handler
+        // restarted, so even its last attempt may lie before a resume.
+        let earlier_attempts = failure.attempts.saturating_sub(error.is_some().into());
+        marks.excuse(problems.attempts_before_resume(failure.offset, earlier_attempts));
+
+        let place = (&failure.partition.topic_partition, failure.offset);
+        let MarkedDecision { decision, reports_stop } =
+            marks.decide(&self.handling, place, failure.attempts, error);
+
+        let is_retried = matches!(decision, Decision::RetryAfter(_));
+        self.handling.meter.failed(cause, is_retried);
         if !matches!(decision, Decision::Skip | Decision::DeadLetter(_)) {
             failure.name();
         }
+
         let Decision::RetryAfter(delay) = decision else {
             problems.clear_retry(failure.offset);
             return decision;
         };
+
         // Between attempts the record is neither stuck nor halted, so nothing else shows it in the status.
         problems.set_retry(failure.offset, failure.attempts, &failure.why);
-        if is_stopped && failure.partition.reported_stop().is_none() {
+
+        if reports_stop && failure.partition.reported_stop().is_none() {
             let advice = failure.advice(&self.handling.group);
             log_failure!(self.handling.log, error, PARTITION_STOPPED, &failure.why, %failure, retried_every = ?delay, %advice);
         } else {
             let message = "the record could not be handled; retrying";
             log_failure!(self.handling.log, warn, message, &failure.why, %failure, ?delay);
         }
-        if is_stopped {
+
+        if reports_stop {
             problems.report_stopped(failure.offset);
         }
         decision
@@ -201,7 +242,7 @@ impl Marks {
     pub(crate) fn add(
         &mut self,
         handling: &Handling,
-        (key, offset): (&TopicPartition, i64),
+        (partition, offset): (&TopicPartition, i64),
         attempt: u32,
         error: &HandlerError,
     ) {
@@ -212,8 +253,8 @@ impl Marks {
             self.excused = self.excused.saturating_add(1);
             self.last = Some(MarkedAttempt::Transient(attempt));
         } else {
-            // a handler may also return the decode error of an unrelated record
-            let is_undecodable = error.undecodable_offset(key) == Some(offset);
+            // A handler may also return the decode error of an unrelated record.
+            let is_undecodable = error.undecodable_offset(partition) == Some(offset);
             self.last = is_undecodable.then_some(MarkedAttempt::Undecodable(attempt));
         }
     }
@@ -225,50 +266,46 @@ impl Marks {
         place: (&TopicPartition, i64),
         attempts: u32,
     ) -> bool {
-        let (decision, _) = self.decide(handling, place, attempts, None);
-        matches!(decision, Decision::RetryAfter(_))
+        let decided = self.decide(handling, place, attempts, None);
+        matches!(decided.decision, Decision::RetryAfter(_))
     }
 
-    /// Decides on a record's last attempt, after adding its error. Without an error, the attempt has ended the handler, or
-    /// its error was added before that. Returns the decision, and whether the partition must be reported as stopped although
-    /// the record is retried.
+    /// Decides on a record's last attempt, after adding its error.
+    ///
+    /// Without an error, the attempt has ended the handler, or its error was added before that.
     pub(crate) fn decide(
         &mut self,
         handling: &Handling,
         place: (&TopicPartition, i64),
         attempts: u32,
         error: Option<&HandlerError>,
-    ) -> (Decision, bool) {
+    ) -> MarkedDecision {
         if let Some(error) = error {
             self.add(handling, place, attempts, error);
         }
+
         if is_system_stopped() {
             // The actors that the handler needs are gone. The record stays unacknowledged for the next owner.
-            return (Decision::RetryAfter(Duration::from_secs(1)), false);
+            return MarkedDecision::plain(Decision::RetryAfter(SYSTEM_STOPPED_INTERVAL));
         }
         if error.is_some_and(HandlerError::is::<Detached>) {
             // The record is not at fault.
-            return (Decision::StopStream, false);
+            return MarkedDecision::plain(Decision::StopStream);
         }
 
+        // A mark applies only to its own attempt. If attempt 2 was transient and attempt 3 has ended the handler, the
+        // number of retries decides.
         let policy = &handling.on_failure;
         let counted = attempts.saturating_sub(self.excused);
         match self.last {
             Some(MarkedAttempt::Transient(attempt)) if attempt == attempts => {
-                (Decision::RetryAfter(policy.pause_after(attempts)), false)
+                MarkedDecision::plain(Decision::RetryAfter(policy.pause_after(attempts)))
             }
             Some(MarkedAttempt::Undecodable(attempt)) if attempt == attempts => {
-                (policy.decide(counted, true), false)
+                MarkedDecision::plain(policy.decide(counted, true))
             }
-            _ if self.is_permanent => (policy.give_up(), false),
-            _ => match (policy.decide(counted, false), policy.stages().get(handling.stage)) {
-                (decision @ Decision::RetryAfter(_), _) => (decision, false),
-                (_, Some((topic, _))) => (Decision::DeadLetter(Arc::clone(topic)), false),
-                (Decision::StopPartition, None) if !handling.has_policy || policy.keeps_retrying() => {
-                    (Decision::RetryAfter(RECOVERY_INTERVAL), true)
-                }
-                (last, None) => (last, false),
-            },
+            _ if self.is_permanent => MarkedDecision::plain(policy.give_up()),
+            _ => decide_by_count(handling, counted),
         }
     }
 
@@ -281,6 +318,25 @@ impl Marks {
 
         !is_transient && !retries_forever
     }
+}
+
+/// Decides on a record without a mark: the retries in place come first, then the next retry topic, then the policy's end.
+fn decide_by_count(handling: &Handling, counted_attempts: u32) -> MarkedDecision {
+    let policy = &handling.on_failure;
+    let decision = policy.decide(counted_attempts, false);
+    if matches!(decision, Decision::RetryAfter(_)) {
+        return MarkedDecision::plain(decision);
+    }
+
+    if let Some((retry_topic, _delay)) = policy.stages().get(handling.stage) {
+        return MarkedDecision::plain(Decision::DeadLetter(Arc::clone(retry_topic)));
+    }
+
+    if matches!(decision, Decision::StopPartition) && (!handling.has_policy || policy.keeps_retrying()) {
+        return MarkedDecision { decision: Decision::RetryAfter(RECOVERY_INTERVAL), reports_stop: true };
+    }
+
+    MarkedDecision::plain(decision)
 }
 
 fn is_system_stopped() -> bool {

@@ -31,41 +31,47 @@ pub struct Unreadable {
 
 /// The unreadable partitions of one stream.
 #[derive(Default)]
-pub(crate) struct UnreadablePartitions(OrderedMap<TopicPartition, (Arc<OwnedPartition>, Unreadable)>);
+pub(crate) struct UnreadablePartitions(OrderedMap<TopicPartition, BlockedClaim>);
+
+struct BlockedClaim {
+    claim: Arc<OwnedPartition>,
+    unreadable: Unreadable,
+}
 
 impl UnreadablePartitions {
     /// Records a read error and returns its history. A repeated error is logged only once.
     pub(crate) fn failed(
         &mut self,
-        partition: &Arc<OwnedPartition>,
+        claim: &Arc<OwnedPartition>,
         error: ConsumeError,
         stream: &str,
         group: &str,
     ) -> Unreadable {
-        let known = self.0.get_mut(&partition.topic_partition);
-        match known.filter(|(claim, known)| Arc::ptr_eq(claim, partition) && known.error == error) {
-            Some((_, known)) => {
-                known.attempts += 1;
-                known.clone()
-            }
-            None => {
-                let offsets = error.offset..error.resume_at;
-                let advice = Advice { group, partition: &partition.topic_partition, offsets };
-                tracing::error!(stream, %error, %advice, "fetched records are unreadable; refetching with backoff");
-                let unreadable = Unreadable { error, since: clock::now(), attempts: 1 };
-                let known = (Arc::clone(partition), unreadable.clone());
-                self.0.insert(partition.topic_partition.clone(), known);
-                unreadable
-            }
+        if let Some(known) = self.0.get_mut(&claim.topic_partition)
+            && Arc::ptr_eq(&known.claim, claim)
+            && known.unreadable.error == error
+        {
+            known.unreadable.attempts += 1;
+            return known.unreadable.clone();
         }
+
+        let offsets = error.offset..error.resume_at;
+        let advice = Advice { group, partition: &claim.topic_partition, offsets };
+        tracing::error!(stream, %error, %advice, "fetched records are unreadable; refetching with backoff");
+
+        let unreadable = Unreadable { error, since: clock::now(), attempts: 1 };
+        let blocked = BlockedClaim { claim: Arc::clone(claim), unreadable: unreadable.clone() };
+        self.0.insert(claim.topic_partition.clone(), blocked);
+        unreadable
     }
 
     /// The partitions that are still claimed and still blocked.
     pub(crate) fn now(&mut self) -> Vec<Unreadable> {
-        self.0.retain(|_, (claim, it)| {
-            !claim.gate.is_closed() && claim.positions.delivered() <= it.error.offset
+        self.0.retain(|_, BlockedClaim { claim, unreadable }| {
+            !claim.gate.is_closed() && claim.positions.delivered() <= unreadable.error.offset
         });
-        self.0.values().map(|(_, unreadable)| unreadable.clone()).collect()
+
+        self.0.values().map(|blocked| blocked.unreadable.clone()).collect()
     }
 }
 

@@ -18,15 +18,21 @@ use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::registry::{Delayed, OwnedPartition};
 
-/// Whether the record at `offset` must wait because its partition has too much output. Staged output may itself wait for
-/// the first unfinished record, so only released output delays that one.
+/// Stands for a record that is later than the first unfinished one, whatever that is.
+const ANY_LATER_RECORD: i64 = i64::MAX;
+
+/// Whether the record at `offset` must wait because its partition has too much output.
+///
+/// Staged output may itself wait for the first unfinished record, so only released output delays that one. Otherwise the
+/// record and the output would wait for each other forever.
 #[inline]
 pub(crate) fn lacks_room(claim: &OwnedPartition, offset: i64) -> bool {
     claim.positions.is_full() && (claim.positions.acked() < offset || claim.has_unstored_output())
 }
 
+/// Waits until the record at `offset` no longer [lacks room](lacks_room).
 pub(crate) async fn room_for_output(claim: Arc<OwnedPartition>, offset: i64) {
-    // other partitions make room without a notice
+    // Other partitions make room without waking this one, so it looks again after each turn.
     while timeout(TURN, claim.positions.until(|_| !lacks_room(&claim, offset))).await.is_err() {
         claim.positions.refresh();
     }
@@ -36,43 +42,67 @@ impl StreamQueue {
     /// Returns the part of `chunk` that may be delivered now, and puts the rest back.
     pub(crate) fn admit(&mut self, chunk: FetchedChunk, ctx: &mut Context<Self>) -> Option<FetchedChunk> {
         if chunk.partition.positions.is_full() {
-            self.hold_back(&chunk, room_for_output(Arc::clone(&chunk.partition), i64::MAX), ctx);
+            let room = room_for_output(Arc::clone(&chunk.partition), ANY_LATER_RECORD);
+            self.hold_back(&chunk, room, ctx);
             return None;
         }
+
         if chunk.partition.is_transactional() {
             chunk.partition.stage_replacements(chunk.fetch_offset..chunk.next_offset);
         }
+
         let Some(handling) = self.parts.handler.as_ref().map(HandlerFactory::handling) else {
             return Some(chunk);
         };
         let Some(delay) = handling.delay() else { return Some(chunk) };
+
         let mut due = self.admit_due(chunk, delay, ctx)?;
         self.exclude_foreign_retries(&mut due);
         Some(due)
     }
 
+    /// Returns the batches of a retry topic's chunk that are due. If there is none, the partition waits for the first.
     fn admit_due(
         &mut self,
         mut chunk: FetchedChunk,
         delay: Duration,
         ctx: &mut Context<Self>,
     ) -> Option<FetchedChunk> {
-        let (claim, now) = (Arc::clone(&chunk.partition), Instant::now());
-        let seen = claim.problems.delayed().map(|it| it.seen);
-        let from =
-            seen.filter(|(_, at)| *at + delay <= now).map_or(0, |(end, _)| end).max(chunk.fetch_offset);
-        let latest = clock::millis(clock::now()) - delay.as_millis() as i64;
-        let Some(later) = first_later(&chunk.records, from, latest) else { return Some(chunk) };
-        if later.base_offset > chunk.fetch_offset {
-            self.queues.put_back(chunk.split_off(later.position, later.base_offset));
+        let claim = Arc::clone(&chunk.partition);
+        let now = Instant::now();
+
+        // The writer's clock may be ahead, so timestamps do not decide alone. If the log had the offsets up to 99 at
+        // noon, they are due at noon plus the delay at the latest.
+        let seen = claim.problems.delayed().map(|delayed| delayed.seen);
+        let due_until = match seen {
+            Some((end, seen_at)) if seen_at + delay <= now => end,
+            _ => 0,
+        };
+
+        let from = due_until.max(chunk.fetch_offset);
+        let latest_due_timestamp = clock::millis(clock::now()) - delay.as_millis() as i64;
+        let Some(not_due) = first_later(&chunk.records, from, latest_due_timestamp) else {
+            return Some(chunk);
+        };
+
+        if not_due.base_offset > chunk.fetch_offset {
+            let rest = chunk.split_off(not_due.position, not_due.base_offset);
+            self.queues.put_back(rest);
             return Some(chunk);
         }
-        // the writer's clock may be ahead, so no record waits longer than the delay from when it was known to exist
-        let end = claim.log.high_watermark().max(chunk.next_offset);
-        let seen =
-            seen.filter(|(end, at)| chunk.fetch_offset < *end && now < *at + delay).unwrap_or((end, now));
-        let until = now + Duration::from_millis(later.timestamp.abs_diff(latest)).min(seen.1 + delay - now);
-        claim.problems.set_delayed(Delayed { until, seen });
+
+        // An earlier look at the log stays in force while it covers this chunk.
+        let log_end = claim.log.high_watermark().max(chunk.next_offset);
+        let (end, seen_at) = match seen {
+            Some((end, seen_at)) if chunk.fetch_offset < end && now < seen_at + delay => (end, seen_at),
+            _ => (log_end, now),
+        };
+
+        let wait_by_timestamp = Duration::from_millis(not_due.timestamp.abs_diff(latest_due_timestamp));
+        let longest_wait = seen_at + delay - now;
+        let until = now + wait_by_timestamp.min(longest_wait);
+
+        claim.problems.set_delayed(Delayed { until, seen: (end, seen_at) });
         self.hold_back(&chunk, sleep_until(until), ctx);
         None
     }
@@ -84,9 +114,11 @@ impl StreamQueue {
         event: impl Future<Output = ()> + 'static,
         ctx: &mut Context<Self>,
     ) {
-        let (claim, round) = (Arc::clone(&chunk.partition), chunk.round());
+        let claim = Arc::clone(&chunk.partition);
+        let round = chunk.round();
         let wait = Wait::begin(&claim, &Address::of(ctx));
         self.queues.put_back(chunk.for_next_turn());
+
         tasks::spawn_local(async move {
             tokio::select! {
                 biased;

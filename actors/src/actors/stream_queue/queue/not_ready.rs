@@ -35,22 +35,24 @@ impl Handler<AwaitDecoder> for StreamQueue {
 /// gives up.
 pub(crate) fn until_ready(
     not_ready: NotReady,
-    partition: &Arc<OwnedPartition>,
+    claim: &Arc<OwnedPartition>,
     round: Round,
     offset: i64,
     queue: Address<StreamQueue>,
 ) -> impl Future<Output = ()> + use<> {
-    let partition = Arc::clone(partition);
+    let claim = Arc::clone(claim);
+
     async move {
-        let _shown = DecoderWait::begin(&partition, offset, not_ready.clone());
+        let _shown = DecoderWait::begin(&claim, offset, not_ready.clone());
         tokio::select! {
             biased;
-            () = partition.gate.round_ended(round) => {}
+            () = claim.gate.round_ended(round) => {}
             result = not_ready.wait() => if let Err(why) = result {
-                // the next record may start before the queue reads its mailbox
+                // The halt cannot be left to the queue, because the next record may start before that reads its mailbox.
                 let halt = Halt { offset: Some(offset), attempts: 1, ..Halt::now(&why) };
-                partition.gate.halt(HaltReason::Failed, halt);
-                let partition = Arc::clone(&partition);
+                claim.gate.halt(HaltReason::Failed, halt);
+
+                let partition = Arc::clone(&claim);
                 queue.do_send(PartitionFailed(Failure { partition, offset, why, attempts: 1 }));
             }
         }

@@ -37,27 +37,35 @@ impl Queues {
 
     /// Takes the first chunk of the next partition that is not waiting.
     pub(crate) fn next(&mut self) -> Option<FetchedChunk> {
-        (0..self.order.len()).find_map(|_| {
-            let key = self.order.pop_front()?;
-            let queue = self.queues.get_mut(&key)?;
+        for _ in 0..self.order.len() {
+            let Some(key) = self.order.pop_front() else { continue };
+            let Some(queue) = self.queues.get_mut(&key) else { continue };
+
             while queue.front().is_some_and(|chunk| !chunk.is_current()) {
                 queue.pop_front();
             }
             let is_ready = queue.front().is_some_and(|chunk| !chunk.partition.queue.is_waiting());
             let chunk = if is_ready { queue.pop_front() } else { None };
+
             if queue.is_empty() {
                 self.queues.remove(&key);
             } else {
                 self.order.push_back(key);
             }
-            chunk
-        })
+
+            if chunk.is_some() {
+                return chunk;
+            }
+        }
+
+        None
     }
 
     /// Takes the first chunk of one claim, unless it is waiting. A stream uses either this or [`next`](Self::next).
     pub(crate) fn next_of(&mut self, claim: &Arc<OwnedPartition>) -> Option<FetchedChunk> {
         let queue = self.queues.get_mut(&claim.topic_partition)?;
         queue.retain(FetchedChunk::is_current);
+
         let is_ready = Arc::ptr_eq(&queue.front()?.partition, claim) && !claim.queue.is_waiting();
         if is_ready { queue.pop_front() } else { None }
     }
@@ -73,6 +81,8 @@ impl Queues {
     }
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&FetchedChunk) -> bool) {
-        self.queues.values_mut().for_each(|queue| queue.retain(&keep));
+        for queue in self.queues.values_mut() {
+            queue.retain(&keep);
+        }
     }
 }

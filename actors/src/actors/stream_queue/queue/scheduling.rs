@@ -22,19 +22,37 @@ const YIELD_EVERY: Duration = Duration::from_millis(10);
 /// A consumer's pending request for a chunk.
 pub(crate) type Request = oneshot::Sender<Option<FetchedChunk>>;
 
-/// Like [`NextChunk`]. The actor of one partition names that partition and its own instance.
+/// Like [`NextChunk`], but can also ask for a turn of one partition.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub(crate) struct NextTurn(Option<(TopicPartition, u64)>, Request);
+pub(crate) struct NextTurn {
+    consumer: Consumer,
+    request: Request,
+}
+
+/// Who asks for a turn.
+enum Consumer {
+    /// The only consumer of all the stream's partitions.
+    OfStream,
+    /// The actor of one partition. `life` is the number of its instance.
+    OfPartition { partition: TopicPartition, life: u64 },
+}
 
 impl NextTurn {
-    /// Asks for a turn. The message brings its own channel, because a reply that waits would cost a task.
+    /// Asks for a turn. The actor of one partition names that partition and its own instance.
+    ///
+    /// The message brings its own channel, because a reply that waits would cost a task.
     pub(crate) fn ask(
         queue: &Address<StreamQueue>,
         of: Option<(TopicPartition, u64)>,
     ) -> oneshot::Receiver<Option<FetchedChunk>> {
+        let consumer = match of {
+            Some((partition, life)) => Consumer::OfPartition { partition, life },
+            None => Consumer::OfStream,
+        };
+
         let (request, chunk) = oneshot::channel();
-        queue.do_send(Self(of, request));
+        queue.do_send(Self { consumer, request });
         chunk
     }
 }
@@ -52,13 +70,17 @@ pub(crate) struct WaitEnded(pub(crate) TopicPartition);
 impl StreamQueue {
     /// Grants the next turn, if the consumer has asked for one.
     pub(crate) fn offer(&mut self, ctx: &mut Context<Self>) {
-        self.waiting = self.waiting.take().and_then(|request| self.grant(request, Queues::next, ctx));
+        if let Some(request) = self.waiting.take() {
+            self.waiting = self.grant(request, Queues::next, ctx);
+        }
     }
 
     /// Grants a turn to the actor of one partition, if there is one and it has asked.
     pub(crate) fn offer_to(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
         let Some(Place { waiting, claim, .. }) = self.places.get_mut(partition) else { return };
-        let (Some(request), claim) = (waiting.take(), Arc::clone(claim)) else { return };
+        let Some(request) = waiting.take() else { return };
+        let claim = Arc::clone(claim);
+
         let waiting = self.grant(request, |queues| queues.next_of(&claim), ctx);
         if let Some(place) = self.places.get_mut(partition) {
             place.waiting = waiting;
@@ -75,11 +97,14 @@ impl StreamQueue {
         while let Some(chunk) = next(&mut self.queues) {
             let Some(chunk) = self.admit(chunk, ctx) else { continue };
             chunk.count_backlog(1);
+
+            // The consumer may already be gone.
             if let Err(Some(chunk)) = request.send(Some(chunk)) {
                 self.queues.put_back(chunk);
             }
             return None;
         }
+
         Some(request)
     }
 
@@ -88,10 +113,13 @@ impl StreamQueue {
         if self.parts.credit.free_bytes() > 0 {
             return;
         }
+
         if Instant::now() >= self.next_eviction {
             self.evict(ctx);
         }
-        if !std::mem::replace(&mut self.will_make_room, true) {
+
+        if !self.will_make_room {
+            self.will_make_room = true;
             ctx.run_later(TURN, |this, ctx| {
                 this.will_make_room = false;
                 this.make_room(ctx);
@@ -99,27 +127,40 @@ impl StreamQueue {
         }
     }
 
+    /// Drops the largest queue of a slow partition, if a partition without any chunk needs the room.
     fn evict(&mut self, ctx: &mut Context<Self>) {
         let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
-        let is_sequential = handling.is_none_or(|it| !it.mode.outlasts_turns());
-        // a returned chunk at the head also proves that the consumer is not reading that partition
-        let slow = self.queues.heads().filter(|chunk| chunk.is_returned() && chunk.is_current());
-        let slow = slow.map(|chunk| &chunk.partition).filter(|it| !(is_sequential && it.gate.is_held()));
-        let Some(largest) = slow.max_by_key(|it| it.queue.bytes()).cloned() else { return };
-        let partitions = self.assigned_partitions();
-        let mut empty = partitions.iter().filter(|it| it.queue.is_idle() && !it.gate.is_halted()).peekable();
+        let is_sequential = handling.is_none_or(|handling| !handling.mode.outlasts_turns());
+
+        // A partition is slow if its consumer has returned a chunk unfinished. Such a chunk at the head also proves that
+        // the consumer is not reading that partition.
+        let slow = self
+            .queues
+            .heads()
+            .filter(|chunk| chunk.is_returned() && chunk.is_current())
+            .map(|chunk| &chunk.partition)
+            .filter(|claim| !(is_sequential && claim.gate.is_held()));
+        let Some(largest) = slow.max_by_key(|claim| claim.queue.bytes()).cloned() else { return };
+
+        let claims = self.assigned_partitions();
+        let mut empty =
+            claims.iter().filter(|claim| claim.queue.is_idle() && !claim.gate.is_halted()).peekable();
         if empty.peek().is_none() {
             return;
         }
+
         // A partition that is not fetched may have lag that nobody has seen yet. Smaller fetches make lasting room for
         // it; once they are in force, only known lag is worth another eviction.
-        if !self.parts.credit.share_among(partitions.len()) && !empty.any(|it| may_have_lag(it)) {
+        let has_lowered_share = self.parts.credit.share_among(claims.len());
+        if !has_lowered_share && !empty.any(|claim| may_have_lag(claim)) {
             return;
         }
+
         let bytes = largest.queue.bytes();
         tracing::debug!(partition = %largest.topic_partition, bytes, why = "troupe.queued.max.bytes", "evicting queued records to make room for other partitions");
         self.next_eviction =
             Instant::now() + Duration::from_secs_f64(bytes as f64 / EVICTED_BYTES_PER_SECOND);
+
         if is_sequential {
             largest.positions.rewind();
         } else {
@@ -130,29 +171,31 @@ impl StreamQueue {
     }
 }
 
-fn may_have_lag(partition: &OwnedPartition) -> bool {
-    let end = partition.log.high_watermark();
-    partition.problems.fetch_failure().is_none() && (end == NO_OFFSET || end > partition.positions.fetched())
+fn may_have_lag(claim: &OwnedPartition) -> bool {
+    let end = claim.log.high_watermark();
+    claim.problems.fetch_failure().is_none() && (end == NO_OFFSET || end > claim.positions.fetched())
 }
 
 impl Handler<NextChunk> for StreamQueue {
     type Result = ResponseFuture<Option<FetchedChunk>>;
 
     fn handle(&mut self, _: NextChunk, ctx: &mut Self::Context) -> Self::Result {
-        Box::pin(self.next_turn(None, ctx))
+        Box::pin(self.next_turn(Consumer::OfStream, ctx))
     }
 }
 
 impl Handler<NextTurn> for StreamQueue {
     type Result = ();
 
-    fn handle(&mut self, NextTurn(of, request): NextTurn, ctx: &mut Self::Context) {
+    fn handle(&mut self, NextTurn { consumer, request }: NextTurn, ctx: &mut Self::Context) {
         if self.queues.is_empty() {
-            self.enqueue(of, request, ctx);
+            self.enqueue(consumer, request, ctx);
         } else {
-            let chunk = self.next_turn(of, ctx);
-            // the consumer may already be gone
-            tasks::spawn_local(async move { drop(request.send(chunk.await)) });
+            let chunk = self.next_turn(consumer, ctx);
+            tasks::spawn_local(async move {
+                // The consumer may already be gone.
+                let _ = request.send(chunk.await);
+            });
         }
     }
 }
@@ -161,15 +204,18 @@ impl StreamQueue {
     /// Waits for the consumer's next turn. With a backlog, the thread's other tasks sometimes run first.
     fn next_turn(
         &mut self,
-        of: Option<(TopicPartition, u64)>,
+        consumer: Consumer,
         ctx: &mut Context<Self>,
     ) -> impl Future<Output = Option<FetchedChunk>> + use<> {
         let (request, chunk) = oneshot::channel();
-        // tasks that wake each other run dozens of times in a row before tokio looks at anything else
-        let yields = self.enqueue(of, request, ctx) && self.yielded.elapsed() >= YIELD_EVERY;
+        let has_backlog = self.enqueue(consumer, request, ctx);
+
+        // Tasks that wake each other run dozens of times in a row before tokio looks at anything else.
+        let yields = has_backlog && self.yielded.elapsed() >= YIELD_EVERY;
         if yields {
             self.yielded = Instant::now();
         }
+
         async move {
             if yields {
                 tokio::task::yield_now().await;
@@ -179,27 +225,29 @@ impl StreamQueue {
     }
 
     /// Grants a request or keeps it. Returns whether it was granted at once.
-    fn enqueue(
-        &mut self,
-        of: Option<(TopicPartition, u64)>,
-        request: Request,
-        ctx: &mut Context<Self>,
-    ) -> bool {
-        let has_backlog = match of {
-            _ if self.stopped => return false,
-            None => {
+    fn enqueue(&mut self, consumer: Consumer, request: Request, ctx: &mut Context<Self>) -> bool {
+        if self.stopped {
+            return false;
+        }
+
+        let has_backlog = match consumer {
+            Consumer::OfStream => {
                 self.waiting = Some(request);
                 self.offer(ctx);
                 self.waiting.is_none()
             }
-            Some((partition, life)) => {
-                if let Some(place) = self.places.get_mut(&partition).filter(|it| it.life == life) {
+            Consumer::OfPartition { partition, life } => {
+                // The request of an earlier instance is dropped.
+                if let Some(place) = self.places.get_mut(&partition)
+                    && place.life == life
+                {
                     place.waiting = Some(request);
                 }
                 self.offer_to(&partition, ctx);
-                self.places.get(&partition).is_some_and(|it| it.waiting.is_none())
+                self.places.get(&partition).is_some_and(|place| place.waiting.is_none())
             }
         };
+
         if !has_backlog && !self.has_partition_actors() {
             self.parts.credit.widen_share();
         }

@@ -19,15 +19,38 @@ pub struct StreamHandle {
     pub queue: Slot<StreamQueue>,
 }
 
-/// Topic (none for a topic filter: its streams carry every matching topic) and thread index.
-type Key = (Option<Arc<str>>, u32);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct StreamKey {
+    /// `None` for a topic filter, whose streams carry every matching topic.
+    topic: Option<Arc<str>>,
+    /// The index of the thread.
+    index: u32,
+}
+
+impl StreamKey {
+    fn new(topic: Option<&str>, index: u32) -> Self {
+        Self { topic: topic.map(Into::into), index }
+    }
+}
+
+struct StreamEntry {
+    handle: StreamHandle,
+    report: StreamReport,
+}
+
+/// The streams of a topic that is subscribed to by name.
+struct NamedStreams {
+    /// The subscription's first topic, after which the streams are named.
+    first_topic: Arc<str>,
+    count: u32,
+}
 
 /// The streams of one member; fixed once it has started.
 #[derive(Default)]
 pub struct Streams {
-    by_key: BTreeMap<Key, (StreamHandle, StreamReport)>,
-    /// Each topic that is subscribed to by name, with the topic after which its streams are named, and their number.
-    named: BTreeMap<Arc<str>, (Arc<str>, u32)>,
+    by_key: BTreeMap<StreamKey, StreamEntry>,
+    /// Has each topic that is subscribed to by name.
+    named: BTreeMap<Arc<str>, NamedStreams>,
 }
 
 impl Streams {
@@ -36,7 +59,8 @@ impl Streams {
         let name = Self::name(topic, index);
         let report = StreamReport::with(Meter::of(credit.handler_meter.clone()));
         let handle = StreamHandle { name: name.clone(), credit: Arc::new(credit), queue: Slot::default() };
-        self.by_key.insert((topic.map(Into::into), index), (handle, report));
+
+        self.by_key.insert(StreamKey::new(topic, index), StreamEntry { handle, report });
         name
     }
 
@@ -48,53 +72,60 @@ impl Streams {
     /// Makes the topics of one subscription share the `count` streams of the first.
     pub(crate) fn share(&mut self, topics: &[String], count: u32) {
         for topic in topics {
-            self.named.insert(topic.as_str().into(), (topics[0].as_str().into(), count));
+            let streams = NamedStreams { first_topic: topics[0].as_str().into(), count };
+            self.named.insert(topic.as_str().into(), streams);
         }
     }
 
     /// The topics that are subscribed to by name, each with its number of streams.
     pub(crate) fn named(&self) -> impl Iterator<Item = (Arc<str>, u32)> {
-        self.named.iter().map(|(topic, (_, count))| (Arc::clone(topic), *count))
+        self.named.iter().map(|(topic, streams)| (Arc::clone(topic), streams.count))
     }
 
     /// The stream that receives this topic's partitions for the consumer thread `index`.
     pub fn of(&self, topic: &str, index: u32) -> Option<&StreamHandle> {
-        let topic = self.named.get(topic).map_or(topic, |(first, _)| first);
+        let topic = self.named.get(topic).map_or(topic, |streams| &*streams.first_topic);
         self.get(Some(topic), index).or_else(|| self.get(None, index))
     }
 
     /// The stream that was added with this topic and index.
     pub fn get(&self, topic: Option<&str>, index: u32) -> Option<&StreamHandle> {
-        self.by_key.get(&(topic.map(Into::into), index)).map(|(stream, _)| stream)
+        self.by_key.get(&StreamKey::new(topic, index)).map(|stream| &stream.handle)
     }
 
     /// All streams, by topic and index.
     pub fn all(&self) -> impl Iterator<Item = &StreamHandle> {
-        self.by_key.values().map(|(stream, _)| stream)
+        self.by_key.values().map(|stream| &stream.handle)
     }
 
     /// Where the stream of this name publishes its status.
     pub(crate) fn report_of(&self, name: &str) -> StreamReport {
-        let found = self.by_key.values().find(|(stream, _)| stream.name == name);
-        found.map(|(_, report)| report.clone()).unwrap_or_default()
+        let found = self.by_key.values().find(|stream| stream.handle.name == name);
+        found.map(|stream| stream.report.clone()).unwrap_or_default()
     }
 
     /// The handler calls of each stream. A pulled stream has none.
     pub(crate) fn describe_handlers(&self) -> Vec<HandlerStatus> {
-        self.by_key.values().map(|(stream, report)| report.meter.describe(&stream.name)).collect()
+        self.by_key.values().map(|stream| stream.report.meter.describe(&stream.handle.name)).collect()
     }
 
     /// The figures of the handlers of each stream that has any.
     pub(crate) fn describe_handler_actors(&self) -> impl Iterator<Item = ActorMetrics> {
-        let handled = self.by_key.values().filter(|(stream, _)| stream.credit.has_handler);
-        handled.map(|(stream, report)| report.describe_handler_actor(&stream.name))
+        let handled = self.by_key.values().filter(|stream| stream.handle.credit.has_handler);
+        handled.map(|stream| stream.report.describe_handler_actor(&stream.handle.name))
     }
 
     /// The status of each stream whose actor is alive, without waiting for its thread.
     pub(crate) fn describe(&self, registry: &TopicRegistry) -> Vec<StreamStatus> {
-        let owned = registry.all();
-        let alive =
-            self.by_key.values().filter(|(it, _)| it.queue.get().is_some_and(|queue| queue.connected()));
-        alive.map(|(it, report)| report.describe(&it.name, &it.credit, registry, &owned)).collect()
+        let claims = registry.all();
+        let is_alive = |handle: &StreamHandle| handle.queue.get().is_some_and(|queue| queue.connected());
+
+        self.by_key
+            .values()
+            .filter(|stream| is_alive(&stream.handle))
+            .map(|StreamEntry { handle, report }| {
+                report.describe(&handle.name, &handle.credit, registry, &claims)
+            })
+            .collect()
     }
 }

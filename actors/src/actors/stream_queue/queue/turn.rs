@@ -22,6 +22,7 @@ const LONGEST_TURN: Duration = Duration::from_secs(1);
 /// The deadline of one turn, on the coarse clock.
 pub(crate) struct Turn {
     granted: Tick,
+    /// [`Tick::NEVER`] until the first batch is decoded.
     ends: Tick,
 }
 
@@ -60,7 +61,7 @@ impl OwnTurns {
     pub(crate) fn poll(&mut self, task: &mut Task<'_>) -> Poll<()> {
         if clock::tick() >= self.ends {
             let yielding = self.yielding.get_or_insert_with(|| tasks::spawn_local(yield_now()));
-            // the task fails only if the runtime ends
+            // The task fails only if the runtime ends.
             let _ = ready!(yielding.poll_unpin(task));
             *self = Self { ends: clock::tick() + TURN, yielding: None };
         }
@@ -70,21 +71,21 @@ impl OwnTurns {
 
 /// While this guard lives, its partition gets no turn and is not fetched.
 pub(crate) struct Wait {
-    partition: Arc<OwnedPartition>,
+    claim: Arc<OwnedPartition>,
     queue: Address<StreamQueue>,
 }
 
 impl Wait {
-    pub(crate) fn begin(partition: &Arc<OwnedPartition>, queue: &Address<StreamQueue>) -> Self {
-        partition.queue.begin_wait();
-        Self { partition: Arc::clone(partition), queue: queue.clone() }
+    pub(crate) fn begin(claim: &Arc<OwnedPartition>, queue: &Address<StreamQueue>) -> Self {
+        claim.queue.begin_wait();
+        Self { claim: Arc::clone(claim), queue: queue.clone() }
     }
 }
 
 impl Drop for Wait {
     fn drop(&mut self) {
-        self.partition.queue.end_wait();
-        self.partition.credit.wake_fetchers();
-        self.queue.do_send(WaitEnded(self.partition.topic_partition.clone()));
+        self.claim.queue.end_wait();
+        self.claim.credit.wake_fetchers();
+        self.queue.do_send(WaitEnded(self.claim.topic_partition.clone()));
     }
 }

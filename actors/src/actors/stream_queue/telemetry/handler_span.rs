@@ -31,6 +31,7 @@ impl<T> Spanned for Record<T> {
             error = field::Empty,
             otel.kind = field::Empty,
         );
+
         #[cfg(feature = "opentelemetry")]
         super::trace_headers::continue_trace(&span, self);
         messaging::record(&span, self);
@@ -57,8 +58,10 @@ impl<T: 'static> Spanned for RecordBatch<T> {
 
 impl<T> Spanned for Gathered<T> {
     fn span(&self) -> Span {
-        let topic =
-            self.first().map(Record::topic).filter(|topic| self.iter().all(|it| it.topic() == *topic));
+        // The span has a topic only if all records share it.
+        let first_topic = self.first().map(Record::topic);
+        let topic = first_topic.filter(|topic| self.iter().all(|record| record.topic() == *topic));
+
         let span = tracing::debug_span!(
             target: TARGET,
             "handle_gathered",
@@ -98,6 +101,7 @@ pub(crate) fn call<M: Spanned>(handler: &mut impl Call<M>, message: M, traced: O
 fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
     let span = message.span();
     messaging::operation(&span, &handling.group);
+
     match span.in_scope(|| handler.call(message)) {
         Answer::Now(result) => {
             note(&span, &result);

@@ -83,7 +83,7 @@ impl Meter {
         self.0.errors.fetch_add(1, Relaxed);
         self.0.retries.fetch_add(is_retried.into(), Relaxed);
 
-        // a panic that ends the handler is counted with its restart
+        // A panic that ends the handler is counted with its restart.
         if let Some(panic) = cause.error().and_then(HandlerError::find::<Panicked>) {
             self.0.actor.count_panic(panic.message.clone());
         }
@@ -92,21 +92,27 @@ impl Meter {
     #[inline]
     fn observe(&self, nanos: u64) {
         let micros = nanos.saturating_add(500) / 1_000;
-        add(&self.0.buckets[BOUNDS.iter().take_while(|bound| **bound < micros).count()], 1);
+        let bucket = BOUNDS.iter().take_while(|bound| **bound < micros).count();
+
+        add(&self.0.buckets[bucket], 1);
         add(&self.0.micros, micros);
     }
 
     pub(crate) fn describe(&self, stream: &str) -> HandlerStatus {
         let mut calls = 0;
-        let cumulative = self.0.buckets.each_ref().map(|bucket| {
+        let mut buckets = Vec::with_capacity(BOUNDS.len());
+        for (index, bucket) in self.0.buckets.iter().enumerate() {
             calls += bucket.load(Relaxed);
-            calls
-        });
+            if let Some(&bound) = BOUNDS.get(index) {
+                buckets.push((Duration::from_micros(bound), calls));
+            }
+        }
+
         HandlerStatus {
             stream: stream.to_owned(),
             calls,
             duration: Duration::from_micros(self.0.micros.load(Relaxed)),
-            buckets: BOUNDS.map(Duration::from_micros).into_iter().zip(cumulative).collect(),
+            buckets,
             errors: self.0.errors.load(Relaxed),
             retries: self.0.retries.load(Relaxed),
         }
@@ -119,14 +125,27 @@ fn add(counter: &AtomicU64, more: u64) {
     counter.store(counter.load(Relaxed) + more, Relaxed);
 }
 
+/// How many polls stay on the coarse clock after a call that took this many nanoseconds.
+#[inline]
+fn coarse_polls_after(took: u64) -> u8 {
+    if took < BRIEF { COARSE_POLLS } else { 0 }
+}
+
 /// Times calls that overlap, on the precise clock.
 pub(crate) struct CallTimer {
     meter: Meter,
     /// When a call has just ended, which also serves as the beginning of the call that takes its place.
     ended: Option<u64>,
-    /// How many more calls may count as instant, while the coarse clock shows this time.
     #[cfg(feature = "share")]
-    instant: (u8, Tick),
+    instant: InstantCalls,
+}
+
+/// The calls that may count as instant, without a look at the precise clock.
+#[cfg(feature = "share")]
+struct InstantCalls {
+    remaining: u8,
+    /// They count as instant only while the coarse clock shows this time.
+    tick: Tick,
 }
 
 impl CallTimer {
@@ -135,7 +154,7 @@ impl CallTimer {
             meter: meter.clone(),
             ended: None,
             #[cfg(feature = "share")]
-            instant: (0, Tick::NEVER),
+            instant: InstantCalls { remaining: 0, tick: Tick::NEVER },
         }
     }
 
@@ -158,19 +177,22 @@ impl CallTimer {
         self.ended = Some(self.meter.ended(began));
     }
 
-    /// Counts a call that began at [`now`](Self::now), and has answered at once. While such calls are [brief](BRIEF), only a
-    /// sample of them reads the precise clock, and takes the time of the others.
+    /// Counts a call that began at [`now`](Self::now), and has answered at once. While such calls are [brief](BRIEF),
+    /// only a sample of them reads the precise clock, and takes the time of the others.
     #[cfg(feature = "share")]
     #[inline]
     pub(crate) fn end_at_once(&mut self) {
         let tick = clock::tick();
-        if self.instant.0 > 0 && self.instant.1 == tick {
-            self.instant.0 -= 1;
+        if self.instant.remaining > 0 && self.instant.tick == tick {
+            self.instant.remaining -= 1;
             return add(&self.meter.0.buckets[0], 1);
         }
+
         let began = self.begin();
         self.end(began);
-        self.instant = (if self.now().saturating_sub(began) < BRIEF { COARSE_POLLS } else { 0 }, tick);
+
+        let took = self.now().saturating_sub(began);
+        self.instant = InstantCalls { remaining: coarse_polls_after(took), tick };
     }
 
     /// Notes that other work or a wait may take time before the next call begins.
@@ -184,8 +206,8 @@ impl CallTimer {
 ///
 /// A call lasts from the coarse time of its gate check to that of the next call, or to the end of the poll. Most short
 /// calls therefore count as zero, and a few as a whole tick, which leaves the sum unbiased. A call that outlasts its
-/// poll continues on the precise clock, and begins where the previous call has ended if it directly follows another such call.
-/// While such calls are [brief](BRIEF), only a sample of them reads the precise clock.
+/// poll continues on the precise clock, and begins where the previous call has ended if it directly follows another
+/// such call. While such calls are [brief](BRIEF), only a sample of them reads the precise clock.
 pub(crate) struct Stopwatch {
     meter: Meter,
     tick: Tick,
@@ -229,11 +251,14 @@ impl Stopwatch {
     /// Notes that a call has answered in a later poll.
     #[inline]
     pub(crate) fn answered(&mut self) {
-        self.answered = self.pending.take().map(|began| {
-            let now = self.meter.ended(began);
-            self.coarse_polls = if now.saturating_sub(began) < BRIEF { COARSE_POLLS } else { 0 };
-            now
-        });
+        let Some(began) = self.pending.take() else {
+            self.answered = None;
+            return;
+        };
+
+        let now = self.meter.ended(began);
+        self.coarse_polls = coarse_polls_after(now.saturating_sub(began));
+        self.answered = Some(now);
     }
 
     /// Ends a poll. `is_pending` tells whether the last call is still running.
@@ -242,21 +267,37 @@ impl Stopwatch {
         if !is_pending {
             self.answered();
         }
-        match (self.calls, self.answered.take()) {
-            (0, _) => {}
-            _ if is_pending && self.coarse_polls > 0 => self.coarse_polls -= 1,
-            (1, began @ Some(_)) if is_pending => (self.calls, self.pending) = (0, began),
-            _ => self.report(clock::tick(), is_pending),
+
+        let previous_end = self.answered.take();
+        if self.calls == 0 {
+            return;
+        }
+
+        if is_pending && self.coarse_polls > 0 {
+            self.coarse_polls -= 1;
+        } else if is_pending && self.calls == 1 && previous_end.is_some() {
+            // The only new call began where the previous one ended, so no clock is needed.
+            self.calls = 0;
+            self.pending = previous_end;
+        } else {
+            self.report(clock::tick(), is_pending);
         }
     }
 
+    /// Counts the unreported calls. All but the last were instant, and that one has lasted until `now`.
     #[cold]
     #[inline(never)]
     fn report(&mut self, now: Tick, is_pending: bool) {
-        let took = clock::nanos(now.since(std::mem::replace(&mut self.tick, now)));
-        let Some(instant_calls) = std::mem::take(&mut self.calls).checked_sub(1) else { return };
+        let took = clock::nanos(now.since(self.tick));
+        self.tick = now;
+        if self.calls == 0 {
+            return;
+        }
+
+        add(&self.meter.0.buckets[0], self.calls - 1);
+        self.calls = 0;
         self.answered = None;
-        add(&self.meter.0.buckets[0], instant_calls);
+
         if is_pending {
             self.pending = Some(clock::lease_nanos().saturating_sub(took));
         } else {

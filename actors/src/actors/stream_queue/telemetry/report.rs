@@ -81,7 +81,8 @@ impl StreamReport {
     /// Forgets the state of the stream's previous actor, and keeps what it has counted.
     pub(crate) fn restart(&self) {
         let mut reported = self.lock();
-        let status = StreamStatus { stopped: None, ..std::mem::take(&mut reported.status) };
+        let mut status = std::mem::take(&mut reported.status);
+        status.stopped = None;
 
         *reported = Reported { status, ..Reported::default() };
     }
@@ -95,18 +96,19 @@ impl StreamReport {
         }
     }
 
-    /// The current status of the stream that has this name and credit. `owned` lists the member's partitions.
+    /// The current status of the stream that has this name and credit. `claims` lists the member's partitions.
     pub(crate) fn describe(
         &self,
         name: &str,
         credit: &Arc<Credit>,
         registry: &TopicRegistry,
-        owned: &[Arc<OwnedPartition>],
+        claims: &[Arc<OwnedPartition>],
     ) -> StreamStatus {
-        let partitions = || owned.iter().filter(|partition| Arc::ptr_eq(&partition.credit, credit));
-        let held = partitions().filter(|partition| partition.gate.is_held()).count();
-        let delivered = partitions().map(|partition| registry.counted_of(partition).0).sum();
+        let own_claims = || claims.iter().filter(|claim| Arc::ptr_eq(&claim.credit, credit));
+        let held = own_claims().filter(|claim| claim.gate.is_held()).count();
+        let delivered = own_claims().map(|claim| registry.counted_of(claim).0).sum();
         let (queued_chunks, queued_bytes) = credit.used();
+
         let mut reported = self.lock();
         StreamStatus {
             name: name.to_owned(),

@@ -23,7 +23,7 @@ impl<'a> TextHeaders<'a> {
 
 impl Extractor for TextHeaders<'_> {
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.iter().rev().find(|(its, _)| its.eq_ignore_ascii_case(key)).map(|(_, value)| *value)
+        self.0.iter().rev().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, value)| *value)
     }
 
     fn keys(&self) -> Vec<&str> {
@@ -33,10 +33,11 @@ impl Extractor for TextHeaders<'_> {
 
 /// Sets the span's parent from the record's headers, if they name one. Call this before entering the span.
 pub(crate) fn continue_trace<T>(span: &Span, record: &Record<T>) {
-    let parent =
-        TraceContextPropagator::new().extract_with_context(&Context::new(), &TextHeaders::of(record));
+    let headers = TextHeaders::of(record);
+    let parent = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
+
     if parent.span().span_context().is_valid() {
-        // fails if no OpenTelemetry layer is installed
+        // This fails if no OpenTelemetry layer is installed.
         let _ = span.set_parent(parent);
     }
 }

@@ -19,16 +19,19 @@ use super::life::Life;
 use super::start::first_join::JoinError;
 use super::{ConsumerSystem, Parts, Subscribed};
 use crate::actors::share::{
-    Close, Leave, Member, MemberParts, Phase, ProbeRight, Refused, ShareSession, ShareStream, Stream,
+    Close, Launch, Leave, Member, MemberParts, Phase, ProbePermit, Refused, ShareSession, ShareStream, Stream,
 };
 use crate::actors::stream_queue::{Handling, Mode};
 use crate::base::mailbox::Address;
 use crate::base::supervise::Slot;
 use crate::base::tasks;
+use crate::data::share_status::SharePartitionStatus;
 use crate::services::dead_letters::{DeadLetters, LetterWait};
 
 /// How often a shutdown checks whether the handlers have finished.
 const DRAIN_CHECK: Duration = Duration::from_millis(5);
+/// The longest time for which a caller waits for the first join during an outage.
+const LONGEST_JOIN_WAIT: Duration = Duration::from_secs(30);
 
 /// The subscriptions of a member of a share group.
 pub(crate) struct Sharing(pub(crate) Vec<Share>);
@@ -42,48 +45,35 @@ pub(crate) struct Share {
 
 impl Share {
     /// Returns `None` for a subscription that [`check`] refuses.
-    fn new(parts: &Parts, subscribed: &Subscribed, probe_right: ProbeRight) -> Option<Self> {
-        let (handling, launch) = (subscribed.handler.as_ref()?.handling(), subscribed.share.as_ref()?);
-        let (name, group) = (subscribed.topics.name()?, parts.config.group_id.as_str());
-        let window = if let Mode::Concurrent(limit) = handling.mode { limit.most() } else { 1 };
-        let member = MemberParts {
+    fn new(parts: &Parts, subscribed: &Subscribed, probe_permit: ProbePermit) -> Option<Self> {
+        let handling = subscribed.handler.as_ref()?.handling();
+        let launch = subscribed.share.as_ref()?;
+        let name = subscribed.topics.name()?;
+        let window = match handling.mode {
+            Mode::Concurrent(limit) => limit.most(),
+            _ => 1,
+        };
+
+        let member_parts = MemberParts {
             config: Arc::clone(&parts.config),
-            topics: subscribed.topics.names().iter().map(|it| it.as_str().into()).collect(),
+            topics: subscribed.topics.names().iter().map(|topic| topic.as_str().into()).collect(),
             client: parts.client(),
             registry: Arc::clone(&parts.registry),
             fetching: parts.fetching.clone(),
             name: name.to_owned(),
             session_meter: parts.meter.child(&session_name(name)),
-            probe_right,
+            probe_permit,
         };
-        let streams = (0..subscribed.streams).filter_map(|index| parts.streams.get(Some(name), index));
-        let handlers = Vec::from_iter(streams.map(|stream| stream.credit.handler_meter.clone()));
-        let member = Member::new(member, &handlers, window);
-        let stream = |index| {
-            let name = parts.streams.get(Some(name), index)?.name.clone();
-            let report = parts.streams.report_of(&name);
-            Some(Arc::new(Stream {
-                name,
-                index,
-                member: Arc::clone(&member),
-                handling: Arc::new(Handling {
-                    group: group.into(),
-                    meter: report.meter.clone(),
-                    ..handling.clone()
-                }),
-                launch: launch.clone(),
-                letters: DeadLetters::of_member(
-                    &parts.writing.output,
-                    LetterWait::Always,
-                    group,
-                    parts.consumer_id.as_str(),
-                ),
-                report,
-                calls: Default::default(),
-                actor: Slot::default(),
-            }))
-        };
-        let streams = (0..subscribed.streams).map(stream).collect::<Option<_>>()?;
+        let handles = (0..subscribed.streams).filter_map(|index| parts.streams.get(Some(name), index));
+        let handler_meters = Vec::from_iter(handles.map(|handle| handle.credit.handler_meter.clone()));
+        let member = Member::new(member_parts, &handler_meters, window);
+
+        let mut streams = Vec::new();
+        for index in 0..subscribed.streams {
+            let stream = new_stream(parts, &member, index, handling, launch)?;
+            streams.push(Arc::new(stream));
+        }
+
         Some(Self { member, session: Slot::default(), streams })
     }
 
@@ -91,17 +81,15 @@ impl Share {
         session_name(&self.member.parts.name)
     }
 
-    /// The records of each partition that the member has acquired, and neither accepted nor rejected.
-    fn unsettled(&self, counts_locked: bool) -> Vec<(TopicPartition, u64)> {
+    /// One figure of each partition.
+    fn count_by_partition(&self, count: fn(&SharePartitionStatus) -> u64) -> Vec<(TopicPartition, u64)> {
         let standing = self.member.standing();
-        let partitions = standing.partitions.iter();
-        partitions
-            .map(|(key, it)| (key.clone(), it.released + it.lost + if counts_locked { it.locked } else { 0 }))
-            .collect()
+        standing.partitions.iter().map(|(key, figures)| (key.clone(), count(figures))).collect()
     }
 
     async fn leave(&self, life: &Life) {
-        let before = self.unsettled(false);
+        let returned_before = self.count_by_partition(|figures| figures.released + figures.lost);
+
         let drained = async {
             while !self.member.backlog.drain() {
                 sleep(DRAIN_CHECK).await;
@@ -109,27 +97,96 @@ impl Share {
         };
         life.drained.bound(drained).await;
         self.member.enter(Phase::Closing);
-        // first, so that the session starts no further fetcher
+
+        // `Leave` is sent first, so that the session starts no further fetcher.
         let leaving = life.closed.bound(self.session.send(Leave));
-        let fetchers =
-            Vec::from_iter(self.member.standing().fetchers.values().filter_map(|it| it.actor.clone()));
-        let closing = life.released.bound(tasks::join_all(fetchers.iter().map(|it| it.send(Close))));
+        let fetchers = Vec::from_iter(
+            self.member.standing().fetchers.values().filter_map(|fetcher| fetcher.actor.clone()),
+        );
+        let closed = tasks::join_all(fetchers.iter().map(|fetcher| fetcher.send(Close)));
+        let closing = life.released.bound(closed);
         let (left, _) = tokio::join!(leaving, closing);
-        for (partition, unsettled) in self.unsettled(true) {
-            let earlier = before.iter().find(|(its, _)| *its == partition).map_or(0, |(_, count)| *count);
-            if let records @ 1.. = unsettled - earlier {
-                life.cut_off(format!(
-                    "{partition}: {records} acquired records are not acknowledged, and use up a delivery"
-                ));
-            }
-        }
+
+        self.report_unacknowledged(&returned_before, life);
         if !matches!(left, Some(Ok(true))) {
             life.cut_off(
                 "the group coordinator did not respond: it keeps the member until its session expires"
                     .to_owned(),
             );
         }
+
         self.member.enter(Phase::Ended);
+    }
+
+    /// Reports the records that the shutdown has neither accepted nor rejected. `returned_before` counts those that were
+    /// released or lost before it began.
+    fn report_unacknowledged(&self, returned_before: &[(TopicPartition, u64)], life: &Life) {
+        let unacknowledged =
+            self.count_by_partition(|figures| figures.released + figures.lost + figures.locked);
+
+        for (partition, total) in unacknowledged {
+            let before = returned_before.iter().find(|(key, _)| *key == partition);
+            let records = total - before.map_or(0, |(_, count)| *count);
+            if records > 0 {
+                life.cut_off(format!(
+                    "{partition}: {records} acquired records are not acknowledged, and use up a delivery"
+                ));
+            }
+        }
+    }
+}
+
+/// The stream of a subscription's thread with this index.
+fn new_stream(
+    parts: &Parts,
+    member: &Arc<Member>,
+    index: u32,
+    handling: &Handling,
+    launch: &Launch,
+) -> Option<Stream> {
+    let name = parts.streams.get(Some(member.parts.name.as_str()), index)?.name.clone();
+    let report = parts.streams.report_of(&name);
+
+    let group = parts.config.group_id.as_str();
+    let handling = Handling { group: group.into(), meter: report.meter.clone(), ..handling.clone() };
+    let letters =
+        DeadLetters::of_member(&parts.writing.output, LetterWait::Always, group, parts.consumer_id.as_str());
+
+    Some(Stream {
+        name,
+        index,
+        member: Arc::clone(member),
+        handling: Arc::new(handling),
+        launch: launch.clone(),
+        letters,
+        report,
+        calls: Default::default(),
+        actor: Slot::default(),
+    })
+}
+
+/// Waits until one subscription has joined. An outage fails the join only if a caller waits for its result.
+async fn first_join(member: &Member, life: &Life) -> Result<(), JoinError> {
+    let mut joined = member.joined.subscribe();
+    let limit = member.parts.config.socket_timeout.min(LONGEST_JOIN_WAIT);
+
+    loop {
+        let outcome = match timeout(limit, joined.wait_for(Option::is_some)).await {
+            Ok(Ok(outcome)) => outcome.clone(),
+            Ok(Err(_)) | Err(_) => None,
+        };
+
+        match outcome {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(Refused::Group(why))) => return Err(JoinError::Group(why)),
+            Some(Err(Refused::Security(why))) => return Err(JoinError::Security(why)),
+            None if life.awaited.receiver_count() == 0 => {}
+            None => {
+                let problem = member.standing().membership_problem().map(str::to_owned);
+                let why = problem.unwrap_or_else(|| "no broker in bootstrap.servers responds".to_owned());
+                return Err(JoinError::Group(why));
+            }
+        }
     }
 }
 
@@ -142,8 +199,8 @@ impl Parts {
     /// Adds the subscriptions' shared state, if the member belongs to a share group.
     pub(super) fn with_sharing(mut self, all: &[Subscribed]) -> Self {
         if self.config.coordination == Coordination::Share {
-            let probe_right = ProbeRight::default();
-            let share = |(number, subscribed)| Share::new(&self, subscribed, probe_right.of(number));
+            let probe_permit = ProbePermit::default();
+            let share = |(number, subscribed)| Share::new(&self, subscribed, probe_permit.of(number));
             let shares = all.iter().enumerate().filter_map(share).collect();
 
             self.sharing = Some(Arc::new(Sharing(shares)));
@@ -159,29 +216,12 @@ impl Sharing {
 
     /// Waits until all subscriptions have joined. An outage fails the join only if a caller waits for its result.
     pub(super) async fn joined(&self, life: &Life) -> Result<(), JoinError> {
-        let joins = self.0.iter().map(async |Share { member, .. }| {
-            let (mut joined, limit) = (member.joined.subscribe(), member.parts.config.socket_timeout);
-            loop {
-                let outcome =
-                    timeout(limit.min(Duration::from_secs(30)), joined.wait_for(Option::is_some)).await;
-                match outcome.ok().and_then(|it| it.ok()?.clone()) {
-                    Some(Ok(())) => return Ok(()),
-                    Some(Err(Refused::Group(why))) => return Err(JoinError::Group(why)),
-                    Some(Err(Refused::Security(why))) => return Err(JoinError::Security(why)),
-                    None if life.awaited.receiver_count() == 0 => {}
-                    None => {
-                        let why = member.standing().membership_problem().map(str::to_owned);
-                        return Err(JoinError::Group(
-                            why.unwrap_or_else(|| "no broker in bootstrap.servers responds".to_owned()),
-                        ));
-                    }
-                }
-            }
-        });
+        let joins = self.0.iter().map(|share| first_join(&share.member, life));
         futures_util::future::try_join_all(joins).await.map(drop)
     }
 
-    /// Stops fetching, lets the handlers finish what is acquired until `drained`, acknowledges that, and leaves the group.
+    /// Stops fetching, lets the handlers finish what is acquired until `drained`, acknowledges that, and leaves the
+    /// group.
     pub(super) async fn leave(&self, life: &Life, drained: Instant) {
         life.drained.bring_forward(drained);
         tasks::join_all(self.0.iter().map(|share| share.leave(life))).await;
@@ -189,7 +229,9 @@ impl Sharing {
 
     /// Stops all actors at once.
     pub(crate) fn end(&self) {
-        self.0.iter().for_each(|share| share.member.enter(Phase::Ended));
+        for share in &self.0 {
+            share.member.enter(Phase::Ended);
+        }
     }
 }
 
@@ -205,21 +247,29 @@ impl ConsumerSystem {
     pub(super) fn start_shares(&mut self, wanted: impl Fn(&str) -> bool, ctx: &mut Context<Self>) -> bool {
         let Some(sharing) = self.parts.sharing.clone() else { return false };
         let mut has_started = false;
+
         for stream in sharing.streams() {
             let child = format!("{STREAM}{}", stream.name);
-            has_started |= wanted(&child);
-            if wanted(&child) && !self.leaves_with_arbiter(&stream.name, ctx) {
+            if !wanted(&child) {
+                continue;
+            }
+
+            has_started = true;
+            if !self.leaves_with_arbiter(&stream.name, ctx) {
                 let actor = ShareStream::new(Arc::clone(stream), self.guard(&child, ctx));
                 let arbiter = self.parts.stream_arbiters.get(&stream.name).unwrap_or(&self.parts.control);
-                stream.actor.put(Address::start(arbiter, self.parts.meter.child(&child), |_| actor));
+                let meter = self.parts.meter.child(&child);
+                stream.actor.put(Address::start(arbiter, meter, |_| actor));
             }
         }
-        for share in sharing.0.iter().filter(|it| wanted(&it.session_name())) {
+
+        for share in sharing.0.iter().filter(|share| wanted(&share.session_name())) {
             let actor = ShareSession::new(Arc::clone(&share.member), self.guard(&share.session_name(), ctx));
             let meter = share.member.parts.session_meter.clone();
             share.session.put(Address::start(&self.parts.control, meter, |_| actor));
             has_started = true;
         }
+
         has_started
     }
 }

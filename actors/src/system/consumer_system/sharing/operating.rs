@@ -1,4 +1,5 @@
-//! Pauses, resumes, skips and an operator's actions in a share group. They affect this member and the records that it holds.
+//! Pauses, resumes, skips and an operator's actions in a share group. They affect this member and the records that it
+//! holds.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use kafka_troupe_proto::health::ACTOR_ENDED;
 use kafka_troupe_proto::kafka::share_fetch::Ack;
 
 use super::{Share, Sharing};
-use crate::actors::share::{Stop, Trouble};
+use crate::actors::share::StalledRecord;
 use crate::actors::stream_queue::PassedOver;
 use crate::base::clock;
 use crate::data::record::Record;
@@ -23,31 +24,36 @@ impl Sharing {
     }
 
     /// Pauses or resumes the partitions of subscribed topics, even before they are assigned, and returns the others.
-    pub(crate) fn set_paused(
-        &self,
-        mut partitions: Vec<TopicPartition>,
-        is_paused: bool,
-    ) -> Vec<TopicPartition> {
-        partitions.retain(|key| {
-            let Some(share) = self.0.iter().find(|it| it.member.parts.topics.contains(&key.topic)) else {
-                return true;
+    pub(crate) fn set_paused(&self, partitions: Vec<TopicPartition>, is_paused: bool) -> Vec<TopicPartition> {
+        let mut others = Vec::new();
+
+        for key in partitions {
+            let Some(share) = self.0.iter().find(|share| share.member.parts.topics.contains(&key.topic))
+            else {
+                others.push(key);
+                continue;
             };
-            share.member.backlog.set_pause(key, is_paused.then_some("paused by the application"));
-            if !is_paused {
-                share.member.backlog.retry(key);
+
+            let backlog = &share.member.backlog;
+            if is_paused {
+                backlog.set_pause(&key, Some("paused by the application"));
+            } else {
+                backlog.set_pause(&key, None);
+                backlog.retry(&key);
             }
-            false
-        });
-        partitions
+        }
+
+        others
     }
 
+    /// Delivers the stopped records of a topic again.
     pub(crate) fn retry_topic(&self, topic: &str) {
         for share in &self.0 {
-            share
-                .partitions()
-                .iter()
-                .filter(|key| *key.topic == *topic)
-                .for_each(|key| share.member.backlog.retry(key));
+            for key in share.partitions() {
+                if *key.topic == *topic {
+                    share.member.backlog.retry(&key);
+                }
+            }
         }
     }
 }
@@ -57,114 +63,154 @@ impl Share {
         self.member.standing().partitions.keys().cloned().collect()
     }
 
-    /// A record of the partition that has failed, waits or hangs.
-    fn trouble(&self, key: &TopicPartition, is_wanted: impl Fn(&Trouble) -> bool) -> Option<Trouble> {
-        let stuck = self.streams.iter().flat_map(|it| it.calls.stuck(self.member.parts.config.handler_stuck));
-        let mut all =
-            self.member.backlog.troubles().into_iter().chain(stuck.filter(|it| !it.lock.has_ended()));
-        all.find(|it| it.lock.partition == *key && it.stop != Some(Stop::ActorEnded) && is_wanted(it))
+    /// A record of the partition that has failed, waits or hangs, and that an operator may give up.
+    fn find_stalled(
+        &self,
+        key: &TopicPartition,
+        is_wanted: impl Fn(&StalledRecord) -> bool,
+    ) -> Option<StalledRecord> {
+        let stuck_after = self.member.parts.config.handler_stuck;
+        let stuck_calls = self.streams.iter().flat_map(|stream| stream.calls.stuck(stuck_after));
+        let still_locked = stuck_calls.filter(|call| !call.lock.has_ended());
+
+        let mut all = self.member.backlog.stalled_records().into_iter().chain(still_locked);
+        all.find(|stalled| stalled.lock.partition == *key && !stalled.awaits_actor() && is_wanted(stalled))
     }
 
+    /// Whether the application's actor has ended. No record is at fault then, so none may be given up.
     fn has_lost_actor(&self) -> bool {
         let is_detached = self.streams.iter().any(|stream| stream.report.lock().status.stopped.is_some());
-        let troubles = self.member.backlog.troubles();
+        let stalled = self.member.backlog.stalled_records();
 
-        is_detached || troubles.iter().any(|trouble| trouble.stop == Some(Stop::ActorEnded))
+        is_detached || stalled.iter().any(StalledRecord::awaits_actor)
     }
 
-    fn trouble_at(&self, key: &TopicPartition, offset: i64) -> Result<Trouble, ActionError> {
+    fn stalled_at(&self, key: &TopicPartition, offset: i64) -> Result<StalledRecord, ActionError> {
         if self.has_lost_actor() {
             return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
         }
-        self.trouble(key, |it| it.offsets.start == offset).ok_or_else(|| not_blocking(offset))
+
+        self.find_stalled(key, |stalled| stalled.offsets.start == offset).ok_or_else(|| not_blocking(offset))
     }
 
-    fn reject(&self, trouble: &Trouble) {
-        let (record, next) = (passed_over(trouble), trouble.next());
+    fn reject(&self, stalled: &StalledRecord) {
+        let record = passed_over(stalled);
+        let next = stalled.next();
         tracing::error!(partition = %record.partition, record.offset, next, why = record.why, "the record is skipped on request");
-        self.streams[0].count_given_up(record, false);
-        self.member.backlog.give_up(trouble, Ack::Reject);
+
+        self.streams[0].count_skipped(record);
+        self.member.backlog.give_up(stalled, Ack::Reject);
     }
 
+    /// Skips a single stalled record.
     pub(crate) fn skip(&self, partition: TopicPartition, offset: i64) -> Result<(), SkipError> {
-        match self.trouble_at(&partition, offset) {
-            Ok(it) if it.next() == offset + 1 => self.reject(&it),
-            Ok(it) => return Err(SkipError::UnreadableBatch { partition, offset, resume_at: it.next() }),
+        let stalled = match self.stalled_at(&partition, offset) {
+            Ok(stalled) => stalled,
             Err(_) if self.has_lost_actor() => return Err(SkipError::ActorEnded(partition)),
             Err(_) => return Err(SkipError::NotBlocking { partition, offset }),
+        };
+        if stalled.next() != offset + 1 {
+            return Err(SkipError::UnreadableBatch { partition, offset, resume_at: stalled.next() });
         }
+
+        self.reject(&stalled);
         Ok(())
     }
 
-    /// Skips the troubled record or batch that ends before `next`, and returns whether there is one.
+    /// Skips the stalled record or batch that ends before `next`, and returns whether there is one.
     pub(crate) fn skip_to(&self, key: &TopicPartition, next: i64) -> bool {
-        let trouble = self.trouble(key, |trouble| trouble.next() == next).filter(|_| !self.has_lost_actor());
-        trouble.inspect(|trouble| self.reject(trouble)).is_some()
+        let Some(stalled) = self.find_stalled(key, |stalled| stalled.next() == next) else { return false };
+        if self.has_lost_actor() {
+            return false;
+        }
+
+        self.reject(&stalled);
+        true
     }
 
+    /// Where an operator's dead letters go.
     fn letter_topic(&self) -> Option<Arc<str>> {
         let of_policy = self.streams[0].handling.on_failure.dead_letter_topics().next().cloned();
         of_policy.or_else(|| self.member.parts.config.actions_dead_letter_topic.as_deref().map(Into::into))
     }
 
     pub(crate) fn inspect(&self, key: &TopicPartition, offset: i64) -> Result<BlockingRecord, ActionError> {
-        let trouble = self.trouble_at(key, offset)?;
-        let (next, record, is_stopped) = (trouble.next(), record_of(&trouble), trouble.stop.is_some());
-        let Trouble { why, attempts, .. } = trouble;
-        let dead_letter_topic = self.letter_topic();
-        Ok(BlockingRecord { why, attempts, next, is_stopped, is_total: false, dead_letter_topic, record })
+        let stalled = self.stalled_at(key, offset)?;
+
+        Ok(BlockingRecord {
+            next: stalled.next(),
+            record: record_of(&stalled),
+            is_stopped: stalled.stop.is_some(),
+            attempts: stalled.attempts,
+            why: stalled.why,
+            is_total: false,
+            dead_letter_topic: self.letter_topic(),
+        })
     }
 
     pub(crate) async fn act(&self, key: &TopicPartition, action: Action) -> Result<(), ActionError> {
-        let (backlog, refuse) = (&self.member.backlog, |why| Err(ActionError::Refused(why)));
+        let backlog = &self.member.backlog;
+        let refuse = |why| Err(ActionError::Refused(why));
+
         match action {
-            Action::Retry(offset) if self.trouble_at(key, offset).is_ok_and(|it| it.stop.is_some()) => {
+            Action::Retry(offset) => {
+                let is_stopped = self.stalled_at(key, offset).is_ok_and(|stalled| stalled.stop.is_some());
+                if !is_stopped {
+                    return refuse(format!("{key} is not stopped at offset {offset}"));
+                }
                 backlog.retry(key);
             }
-            Action::Retry(offset) => return refuse(format!("{key} is not stopped at offset {offset}")),
-            Action::Skip(offset, next) => match self.trouble_at(key, offset)? {
-                trouble if trouble.next() == next => self.reject(&trouble),
-                trouble => return Err(wrong_next(offset, trouble.next())),
-            },
+            Action::Skip(offset, next) => {
+                let stalled = self.stalled_at(key, offset)?;
+                if stalled.next() != next {
+                    return Err(wrong_next(offset, stalled.next()));
+                }
+                self.reject(&stalled);
+            }
             Action::DeadLetter(offset) => {
-                let (trouble, topic) =
-                    (self.trouble_at(key, offset)?, self.letter_topic().ok_or_else(no_letter_topic)?);
-                let record = record_of(&trouble).map_err(ActionError::Refused)?;
-                let written = self.streams[0].write_letter(&topic, &record, passed_over(&trouble)).await;
+                let stalled = self.stalled_at(key, offset)?;
+                let topic = self.letter_topic().ok_or_else(no_letter_topic)?;
+                let record = record_of(&stalled).map_err(ActionError::Refused)?;
+
+                // The record is accepted only once its letter is stored.
+                let written = self.streams[0].write_letter(&topic, &record, passed_over(&stalled)).await;
                 written.map_err(|error| ActionError::Failed(error.to_string()))?;
-                backlog.give_up(&trouble, Ack::Accept);
+                backlog.give_up(&stalled, Ack::Accept);
             }
             Action::DiscardOutput(offset) => return Err(no_total(offset)),
-            Action::Pause | Action::Resume => {
-                let why = (action == Action::Pause).then_some("paused by an operator");
-                match (backlog.set_pause(key, why), why) {
-                    (true, Some(_)) => return refuse(format!("{key} is already paused")),
-                    (false, None) => {
-                        return refuse(format!(
-                            "{key} has no pause of its own; if it is stopped at a record, retry that"
-                        ));
-                    }
-                    _ => {}
+            Action::Pause => {
+                let was_paused = backlog.set_pause(key, Some("paused by an operator"));
+                if was_paused {
+                    return refuse(format!("{key} is already paused"));
+                }
+            }
+            Action::Resume => {
+                let was_paused = backlog.set_pause(key, None);
+                if !was_paused {
+                    return refuse(format!(
+                        "{key} has no pause of its own; if it is stopped at a record, retry that"
+                    ));
                 }
             }
         }
+
         Ok(())
     }
 }
 
-fn record_of(trouble: &Trouble) -> Result<Record, String> {
-    trouble
-        .record
-        .clone()
-        .ok_or_else(|| "the record is unreadable or blocks its thread, and can only be skipped".to_owned())
+fn record_of(stalled: &StalledRecord) -> Result<Record, String> {
+    match &stalled.record {
+        Some(record) => Ok(record.clone()),
+        None => Err("the record is unreadable or blocks its thread, and can only be skipped".to_owned()),
+    }
 }
 
-fn passed_over(Trouble { lock, offsets, why, attempts, .. }: &Trouble) -> PassedOver {
+fn passed_over(stalled: &StalledRecord) -> PassedOver {
     PassedOver {
-        partition: lock.partition.clone(),
-        offset: offsets.start,
-        why: why.clone(),
-        attempts: *attempts,
+        partition: stalled.lock.partition.clone(),
+        offset: stalled.offsets.start,
+        why: stalled.why.clone(),
+        attempts: stalled.attempts,
         at: clock::now(),
     }
 }

@@ -5,10 +5,13 @@ use crate::system::subscription::subscribed::Subscribed;
 
 /// Checks that a share group can serve the subscriptions. The error gives the reason and the alternative.
 pub(crate) fn check(all: &[Subscribed]) -> Result<(), String> {
-    let refused = all
-        .iter()
-        .find_map(|it| Some(format!("{}: {}, or set troupe.coordination=kafka", it.topics, refusal(it)?)));
-    refused.map_or(Ok(()), Err)
+    for subscribed in all {
+        if let Some(why) = refusal(subscribed) {
+            return Err(format!("{}: {why}, or set troupe.coordination=kafka", subscribed.topics));
+        }
+    }
+
+    Ok(())
 }
 
 fn refusal(subscribed: &Subscribed) -> Option<&'static str> {
@@ -17,6 +20,7 @@ fn refusal(subscribed: &Subscribed) -> Option<&'static str> {
             "a pulled stream acknowledges by position, and a share group has none; use pull_with_replies",
         );
     };
+
     Some(match handling.mode {
         _ if subscribed.topics.name().is_none() => {
             "a share group subscribes only by name; use Subscription::topics"

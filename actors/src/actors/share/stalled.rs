@@ -19,7 +19,8 @@ pub(crate) enum Stop {
     Partition,
     /// All streams of a subscription have the same partitions, so they stop together.
     Subscription,
-    /// Like `Subscription`, because the application's actor has ended. The record is not at fault, and cannot be given up.
+    /// Like `Subscription`, because the application's actor has ended. The record is not at fault, and cannot be given
+    /// up.
     ActorEnded,
     /// The partition is stopped, because a batch that ends before `next` cannot be parsed.
     Unreadable {
@@ -39,7 +40,7 @@ impl Stop {
 
 /// A record that has failed, waits or hangs, or the acquired part of an unreadable batch.
 #[derive(Clone)]
-pub(crate) struct Trouble {
+pub(crate) struct StalledRecord {
     pub(crate) lock: Arc<Lock>,
     pub(crate) offsets: Range<i64>,
     /// `None` if the record is unreadable, or its call blocks the thread.
@@ -49,15 +50,25 @@ pub(crate) struct Trouble {
     pub(crate) why: String,
     /// 0 while the record waits for its decoder, its output or its letter.
     pub(crate) attempts: u32,
-    pub(crate) since: (Instant, SystemTime),
+    pub(crate) since: StallStart,
     pub(crate) stop: Option<Stop>,
     /// The failure policy limits the record's further attempts.
     pub(super) has_retry_limit: bool,
 }
 
-impl Trouble {
+/// When a record was first reported as stalled.
+#[derive(Clone, Copy)]
+pub(crate) struct StallStart {
+    /// Decides whether the record is overdue.
+    pub(crate) instant: Instant,
+    /// Is shown in the status.
+    pub(crate) wall_time: SystemTime,
+}
+
+impl StalledRecord {
     pub(super) fn new(lock: &Arc<Lock>, offsets: Range<i64>, why: String) -> Self {
-        let since = (Instant::now(), clock::now());
+        let since = StallStart { instant: Instant::now(), wall_time: clock::now() };
+
         Self {
             lock: Arc::clone(lock),
             offsets,
@@ -73,10 +84,26 @@ impl Trouble {
 
     /// The offset after the record, or after its unreadable batch.
     pub(crate) fn next(&self) -> i64 {
-        if let Some(Stop::Unreadable { next }) = self.stop { next } else { self.offsets.end }
+        match self.stop {
+            Some(Stop::Unreadable { next }) => next,
+            _ => self.offsets.end,
+        }
     }
 
     pub(super) fn is_unreadable(&self) -> bool {
         matches!(self.stop, Some(Stop::Unreadable { .. }))
+    }
+
+    /// Whether the record waits for the application to replace its actor.
+    pub(crate) fn awaits_actor(&self) -> bool {
+        self.stop == Some(Stop::ActorEnded)
+    }
+
+    pub(super) fn stops_partition(&self) -> bool {
+        self.stop.is_some_and(|stop| stop != Stop::Reported)
+    }
+
+    pub(super) fn stops_subscription(&self) -> bool {
+        matches!(self.stop, Some(Stop::Subscription | Stop::ActorEnded))
     }
 }
