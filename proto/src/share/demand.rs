@@ -13,10 +13,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The shortest and the longest horizon. It grows by four round trips.
-const HORIZON: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+/// The horizon of a member near its brokers. Four round trips are added to it.
+const SHORTEST_HORIZON: Duration = Duration::from_millis(200);
+const LONGEST_HORIZON: Duration = Duration::from_secs(1);
 const MILLISECOND: Duration = Duration::from_millis(1);
-/// How long a silent broker keeps its portion from the others, beyond the wait that its request allows.
+/// How long a silent broker keeps its reservation from the others, beyond the wait that its request allows.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a probe waits for a record. Only those that are already available matter.
 const PROBE_WAIT: Duration = Duration::from_millis(20);
@@ -26,6 +27,7 @@ const LEAST_DEFAULT_LIMIT: usize = 8;
 /// What one fetch may ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Portion {
+    /// The most records.
     pub records: usize,
     /// How long the broker may wait for records.
     pub wait: Duration,
@@ -38,15 +40,42 @@ pub struct Demand {
     limit: usize,
     max_wait: Duration,
     brokers: usize,
-    /// The records that were finished within the horizon, by time, and their sum.
-    finished: (VecDeque<(Duration, usize)>, usize),
+    /// The records that were finished within the horizon, the oldest first.
+    finished: VecDeque<FinishedRecords>,
+    /// The sum of `finished`.
+    finished_sum: usize,
     last_finished: Duration,
+    /// A moving average.
     round_trip: Duration,
-    /// The records of each fetch in flight, and until when they count.
-    reserved: BTreeMap<i32, (usize, Duration)>,
+    /// The fetch in flight of each broker.
+    reserved: BTreeMap<i32, Reservation>,
+    /// The brokers that have asked for room in vain, in the order of their first attempts.
     waiting: VecDeque<i32>,
     /// The brokers that need probes, and until when the others wait for each.
     probing: BTreeMap<i32, Duration>,
+}
+
+/// The records that were finished within one millisecond from `at`.
+#[derive(Clone, Copy, Debug)]
+struct FinishedRecords {
+    at: Duration,
+    records: usize,
+}
+
+/// The room that a fetch in flight takes.
+#[derive(Debug)]
+struct Reservation {
+    records: usize,
+    /// From then on the other brokers may use the room.
+    until: Duration,
+}
+
+/// The room for records that no handler has and no fetch has reserved.
+struct Room {
+    /// What the next fetch may ask for.
+    for_fetch: usize,
+    /// What is left for other brokers after that.
+    left: usize,
 }
 
 impl Demand {
@@ -63,45 +92,64 @@ impl Demand {
         self.brokers = brokers.max(1);
     }
 
+    /// Counts records that the handlers have finished, which sets their pace.
     pub fn count_finished(&mut self, records: usize, now: Duration) {
-        match self.finished.0.back_mut() {
-            Some((at, count)) if now < *at + MILLISECOND => *count += records,
-            _ => self.finished.0.push_back((now, records)),
+        match self.finished.back_mut() {
+            Some(latest) if now < latest.at + MILLISECOND => latest.records += records,
+            _ => self.finished.push_back(FinishedRecords { at: now, records }),
         }
-        (self.finished.1, self.last_finished) = (self.finished.1 + records, now);
+
+        self.finished_sum += records;
+        self.last_finished = now;
     }
 
     /// Notes how long a request took beyond the wait that it allowed.
     pub fn note_round_trip(&mut self, took: Duration) {
-        self.round_trip = (self.round_trip * 7 + took.min(HORIZON.1)) / 8;
+        self.round_trip = (self.round_trip * 7 + took.min(LONGEST_HORIZON)) / 8;
     }
 
     /// The records that the handlers finish in a millisecond.
     pub fn pace(&self) -> usize {
-        self.finished.1 / self.horizon().as_millis() as usize
+        self.finished_sum / self.horizon().as_millis() as usize
     }
 
     /// Whether the handlers are so quick that they would get far more records without the limit.
     pub fn is_limited(&self) -> bool {
-        self.finished.1 / 8 >= self.limit
+        self.finished_sum / 8 >= self.limit
     }
 
     fn horizon(&self) -> Duration {
-        HORIZON.1.min(HORIZON.0 + self.round_trip * 4)
+        LONGEST_HORIZON.min(SHORTEST_HORIZON + self.round_trip * 4)
     }
 
-    /// The records that the next fetch may ask for, if they are worth a request, and the room beyond them.
-    fn room(&mut self, held: usize, now: Duration) -> Option<(usize, usize)> {
-        while let Some(&(_, count)) = self.finished.0.front().filter(|(at, _)| *at + self.horizon() < now) {
-            self.finished.0.pop_front();
-            self.finished.1 -= count;
+    fn forget_beyond_horizon(&mut self, now: Duration) {
+        while let Some(&oldest) = self.finished.front()
+            && oldest.at + self.horizon() < now
+        {
+            self.finished.pop_front();
+            self.finished_sum -= oldest.records;
         }
-        let reserved = self.reserved.values().filter(|(_, until)| now < *until);
-        let taken = held + reserved.map(|(records, _)| records).sum::<usize>();
-        let target = self.finished.1.clamp(self.places, self.limit);
-        let (free, most) = (target.saturating_sub(taken), (target / self.brokers).max(1));
-        (free > 0 && (taken < self.places || free >= most / 4))
-            .then(|| (free.min(most), free.saturating_sub(most)))
+    }
+
+    /// The free room, if it is worth a request.
+    fn room(&mut self, held: usize, now: Duration) -> Option<Room> {
+        self.forget_beyond_horizon(now);
+
+        let in_flight = self.reserved.values().filter(|reservation| now < reservation.until);
+        let reserved: usize = in_flight.map(|reservation| reservation.records).sum();
+        let taken = held + reserved;
+
+        let target = self.finished_sum.clamp(self.places, self.limit);
+        let free = target.saturating_sub(taken);
+        let per_broker = (target / self.brokers).max(1);
+
+        // An empty place is always worth a request. Records in advance are fetched only in larger amounts.
+        let is_worth_request = taken < self.places || free >= per_broker / 4;
+        if free == 0 || !is_worth_request {
+            return None;
+        }
+
+        Some(Room { for_fetch: free.min(per_broker), left: free.saturating_sub(per_broker) })
     }
 
     /// Says whether the next fetch from `broker` must be a probe. A `true` expires unless it is repeated.
@@ -113,10 +161,12 @@ impl Demand {
         }
     }
 
+    /// Whether the next fetch from `broker` must be a probe.
     pub fn needs_probe(&self, broker: i32) -> bool {
         self.probing.contains_key(&broker)
     }
 
+    /// Whether a broker that needs probes has a fetch in flight.
     pub fn is_probe_in_flight(&self) -> bool {
         self.probing.keys().any(|broker| self.reserved.contains_key(broker))
     }
@@ -128,7 +178,7 @@ impl Demand {
             return self.waiting.front().copied();
         }
 
-        if self.reserved.values().any(|(_, until)| now < *until) {
+        if self.reserved.values().any(|reservation| now < reservation.until) {
             return None;
         }
         self.waiting.iter().copied().find(|broker| self.probing.contains_key(broker))
@@ -139,29 +189,35 @@ impl Demand {
         if !self.waiting.contains(&broker) {
             self.waiting.push_back(broker);
         }
-        let (records, left) = self.room(held, now)?;
+
+        let room = self.room(held, now)?;
         if self.first_in_line(now) != Some(broker) {
             return None;
         }
         self.waiting.retain(|other| *other != broker);
 
         if self.probing.contains_key(&broker) {
-            self.reserved.insert(broker, (1, now + PROBE_WAIT + PATIENCE));
+            self.reserved.insert(broker, Reservation { records: 1, until: now + PROBE_WAIT + PATIENCE });
             return Some(Portion { records: 1, wait: PROBE_WAIT });
         }
 
-        // a broker without records must soon pass its turn to one that has kept the handlers busy
-        let keeps_others_waiting = left == 0 && self.reserved.len() + 1 < self.brokers;
-        let short = (now.saturating_sub(self.last_finished) / 4).min(self.max_wait / self.brokers as u32);
-        let wait = if keeps_others_waiting { short.max(MILLISECOND) } else { self.max_wait };
-        self.reserved.insert(broker, (records, now + wait + PATIENCE));
+        // Suppose that one place serves three brokers, and only the first has records. While the second waits for a
+        // record, it has all the room, and the handler is idle. So the wait is short if the handlers have been busy
+        // lately.
+        let keeps_others_waiting = room.left == 0 && self.reserved.len() + 1 < self.brokers;
+        let idle_for = now.saturating_sub(self.last_finished);
+        let short_wait = (idle_for / 4).min(self.max_wait / self.brokers as u32);
+        let wait = if keeps_others_waiting { short_wait.max(MILLISECOND) } else { self.max_wait };
+
+        let records = room.for_fetch;
+        self.reserved.insert(broker, Reservation { records, until: now + wait + PATIENCE });
         Some(Portion { records, wait })
     }
 
     /// Ends the reservation of `broker`, and its place in the queue.
     pub fn withdraw(&mut self, broker: i32) {
         self.reserved.remove(&broker);
-        self.waiting.retain(|it| *it != broker);
+        self.waiting.retain(|other| *other != broker);
     }
 
     /// The queued broker that would get a portion now.

@@ -14,12 +14,13 @@ use std::time::Duration;
 use crate::kafka::share_fetch::PartitionId;
 
 /// Usual fetches cross a shorter gap.
-const SHORTEST: usize = 4;
+const SHORTEST_GAP: usize = 4;
 /// Beside other members, a fetch crosses one of this many parts of a gap.
 const PARTS: usize = 8;
 /// Beside other members, a gap is not divided into smaller parts than this.
 const SMALLEST_PART: usize = 8;
-/// For how long a response shows where the partition stands. Other members may cross the gap while this one handles a job.
+/// For how long a response shows where the partition stands. Other members may cross the gap while this one handles a
+/// job.
 const KNOWN_FOR: Duration = Duration::from_millis(50);
 /// For how long a partition counts as shared after a sign of another member.
 const SHARED_FOR: Duration = Duration::from_secs(10);
@@ -35,10 +36,11 @@ pub struct Acquisition {
     pub next_record: i64,
 }
 
-/// A fetch of one partition that asks for further offsets, because they have no records.
+/// A *gap fetch*: a fetch of one partition that asks for further offsets, because they have no records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crossing {
     pub partition: PartitionId,
+    /// How many empty offsets the fetch adds to the records that it asks for.
     pub offsets: usize,
 }
 
@@ -48,7 +50,9 @@ struct Position {
     next: i64,
     /// The offsets from there on that have no record.
     gap: usize,
+    /// Until when the partition is assumed to stand at `next`.
     known_until: Duration,
+    /// Until when other members are assumed to read the partition too.
     shared_until: Duration,
 }
 
@@ -58,11 +62,15 @@ pub struct Gaps {
     positions: BTreeMap<PartitionId, Position>,
     /// The partitions whose gaps are worth a fetch.
     due: BTreeSet<PartitionId>,
-    was_last_fetch_crossing: bool,
+    /// The last fetch has crossed a gap.
+    was_gap_fetch: bool,
 }
 
 impl Gaps {
+    /// Notes where a response has left a partition.
     pub fn note(&mut self, partition: PartitionId, acquired: &Acquisition, now: Duration) {
+        // If the last response ended at offset 9 and this one begins at 15 within a batch, another member has had 10 to
+        // 14.
         let shared_until = match self.positions.get(&partition) {
             Some(last) if acquired.begins_batch || acquired.offsets.start == last.next => last.shared_until,
             None if acquired.begins_batch => Duration::ZERO,
@@ -73,16 +81,16 @@ impl Gaps {
         let gap = usize::try_from(acquired.next_record.saturating_sub(next)).unwrap_or(0);
         self.positions.insert(partition, Position { next, gap, known_until: now + KNOWN_FOR, shared_until });
 
-        if gap >= SHORTEST {
+        if gap >= SHORTEST_GAP {
             self.due.insert(partition);
         } else {
             self.due.remove(&partition);
         }
     }
 
-    /// The gap that the next fetch should cross. Such fetches take turns with those of all `wanted` partitions.
+    /// The gap that the next fetch should cross. Such fetches alternate with those of all `wanted` partitions.
     pub fn next(&self, wanted: &BTreeSet<PartitionId>, now: Duration) -> Option<Crossing> {
-        if self.was_last_fetch_crossing && wanted.len() > 1 {
+        if self.was_gap_fetch && wanted.len() > 1 {
             return None;
         }
 
@@ -97,7 +105,7 @@ impl Gaps {
 
     /// Notes that a fetch is sent. Its response must confirm a gap again.
     pub fn fetching(&mut self, crossing: Option<Crossing>) {
-        self.was_last_fetch_crossing = crossing.is_some();
+        self.was_gap_fetch = crossing.is_some();
 
         if let Some(crossing) = crossing {
             self.due.remove(&crossing.partition);

@@ -3,10 +3,13 @@
 //! # Rules
 //! * A deadline counts from when the request was sent that acquired or renewed the lock, so it precedes the broker's.
 //! * A lock is renewed after a third of its duration, until the broker has confirmed an acknowledgement of each offset.
-//! * Renewals have requests of their own. They need no write of the broker's state, and so outlast failures of such writes.
-//! * One offset that the broker no longer holds fails all acknowledgements of its partition. A *doubtful* lock is therefore
-//!   the only one of its partition in a request.
-//! * A lock whose deadline has passed is never extended. The broker also confirms offsets that the group has finished.
+//! * Renewals have requests of their own. They need no write of the broker's state, and so outlast failures of such
+//!   writes.
+//! * One offset that the broker no longer holds fails all acknowledgements of its partition. If a request with the
+//!   locks of 0 to 9 and 10 to 19 fails like that, both become *doubtful*. A doubtful lock is the only one of its
+//!   partition in a request, so that the next failure shows which is lost, and the other can still be acknowledged.
+//! * A lock whose deadline has passed is never extended. A successful renewal proves nothing then, because the broker
+//!   also confirms offsets that another member has finished meanwhile.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,6 +21,7 @@ use crate::kafka::share_fetch::{Ack, Acknowledgements, PartitionId, Refusal};
 
 /// The pause before a failed acknowledgement or renewal is repeated.
 const BACKOFF: Duration = Duration::from_millis(200);
+const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
 
 /// Identifies a lock within its [`Locks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,19 +55,32 @@ pub enum Loss {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum State {
+    /// No handler has finished the offsets.
     Open,
+    /// The acknowledgement is still to be sent.
     Finished(Ack),
+    /// The acknowledgement is in the request in flight.
     Sent(Ack),
+}
+
+/// Consecutive offsets of a lock that are in the same state.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Segment {
+    offsets: Range<i64>,
+    state: State,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Lock {
     partition: PartitionId,
     /// The offsets without a confirmed acknowledgement, in ascending order. Never empty.
-    offsets: Vec<(Range<i64>, State)>,
+    segments: Vec<Segment>,
+    /// The deadline.
     until: Duration,
     renew_at: Duration,
+    /// The end of the backoff after a failed acknowledgement.
     acknowledge_at: Duration,
+    /// The broker has refused a request with this lock, because it did not hold one of the request's offsets.
     is_doubtful: bool,
 }
 
@@ -79,7 +96,7 @@ struct Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Locks {
     locks: BTreeMap<LockId, Lock>,
-    next: u64,
+    next_id: u64,
     /// The duration of a lock, from the last response.
     duration: Duration,
     request: Request,
@@ -93,38 +110,49 @@ type Changes = Vec<(LockId, Change)>;
 impl Locks {
     /// Sets the acknowledgement of those `offsets` that have none. It has no effect once the lock has ended.
     pub fn finish(&mut self, id: LockId, offsets: Range<i64>, ack: Ack) {
-        if let Some(lock) = self.locks.get_mut(&id).filter(|_| !offsets.is_empty()) {
+        if !offsets.is_empty()
+            && let Some(lock) = self.locks.get_mut(&id)
+        {
             lock.finish(&offsets, ack);
         }
     }
 
     /// Returns all unfinished records to the broker.
     pub fn release_all(&mut self) {
-        self.locks.values_mut().for_each(|lock| lock.finish(&(i64::MIN..i64::MAX), Ack::Release));
+        for lock in self.locks.values_mut() {
+            lock.finish(&ALL_OFFSETS, Ack::Release);
+        }
     }
 
+    /// Whether the session has no lock.
     pub fn is_empty(&self) -> bool {
         self.locks.is_empty()
     }
 
     /// Whether any record still waits for its handler's result.
     pub fn has_unfinished(&self) -> bool {
-        self.locks.values().flat_map(|lock| &lock.offsets).any(|(_, state)| *state == State::Open)
+        self.locks.values().flat_map(|lock| &lock.segments).any(|segment| segment.state == State::Open)
     }
 }
 
 /// Requests. Each that is sent must be followed by [`answered`](Self::answered) or [`end`](Self::end).
 impl Locks {
-    /// Begins a request that renews locks, if one is due. Those that are nearly due join it. Slow renewals take turns
+    /// Begins a request that renews locks, if one is due. Those that are nearly due join it. Slow renewals alternate
     /// with acknowledgements, which would otherwise never be sent.
     pub fn renew(&mut self, now: Duration) -> Option<Acknowledgements> {
         if self.is_slow && self.has_acknowledgements(now, |_| true) {
             return None;
         }
+
         let is_due = |lock: &Lock, at| lock.renew_at <= at && now < lock.until;
-        self.locks.values().find(|lock| is_due(lock, now))?;
+        if !self.locks.values().any(|lock| is_due(lock, now)) {
+            return None;
+        }
+
+        // A doubtful lock would displace the others of its partition, so it joins only when it is due itself.
         let soon = now + self.duration / 6;
-        Some(self.begin(now, true, |lock| is_due(lock, if lock.is_doubtful { now } else { soon })))
+        let is_ready = |lock: &Lock| is_due(lock, if lock.is_doubtful { now } else { soon });
+        Some(self.begin(now, true, is_ready))
     }
 
     /// Whether [`acknowledge`](Self::acknowledge) would name any offset.
@@ -137,6 +165,7 @@ impl Locks {
         self.begin(now, false, |lock| lock.can_acknowledge(now) && admits(&lock.partition))
     }
 
+    /// Makes the request in flight from the locks that are ready, and returns what it names.
     fn begin(
         &mut self,
         now: Duration,
@@ -147,18 +176,26 @@ impl Locks {
         for (id, lock) in self.locks.iter_mut().filter(|(_, lock)| is_ready(lock)) {
             ready.entry(lock.partition).or_default().push((*id, lock));
         }
+
         self.request = Request { locks: BTreeMap::new(), sent: now, is_renewal };
         let mut all = Acknowledgements::new();
         for (partition, mut locks) in ready {
-            if let Some(doubtful) = locks.iter().position(|(_, lock)| lock.is_doubtful || lock.until <= now) {
+            let is_doubtful = |lock: &Lock| lock.is_doubtful || lock.until <= now;
+            if let Some(doubtful) = locks.iter().position(|(_, lock)| is_doubtful(lock)) {
                 locks = vec![locks.swap_remove(doubtful)];
             }
-            self.request.locks.insert(partition, locks.iter().map(|(id, _)| *id).collect());
-            all.insert(
-                partition,
-                merged(locks.iter_mut().flat_map(|(_, lock)| lock.send(is_renewal)).collect()),
-            );
+
+            let mut ids = Vec::with_capacity(locks.len());
+            let mut acks = Vec::new();
+            for (id, lock) in locks {
+                ids.push(id);
+                lock.send(is_renewal, &mut acks);
+            }
+
+            self.request.locks.insert(partition, ids);
+            all.insert(partition, merged(acks));
         }
+
         all
     }
 }
@@ -177,9 +214,14 @@ impl Locks {
             self.duration = duration;
         }
         self.is_slow = self.request.is_renewal && now >= self.request.sent + self.duration / 3;
+
         for (partition, ids) in std::mem::take(&mut self.request.locks) {
             match result_of(&partition) {
-                Ok(()) => ids.iter().for_each(|id| self.confirm(*id, now, changes)),
+                Ok(()) => {
+                    for id in ids {
+                        self.confirm(id, now, changes);
+                    }
+                }
                 Err(refusal) if ends_locks(refusal.error) => {
                     self.lose(|_, lock| lock.partition == partition, &Loss::Refused(refusal), changes);
                 }
@@ -189,35 +231,47 @@ impl Locks {
     }
 
     fn confirm(&mut self, id: LockId, now: Duration, changes: &mut Changes) {
-        let (Some(lock), sent) = (self.locks.get_mut(&id), self.request.sent) else { return };
+        let Some(lock) = self.locks.get_mut(&id) else { return };
         lock.is_doubtful = false;
+
         if self.request.is_renewal && now < lock.until {
-            (lock.until, lock.renew_at) = (sent + self.duration, sent + self.duration / 3);
+            lock.until = self.request.sent + self.duration;
+            lock.renew_at = self.request.sent + self.duration / 3;
             changes.push((id, Change::Renewed { until: lock.until, records: lock.records() }));
         }
-        lock.offsets.retain(|(offsets, state)| {
-            let State::Sent(ack) = *state else { return true };
-            changes.push((id, Change::Settled { offsets: offsets.clone(), ack }));
-            false
-        });
-        if lock.offsets.is_empty() {
+
+        for segment in &lock.segments {
+            if let State::Sent(ack) = segment.state {
+                changes.push((id, Change::Settled { offsets: segment.offsets.clone(), ack }));
+            }
+        }
+        lock.segments.retain(|segment| !matches!(segment.state, State::Sent(_)));
+
+        if lock.segments.is_empty() {
             self.locks.remove(&id);
             changes.push((id, Change::Ended));
         }
     }
 
+    /// Applies the refusal of one partition, whose locks in the request were `ids`.
     fn refused(&mut self, ids: &[LockId], refusal: Refusal, now: Duration, changes: &mut Changes) {
-        // the second code is for offsets that a reloaded partition has not delivered yet
+        // The second code is for offsets that a reloaded partition has not delivered yet.
         let is_not_held = matches!(refusal.error, ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest);
+
         for id in ids {
             let Some(lock) = self.locks.get_mut(id) else { continue };
             lock.unsend();
-            match (is_not_held, self.request.is_renewal) {
-                (true, _) => lock.is_doubtful = true,
-                (false, true) => lock.renew_at = now + BACKOFF,
-                (false, false) => lock.acknowledge_at = now + BACKOFF,
+
+            if is_not_held {
+                lock.is_doubtful = true;
+            } else if self.request.is_renewal {
+                lock.renew_at = now + BACKOFF;
+            } else {
+                lock.acknowledge_at = now + BACKOFF;
             }
         }
+
+        // Only a lock that was alone in the request can be blamed for the refusal.
         let is_lost = |id, lock: &Lock| ids == [id] && (is_not_held || lock.until <= now);
         self.lose(is_lost, &Loss::Refused(refusal), changes);
     }
@@ -229,14 +283,18 @@ impl Locks {
         offsets: Range<i64>,
         changes: &mut Changes,
     ) -> (LockId, Duration) {
-        // an acknowledgement under the old lock would end the new one
+        // If the broker delivers offset 7 again, its old lock is lost. An acknowledgement names only offsets, so one
+        // under the old lock would end the new one.
         let is_replaced = |_, lock: &Lock| lock.partition == partition && !lock.overlap(&offsets).is_empty();
         self.lose(is_replaced, &Loss::Replaced, changes);
-        let (id, until) = (LockId(self.next), self.request.sent + self.duration);
-        self.next += 1;
+
+        let id = LockId(self.next_id);
+        self.next_id += 1;
+
+        let until = self.request.sent + self.duration;
         let lock = Lock {
             partition,
-            offsets: vec![(offsets, State::Open)],
+            segments: vec![Segment { offsets, state: State::Open }],
             until,
             renew_at: self.request.sent + self.duration / 3,
             acknowledge_at: Duration::ZERO,
@@ -248,8 +306,9 @@ impl Locks {
 
     /// Loses the locks whose deadline has passed, once their finished records have had a last attempt.
     pub fn expire(&mut self, now: Duration, changes: &mut Changes) {
-        let is_expired =
-            |_, lock: &Lock| lock.until <= now && lock.offsets.iter().all(|it| it.1 == State::Open);
+        let is_expired = |_, lock: &Lock| {
+            lock.until <= now && lock.segments.iter().all(|segment| segment.state == State::Open)
+        };
         self.lose(is_expired, &Loss::Expired, changes);
     }
 
@@ -271,10 +330,9 @@ impl Locks {
             if !is_lost(*id, lock) {
                 return true;
             }
-            let unfinished =
-                lock.offsets.iter().filter(|(_, state)| matches!(state.ack(), None | Some(Ack::Release)));
-            let unfinished = unfinished.map(|(offsets, _)| offsets.clone()).collect();
-            let lost = Change::Lost { records: lock.records(), unfinished, why: why.clone() };
+
+            let lost =
+                Change::Lost { records: lock.records(), unfinished: lock.unfinished(), why: why.clone() };
             changes.extend([(*id, lost), (*id, Change::Ended)]);
             false
         });
@@ -289,8 +347,8 @@ fn ends_locks(error: ErrorCode) -> bool {
 /// Joins adjacent ranges, because a broker tracks each offset of a lock that is not acknowledged whole.
 fn merged(mut acks: Vec<(Range<i64>, Ack)>) -> Vec<(Range<i64>, Ack)> {
     acks.shared_sort_by_key(|(offsets, _)| offsets.start);
-    acks.dedup_by(|(next, ack), (last, its)| {
-        let is_adjacent = last.end == next.start && ack == its;
+    acks.dedup_by(|(next, next_ack), (last, last_ack)| {
+        let is_adjacent = last.end == next.start && next_ack == last_ack;
         if is_adjacent {
             last.end = next.end;
         }
@@ -309,49 +367,71 @@ impl State {
 }
 
 impl Lock {
-    /// The places in `self.offsets` that have any of `offsets`.
+    /// The indices of the segments that have any of `offsets`.
     fn overlap(&self, offsets: &Range<i64>) -> Range<usize> {
-        self.offsets.partition_point(|(it, _)| it.end <= offsets.start)
-            ..self.offsets.partition_point(|(it, _)| it.start < offsets.end)
+        let first = self.segments.partition_point(|segment| segment.offsets.end <= offsets.start);
+        let end = self.segments.partition_point(|segment| segment.offsets.start < offsets.end);
+        first..end
     }
 
+    /// Sets the acknowledgement of those `offsets` that are open. Finishing `3..5` of the open segment `0..10` leaves the
+    /// segments `0..3`, `3..5` and `5..10`.
     fn finish(&mut self, offsets: &Range<i64>, ack: Ack) {
-        for at in self.overlap(offsets).rev() {
-            let (open, State::Open) = self.offsets[at].clone() else { continue };
-            let (start, end) = (open.start.max(offsets.start), open.end.min(offsets.end));
+        // The order is reversed, because splitting a segment shifts the later ones.
+        for index in self.overlap(offsets).rev() {
+            let Segment { offsets: open, state: State::Open } = self.segments[index].clone() else {
+                continue;
+            };
+            let start = open.start.max(offsets.start);
+            let end = open.end.min(offsets.end);
+
             let parts = [
-                (open.start..start, State::Open),
-                (start..end, State::Finished(ack)),
-                (end..open.end, State::Open),
+                Segment { offsets: open.start..start, state: State::Open },
+                Segment { offsets: start..end, state: State::Finished(ack) },
+                Segment { offsets: end..open.end, state: State::Open },
             ];
-            self.offsets.splice(at..=at, parts.into_iter().filter(|(part, _)| !part.is_empty()));
+            self.segments.splice(index..=index, parts.into_iter().filter(|part| !part.offsets.is_empty()));
         }
     }
 
     fn can_acknowledge(&self, now: Duration) -> bool {
         self.acknowledge_at <= now
-            && self.offsets.iter().any(|(_, state)| matches!(state, State::Finished(_)))
+            && self.segments.iter().any(|segment| matches!(segment.state, State::Finished(_)))
     }
 
-    fn send(&mut self, is_renewal: bool) -> impl Iterator<Item = (Range<i64>, Ack)> {
-        self.offsets.iter_mut().filter_map(move |(offsets, state)| {
-            let ack = if is_renewal {
-                Ack::Renew
-            } else {
-                state.ack().inspect(|ack| *state = State::Sent(*ack))?
-            };
-            Some((offsets.clone(), ack))
-        })
-    }
-
-    fn unsend(&mut self) {
-        for (_, state) in &mut self.offsets {
-            *state = state.ack().map_or(State::Open, State::Finished);
+    /// Adds the lock to a request: all its offsets to a renewal, and otherwise the finished ones, which become sent.
+    fn send(&mut self, is_renewal: bool, acks: &mut Vec<(Range<i64>, Ack)>) {
+        for segment in &mut self.segments {
+            if is_renewal {
+                acks.push((segment.offsets.clone(), Ack::Renew));
+            } else if let Some(ack) = segment.state.ack() {
+                segment.state = State::Sent(ack);
+                acks.push((segment.offsets.clone(), ack));
+            }
         }
     }
 
+    /// Makes the sent acknowledgements due again.
+    fn unsend(&mut self) {
+        for segment in &mut self.segments {
+            if let State::Sent(ack) = segment.state {
+                segment.state = State::Finished(ack);
+            }
+        }
+    }
+
+    /// The offsets that are open or released.
+    fn unfinished(&self) -> Vec<Range<i64>> {
+        self.segments
+            .iter()
+            .filter(|segment| matches!(segment.state.ack(), None | Some(Ack::Release)))
+            .map(|segment| segment.offsets.clone())
+            .collect()
+    }
+
+    /// The number of offsets, without gaps.
     fn records(&self) -> u64 {
-        let records = self.offsets.iter().filter(|(_, state)| state.ack() != Some(Ack::Gap));
-        records.map(|(offsets, _)| offsets.end.abs_diff(offsets.start)).sum()
+        let records = self.segments.iter().filter(|segment| segment.state.ack() != Some(Ack::Gap));
+        records.map(|segment| segment.offsets.end.abs_diff(segment.offsets.start)).sum()
     }
 }

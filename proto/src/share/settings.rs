@@ -50,14 +50,15 @@ pub struct GroupSettings {
 
 impl From<&DescribeConfigsResponse> for GroupSettings {
     fn from(response: &DescribeConfigsResponse) -> Self {
-        let value = |key| response.value(key).filter(|it| !it.is_empty()).map(str::to_owned);
-        let is = |key, word| value(key).is_some_and(|it| it.eq_ignore_ascii_case(word));
+        let value = |key| response.value(key).filter(|text| !text.is_empty()).map(str::to_owned);
+        let is = |key, word| value(key).is_some_and(|text| text.eq_ignore_ascii_case(word));
+
         Self {
             start: value(START),
             isolation: value(ISOLATION),
             forbids_renewal: is(RENEWAL, "false"),
             copies_records: is(COPIES, "true"),
-            delivery_limit: value(DELIVERIES).and_then(|it| it.parse().ok()),
+            delivery_limit: value(DELIVERIES).and_then(|limit| limit.parse().ok()),
             lock_limit: value(LOCKS).and_then(|limit| limit.parse().ok()),
             has_own_limits: response
                 .results
@@ -102,14 +103,16 @@ impl GroupSettings {
         let locks = self.lock_limit();
         let raised =
             if locks < USUAL_MOST_LOCKS { USUAL_MOST_LOCKS.min(2 * locks) } else { locks.saturating_mul(2) };
-        let remedy = match self.has_own_limits {
-            true => format!("run {}", command(config, &format!("{LOCKS}={raised}"))),
-            false => format!("set {BROKER_LOCKS}={raised} on the brokers, and restart them"),
+        let remedy = if self.has_own_limits {
+            format!("run {}", command(config, &format!("{LOCKS}={raised}")))
+        } else {
+            format!("set {BROKER_LOCKS}={raised} on the brokers, and restart them")
         };
 
-        let preparation = match raised > USUAL_MOST_LOCKS {
-            true => format!("restart the brokers with {MOST_LOCKS}={raised} or more, and then "),
-            false => String::new(),
+        let preparation = if raised > USUAL_MOST_LOCKS {
+            format!("restart the brokers with {MOST_LOCKS}={raised} or more, and then ")
+        } else {
+            String::new()
         };
 
         format!(
@@ -119,11 +122,14 @@ impl GroupSettings {
         )
     }
 
+    /// How near the delivery with this number is to the limit. The first has the number 1.
     pub fn risk(&self, delivery: u16) -> Risk {
-        match self.delivery_limit.unwrap_or(USUAL_LIMIT).saturating_sub(delivery) {
+        let deliveries_left = self.delivery_limit.unwrap_or(USUAL_LIMIT).saturating_sub(delivery);
+
+        match deliveries_left {
             0 => Risk::High,
             _ if delivery == 1 => Risk::Low,
-            // any restart of a member causes second deliveries
+            // A second delivery is not enough for this, because any restart of a member causes those.
             1 if delivery > 2 => Risk::High,
             1 | 2 => Risk::Raised,
             _ => Risk::Low,
@@ -144,6 +150,7 @@ impl GroupSettings {
                 set(RENEWAL, "true")
             ));
         }
+
         let differs = |property: &str, wanted: &str, key, found: &Option<String>| match found {
             None => {
                 format!("{property}={wanted} cannot be checked, because {UNREADABLE}, or remove the property")
@@ -154,8 +161,9 @@ impl GroupSettings {
                 set(key, wanted)
             ),
         };
+
         let (start, isolation) = config.expectations();
-        if let Some(start) = start.filter(|it| Some(*it) != self.start()) {
+        if let Some(start) = start.filter(|start| Some(*start) != self.start()) {
             let wanted = match start {
                 OffsetReset::Smallest => "earliest".to_owned(),
                 OffsetReset::Largest => "latest".to_owned(),
@@ -169,8 +177,9 @@ impl GroupSettings {
             };
             return Some(differs("auto.offset.reset", &wanted, START, &self.start));
         }
+
         let wanted = isolation?.to_string();
-        let agrees = self.isolation.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&wanted));
+        let agrees = self.isolation.as_ref().is_some_and(|level| level.eq_ignore_ascii_case(&wanted));
         (!agrees).then(|| differs("isolation.level", &wanted, ISOLATION, &self.isolation))
     }
 
@@ -198,6 +207,7 @@ impl GroupSettings {
                  principal"
             ));
         }
+
         if self.start() == Some(OffsetReset::Largest) && config.expectations().0.is_none() {
             warnings.push(format!(
                 "the share group skips the records that a partition has before the group first fetches it, also in a new \
@@ -205,6 +215,7 @@ impl GroupSettings {
                 command(config, &format!("{START}=earliest"))
             ));
         }
+
         match &self.dead_letter_topic {
             None => warnings.push(format!(
                 "the brokers drop a record after {deliveries}, and each crash or lost connection uses up one; to keep such \
@@ -218,6 +229,7 @@ impl GroupSettings {
             )),
             Some(_) => {}
         }
+
         warnings
     }
 }
@@ -225,12 +237,15 @@ impl GroupSettings {
 /// The shell command that changes settings of the member's group.
 fn command(config: &ConsumerConfig, settings: &str) -> String {
     let server = config.bootstrap_servers.addresses().first().map(ToString::to_string).unwrap_or_default();
-    let (server, group) = (quoted(&server), quoted(&config.group_id));
+    let server = quoted(&server);
+    let group = quoted(&config.group_id);
+
     format!("kafka-configs.sh --bootstrap-server {server} --alter --group={group} --add-config {settings}")
 }
 
+/// The word as one argument in a shell.
 fn quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "._-:".contains(it));
+    let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-:".contains(letter));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 

@@ -35,9 +35,13 @@ impl Standstill {
         let first = self.first.filter(has_not_moved).unwrap_or(now);
         self.first = (now.lag >= lock_limit).then_some(first);
 
-        // handlers that are busy with other partitions ask for nothing
+        // Handlers that are busy with other partitions cause no fetch, and that is no standstill.
         let has_asked = now.rounds > first.rounds + 1;
-        (self.first.is_some() && has_asked).then(|| now.at.saturating_sub(first.at))
+        if self.first.is_none() || !has_asked {
+            return None;
+        }
+
+        Some(now.at.saturating_sub(first.at))
     }
 }
 

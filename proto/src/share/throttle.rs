@@ -1,8 +1,8 @@
 //! Keeps a session below a quota that it has met.
 //!
-//! A broker that throttles a share fetch has already locked its records, and omits them from the response. They return when
-//! those locks expire, with one delivery less. A client that merely obeys the throttle time can so lose records that it has
-//! never seen.
+//! A broker that throttles a share fetch has already locked its records, and omits them from the response. They return
+//! when those locks expire, with one delivery less. A client that merely obeys the throttle time can so lose records
+//! that it has never seen.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,50 +20,87 @@ const REQUEST: usize = 256;
 /// The rate limit of one session. There is none until a fetch is throttled.
 #[derive(Debug, Default)]
 pub struct Throttle {
-    /// The bytes of each recent second.
-    received: VecDeque<(u64, usize)>,
-    /// The limit in bytes per second, and when it was set.
-    limit: Option<(f64, Duration)>,
+    /// The seconds of the last [`WINDOW`] that had a response, the oldest first.
+    received: VecDeque<Received>,
+    limit: Option<RateLimit>,
     next_fetch: Duration,
     /// When the recovery was last postponed.
     postponed_at: Option<Duration>,
 }
 
+/// The bytes of the responses in one second.
+#[derive(Debug)]
+struct Received {
+    second: u64,
+    bytes: usize,
+}
+
+/// A rate that doubles in each [`RECOVERY`].
+#[derive(Clone, Copy, Debug)]
+struct RateLimit {
+    /// The rate at the time `since`.
+    bytes_per_second: f64,
+    since: Duration,
+}
+
 impl Throttle {
     /// Counts the response to a fetch.
     pub fn fetched(&mut self, bytes: usize, is_throttled: bool, now: Duration) {
-        let (bytes, second) = (bytes + REQUEST, now.as_secs());
-        self.received.retain(|(at, _)| at + WINDOW.as_secs() > second);
-        match self.received.back_mut() {
-            Some((at, sum)) if *at == second => *sum += bytes,
-            _ => self.received.push_back((second, bytes)),
-        }
-        let mut pause =
-            self.rate(now).map_or(Duration::ZERO, |rate| Duration::from_secs_f64(bytes as f64 / rate));
+        let bytes = bytes + REQUEST;
+        self.count(bytes, now.as_secs());
+
+        let mut pause = match self.rate(now) {
+            Some(rate) => Duration::from_secs_f64(bytes as f64 / rate),
+            None => Duration::ZERO,
+        };
+
         if is_throttled {
-            let recent =
-                self.received.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>() / WINDOW.as_secs_f64();
-            self.limit = Some((SLOWEST.max(self.rate(now).unwrap_or(recent).min(recent) / 2.0), now));
-            // a burst has used up the quota of its whole window
+            self.halve_rate(now);
+            // A burst has used up the quota of its whole window.
             pause = WINDOW + Duration::from_secs(1);
         }
+
         self.next_fetch = now + pause.min(WINDOW * 2);
+    }
+
+    fn count(&mut self, bytes: usize, second: u64) {
+        self.received.retain(|received| received.second + WINDOW.as_secs() > second);
+
+        match self.received.back_mut() {
+            Some(latest) if latest.second == second => latest.bytes += bytes,
+            _ => self.received.push_back(Received { second, bytes }),
+        }
+    }
+
+    /// Sets the limit to half the recent rate, or to half the current limit if that is lower.
+    fn halve_rate(&mut self, now: Duration) {
+        let recent_bytes: f64 = self.received.iter().map(|received| received.bytes as f64).sum();
+        let recent_rate = recent_bytes / WINDOW.as_secs_f64();
+        let rate = self.rate(now).unwrap_or(recent_rate).min(recent_rate);
+
+        self.limit = Some(RateLimit { bytes_per_second: SLOWEST.max(rate / 2.0), since: now });
     }
 
     /// Keeps the limit from rising while fetches bring records near their delivery limit, which could not afford to meet
     /// the quota again. Call this after each such fetch.
     pub fn postpone_recovery(&mut self, now: Duration) {
-        let previous = self.postponed_at.replace(now).filter(|at| now < *at + WINDOW * 3);
+        let previous = self.postponed_at.replace(now);
 
-        if let Some((_, since)) = &mut self.limit
+        // The time between two such fetches does not count as recovery, unless they lie far apart.
+        if let Some(limit) = &mut self.limit
             && let Some(previous) = previous
+            && now < previous + WINDOW * 3
         {
-            *since += now.saturating_sub(previous.max(*since));
+            limit.since += now.saturating_sub(previous.max(limit.since));
         }
     }
 
+    /// The current limit in bytes per second.
     fn rate(&self, now: Duration) -> Option<f64> {
-        self.limit.map(|(rate, since)| rate * now.saturating_sub(since).div_duration_f64(RECOVERY).exp2())
+        let limit = self.limit?;
+        let doublings = now.saturating_sub(limit.since).div_duration_f64(RECOVERY);
+
+        Some(limit.bytes_per_second * doublings.exp2())
     }
 
     /// The earliest time of the next fetch.
