@@ -13,8 +13,7 @@ use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
-use crate::data::registry::BY_OPERATOR;
-use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
+use crate::data::registry::{BY_OPERATOR, BlockingInput, HaltReason, OwnedPartition};
 use crate::system::consumer_system::recovery::{Fate, Outcome, Reason, Recovery};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
@@ -49,6 +48,7 @@ impl Action {
         }
     }
 
+    /// The offset that the action names. `None` if it concerns the whole partition.
     fn offset(self) -> Option<i64> {
         match self {
             Self::Retry(offset)
@@ -105,11 +105,17 @@ pub(crate) struct Actions {
 
 #[derive(Message)]
 #[rtype(result = "Result<(), ActionError>")]
-struct Act(TopicPartition, Action);
+struct Act {
+    partition: TopicPartition,
+    action: Action,
+}
 
 #[derive(Message)]
 #[rtype(result = "Result<BlockingRecord, ActionError>")]
-struct Inspect(TopicPartition, i64);
+struct Inspect {
+    partition: TopicPartition,
+    offset: i64,
+}
 
 #[doc(hidden)]
 impl ConsumerHandle {
@@ -120,7 +126,8 @@ impl ConsumerHandle {
 
     /// Carries out an operator's action, and logs and counts it. Added members are not asked.
     pub async fn act(&self, partition: TopicPartition, action: Action) -> Result<(), ActionError> {
-        self.system.send(Act(partition, action)).await.unwrap_or_else(|_| Err(shut_down()))
+        let reply = self.system.send(Act { partition, action }).await;
+        reply.unwrap_or_else(|_| Err(shut_down()))
     }
 
     /// Describes the record at `offset`, if that holds up the partition. Added members are not asked.
@@ -129,7 +136,8 @@ impl ConsumerHandle {
         partition: TopicPartition,
         offset: i64,
     ) -> Result<BlockingRecord, ActionError> {
-        self.system.send(Inspect(partition, offset)).await.unwrap_or_else(|_| Err(shut_down()))
+        let reply = self.system.send(Inspect { partition, offset }).await;
+        reply.unwrap_or_else(|_| Err(shut_down()))
     }
 }
 
@@ -140,32 +148,34 @@ fn shut_down() -> ActionError {
 impl Handler<Inspect> for ConsumerSystem {
     type Result = ResponseFuture<Result<BlockingRecord, ActionError>>;
 
-    fn handle(&mut self, Inspect(partition, offset): Inspect, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, Inspect { partition, offset }: Inspect, _: &mut Self::Context) -> Self::Result {
         let parts = Arc::clone(&self.parts);
+
         Box::pin(async move {
             #[cfg(feature = "share")]
-            if let Some(share) = parts.sharing.as_ref().and_then(|it| it.of(&partition)) {
+            if let Some(share) = parts.sharing.as_ref().and_then(|sharing| sharing.of(&partition)) {
                 return share.inspect(&partition, offset);
             }
+
             let claim = parts.registry.get(&partition).ok_or(ActionError::NotOwned)?;
             if let Some(total) = rejected_total_at(&claim, offset) {
                 return Ok(total);
             }
 
             let BlockingInput { offsets, why, attempts, .. } = blocking_input_at(&claim, offset)?;
-            let record = match offsets.end == offset + 1 {
-                true => parts.read_again(&claim, offset).await,
-                false => Err(format!("the batch up to offset {} is unreadable", offsets.end - 1)),
+            let record = if offsets.end == offset + 1 {
+                parts.read_again(&claim, offset).await
+            } else {
+                Err(format!("the batch up to offset {} is unreadable", offsets.end - 1))
             };
-            let (is_stopped, dead_letter_topic) =
-                (is_stopped_at(&claim, offset), parts.operator_topic(&claim));
+
             Ok(BlockingRecord {
                 why,
                 attempts,
                 next: offsets.end,
-                is_stopped,
+                is_stopped: is_stopped_at(&claim, offset),
                 is_total: false,
-                dead_letter_topic,
+                dead_letter_topic: parts.operator_letter_topic(&claim),
                 record,
             })
         })
@@ -175,32 +185,39 @@ impl Handler<Inspect> for ConsumerSystem {
 impl Handler<Act> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), ActionError>>;
 
-    fn handle(&mut self, Act(partition, action): Act, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, Act { partition, action }: Act, _: &mut Self::Context) -> Self::Result {
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
             if let Err(error) = self.begin_action(&partition) {
-                return Box::pin(fut::ready(self.note_action(&partition, action, Err(error))));
+                return self.reject_action(&partition, action, error);
             }
+
             let key = partition.clone();
-            let performed =
-                async move { sharing.of(&key).ok_or(ActionError::NotOwned)?.act(&key, action).await };
+            let performed = async move {
+                let share = sharing.of(&key).ok_or(ActionError::NotOwned)?;
+                share.act(&key, action).await
+            };
             return Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
                 this.actions.running.remove(&partition);
-                this.note_action(&partition, action, outcome)
+                this.report_action(&partition, action, outcome)
             }));
         }
-        let claim = self.parts.registry.get(&partition).ok_or(ActionError::NotOwned);
-        let claim = match claim.and_then(|claim| self.begin_action(&partition).map(|()| claim)) {
-            Ok(claim) => claim,
-            Err(error) => return Box::pin(fut::ready(self.note_action(&partition, action, Err(error)))),
+
+        let Some(claim) = self.parts.registry.get(&partition) else {
+            return self.reject_action(&partition, action, ActionError::NotOwned);
         };
+        if let Err(error) = self.begin_action(&partition) {
+            return self.reject_action(&partition, action, error);
+        }
+
         let performed = perform(Arc::clone(&self.parts), Arc::clone(&claim), action);
         Box::pin(performed.into_actor(self).map(move |outcome, this, _| {
             this.actions.running.remove(&partition);
             if outcome.is_ok() {
                 this.continue_after(&claim, action);
             }
-            this.note_action(&partition, action, outcome)
+
+            this.report_action(&partition, action, outcome)
         }))
     }
 }
@@ -208,32 +225,52 @@ impl Handler<Act> for ConsumerSystem {
 impl ConsumerSystem {
     /// Makes an action the only one of its partition.
     fn begin_action(&mut self, partition: &TopicPartition) -> Result<(), ActionError> {
-        match () {
-            () if self.parts.is_stopping() => {
-                Err(ActionError::Failed("the member is shutting down".to_owned()))
-            }
-            () if self.actions.running.insert(partition.clone()) => Ok(()),
-            () => Err(ActionError::Refused(format!("another action on {partition} is still running"))),
+        if self.parts.is_stopping() {
+            return Err(ActionError::Failed("the member is shutting down".to_owned()));
         }
+
+        let is_only_action = self.actions.running.insert(partition.clone());
+        if !is_only_action {
+            return Err(ActionError::Refused(format!("another action on {partition} is still running")));
+        }
+
+        Ok(())
+    }
+
+    /// Reports an action that cannot begin, and replies with its error.
+    fn reject_action(
+        &mut self,
+        partition: &TopicPartition,
+        action: Action,
+        error: ActionError,
+    ) -> ResponseActFuture<Self, Result<(), ActionError>> {
+        let result = self.report_action(partition, action, Err(error));
+        Box::pin(fut::ready(result))
     }
 
     /// Tells the stream of an action. The partitions that were stopped with the record's stream continue with it.
     fn continue_after(&mut self, claim: &OwnedPartition, action: Action) {
-        let is_stopped_with_it = |it: &OwnedPartition| {
+        let is_stopped_with_stream = |other: &OwnedPartition| {
             action.offset().is_some()
-                && Arc::ptr_eq(&it.credit, &claim.credit)
-                && it.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.offset.is_none())
+                && Arc::ptr_eq(&other.credit, &claim.credit)
+                && other.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.offset.is_none())
         };
-        let mut changed = self.parts.registry.matching(is_stopped_with_it);
-        changed.iter().for_each(|it| it.retry());
+        let mut changed = self.parts.registry.matching(is_stopped_with_stream);
+        for other in &changed {
+            other.retry();
+        }
+
+        // the action may have replaced `claim`
         changed.extend(self.parts.registry.get(&claim.topic_partition));
         self.parts.notify_halts(changed);
+
         if matches!(action, Action::Skip(..) | Action::DeadLetter(_)) {
             self.monitor.position_changed(&claim.topic_partition);
         }
     }
 
-    fn note_action(
+    /// Counts and logs an action that has ended, and returns its `result`.
+    fn report_action(
         &mut self,
         partition: &TopicPartition,
         action: Action,
@@ -245,27 +282,36 @@ impl ConsumerSystem {
             Err(ActionError::Failed(_)) => "failed",
         };
         *self.actions.counts.entry((action.name(), outcome)).or_default() += 1;
-        let (group, why) = (&self.parts.config.group_id, result.as_ref().err().map(ToString::to_string));
+
+        let group = &self.parts.config.group_id;
+        let why = result.as_ref().err().map(ToString::to_string);
         tracing::warn!(action = action.name(), group, %partition, offset = action.offset(), outcome, why, "an operator's action");
+
         result
     }
 }
 
 async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) -> Result<(), ActionError> {
-    let (partition, refuse) = (&claim.topic_partition, |why| Err(ActionError::Refused(why)));
+    let partition = &claim.topic_partition;
     let is_paused = claim.gate.is_halted_as(HaltReason::Paused);
+    let refuse = |why| Err(ActionError::Refused(why));
+
     match action {
-        Action::Retry(offset) if is_stopped_at(&claim, offset) && !claim.gate.is_closed() => {
+        Action::Retry(offset) => {
+            if !is_stopped_at(&claim, offset) || claim.gate.is_closed() {
+                return refuse(format!("{partition} is not stopped at offset {offset}"));
+            }
+
             claim.retry();
             Ok(())
         }
-        Action::Retry(offset) => refuse(format!("{partition} is not stopped at offset {offset}")),
         Action::Skip(offset, next) => {
-            let blocker = blocking_input_at(&claim, offset)?;
-            if blocker.offsets.end != next {
-                return Err(wrong_next(offset, blocker.offsets.end));
+            let input = blocking_input_at(&claim, offset)?;
+            if input.offsets.end != next {
+                return Err(wrong_next(offset, input.offsets.end));
             }
-            give_up(&parts, claim, blocker, Fate::Skipped).await
+
+            give_up(&parts, claim, input, Fate::Skipped).await
         }
         Action::DeadLetter(offset) => dead_letter(&parts, claim, offset).await,
         Action::DiscardOutput(offset) => {
@@ -273,9 +319,13 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
             if is_discarded { Ok(()) } else { Err(no_total(offset)) }
         }
         Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
-        Action::Pause => parts.registry.pause(partition, BY_OPERATOR).map(drop).ok_or(ActionError::NotOwned),
+        Action::Pause => {
+            parts.registry.pause(partition, BY_OPERATOR).ok_or(ActionError::NotOwned)?;
+            Ok(())
+        }
         Action::Resume if is_paused => {
-            parts.registry.unpause(partition).map(drop).ok_or(ActionError::NotOwned)
+            parts.registry.unpause(partition).ok_or(ActionError::NotOwned)?;
+            Ok(())
         }
         Action::Resume if claim.gate.is_halted_as(HaltReason::TopicPaused) => {
             refuse(format!("the application has paused the topic of {partition}, and must resume it"))
@@ -288,33 +338,38 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
 
 /// Stores the letter before the record is given up. With transactions, both take effect in one.
 async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> Result<(), ActionError> {
-    let (blocker, unset) = (blocking_input_at(&claim, offset)?, Handling::default());
-    let handling = parts.handling_of(&claim).unwrap_or(&unset);
-    let (Some(topic), Some(letters)) = (parts.operator_topic(&claim), parts.dead_letters(handling)) else {
+    let input = blocking_input_at(&claim, offset)?;
+
+    // a pulled subscription has no settings of its own
+    let default_handling = Handling::default();
+    let handling = parts.handling_of(&claim).unwrap_or(&default_handling);
+
+    let topic = parts.operator_letter_topic(&claim);
+    let letters = parts.dead_letters(handling);
+    let (Some(topic), Some(letters)) = (topic, letters) else {
         return Err(no_letter_topic());
     };
-    let queue = parts.stream_of(&claim).and_then(|stream| stream.queue.address()).ok_or_else(shut_down)?;
-    if blocker.offsets.end != offset + 1 {
+
+    let stream = parts.stream_of(&claim).ok_or_else(shut_down)?;
+    let queue = stream.queue.address().ok_or_else(shut_down)?;
+    if input.offsets.end != offset + 1 {
         return Err(ActionError::Refused(format!(
             "the batch at offset {offset} is unreadable, and can only be skipped"
         )));
     }
+
     let record = parts.read_again(&claim, offset).await.map_err(ActionError::Failed)?;
-    let failure = Failure {
-        partition: Arc::clone(&claim),
-        offset,
-        why: blocker.why.clone(),
-        attempts: blocker.attempts,
-    };
+    let failure =
+        Failure { partition: Arc::clone(&claim), offset, why: input.why.clone(), attempts: input.attempts };
     let letter = Destination::new(handling, &letters, Arc::clone(&topic)).letter(&record, &failure, &queue);
     let letter = letter.map_err(|error| ActionError::Failed(error.to_string()))?;
 
-    if claim.is_transactional() && !blocker.is_replayed() {
-        return give_up(parts, claim, blocker, Fate::Replaced(Arc::new(letter))).await;
+    if claim.is_transactional() && !input.is_replayed() {
+        return give_up(parts, claim, input, Fate::Replaced(Arc::new(letter))).await;
     }
 
     letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
-    give_up(parts, claim, blocker, Fate::Settled).await.map_err(|_| {
+    give_up(parts, claim, input, Fate::Settled).await.map_err(|_| {
         ActionError::Failed(format!(
             "the letter is stored in {topic}, but the record has finished or its partition has moved meanwhile"
         ))
@@ -338,12 +393,15 @@ async fn give_up(
 
 /// Why a skip that does not end at `end` is refused.
 pub(crate) fn wrong_next(offset: i64, end: i64) -> ActionError {
-    ActionError::Refused(match end == offset + 1 {
-        true => format!("only offset {offset} can be skipped; remove next"),
-        false => format!(
+    let why = if end == offset + 1 {
+        format!("only offset {offset} can be skipped; remove next")
+    } else {
+        format!(
             "the whole batch at offset {offset} is unreadable; to give up all its records, add next={end}"
-        ),
-    })
+        )
+    };
+
+    ActionError::Refused(why)
 }
 
 pub(crate) fn no_letter_topic() -> ActionError {
@@ -362,7 +420,11 @@ pub(crate) fn no_total(offset: i64) -> ActionError {
 fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingRecord> {
     let total = claim.positions.with(|outbox| outbox.rejected_total())?;
 
-    (total.offset == offset).then(|| BlockingRecord {
+    if total.offset != offset {
+        return None;
+    }
+
+    Some(BlockingRecord {
         why: total.why,
         attempts: total.attempts,
         next: offset + 1,
@@ -379,7 +441,7 @@ fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInpu
         return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
     }
 
-    let named = claim.blocking_inputs().find(|it| it.offsets.start == offset);
+    let named = claim.blocking_inputs().find(|input| input.offsets.start == offset);
     if named.is_none()
         && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
     {
@@ -388,24 +450,43 @@ fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInpu
     }
 
     let is_first = claim.positions.handled() == offset;
-    let blocker = named.or_else(|| is_first.then(|| claim.unacknowledged(offset))?);
-    blocker.filter(|it| !claim.has_given_up(it)).ok_or_else(|| not_blocking(offset))
+    let input = match named {
+        None if is_first => claim.unacknowledged(offset),
+        named => named,
+    };
+
+    match input {
+        Some(input) if !claim.has_given_up(&input) => Ok(input),
+        _ => Err(not_blocking(offset)),
+    }
 }
 
 /// Whether a failure has stopped the partition at `offset`, or the policy's limit keeps its rejected output.
 fn is_stopped_at(claim: &OwnedPartition, offset: i64) -> bool {
-    let is_limited = claim.give_up_counts.get().is_some_and(|it| it.has_refused(&claim.topic_partition));
+    let give_up_counts = claim.give_up_counts.get();
+    let is_limited = give_up_counts.is_some_and(|counts| counts.has_refused(&claim.topic_partition));
+
     let has_halt = claim.halts().into_iter().any(|(reason, halt)| {
         matches!(reason, HaltReason::Failed | HaltReason::Unreadable)
             && halt.offset.unwrap_or_else(|| claim.positions.acked()) == offset
     });
-    has_halt || (is_limited && claim.rejection().is_some_and(|it| it.blocker.offsets.start == offset))
+    if has_halt {
+        return true;
+    }
+
+    is_limited && claim.rejection().is_some_and(|rejection| rejection.blocker.offsets.start == offset)
 }
 
 impl Parts {
-    /// Where an operator's letters of this partition go.
-    fn operator_topic(&self, claim: &OwnedPartition) -> Option<Arc<str>> {
-        let of_policy = self.handling_of(claim).and_then(|it| it.on_failure.dead_letter_topics().next());
-        of_policy.cloned().or_else(|| self.config.actions_dead_letter_topic.as_deref().map(Into::into))
+    /// The topic for an operator's dead letters of this partition: the failure policy's first, or else
+    /// `troupe.actions.dead.letter.topic`.
+    fn operator_letter_topic(&self, claim: &OwnedPartition) -> Option<Arc<str>> {
+        let handling = self.handling_of(claim);
+        let of_policy = handling.and_then(|handling| handling.on_failure.dead_letter_topics().next());
+
+        match of_policy {
+            Some(topic) => Some(Arc::clone(topic)),
+            None => self.config.actions_dead_letter_topic.as_deref().map(Into::into),
+        }
     }
 }

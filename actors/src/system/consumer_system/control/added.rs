@@ -22,10 +22,13 @@ impl Handler<Added> for ConsumerSystem {
         if self.parts.is_stopping() {
             return Err(has_shut_down(&self.parts.config));
         }
+
         self.forget_ended();
+
         // inherit the paused topics; the member owns no partition until it has joined
         member.registry.pause_as(&self.parts.registry);
         self.added.push(member);
+
         Ok(())
     }
 }
@@ -54,10 +57,13 @@ impl ConsumerSystem {
     pub(crate) fn describe_added(&mut self) -> impl Future<Output = Vec<Status>> + use<> {
         self.forget_ended();
         let added = self.added.clone();
+
         async move {
             // each member first waits for its own actors
             let asked = added.iter().map(|member| timeout(2 * DESCRIBE, member.status()));
-            tasks::join_all(asked).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
+            let answers = tasks::join_all(asked).await;
+
+            answers.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
         }
     }
 }

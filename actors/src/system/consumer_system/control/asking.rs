@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
+use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::{Partitioner, TopicPartition};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -22,6 +23,10 @@ use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 const RECHECK: Duration = Duration::from_millis(20);
 /// The longest wait for the group's view, which only adds the owner's name to an error.
 const OWNER_LOOKUP: Duration = Duration::from_secs(1);
+/// The default of [`Ask::within`].
+const DEFAULT_LIMIT: Duration = Duration::from_secs(10);
+/// A year stands for "no limit", because a deadline after `Duration::MAX` would overflow.
+const LONGEST_LIMIT: Duration = Duration::from_secs(365 * 86_400);
 
 /// A question to the actor `A` of one partition. Created by [`ConsumerHandle::ask_partition`] and
 /// [`ConsumerHandle::ask_key`].
@@ -42,6 +47,21 @@ pub struct Ask<A> {
 enum Target {
     Partition(i32),
     Key(Vec<u8>),
+}
+
+/// An actor that has come far enough to answer, and the claim under which it runs.
+struct ReadyActor<A: Actor> {
+    claim: Arc<OwnedPartition>,
+    actor: Addr<A>,
+}
+
+/// Whether the actor of a claim can be asked now.
+enum Readiness<A: Actor> {
+    Ready(Addr<A>),
+    /// The text says what the question waits for.
+    Waiting(String),
+    /// The lease has expired, so another member may own the partition.
+    NotLeased,
 }
 
 /// Why a partition's actor gave no answer. Except after [`WrongActor`](Self::WrongActor) and
@@ -118,7 +138,7 @@ impl ConsumerHandle {
             after: None,
             caught_up: false,
             asks_leader: false,
-            within: Duration::from_secs(10),
+            within: DEFAULT_LIMIT,
             actor: PhantomData,
         }
     }
@@ -126,12 +146,16 @@ impl ConsumerHandle {
     /// The first result of `find` in the registries of this member and its added members.
     pub(crate) async fn find<T>(&self, find: impl Fn(&Self) -> Option<T>) -> Option<T> {
         let mut members = vec![self.clone()];
+
         while let Some(member) = members.pop() {
             if let Some(found) = find(&member) {
                 return Some(found);
             }
-            members.extend(member.system.send(ListAdded).await.unwrap_or_default());
+
+            let added = member.system.send(ListAdded).await.unwrap_or_default();
+            members.extend(added);
         }
+
         None
     }
 }
@@ -156,7 +180,8 @@ impl<A> Ask<A> {
     /// it. The answer then covers every write that was acknowledged with `acks=all` before the question. Under
     /// `read_committed`, the wait includes the transactions that are open.
     pub fn caught_up_with_leader(mut self) -> Self {
-        (self.caught_up, self.asks_leader) = (true, true);
+        self.caught_up = true;
+        self.asks_leader = true;
         self
     }
 
@@ -191,36 +216,44 @@ impl<A> Ask<A> {
         A: Actor<Context = Context<A>> + Handler<M>,
         M: Message<Result: Send> + Send + 'static,
     {
-        // a year stands for "no limit", which would overflow
-        let deadline = Instant::now() + self.within.min(Duration::from_secs(365 * 86_400));
+        let deadline = Instant::now() + self.within.min(LONGEST_LIMIT);
         let partition = self.partition().await?;
-        let timed_out = |why| AskError::TimedOut { partition: partition.clone(), why };
-        if let Some((claim, actor)) = self.ready(&partition, deadline).await? {
+
+        if let Some(ReadyActor { claim, actor }) = self.ready(&partition, deadline).await? {
             let answer = timeout_at(deadline, actor.send(message)).await;
+
+            // if the claim is fenced, another member may have owned the partition when the actor answered
             if !claim.gate.is_fenced() {
-                let answer =
-                    answer.map_err(|_| timed_out("the partition's actor did not answer".to_owned()))?;
-                return answer.map_err(|_| AskError::ActorEnded(partition));
+                return match answer {
+                    Ok(Ok(answer)) => Ok(answer),
+                    Ok(Err(_)) => Err(AskError::ActorEnded(partition)),
+                    Err(_) => {
+                        let why = "the partition's actor did not answer".to_owned();
+                        Err(AskError::TimedOut { partition, why })
+                    }
+                };
             }
         }
-        let view = timeout_at(deadline, timeout(OWNER_LOOKUP, self.member.group())).await;
-        let view = view.into_iter().flatten().flatten().next().unwrap_or_default();
-        let shown =
-            view.partitions.iter().find(|it| *it.topic == *self.topic && it.partition == partition.partition);
-        let owner =
-            shown.and_then(|shown| view.members.iter().find(|it| it.id == shown.owner_member && !it.is_own));
-        let client_id = owner.and_then(|it| it.client_id()).map(str::to_owned);
-        Err(AskError::NotOwner { partition, owner: owner.map(|it| it.id.clone()), client_id })
+
+        let view = match timeout_at(deadline, timeout(OWNER_LOOKUP, self.member.group())).await {
+            Ok(Ok(Ok(view))) => view,
+            _ => GroupView::default(),
+        };
+        Err(not_owner(partition, &view))
     }
 
+    /// The partition to ask. For a key, this also lets the member check the mapping against a sample of the topic.
     async fn partition(&self) -> Result<TopicPartition, AskError> {
         let number = match &self.target {
             Target::Partition(number) => *number,
             Target::Key(key) => {
-                let count = self.member.find(|it| it.registry.partition_count(&self.topic)).await;
-                let count = count.ok_or_else(|| AskError::UnknownTopic(self.topic.to_string()))?;
-                let unknown = || AskError::UnknownPartitioner(self.member.config.partitioner.clone());
-                let partitioner = self.partitioner.ok_or_else(unknown)?;
+                let count = self.member.find(|member| member.registry.partition_count(&self.topic)).await;
+                let Some(count) = count else {
+                    return Err(AskError::UnknownTopic(self.topic.to_string()));
+                };
+                let Some(partitioner) = self.partitioner else {
+                    return Err(AskError::UnknownPartitioner(self.member.config.partitioner.clone()));
+                };
                 let number = partitioner.partition_of(key, count);
 
                 // every partitioner is right about a single partition
@@ -231,6 +264,7 @@ impl<A> Ask<A> {
                 number
             }
         };
+
         Ok(TopicPartition::new(&*self.topic, number))
     }
 
@@ -239,17 +273,22 @@ impl<A> Ask<A> {
         &self,
         partition: &TopicPartition,
         deadline: Instant,
-    ) -> Result<Option<(Arc<OwnedPartition>, Addr<A>)>, AskError>
+    ) -> Result<Option<ReadyActor<A>>, AskError>
     where
         A: Actor,
     {
+        // The position that the actor must reach. It is `NO_OFFSET` until it is known, and then stays, so that new records
+        // cannot prolong the wait.
         let mut log_end = if self.caught_up { NO_OFFSET } else { 0 };
+
         loop {
-            let Some(claim) = self.member.find(|it| it.registry.get(partition)).await else {
+            let Some(claim) = self.member.find(|member| member.registry.get(partition)).await else {
                 return Ok(None);
             };
+
             if log_end == NO_OFFSET && self.asks_leader && claim.gate.is_leased() {
-                match self.member.system.send(LogEnd(partition.clone(), deadline)).await {
+                let request = LogEnd { partition: partition.clone(), deadline };
+                match self.member.system.send(request).await {
                     Ok(Ok(end)) => log_end = end,
                     Ok(Err(why)) => {
                         let why = format!("the end of the log is unknown: {why}");
@@ -258,55 +297,117 @@ impl<A> Ask<A> {
                     Err(_) => return Ok(None),
                 }
             }
+
+            // enabled before the state is read, so that a change after the read ends the wait below
             let mut changed = std::pin::pin!(claim.actor.changed.notified());
             changed.as_mut().enable();
+
             if log_end == NO_OFFSET && !self.asks_leader {
                 log_end = claim.log.high_watermark();
             }
-            // in this order: if the actor ends in between, the position is not credited to its successor
-            let (actor, reached) = (claim.actor.address(), claim.positions.acked().max(0));
-            // a closed claim that is still registered is being replaced by a seek
-            let why = match actor.filter(|_| !claim.gate.is_closed()) {
-                _ if !claim.gate.is_leased() => return Ok(None),
-                None => claim.actor_failure().map_or_else(
-                    || "the partition has no actor: it is loading, or the subscription does not use handle_partitions".to_owned(),
-                    |failure| failure.why,
-                ),
-                Some(_) if log_end == NO_OFFSET => "the partition has not been fetched yet".to_owned(),
-                Some(_) if reached < log_end || self.after.is_some_and(|offset| reached <= offset) => {
-                    match claim.gate.halted_for(HaltReason::Failed).or_else(|| claim.reported_stop()) {
-                        Some(stop) => format!("the partition is stopped at offset {reached}: {}", stop.why),
-                        None => format!("the partition's actor has only come to offset {reached}"),
-                    }
-                }
-                Some(actor) => {
-                    let wrong = || AskError::WrongActor(partition.clone(), type_name::<A>());
-                    let actor = actor.downcast_ref::<Addr<A>>().ok_or_else(wrong)?.clone();
-                    return Ok(Some((Arc::clone(&claim), actor)));
-                }
+
+            let why = match self.readiness(&claim, log_end)? {
+                Readiness::Ready(actor) => return Ok(Some(ReadyActor { claim: Arc::clone(&claim), actor })),
+                Readiness::NotLeased => return Ok(None),
+                Readiness::Waiting(why) => why,
             };
             if Instant::now() >= deadline {
                 return Err(AskError::TimedOut { partition: partition.clone(), why });
             }
-            let _ = timeout_at(deadline.min(Instant::now() + RECHECK), changed).await;
+
+            let next_check = deadline.min(Instant::now() + RECHECK);
+            let _ = timeout_at(next_check, changed).await;
         }
+    }
+
+    /// Checks that the claim has an actor that has reached `log_end`, and has passed the offset of [`Self::after`].
+    fn readiness(&self, claim: &OwnedPartition, log_end: i64) -> Result<Readiness<A>, AskError>
+    where
+        A: Actor,
+    {
+        // in this order: if the actor ends in between, the position is not credited to its successor
+        let mut actor = claim.actor.address();
+        let reached = claim.positions.acked().max(0);
+
+        // a closed claim that is still registered is being replaced by a seek
+        if actor.is_some() && claim.gate.is_closed() {
+            actor = None;
+        }
+        if !claim.gate.is_leased() {
+            return Ok(Readiness::NotLeased);
+        }
+
+        let Some(actor) = actor else {
+            return Ok(Readiness::Waiting(why_without_actor(claim)));
+        };
+        if log_end == NO_OFFSET {
+            return Ok(Readiness::Waiting("the partition has not been fetched yet".to_owned()));
+        }
+        if reached < log_end || self.after.is_some_and(|offset| reached <= offset) {
+            return Ok(Readiness::Waiting(why_behind(claim, reached)));
+        }
+
+        match actor.downcast_ref::<Addr<A>>() {
+            Some(actor) => Ok(Readiness::Ready(actor.clone())),
+            None => Err(AskError::WrongActor(claim.topic_partition.clone(), type_name::<A>())),
+        }
+    }
+}
+
+/// The error for a partition that this member may not answer for. It names the owner if `view` shows another member as that.
+fn not_owner(partition: TopicPartition, view: &GroupView) -> AskError {
+    let shown = view
+        .partitions
+        .iter()
+        .find(|shown| *shown.topic == *partition.topic && shown.partition == partition.partition);
+    let owner = shown.and_then(|shown| {
+        view.members.iter().find(|member| member.id == shown.owner_member && !member.is_own)
+    });
+
+    AskError::NotOwner {
+        partition,
+        owner: owner.map(|owner| owner.id.clone()),
+        client_id: owner.and_then(|owner| owner.client_id()).map(str::to_owned),
+    }
+}
+
+fn why_without_actor(claim: &OwnedPartition) -> String {
+    match claim.actor_failure() {
+        Some(failure) => failure.why,
+        None => {
+            "the partition has no actor: it is loading, or the subscription does not use handle_partitions"
+                .to_owned()
+        }
+    }
+}
+
+fn why_behind(claim: &OwnedPartition, reached: i64) -> String {
+    match claim.gate.halted_for(HaltReason::Failed).or_else(|| claim.reported_stop()) {
+        Some(stop) => format!("the partition is stopped at offset {reached}: {}", stop.why),
+        None => format!("the partition's actor has only come to offset {reached}"),
     }
 }
 
 /// Requests the end of a partition's log from its leader, with retries until the deadline.
 #[derive(Message)]
 #[rtype(result = "Result<i64, String>")]
-struct LogEnd(TopicPartition, Instant);
+struct LogEnd {
+    partition: TopicPartition,
+    deadline: Instant,
+}
 
 impl Handler<LogEnd> for ConsumerSystem {
     type Result = ResponseFuture<Result<i64, String>>;
 
-    fn handle(&mut self, LogEnd(partition, deadline): LogEnd, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, LogEnd { partition, deadline }: LogEnd, _: &mut Self::Context) -> Self::Result {
         // acknowledged writes can lie beyond the last stable offset
         let admin = KafkaAdmin::with(self.parts.client()).with_timeout(deadline - Instant::now());
+
         Box::pin(async move {
-            let found = admin.log_offsets(std::slice::from_ref(&partition), LATEST).await.remove(&partition);
-            found.transpose()?.flatten().ok_or_else(|| "the leader returned no offset".to_owned())
+            let mut offsets = admin.log_offsets(std::slice::from_ref(&partition), LATEST).await;
+            let end = offsets.remove(&partition).transpose()?.flatten();
+
+            end.ok_or_else(|| "the leader returned no offset".to_owned())
         })
     }
 }

@@ -44,11 +44,11 @@ impl ConsumerHandle {
         };
 
         // a member of a share group has no claims, and no totals
-        let claim = owner.registry.get(&partition);
-        if claim.is_some_and(|claim| claim.positions.with(|outbox| outbox.discard_totals(offset))) {
-            Ok(())
-        } else {
-            Err(DiscardError::NotBlocking { partition, offset })
-        }
+        let is_discarded = match owner.registry.get(&partition) {
+            Some(claim) => claim.positions.with(|outbox| outbox.discard_totals(offset)),
+            None => false,
+        };
+
+        if is_discarded { Ok(()) } else { Err(DiscardError::NotBlocking { partition, offset }) }
     }
 }

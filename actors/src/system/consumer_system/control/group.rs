@@ -17,29 +17,46 @@ impl Handler<Group> for ConsumerSystem {
     type Result = ResponseFuture<Result<GroupView, GroupViewError>>;
 
     fn handle(&mut self, _: Group, ctx: &mut Self::Context) -> Self::Result {
-        let (system, reader) = (ctx.address(), self.parts.group_reader.clone());
+        let system = ctx.address();
+        let reader = self.parts.group_reader.clone();
         let group = self.parts.config.group_id.clone();
         let has_group = self.parts.config.has_group();
+
         Box::pin(async move {
             let error = |why| GroupViewError::new(&group, why);
-            let status =
+            let read_status =
                 async || system.send(GetStatus).await.map_err(|_| error("the consumer system has shut down"));
+
             if !has_group {
-                return Ok(own_view(&status().await?));
+                let status = read_status().await?;
+                return Ok(own_view(&status));
             }
-            let read = reader.send(ReadGroup { own: Vec::new() }).await;
-            let view = read.map_err(|_| error("the group reader is being restarted; try again"))??;
+
+            let reply = reader.send(ReadGroup { own: Vec::new() }).await;
+            let view = reply.map_err(|_| error("the group reader is being restarted; try again"))??;
+
             // after the read, because a member that joins meanwhile learns its member id only then
-            let status = status().await?;
-            let ids = status.members().into_iter().flat_map(|it| {
-                let shares = it.share.iter().flat_map(|share| share.member_ids.clone());
-                shares
-                    .chain([it.consumer_id.clone()])
-                    .chain(it.membership.as_ref().and_then(|it| it.member_id.clone()))
-            });
-            Ok(with_own(view, &Vec::from_iter(ids)))
+            let status = read_status().await?;
+            Ok(with_own(view, &own_ids(&status)))
         })
     }
+}
+
+/// Every id under which a view can list the member or one of its added members.
+fn own_ids(status: &Status) -> Vec<String> {
+    let mut ids = Vec::new();
+
+    for member in status.members() {
+        if let Some(share) = &member.share {
+            ids.extend(share.member_ids.clone());
+        }
+        ids.push(member.consumer_id.clone());
+        if let Some(membership) = &member.membership {
+            ids.extend(membership.member_id.clone());
+        }
+    }
+
+    ids
 }
 
 /// The view of a member without a group: itself and its added members, with no committed offsets.
@@ -49,6 +66,7 @@ fn own_view(status: &Status) -> GroupView {
         taken_ms: status.taken_ms,
         ..GroupView::default()
     };
+
     for member in status.members() {
         view.members.push(GroupMember {
             id: member.consumer_id.clone(),
@@ -57,20 +75,22 @@ fn own_view(status: &Status) -> GroupView {
             owned: member.partitions.len() as u32,
             ..GroupMember::default()
         });
-        view.partitions.extend(member.partitions.iter().map(|it| GroupPartition {
-            topic: it.topic.clone(),
-            partition: it.partition,
-            owner_thread: Some(it.thread.clone()),
+
+        view.partitions.extend(member.partitions.iter().map(|owned| GroupPartition {
+            topic: owned.topic.clone(),
+            partition: owned.partition,
+            owner_thread: Some(owned.thread.clone()),
             owner_member: member.consumer_id.clone(),
             is_own: true,
-            since_ms: Some(it.owned_since_ms),
-            log_end: it.high_watermark,
-            lag: it.lag,
+            since_ms: Some(owned.owned_since_ms),
+            log_end: owned.high_watermark,
+            lag: owned.lag,
             exists: Some(true),
             is_subscribed: true,
             ..GroupPartition::default()
         }));
     }
+
     view.members.shared_sort_by(|a, b| a.id.cmp(&b.id));
     view.partitions.shared_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     view

@@ -94,6 +94,7 @@ impl ConsumerHandle {
         if let Some(sharing) = self.sharing.upgrade() {
             return sharing.of(partition).is_some();
         }
+
         self.registry.get(partition).is_some()
     }
 
@@ -111,13 +112,13 @@ impl ConsumerHandle {
     /// Returns the streams of a topic subscribed to with [`Builder::pull`]. Call this once per topic: each stream
     /// supports one consumer, and a second copy would compete with the first for its records.
     pub fn streams(&self, topic: &str) -> Vec<KafkaStream> {
-        self.pulled(Some(topic))
+        self.pulled_streams(Some(topic))
     }
 
     /// Returns the streams of the [`Builder::pull_matching`] subscription. Like [`streams`](Self::streams), call this
     /// only once.
     pub fn matching_streams(&self) -> Vec<KafkaStream> {
-        self.pulled(None)
+        self.pulled_streams(None)
     }
 
     /// Like [`streams`](Self::streams), with the records decoded by the subscription's decoder, whose output is `T`.
@@ -136,45 +137,59 @@ impl ConsumerHandle {
         self.decoded(None)
     }
 
+    /// The decoded streams of the subscription to `topic`, or of the one with a filter for `None`.
     fn decoded<T: 'static>(&self, topic: Option<&str>) -> Result<Vec<DecodedStream<T>>, StartError> {
         let invalid =
             |why| StartError::Subscription(format!("{}: {why}", topic.unwrap_or("the topic filter")));
-        let asked =
-            self.pulled.iter().find(|it| it.topics.name() == topic).and_then(|it| it.decoder.as_ref());
-        let (decoder, output) = asked
-            .ok_or_else(|| invalid("not pulled; end its subscription with .decoder(..).pull()".to_owned()))?;
-        let decoder = decoder.downcast_ref::<Arc<dyn Decoder<Output = T>>>().ok_or_else(|| {
-            invalid(format!(
-                "its decoder returns {output}, not {}; ask for that type",
-                std::any::type_name::<T>()
-            ))
-        })?;
+
+        let subscribed = self.pulled.iter().find(|subscribed| subscribed.topics.name() == topic);
+        let Some((decoder, output)) = subscribed.and_then(|subscribed| subscribed.decoder.as_ref()) else {
+            return Err(invalid("not pulled; end its subscription with .decoder(..).pull()".to_owned()));
+        };
+        let Some(decoder) = decoder.downcast_ref::<Arc<dyn Decoder<Output = T>>>() else {
+            let requested = std::any::type_name::<T>();
+            return Err(invalid(format!("its decoder returns {output}, not {requested}; ask for that type")));
+        };
+
         let decoded = |stream| DecodedStream { stream, decoder: Arc::clone(decoder) };
-        Ok(self.pulled(topic).into_iter().map(decoded).collect())
+        Ok(self.pulled_streams(topic).into_iter().map(decoded).collect())
     }
 
-    fn pulled(&self, topic: Option<&str>) -> Vec<KafkaStream> {
-        let asked = self.pulled.iter().filter(|it| it.topics.name() == topic);
-        let needs_acks = asked.clone().any(|subscribed| subscribed.needs_acks);
-        let indices = asked.flat_map(|it| 0..it.streams);
-        let streams = indices.filter_map(|index| self.streams.get(topic, index));
+    /// The streams of the subscription to `topic`, or of the one with a filter for `None`.
+    fn pulled_streams(&self, topic: Option<&str>) -> Vec<KafkaStream> {
+        let subscriptions = self.pulled.iter().filter(|subscribed| subscribed.topics.name() == topic);
+        let needs_acks = subscriptions.clone().any(|subscribed| subscribed.needs_acks);
         let options = ReadOptions::from(&*self.config);
-        let stream = |stream: &StreamHandle| {
-            let tally = Tally::new(self.commit_after.clone());
-            let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout)
-                .seeking_through(self.offsets.system().inbox());
-            if self.config.auto_offset_store && !needs_acks {
-                return pulled;
+
+        subscriptions
+            .flat_map(|subscribed| 0..subscribed.streams)
+            .filter_map(|index| self.streams.get(topic, index))
+            .map(|stream| self.open_stream(stream, options, needs_acks))
+            .collect()
+    }
+
+    /// The application's end of a pulled stream. It tracks open records unless each pull acknowledges the previous record.
+    fn open_stream(&self, stream: &StreamHandle, options: ReadOptions, needs_acks: bool) -> KafkaStream {
+        let tally = Tally::new(self.commit_after.clone());
+        let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout)
+            .seeking_through(self.offsets.system().inbox());
+        if self.config.auto_offset_store && !needs_acks {
+            return pulled;
+        }
+
+        let commit_after = self.commit_after.clone();
+        let count_acknowledged = Box::new(move |records| {
+            if let Some(commit_after) = &commit_after {
+                commit_after.add(records as u32);
             }
-            let after = self.commit_after.clone();
-            let count = Box::new(move |records| after.iter().for_each(|it| it.add(records as u32)));
-            let puller = Puller::new(stream.name.clone(), self.config.pull_max_open_records as usize, count);
-            if needs_acks {
-                puller.shows(Habit::Acks);
-            }
-            pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))
-        };
-        streams.map(stream).collect()
+        });
+        let max_open_records = self.config.pull_max_open_records as usize;
+        let puller = Puller::new(stream.name.clone(), max_open_records, count_acknowledged);
+        if needs_acks {
+            puller.shows(Habit::Acks);
+        }
+
+        pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))
     }
 
     /// Returns a builder for adding subscriptions at runtime. Add them to the builder, then start it.
@@ -188,10 +203,12 @@ impl ConsumerHandle {
     /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
     /// [`commit_after`](Builder::commit_after) as a default, and counts its own records.
     pub fn subscribe(&self) -> Builder {
-        let mut config = ConsumerConfig::clone(&self.config);
         let number = self.added.fetch_add(1, Ordering::Relaxed) + 1;
+
+        let mut config = ConsumerConfig::clone(&self.config);
         config.consumer_id = config.consumer_id.map(|id| format!("{id}.{number}"));
         config.group_instance_id = config.group_instance_id.map(|id| format!("{id}.{number}"));
+
         let commit_after = self.commit_after.as_ref().map_or(0, |after| after.records());
         Builder::new(config).commit_after(commit_after).add_to(self.system.clone(), self.ports.clone())
     }
@@ -225,7 +242,9 @@ impl ConsumerHandle {
     /// [`health`](kafka_troupe_proto::health) defines the states. The result is [`Health::Ended`] if the system has
     /// shut down or does not respond within 5 s.
     pub async fn health(&self) -> Health {
-        match with_runtime(async { timeout(HEALTH_TIMEOUT, self.status()).await }).await {
+        let status = with_runtime(async { timeout(HEALTH_TIMEOUT, self.status()).await }).await;
+
+        match status {
             Ok(Ok(status)) => status.health(),
             _ => Health::Ended,
         }

@@ -74,7 +74,7 @@ impl Handler<KeyMapped> for ConsumerSystem {
         let reading = Box::pin(read_sample(Arc::clone(&self.parts), mapping.clone()));
         ctx.spawn(reading.into_actor(self).map(move |sample, this, _| {
             if !sample.is_empty() {
-                let next = judge(&mapping, &sample);
+                let next = check_sample(&mapping, &sample);
                 this.key_sampling.by_topic.insert(topic, next);
             }
         }));
@@ -117,8 +117,8 @@ async fn read_sample(parts: Arc<Parts>, mapping: KeyMapped) -> Vec<SampledKey> {
     sample
 }
 
-/// Logs a warning if a sampled key is in another partition than the mapping chooses.
-fn judge(mapping: &KeyMapped, sample: &[SampledKey]) -> NextSample {
+/// Logs a warning if a sampled key is in another partition than the mapping chooses. Returns when to sample again.
+fn check_sample(mapping: &KeyMapped, sample: &[SampledKey]) -> NextSample {
     let misplaced_by = |partitioner: Partitioner| {
         let is_misplaced = |sampled: &&SampledKey| {
             partitioner.partition_of(&sampled.key, mapping.partition_count) != sampled.partition

@@ -25,8 +25,9 @@ use crate::data::registry::{OwnedPartition, TopicRegistry};
 use crate::system::consumer_system::{Commit, ConsumerHandle, ConsumerSystem};
 
 /// How long a commit waits for the committer to restart. Must exceed the longest restart backoff.
-const RESTARTED: Duration = Duration::from_secs(10);
-const RETRY: Duration = Duration::from_millis(20);
+const RESTART_LIMIT: Duration = Duration::from_secs(10);
+/// The time between two attempts during that wait.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A cloneable handle for committing offsets. [`Builder::offsets`](crate::system::consumer_system::Builder::offsets) creates it before the
 /// member starts, so a handler factory can pass it to each handler.
@@ -90,8 +91,11 @@ impl Offsets {
     ) -> BoxFuture<'static, Result<CommittedOffset, CommitError>> {
         let partition = TopicPartition::new(record.topic(), record.partition());
         let committing = self.commit_offsets([(partition.clone(), record.offset() + 1)]);
+
         Box::pin(async move {
-            match committing.await?.of(&partition.topic, partition.partition) {
+            let outcomes = committing.await?;
+
+            match outcomes.of(&partition.topic, partition.partition) {
                 Some(Err(CommitError::Backwards { stored, .. })) => {
                     Ok(CommittedOffset { offset: *stored, written: false })
                 }
@@ -115,21 +119,27 @@ impl Handler<Commit> for ConsumerSystem {
         if self.parts.sharing.is_some() {
             return Box::pin(async { Err(CommitError::ShareGroup) });
         }
+
         self.forget_ended();
-        let (committer, registry) = (self.parts.committer.clone(), Arc::clone(&self.parts.registry));
+        let committer = self.parts.committer.clone();
+        let registry = Arc::clone(&self.parts.registry);
         let added = self.added.clone();
+
         Box::pin(async move {
             let own = commit_by(&committer, &what, "asked for");
-            let (own, answers) =
-                tokio::join!(own, tasks::join_all(added.iter().map(|member| commit_by_added(member, &what))));
-            let registries = std::iter::once(&registry).chain(added.iter().map(|member| &member.registry));
-            let answers = registries.zip(std::iter::once(own).chain(answers));
-            let answers: Vec<_> = answers.filter_map(|(its, answer)| Some((its, answer?))).collect();
-            if answers.iter().all(|(_, answer)| answer.is_err()) {
+            let others = tasks::join_all(added.iter().map(|member| commit_by_added(member, &what)));
+            let (own, others) = tokio::join!(own, others);
+
+            let results = Vec::from_iter(std::iter::once(own).chain(others));
+            if !results.iter().flatten().any(Result::is_ok) {
                 return Err(CommitError::NotRunning);
             }
-            let outcomes =
-                answers.into_iter().map(|(its, answer)| answer.unwrap_or_else(|_| failed(its, &what)));
+
+            let registries = std::iter::once(&registry).chain(added.iter().map(|member| &member.registry));
+            let outcomes = registries.zip(results).filter_map(|(registry, result)| match result? {
+                Ok(outcome) => Some(outcome),
+                Err(_) => Some(all_failed(registry, &what)),
+            });
             Ok(outcomes.reduce(|all, outcome| merged(&all, &outcome)).unwrap_or_default())
         })
     }
@@ -141,62 +151,82 @@ impl Handler<CommitDue> for ConsumerSystem {
     fn handle(&mut self, _: CommitDue, ctx: &mut Self::Context) {
         let Some(after) = self.parts.commit_after.clone() else { return };
         let committer = self.parts.committer.clone();
+
         let committing = async move {
             loop {
                 after.begin();
                 // the committer logs failures, and the next commit covers these records
                 let _ = commit_by(&committer, &ToCommit::Acknowledged, "commit_after").await;
+
                 if !after.is_due_again() {
                     return;
                 }
             }
         };
+
         ctx.spawn(committing.into_actor(self));
     }
 }
 
 /// The result of one member's commit; `None` if the member has shut down and so owns nothing.
-type Answer = Option<Result<CommitOutcome, CommitError>>;
+type MemberCommit = Option<Result<CommitOutcome, CommitError>>;
 
 /// Commits through a member's committer, and retries if the committer restarts. There is no timeout here: the offset
 /// stores have their own, and concurrent retries would pile up.
-async fn commit_by(committer: &Slot<OffsetCommitter>, what: &ToCommit, why: &'static str) -> Answer {
-    let (mut left, mut restart_wait) = (what.clone(), RestartWait::default());
-    let mut done: Option<CommitOutcome> = None;
+async fn commit_by(committer: &Slot<OffsetCommitter>, what: &ToCommit, why: &'static str) -> MemberCommit {
+    let mut remaining = what.clone();
+    let mut restart_wait = RestartWait::default();
+    let mut outcomes: Option<CommitOutcome> = None;
+
     while let Some(committer) = committer.address() {
-        if let Ok(outcome) = committer.send(CommitNow { what: left.clone(), why }).await {
-            let is_whole = !outcome.iter().any(|(_, outcome)| is_cut_off(outcome));
-            if let ToCommit::Offsets(offsets) = &mut left {
-                // retry only interrupted partitions: repeating a finished one could request an outdated offset
-                offsets.retain(|it, _| outcome.of(&it.topic, it.partition).is_some_and(is_cut_off));
+        let reply = committer.send(CommitNow { what: remaining.clone(), why }).await;
+
+        if let Ok(outcome) = reply {
+            let is_complete = !outcome.iter().any(|(_, result)| is_interrupted(result));
+
+            // retry only interrupted partitions: repeating a finished one could request an outdated offset
+            if let ToCommit::Offsets(offsets) = &mut remaining {
+                offsets.retain(|key, _| outcome.of(&key.topic, key.partition).is_some_and(is_interrupted));
             }
-            done.get_or_insert_default().extend(outcome);
-            if is_whole {
-                return done.map(Ok);
+
+            outcomes.get_or_insert_default().extend(outcome);
+            if is_complete {
+                return outcomes.map(Ok);
             }
         }
-        if !restart_wait.lasts().await {
-            return Some(done.ok_or(CommitError::NotRunning));
+
+        if restart_wait.is_over() {
+            return Some(outcomes.ok_or(CommitError::NotRunning));
         }
+        sleep(RETRY_DELAY).await;
     }
-    done.map(Ok)
+
+    outcomes.map(Ok)
 }
 
 /// Whether the commit was interrupted because the offsets channel ended with its committer.
-fn is_cut_off(outcome: &Result<CommittedOffset, CommitError>) -> bool {
+fn is_interrupted(outcome: &Result<CommittedOffset, CommitError>) -> bool {
     matches!(outcome, Err(CommitError::NotRunning))
 }
 
 /// Commits through an added member, which may shut down separately at any time.
-async fn commit_by_added(member: &ConsumerHandle, what: &ToCommit) -> Answer {
+async fn commit_by_added(member: &ConsumerHandle, what: &ToCommit) -> MemberCommit {
     let mut restart_wait = RestartWait::default();
+
     loop {
-        match member.offsets().commit_these(what.clone()).await {
-            Err(CommitError::NotRunning) if !member.address().connected() => return None,
-            // the member is shutting down, and its committer has already stopped
-            Err(CommitError::NotRunning) if restart_wait.lasts().await => {}
-            outcome => return Some(outcome),
+        let result = member.offsets().commit_these(what.clone()).await;
+        if !matches!(result, Err(CommitError::NotRunning)) {
+            return Some(result);
         }
+        if !member.address().connected() {
+            return None;
+        }
+
+        // the member is shutting down, and its committer has already stopped
+        if restart_wait.is_over() {
+            return Some(result);
+        }
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -207,44 +237,54 @@ struct RestartWait {
 }
 
 impl RestartWait {
-    /// Sleeps before the next attempt, or returns `false` if the time is up.
-    async fn lasts(&mut self) -> bool {
-        let lasts = self.since.get_or_insert_with(Instant::now).elapsed() < RESTARTED;
-        if lasts {
-            sleep(RETRY).await;
-        }
-        lasts
+    /// Whether the time is up. It begins with the first call.
+    fn is_over(&mut self) -> bool {
+        let since = self.since.get_or_insert_with(Instant::now);
+        since.elapsed() >= RESTART_LIMIT
     }
 }
 
 /// The outcome for a member whose committer did not restart: every requested partition fails.
-fn failed(registry: &TopicRegistry, what: &ToCommit) -> CommitOutcome {
-    let is_asked_for = |it: &OwnedPartition| match what {
-        ToCommit::Acknowledged => it.positions.acked() >= 0,
-        ToCommit::Offsets(offsets) => offsets.contains_key(&it.topic_partition),
+fn all_failed(registry: &TopicRegistry, what: &ToCommit) -> CommitOutcome {
+    let is_requested = |claim: &OwnedPartition| match what {
+        ToCommit::Acknowledged => claim.positions.acked() >= 0,
+        ToCommit::Offsets(offsets) => offsets.contains_key(&claim.topic_partition),
     };
-    let its = registry.committable().into_iter().filter(|it| is_asked_for(it));
-    its.map(|it| (it.topic_partition.clone(), Err(CommitError::NotRunning))).collect()
+
+    let requested = registry.committable().into_iter().filter(|claim| is_requested(claim));
+    requested.map(|claim| (claim.topic_partition.clone(), Err(CommitError::NotRunning))).collect()
 }
 
 /// Merges the outcomes of two members. The owner's result overrides `NotOwned`. Both may report a partition that is
 /// moving between them; then the higher offset wins.
 fn merged(one: &CommitOutcome, other: &CommitOutcome) -> CommitOutcome {
     let mut all: BTreeMap<&TopicPartition, &Result<CommittedOffset, CommitError>> = one.iter().collect_tree();
+
     for (partition, outcome) in other.iter() {
         let known = all.entry(partition).or_insert(outcome);
-        if weight(outcome) > weight(known) {
+        if Precedence::of(outcome) > Precedence::of(known) {
             *known = outcome;
         }
     }
+
     all.into_iter().map(|(partition, outcome)| (partition.clone(), outcome.clone())).collect()
 }
 
-fn weight(outcome: &Result<CommittedOffset, CommitError>) -> (u8, i64) {
-    match outcome {
-        Ok(committed) => (2, committed.offset),
-        Err(CommitError::NotOwned(_)) => (0, 0),
-        Err(_) => (1, 0),
+/// Which of two members' results for one partition is reported: the greater.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Precedence {
+    NotOwned,
+    Failed,
+    Committed { offset: i64 },
+}
+
+impl Precedence {
+    fn of(outcome: &Result<CommittedOffset, CommitError>) -> Self {
+        match outcome {
+            Ok(committed) => Self::Committed { offset: committed.offset },
+            Err(CommitError::NotOwned(_)) => Self::NotOwned,
+            Err(_) => Self::Failed,
+        }
     }
 }
 

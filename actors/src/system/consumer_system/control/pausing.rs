@@ -64,7 +64,8 @@ impl ConsumerHandle {
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,
     ) -> Result<(), PauseError> {
-        self.system.send(Pause(partitions.into_iter().collect())).await.unwrap_or(Err(PauseError::NotRunning))
+        let pause = Pause(partitions.into_iter().collect());
+        self.system.send(pause).await.unwrap_or(Err(PauseError::NotRunning))
     }
 
     /// Resumes partitions at their acknowledged position. This applies to [paused](Self::pause) partitions, and to
@@ -77,10 +78,8 @@ impl ConsumerHandle {
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,
     ) -> Result<(), PauseError> {
-        self.system
-            .send(Resume(partitions.into_iter().collect()))
-            .await
-            .unwrap_or(Err(PauseError::NotRunning))
+        let resume = Resume(partitions.into_iter().collect());
+        self.system.send(resume).await.unwrap_or(Err(PauseError::NotRunning))
     }
 
     /// [Pauses](Self::pause) all partitions of a topic, including those claimed later, until
@@ -110,6 +109,7 @@ impl Parts {
             let topic = Arc::clone(&claim.topic_partition.topic);
             by_stream.entry((topic, claim.thread.index())).or_default().push(claim);
         }
+
         for ((topic, index), claims) in by_stream {
             if let Some(stream) = self.streams.of(&topic, index) {
                 stream.queue.do_send(HaltsChanged(claims));
@@ -120,18 +120,21 @@ impl Parts {
 
 impl ConsumerSystem {
     /// Applies `change` to the partitions that this member owns, and returns the others.
-    fn change(
+    fn change_owned(
         &self,
         partitions: Vec<TopicPartition>,
         change: impl Fn(&TopicPartition) -> Option<Arc<OwnedPartition>>,
     ) -> Vec<TopicPartition> {
-        let (mut claims, mut others) = (Vec::new(), Vec::new());
+        let mut claims = Vec::new();
+        let mut others = Vec::new();
+
         for partition in partitions {
             match change(&partition) {
                 Some(claim) => claims.push(claim),
                 None => others.push(partition),
             }
         }
+
         self.parts.notify_halts(claims);
         others
     }
@@ -141,55 +144,63 @@ impl ConsumerSystem {
         &mut self,
         mut others: Vec<TopicPartition>,
         message: impl Fn(Vec<TopicPartition>) -> M + 'static,
-    ) -> Changing
+    ) -> PauseReply
     where
         Self: Handler<M>,
         M: Message<Result = Result<(), PauseError>> + Send + 'static,
     {
         self.forget_ended();
         let added = self.added.clone();
+
         Box::pin(async move {
             for member in added {
                 if others.is_empty() {
                     break;
                 }
+
                 match member.address().send(message(others.clone())).await {
                     Ok(Ok(())) => others.clear(),
-                    Ok(Err(PauseError::NotOwned(still))) => others = still,
+                    Ok(Err(PauseError::NotOwned(remaining))) => others = remaining,
                     Ok(Err(PauseError::NotRunning)) | Err(_) => {}
                 }
             }
+
             if others.is_empty() { Ok(()) } else { Err(PauseError::NotOwned(others)) }
         })
     }
 
     /// Forwards a message to all added members, ignoring any that have shut down.
-    fn forward_to_added<M>(&mut self, message: &M) -> Changing
+    fn forward_to_added<M>(&mut self, message: &M) -> PauseReply
     where
         Self: Handler<M>,
         M: Message<Result = Result<(), PauseError>> + Clone + Send + 'static,
     {
         self.forget_ended();
-        let telling: Vec<_> = self.added.iter().map(|it| it.address().send(message.clone())).collect();
+        let replies: Vec<_> =
+            self.added.iter().map(|member| member.address().send(message.clone())).collect();
+
         Box::pin(async move {
-            tasks::join_all(telling).await;
+            tasks::join_all(replies).await;
             Ok(())
         })
     }
 }
 
-type Changing = ResponseFuture<Result<(), PauseError>>;
+type PauseReply = ResponseFuture<Result<(), PauseError>>;
 
 impl Handler<Pause> for ConsumerSystem {
-    type Result = Changing;
+    type Result = PauseReply;
 
     fn handle(&mut self, Pause(partitions): Pause, _: &mut Self::Context) -> Self::Result {
         tracing::info!(partitions = list(&partitions), why = "the application", "paused");
+
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
-            return self.change_others(sharing.set_paused(partitions, true), Pause);
+            let others = sharing.set_paused(partitions, true);
+            return self.change_others(others, Pause);
         }
-        let others = self.change(partitions, |partition| {
+
+        let others = self.change_owned(partitions, |partition| {
             self.parts.registry.pause(partition, "paused by the application")
         });
         self.change_others(others, Pause)
@@ -197,37 +208,49 @@ impl Handler<Pause> for ConsumerSystem {
 }
 
 impl Handler<Resume> for ConsumerSystem {
-    type Result = Changing;
+    type Result = PauseReply;
 
     fn handle(&mut self, Resume(partitions): Resume, _: &mut Self::Context) -> Self::Result {
         tracing::info!(partitions = list(&partitions), why = "the application", "resumed");
+
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
-            return self.change_others(sharing.set_paused(partitions, false), Resume);
+            let others = sharing.set_paused(partitions, false);
+            return self.change_others(others, Resume);
         }
-        let others = self.change(partitions, |partition| self.parts.registry.resume(partition));
+
+        let others = self.change_owned(partitions, |partition| self.parts.registry.resume(partition));
         self.change_others(others, Resume)
     }
 }
 
 impl Handler<PauseTopic> for ConsumerSystem {
-    type Result = Changing;
+    type Result = PauseReply;
 
     fn handle(&mut self, pause: PauseTopic, _: &mut Self::Context) -> Self::Result {
         tracing::info!(topic = pause.0, why = "the application", "paused");
-        self.parts.notify_halts(self.parts.registry.pause_topic(&pause.0));
+
+        let claims = self.parts.registry.pause_topic(&pause.0);
+        self.parts.notify_halts(claims);
+
         self.forward_to_added(&pause)
     }
 }
 
 impl Handler<ResumeTopic> for ConsumerSystem {
-    type Result = Changing;
+    type Result = PauseReply;
 
     fn handle(&mut self, resume: ResumeTopic, _: &mut Self::Context) -> Self::Result {
         tracing::info!(topic = resume.0, why = "the application", "resumed");
-        self.parts.notify_halts(self.parts.registry.resume_topic(&resume.0));
+
+        let claims = self.parts.registry.resume_topic(&resume.0);
+        self.parts.notify_halts(claims);
+
         #[cfg(feature = "share")]
-        self.parts.sharing.iter().for_each(|it| it.retry_topic(&resume.0));
+        if let Some(sharing) = &self.parts.sharing {
+            sharing.retry_topic(&resume.0);
+        }
+
         self.forward_to_added(&resume)
     }
 }

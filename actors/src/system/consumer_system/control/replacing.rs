@@ -13,6 +13,7 @@ use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// How long a replacement waits for the previous actor, whose mailbox is still open during `Actor::stopped`.
 const ENDING_LIMIT: Duration = Duration::from_secs(1);
+/// The time between two checks during that wait.
 const ENDING_CHECK: Duration = Duration::from_millis(5);
 
 /// Why a subscription did not get a new actor. It keeps the one that it had.
@@ -88,8 +89,8 @@ impl ConsumerHandle {
     }
 
     async fn replace<T: Mailbox>(&self, topic: &str, mailbox: T) -> Result<(), ReplaceError> {
-        let found = self.system.send(FindTarget(topic.to_owned())).await;
-        let found = found.map_err(|_| ReplaceError::NotRunning)?;
+        let reply = self.system.send(FindTarget(topic.to_owned())).await;
+        let found = reply.map_err(|_| ReplaceError::NotRunning)?;
         let any_target = found.ok_or_else(|| ReplaceError::NoActor(topic.to_owned()))?;
 
         let Some(target) = (&*any_target as &dyn Any).downcast_ref::<Target<T>>() else {
@@ -134,18 +135,18 @@ impl Handler<TargetReplaced> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, TargetReplaced(replaced): TargetReplaced, _: &mut Self::Context) {
-        let is_concerned = |stream: &str| {
+        let delivers_to_replaced = |stream: &str| {
             let target = self.parts.handlers.get(stream).and_then(target_of);
             target.is_some_and(|target| Arc::ptr_eq(target, &replaced))
         };
 
-        for stream in self.parts.streams.all().filter(|stream| is_concerned(&stream.name)) {
+        for stream in self.parts.streams.all().filter(|stream| delivers_to_replaced(&stream.name)) {
             stream.queue.do_send(ActorReplaced);
         }
 
         #[cfg(feature = "share")]
         for stream in self.parts.sharing.iter().flat_map(|sharing| sharing.streams()) {
-            if is_concerned(&stream.name) {
+            if delivers_to_replaced(&stream.name) {
                 stream.actor.do_send(ActorReplaced);
             }
         }

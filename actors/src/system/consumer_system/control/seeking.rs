@@ -51,7 +51,7 @@ impl Parts {
     }
 }
 
-/// A seek, and how to read it.
+/// A seek, and whether it may act as a skip.
 #[derive(Message, Clone)]
 #[rtype(result = "Result<(), SeekError>")]
 struct SeekRequest {
@@ -63,12 +63,15 @@ struct SeekRequest {
 /// Looks up the offset for the target of a seek.
 #[derive(Message)]
 #[rtype(result = "Result<i64, SeekError>")]
-struct OffsetAt(TopicPartition, SeekTarget);
+struct OffsetAt {
+    partition: TopicPartition,
+    target: SeekTarget,
+}
 
 impl Handler<OffsetAt> for ConsumerSystem {
     type Result = ResponseFuture<Result<i64, SeekError>>;
 
-    fn handle(&mut self, OffsetAt(partition, target): OffsetAt, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, OffsetAt { partition, target }: OffsetAt, _: &mut Self::Context) -> Self::Result {
         let parts = Arc::clone(&self.parts);
         Box::pin(async move { parts.offset_of(partition, target).await })
     }
@@ -128,7 +131,7 @@ impl ConsumerHandle {
 
     async fn seek_to(&self, topic: &str, partition: i32, target: SeekTarget) -> Result<i64, SeekError> {
         let key = TopicPartition::new(topic, partition);
-        let found = self.system.send(OffsetAt(key.clone(), target)).await;
+        let found = self.system.send(OffsetAt { partition: key.clone(), target }).await;
         let offset = found.unwrap_or(Err(SeekError::NotRunning(key)))?;
 
         self.seek_exactly(topic, partition, offset).await?;
@@ -155,8 +158,9 @@ impl BeforeStartingPartitions {
         if offset < 0 {
             return Err(SeekError::Negative { partition: partition.clone(), offset });
         }
+
         let is_set = self.pending.seek_in_call(partition, self.call, offset);
-        is_set.then_some(()).ok_or_else(|| SeekError::NotOwned(partition.clone()))
+        if is_set { Ok(()) } else { Err(SeekError::NotOwned(partition.clone())) }
     }
 }
 
@@ -176,13 +180,21 @@ impl Handler<SeekRequest> for ConsumerSystem {
 
         #[cfg(feature = "share")]
         if let Some(sharing) = &self.parts.sharing {
-            let added = self.added.iter().filter_map(|member| member.sharing.upgrade());
-            let mut all = std::iter::once(Arc::clone(sharing)).chain(added);
-            let is_skip = request.may_skip
-                && all.any(|sharing| {
-                    sharing.of(&partition).is_some_and(|share| share.skip_to(&partition, request.seek.offset))
-                });
-            return Box::pin(fut::ready(is_skip.then_some(()).ok_or(SeekError::ShareGroup(partition))));
+            // a share group has no position to move, so only a seek that is a skip can succeed
+            if request.may_skip {
+                let added = self.added.iter().filter_map(|member| member.sharing.upgrade());
+
+                for sharing in std::iter::once(Arc::clone(sharing)).chain(added) {
+                    let Some(share) = sharing.of(&partition) else { continue };
+
+                    let is_skipped = share.skip_to(&partition, request.seek.offset);
+                    if is_skipped {
+                        return Box::pin(fut::ready(Ok(())));
+                    }
+                }
+            }
+
+            return Box::pin(fut::ready(Err(SeekError::ShareGroup(partition))));
         }
 
         self.forget_ended();
@@ -190,7 +202,7 @@ impl Handler<SeekRequest> for ConsumerSystem {
         let added = self.added.clone();
         let sought = async move {
             match seek_own(&parts, request.clone(), None).await {
-                Err(SeekError::NotOwned(_)) => seek_in(&added, request).await,
+                Err(SeekError::NotOwned(_)) => seek_in_added(&added, request).await,
                 outcome => outcome,
             }
         };
@@ -248,16 +260,18 @@ async fn seek_for_stream(
 }
 
 /// Forwards the seek to the added member that owns the partition.
-async fn seek_in(added: &[ConsumerHandle], request: SeekRequest) -> Result<(), SeekError> {
+async fn seek_in_added(added: &[ConsumerHandle], request: SeekRequest) -> Result<(), SeekError> {
     for member in added {
         match member.request_seek(request.clone()).await {
             Err(SeekError::NotOwned(_) | SeekError::NotRunning(_)) => {}
             outcome => return outcome,
         }
     }
+
     Err(SeekError::NotOwned(request.seek.partition))
 }
 
+/// Moves a partition that this member owns, or that waits for its listener. Added members are not asked.
 async fn seek_own(
     parts: &Parts,
     request: SeekRequest,
@@ -269,10 +283,13 @@ async fn seek_own(
     }
 
     // no claim exists until the listener has replied, and the listener may be waiting for this seek
-    if parts.listener.as_ref().is_some_and(|listener| listener.pending.seek_before_start(&partition, offset))
-    {
-        return Ok(());
+    if let Some(listener) = &parts.listener {
+        let is_start_set = listener.pending.seek_before_start(&partition, offset);
+        if is_start_set {
+            return Ok(());
+        }
     }
+
     let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
 
     let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };

@@ -63,7 +63,10 @@ pub enum SkipError {
 
 #[derive(Message)]
 #[rtype(result = "Result<(), SkipError>")]
-struct Skip(TopicPartition, i64);
+struct Skip {
+    partition: TopicPartition,
+    offset: i64,
+}
 
 impl ConsumerHandle {
     /// Gives up the record at `offset`, and resumes its partition. The record must have failed, have output that its topic
@@ -82,27 +85,28 @@ impl ConsumerHandle {
     /// therefore changes nothing.
     pub async fn skip(&self, topic: &str, partition: i32, offset: i64) -> Result<(), SkipError> {
         let partition = TopicPartition::new(topic, partition);
-        self.system
-            .send(Skip(partition.clone(), offset))
-            .await
-            .unwrap_or(Err(SkipError::NotRunning(partition)))
+        let skip = Skip { partition: partition.clone(), offset };
+
+        self.system.send(skip).await.unwrap_or(Err(SkipError::NotRunning(partition)))
     }
 }
 
 impl Handler<Skip> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), SkipError>>;
 
-    fn handle(&mut self, Skip(partition, offset): Skip, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, Skip { partition, offset }: Skip, _: &mut Self::Context) -> Self::Result {
         #[cfg(feature = "share")]
-        if let Some(share) = self.parts.sharing.as_ref().and_then(|it| it.of(&partition)) {
+        if let Some(share) = self.parts.sharing.as_ref().and_then(|sharing| sharing.of(&partition)) {
             return Box::pin(fut::ready(share.skip(partition, offset)));
         }
+
         self.forget_ended();
-        if let Some(owner) = self.added.iter().find(|it| it.reads(&partition)).cloned() {
+        if let Some(owner) = self.added.iter().find(|member| member.reads(&partition)).cloned() {
             return Box::pin(fut::wrap_future(async move {
                 owner.skip(&partition.topic, partition.partition, offset).await
             }));
         }
+
         let skipped = skip(Arc::clone(&self.parts), partition.clone(), offset);
         Box::pin(skipped.into_actor(self).map(move |outcome, this, _| {
             if outcome.is_ok() {
@@ -120,19 +124,19 @@ async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Resu
         return Err(SkipError::ActorEnded(partition));
     }
 
-    let named = claim.blocking_inputs().find(|blocker| blocker.offsets.start == offset);
+    let named = claim.blocking_inputs().find(|input| input.offsets.start == offset);
     if named.is_none()
         && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
     {
         return Err(SkipError::RejectedTotal { partition, offset: total.offset });
     }
 
-    let blocker = named.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
-    if blocker.offsets.end != offset + 1 {
-        return Err(SkipError::UnreadableBatch { partition, offset, resume_at: blocker.offsets.end });
+    let input = named.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
+    if input.offsets.end != offset + 1 {
+        return Err(SkipError::UnreadableBatch { partition, offset, resume_at: input.offsets.end });
     }
 
-    match Recovery::new(&parts, claim, Reason::GiveUp(blocker, Fate::Skipped)).run().await {
+    match Recovery::new(&parts, claim, Reason::GiveUp(input, Fate::Skipped)).run().await {
         Outcome::Done => Ok(()),
         Outcome::NotOwned => Err(SkipError::NotOwned(partition.clone())),
         Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking()),
@@ -142,20 +146,22 @@ async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Resu
 impl Parts {
     /// Fetches a record that the stream may no longer have.
     pub(crate) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
-        let read = ReadOptions::from(&*self.config);
         let mut options = PartitionReadOptions {
             backoff: self.config.refresh_leader_backoff,
             until: ReadUntil::Offset(offset + 1),
-            read,
+            read: ReadOptions::from(&*self.config),
             ..Default::default()
         };
         // the reader must manage every record that the fetchers do
-        options.most_fetch_bytes =
-            options.most_fetch_bytes.max(self.config.fetch_message_max_bytes_limit.cast_signed());
+        let limit_of_fetchers = self.config.fetch_message_max_bytes_limit.cast_signed();
+        options.most_fetch_bytes = options.most_fetch_bytes.max(limit_of_fetchers);
+
         let start = [(claim.topic_partition.clone(), StartAt::Offset(offset))];
-        let first =
+        let first_record =
             async { KafkaAdmin::with(self.client()).read_partitions(start, options).await.next().await };
-        let why = match timeout(self.config.socket_timeout, Box::pin(first)).await {
+
+        let why = match timeout(self.config.socket_timeout, Box::pin(first_record)).await {
+            // in a recreated topic, this offset belongs to another record
             Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.incarnation.is_outdated() => {
                 return Ok(record);
             }
@@ -163,6 +169,7 @@ impl Parts {
             Ok(_) => "it is no longer in the log; skip it".to_owned(),
             Err(_) => "its leader has not responded".to_owned(),
         };
+
         Err(format!("the record at offset {offset} cannot be read: {why}"))
     }
 }

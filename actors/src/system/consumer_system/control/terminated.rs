@@ -44,9 +44,11 @@ impl ConsumerHandle {
 
     async fn shut_down_on_signal(&self) -> io::Result<ShutdownOutcome> {
         let mut signals = Signals::termination()?;
+
         let ended = async {
             match self.joined_eventually().await {
                 Err(error) if self.start_error().is_some() => Err(io::Error::other(error)),
+                // a shutdown that has interrupted the join is no error
                 _ => Ok(self.life.over().await),
             }
         };
@@ -54,9 +56,11 @@ impl ConsumerHandle {
             signal = signals.next() => signal,
             ended = ended => return ended,
         };
+
         let second = async {
             let ignored_until = Instant::now() + SAME_SIGNAL;
             while timeout_at(ignored_until, signals.next()).await.is_ok() {}
+
             signals.next().await
         };
         tokio::select! {

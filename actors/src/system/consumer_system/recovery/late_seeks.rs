@@ -26,6 +26,7 @@ impl Handler<LateSeek> for ConsumerSystem {
     }
 }
 
+/// Moves the partition to each offset that the listener asks for, and then lets it deliver.
 async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
     while let seeking @ ListenerAnswer::Seeking(offset) = start.answer() {
         // a later start of the partition has a call of its own
@@ -33,22 +34,23 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
 
         if claim.may_be_of_old_log(offset) {
             tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
-        } else if !has_read_from(&claim, offset)
-            && let Outcome::SeekFailed(error) = Recovery::new(parts, claim, Reason::Seek(offset)).run().await
-        {
-            if parts.brokers.is_news(&partition, &error.to_string(), MEMORY) {
-                tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
+        } else if !has_read_from(&claim, offset) {
+            let outcome = Recovery::new(parts, claim, Reason::Seek(offset)).run().await;
+
+            if let Outcome::SeekFailed(error) = outcome {
+                if parts.brokers.is_news(&partition, &error.to_string(), MEMORY) {
+                    tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
+                }
+                sleep(RETRY_DELAY).await;
+                continue;
             }
-            sleep(RETRY_DELAY).await;
-            continue;
         }
 
         start.replace_answer(seeking, ListenerAnswer::Sought);
     }
 
-    if let Some(claim) = parts.registry.end_starting(&partition, &start)
-        && let Some(stream) = parts.stream_of(&claim)
-    {
+    let Some(claim) = parts.registry.end_starting(&partition, &start) else { return };
+    if let Some(stream) = parts.stream_of(&claim) {
         stream.queue.do_send(Claimed(partition));
     }
 }

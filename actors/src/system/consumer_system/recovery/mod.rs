@@ -99,7 +99,8 @@ impl<'a> Recovery<'a> {
 
             self.close_and_drain().await;
 
-            if let Some(outcome) = self.replace().await {
+            let replaced = self.replace().await;
+            if let Some(outcome) = replaced {
                 self.restart();
                 return outcome;
             }
@@ -128,6 +129,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
+    /// Ends the claim's deliveries, and waits for as much of its running work as the reason requires.
     async fn close_and_drain(&mut self) {
         let limit = self.parts.config.drain_timeout;
 
@@ -140,9 +142,11 @@ impl<'a> Recovery<'a> {
             }
             Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::GiveUp(..) | Reason::Redelivery => {
                 let held_from = self.held_from();
-                if held_from.is_none() && matches!(self.reason, Reason::Seek(_) | Reason::SeekOrSkip(_)) {
+                let is_seek = matches!(self.reason, Reason::Seek(_) | Reason::SeekOrSkip(_));
+                if is_seek && held_from.is_none() {
                     self.claim.require_finish();
                 }
+
                 self.claim.gate.begin_drain();
                 self.clear_queue();
 
@@ -191,6 +195,7 @@ impl<'a> Recovery<'a> {
                 let copy = self.claim.renewed();
                 // the records before one that has stopped the partition must be delivered again too
                 copy.gate.lift(&[HaltReason::Failed]);
+
                 tracing::debug!(partition = %self.partition(), offset = copy.positions.acked(), "rewinding after an abort");
                 self.install(copy, Outcome::Done)
             }
@@ -204,6 +209,7 @@ impl<'a> Recovery<'a> {
         is_installed.then_some(outcome)
     }
 
+    /// Has the committer install a copy at `offset`. If that fails, a copy at the old position replaces the closed claim.
     async fn seek(&self, offset: i64) -> Option<Outcome> {
         let partition = self.partition().clone();
         let old = self.claim.positions.handled();
@@ -213,7 +219,9 @@ impl<'a> Recovery<'a> {
             Ok(()) => {
                 // the committer installs the copy, so that no commit of the old position can follow that of the new one
                 let seek = CommitSeek { claim: Arc::clone(&self.claim), offset };
-                match self.parts.committer.send(seek).await.unwrap_or(Err(CommitError::NotRunning)) {
+                let reply = self.parts.committer.send(seek).await;
+
+                match reply.unwrap_or(Err(CommitError::NotRunning)) {
                     Ok(Some(_)) => {
                         self.parts.registry.named.forget(&partition);
                         tracing::info!(%partition, old, new = offset, why = "seek", "position set");
@@ -237,7 +245,7 @@ impl<'a> Recovery<'a> {
 
         // in this order, because a late handler may still advance both
         let handled = positions.handled();
-        let deferred = positions.finished();
+        let first_deferred = positions.finished();
 
         if let Some(held) = positions.held_by_output().filter(|held| *held < offset) {
             let has_only_letters = positions.progress(|progress| progress.released().has_only_letters());
@@ -258,12 +266,14 @@ impl<'a> Recovery<'a> {
             return Err(SeekError::NotAcknowledged { partition, offset: first_open });
         }
 
-        if deferred < handled.min(offset) {
-            return Err(SeekError::NotFlushed { partition, deferred });
+        if first_deferred < handled.min(offset) {
+            return Err(SeekError::NotFlushed { partition, deferred: first_deferred });
         }
+
         Ok(())
     }
 
+    /// Installs a copy that does not deliver `record` again.
     async fn give_up(&self, record: &BlockingInput, fate: &Fate) -> Option<Outcome> {
         let claim = &self.claim;
         if !claim.is_held_up_by(record) {
@@ -272,18 +282,27 @@ impl<'a> Recovery<'a> {
 
         if let Fate::Replaced(letter) = fate {
             let letter = Arc::clone(letter);
-            let copy = claim.renewed().replacing(record, Arc::new(move |claim| _ = letter.stage(claim)));
+            let copy = claim.renewed().replacing(
+                record,
+                Arc::new(move |claim| {
+                    let _ = letter.stage(claim);
+                }),
+            );
             return self.install(copy, Outcome::Done);
         }
 
-        if !self.commit_past(record).await {
-            self.install(claim.renewed().omitting(record), Outcome::Done)?;
+        // Record 10 is given up while 8 is unsettled. A commit of 11 would lose 8, so the copy starts at 8 and omits 10.
+        let is_committed = self.commit_past(record).await;
+        if !is_committed {
+            let copy = claim.renewed().omitting(record);
+            self.install(copy, Outcome::Done)?;
         }
 
         claim.name(record.clone());
         if matches!(fate, Fate::Skipped) {
             self.report_skip(record);
         }
+
         Some(Outcome::Done)
     }
 
@@ -295,7 +314,8 @@ impl<'a> Recovery<'a> {
         }
 
         let skip = CommitSkip(Arc::clone(&self.claim), record.clone());
-        matches!(self.parts.committer.send(skip).await, Ok(Ok(Some(_))))
+        let reply = self.parts.committer.send(skip).await;
+        matches!(reply, Ok(Ok(Some(_))))
     }
 
     fn report_skip(&self, record: &BlockingInput) {

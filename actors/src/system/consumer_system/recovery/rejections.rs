@@ -20,12 +20,13 @@ use crate::data::record::Record;
 use crate::data::registry::{OwnedPartition, Rejection};
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
-/// The time between two looks for rejected output.
+/// The time between two checks for rejected output.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The time until the next look, after a record that could not be given up.
+/// The time until the next check, after a record that could not be given up.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 impl ConsumerSystem {
+    /// Starts the checks, unless every failure policy leaves a partition with rejected output stopped.
     pub(crate) fn watch_for_rejections(&self, ctx: &mut Context<Self>) {
         let mut policies = self.parts.handlers.values().map(|handler| &handler.handling().on_failure);
 
@@ -34,6 +35,7 @@ impl ConsumerSystem {
         }
     }
 
+    /// Applies the policy to each claim whose output is rejected, and then schedules the next check.
     fn settle_rejections(&mut self, ctx: &mut Context<Self>) {
         let parts = Arc::clone(&self.parts);
         let claims = parts.registry.matching(|claim| claim.positions.is_full() && !claim.gate.is_closed());
@@ -63,7 +65,8 @@ impl ConsumerSystem {
 async fn settle(parts: &Parts, claim: &Arc<OwnedPartition>) -> Result<(), String> {
     let Some(rejection) = claim.rejection() else { return Ok(()) };
     let Some(handling) = parts.handling_of(claim) else { return Ok(()) };
-    let Some(queue) = parts.stream_of(claim).and_then(|stream| stream.queue.address()) else { return Ok(()) };
+    let Some(stream) = parts.stream_of(claim) else { return Ok(()) };
+    let Some(queue) = stream.queue.address() else { return Ok(()) };
 
     RejectedInput { parts, claim, handling, queue, rejection }.settle().await
 }
@@ -107,9 +110,15 @@ impl RejectedInput<'_> {
             self.read_and_count().await?;
         }
 
-        if !self.claim.gate.is_closed() && self.give_up(Fate::Settled).await {
+        if self.claim.gate.is_closed() {
+            return Ok(());
+        }
+
+        let is_given_up = self.give_up(Fate::Settled).await;
+        if is_given_up {
             self.queue.do_send(Skipped(self.failure()));
         }
+
         Ok(())
     }
 
@@ -122,18 +131,21 @@ impl RejectedInput<'_> {
         if self.claim.is_transactional() {
             self.give_up(Fate::Replaced(Arc::new(letter))).await;
         } else {
+            // the letter is stored first, so that a crash in between repeats the record instead of losing it
             letter.write(self.claim).await.map_err(|error| error.to_string())?;
             self.give_up(Fate::Settled).await;
         }
+
         Ok(())
     }
 
+    /// Builds the record's dead letter for `topic`. `None` if the member writes no letters.
     async fn letter(&self, topic: Arc<str>) -> Result<Option<Letter>, String> {
         let Some(letters) = self.parts.dead_letters(self.handling) else { return Ok(None) };
         let record = self.read_and_count().await?;
 
-        let letter =
-            Destination::new(self.handling, &letters, topic).letter(&record, &self.failure(), &self.queue);
+        let destination = Destination::new(self.handling, &letters, topic);
+        let letter = destination.letter(&record, &self.failure(), &self.queue);
         letter.map(Some).map_err(|error| error.to_string())
     }
 
@@ -155,7 +167,8 @@ impl RejectedInput<'_> {
         }
 
         let reason = Reason::GiveUp(self.rejection.blocker.clone(), fate);
-        matches!(Recovery::new(self.parts, Arc::clone(self.claim), reason).run().await, Outcome::Done)
+        let outcome = Recovery::new(self.parts, Arc::clone(self.claim), reason).run().await;
+        matches!(outcome, Outcome::Done)
     }
 
     /// Whether the writer can drop the rejected output, so that the claim continues.

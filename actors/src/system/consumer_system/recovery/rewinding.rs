@@ -22,29 +22,39 @@ impl Handler<Rewind> for ConsumerSystem {
 }
 
 impl Parts {
-    /// Waits until the transaction coordinator's verdict on the member `is_awaited`, if it has such a coordinator.
-    pub(crate) fn verdict(
+    /// Waits until the transaction coordinator has accepted or refused the member, and `is_awaited` holds for that verdict.
+    /// Returns `Ok` at once if the member has no transactions.
+    pub(crate) fn transaction_verdict(
         &self,
         is_awaited: fn(&Result<(), String>) -> bool,
     ) -> impl Future<Output = Result<(), String>> + use<> {
-        let verdicts = self.writing.transactions.as_ref().map(|it| it.verdict.subscribe());
+        let transactions = self.writing.transactions.as_ref();
+        let verdicts = transactions.map(|transactions| transactions.verdict.subscribe());
+
         async move {
             let Some(mut verdicts) = verdicts else { return Ok(()) };
-            let verdict = verdicts.wait_for(|it| it.as_ref().is_some_and(is_awaited)).await;
-            verdict.ok().and_then(|it| it.clone()).unwrap_or(Ok(()))
+
+            let awaited = verdicts.wait_for(|verdict| verdict.as_ref().is_some_and(is_awaited)).await;
+            awaited.ok().and_then(|verdict| verdict.clone()).unwrap_or(Ok(()))
         }
     }
 }
 
 impl ConsumerSystem {
+    /// Shuts the member down if the transaction coordinator ever refuses it.
     pub(crate) fn stop_if_refused(&self, ctx: &mut Context<Self>) {
-        ctx.spawn(self.parts.verdict(Result::is_err).into_actor(self).map(|verdict, this, ctx| {
-            if let Err(why) = verdict {
-                this.alive.life().cut_off(why);
-                // nothing can commit any more, so the shutdown must not wait for output
-                this.parts.registry.all().iter().for_each(|claim| claim.gate.close());
-                ctx.notify(Shutdown { within: None, why: "the transaction coordinator refused the member" });
+        let refusal = self.parts.transaction_verdict(Result::is_err);
+
+        ctx.spawn(refusal.into_actor(self).map(|verdict, this, ctx| {
+            let Err(why) = verdict else { return };
+            this.alive.life().cut_off(why);
+
+            // nothing can commit any more, so the shutdown must not wait for output
+            for claim in &this.parts.registry.all() {
+                claim.gate.close();
             }
+
+            ctx.notify(Shutdown { within: None, why: "the transaction coordinator refused the member" });
         }));
     }
 }

@@ -69,44 +69,58 @@ impl Handler<WatchJoin> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, _: WatchJoin, ctx: &mut Self::Context) {
-        let joining = outlasting_outages(Arc::clone(&self.parts), Arc::clone(self.alive.life()));
-        ctx.spawn(joining.into_actor(self).map(|joined, this, ctx| {
-            let joined = match joined {
-                Err(JoinError::Group(why)) => Err(JoinError::Group(failure_text(&this.parts.config, &why))),
-                joined => joined,
-            };
+        let joining = join_through_outages(Arc::clone(&self.parts), Arc::clone(self.alive.life()));
+        ctx.spawn(joining.into_actor(self).map(|joined, this, ctx| this.end_first_join(joined, ctx)));
+    }
+}
 
-            let life = this.alive.life();
-            if let Err(error) = &joined {
-                // a shutdown interrupts the join, which is no failure
-                if this.parts.is_stopping() {
-                    return;
-                }
+impl ConsumerSystem {
+    /// Publishes the result of the first join, and shuts the member down if that has failed.
+    fn end_first_join(&self, joined: Result<(), JoinError>, ctx: &mut Context<Self>) {
+        let joined = match joined {
+            Err(JoinError::Group(why)) => Err(JoinError::Group(failure_text(&self.parts.config, &why))),
+            joined => joined,
+        };
+
+        let life = self.alive.life();
+        match &joined {
+            Ok(()) => {
+                Monitor::start_after_join(&self.parts, ctx);
+                self.stop_if_refused(ctx);
+            }
+            // a shutdown interrupts the join, which is no failure
+            Err(_) if self.parts.is_stopping() => return,
+            Err(error) => {
                 let error = StartError::from(error.clone());
+                // a caller that waits for the join receives the error instead
                 if life.joined.receiver_count() == 0 {
                     tracing::error!(%error, "the member could not start");
                 }
+
                 life.add_to_outcome(error.to_string());
                 ctx.notify(Shutdown { within: None, why: "the start failed" });
             }
-            if joined.is_ok() {
-                Monitor::start_after_join(&this.parts, ctx);
-                this.stop_if_refused(ctx);
-            }
-            life.joined.send_replace(Some(joined));
-        }));
+        }
+
+        life.joined.send_replace(Some(joined));
     }
 }
 
 /// Repeats a join that no server has answered, unless a caller waits for its result.
-async fn outlasting_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), JoinError> {
+async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), JoinError> {
     #[cfg(feature = "share")]
     if let Some(sharing) = &parts.sharing {
         return sharing.joined(&life).await;
     }
+
     loop {
-        let why = match registered(&parts).await {
-            joined if life.awaited.receiver_count() > 0 => return joined,
+        let joined = wait_until_registered(&parts).await;
+        let is_awaited = life.awaited.receiver_count() > 0;
+        if is_awaited {
+            return joined;
+        }
+
+        let why = match joined {
             Err(JoinError::ZooKeeper(error)) if error.is_outage() => {
                 parts.session.do_send(ConnectAgain);
                 error.to_string()
@@ -115,6 +129,7 @@ async fn outlasting_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), Jo
             Err(JoinError::Group(why)) if topic_metadata::is_outage(&why) => why,
             joined => return joined,
         };
+
         tracing::error!(
             why,
             "the member has reached no server yet, and keeps trying; check the address and the network"
@@ -122,23 +137,30 @@ async fn outlasting_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), Jo
     }
 }
 
-async fn registered(parts: &Parts) -> Result<(), JoinError> {
+/// Waits for the session, the registration in the group, and the checks that need a broker.
+async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
     let ended = |_| {
         JoinError::Group("an internal actor stopped during startup; see the log for the cause".to_owned())
     };
+
     if parts.config.zookeeper().is_some() {
-        parts.session.send(WaitConnected).await.map_err(ended)?.map_err(JoinError::ZooKeeper)?;
+        let connected = parts.session.send(WaitConnected).await.map_err(ended)?;
+        connected.map_err(JoinError::ZooKeeper)?;
     }
+
+    // the more specific errors take precedence over that of the registration
     let registered = parts.coordinator.send(WaitRegistered).await.map_err(ended)?;
     if let Some(why) = parts.requirements.refusal() {
         return Err(JoinError::Subscription(why));
     }
-    match parts.security_check.get() {
-        Some(Err(why)) => return Err(JoinError::Security(why.clone())),
-        _ => registered.map(drop).map_err(JoinError::Group)?,
+    if let Some(Err(why)) = parts.security_check.get() {
+        return Err(JoinError::Security(why.clone()));
     }
+    registered.map_err(JoinError::Group)?;
+
     // a transaction coordinator that is merely unavailable may come later
-    let verdict = tokio::time::timeout(parts.config.socket_timeout, parts.verdict(|_| true)).await;
+    let verdict =
+        tokio::time::timeout(parts.config.socket_timeout, parts.transaction_verdict(|_| true)).await;
     verdict.unwrap_or(Ok(())).map_err(JoinError::Output)
 }
 
@@ -149,26 +171,30 @@ pub(super) struct StartGuard {
 }
 
 impl StartGuard {
-    /// Attaches the member to the running system `to`, if there is one, and begins to wait for its join.
+    /// Attaches the member to the running system `parent`, if there is one, and begins to wait for its join.
     pub(crate) async fn begin(
         handle: ConsumerHandle,
-        to: Option<Address<ConsumerSystem>>,
+        parent: Option<Address<ConsumerSystem>>,
     ) -> Result<Self, StartError> {
         let guard = Self { handle, is_handed_over: false };
-        let begun = async {
-            if let Some(system) = to {
-                system
-                    .send(Added(guard.handle.clone()))
-                    .await
-                    .map_err(|_| has_shut_down(&guard.handle.config))??;
-            }
-            guard.handle.system.send(WatchJoin).await.map_err(|_| has_shut_down(&guard.handle.config))
-        };
-        if let Err(error) = begun.await {
+
+        if let Err(error) = guard.attach_and_watch(parent).await {
             guard.handle.shutdown().await;
             return Err(error);
         }
+
         Ok(guard)
+    }
+
+    async fn attach_and_watch(&self, parent: Option<Address<ConsumerSystem>>) -> Result<(), StartError> {
+        let ended = |_| has_shut_down(&self.handle.config);
+
+        if let Some(parent) = parent {
+            let reply = parent.send(Added(self.handle.clone())).await;
+            reply.map_err(ended)??;
+        }
+
+        self.handle.system.send(WatchJoin).await.map_err(ended)
     }
 
     pub(crate) async fn joined(self) -> Result<ConsumerHandle, StartError> {
@@ -176,6 +202,7 @@ impl StartGuard {
         Ok(self.hand_over())
     }
 
+    /// Gives the handle to the application, which is responsible for the shutdown from then on.
     pub(super) fn hand_over(mut self) -> ConsumerHandle {
         self.is_handed_over = true;
         self.handle.clone()
@@ -201,6 +228,7 @@ impl ConsumerHandle {
     /// Returns the error that `start` would have returned, or [`StartError::Group`] if the member was shut down before
     /// it joined. Either way, the member has ended.
     pub async fn joined(&self) -> Result<(), StartError> {
+        // while this receiver exists, an outage fails the join
         let _awaited = self.life.awaited.subscribe();
         self.joined_eventually().await
     }
@@ -210,14 +238,16 @@ impl ConsumerHandle {
         let mut joined = self.life.joined.subscribe();
         tokio::select! {
             biased;
-            _ = joined.wait_for(|it| matches!(it, Some(Ok(())))) => return Ok(()),
+            _ = joined.wait_for(|joined| matches!(joined, Some(Ok(())))) => return Ok(()),
             _ = self.life.over() => {}
         }
+
         Err(self.start_error().unwrap_or_else(|| has_shut_down(&self.config)))
     }
 
     /// Why the first join failed, if it has.
     pub(crate) fn start_error(&self) -> Option<StartError> {
-        self.life.joined.borrow().clone()?.err().map(StartError::from)
+        let joined = self.life.joined.borrow().clone()?;
+        joined.err().map(StartError::from)
     }
 }
