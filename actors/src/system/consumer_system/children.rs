@@ -56,6 +56,7 @@ impl ConsumerSystem {
             self.start_shares(|_| true, ctx);
             return;
         }
+
         self.start_session(ctx);
         self.start_group_session(ctx);
         self.start_committer(ctx);
@@ -65,19 +66,25 @@ impl ConsumerSystem {
         }
         self.start_direct_writer(ctx);
         self.start_group_reader(ctx);
+
         let streams = Arc::clone(&self.parts.streams);
         for stream in streams.all() {
             self.start_stream(stream, ctx);
         }
+
         self.start_metadata(ctx);
         self.start_coordinator(ctx);
     }
 
     pub(super) fn restart(&mut self, child: &str, ctx: &mut Context<Self>) {
         #[cfg(feature = "share")]
-        if self.start_shares(|name| name == child, ctx) {
-            return;
+        {
+            let is_of_share_group = self.start_shares(|name| name == child, ctx);
+            if is_of_share_group {
+                return;
+            }
         }
+
         match child {
             SESSION => {
                 self.start_session(ctx);
@@ -102,17 +109,21 @@ impl ConsumerSystem {
         }
     }
 
+    /// Counts a new instance of the child, and returns the guard that reports the end of that instance.
     pub(super) fn guard(&mut self, child: &str, ctx: &mut Context<Self>) -> ExitGuard {
         let life = self.lives.entry(child.to_owned()).or_default();
         *life += 1;
+
         ExitGuard::reporting_to(Address::of(ctx).outlet(), child, *life)
     }
 
     fn start_session(&mut self, ctx: &mut Context<Self>) {
         let Some(servers) = self.parts.config.zookeeper().cloned() else { return };
+
         let guard = self.guard(SESSION, ctx);
         let parts = &self.parts;
         let config = &parts.config;
+
         let session = SessionConfig {
             servers,
             session_timeout: config.zookeeper_session_timeout,
@@ -120,7 +131,9 @@ impl ConsumerSystem {
             operation_timeout: config.zookeeper_session_timeout,
             security: config.security.zookeeper.clone(),
         };
-        let (connector, holder) = (Arc::clone(&parts.ports.connector), Arc::clone(&parts.holder));
+        let connector = Arc::clone(&parts.ports.connector);
+        let holder = Arc::clone(&parts.holder);
+
         let start = move |_: &mut Context<ZkSession>| ZkSession::new(session, connector, holder, Some(guard));
         parts.session.put(parts.start_child(SESSION, start));
     }
@@ -129,13 +142,17 @@ impl ConsumerSystem {
         if !self.parts.config.coordination.uses_group_coordinator() {
             return;
         }
+
         let guard = self.guard(GROUP_SESSION, ctx);
         let parts = &self.parts;
-        let (mut client, mut lease) = (parts.client(), &parts.lease);
+
+        let mut client = parts.client();
+        let mut lease = &parts.lease;
         if parts.config.coordination == Coordination::Bridge {
             client.options.client_id = bridge::client_id(parts.consumer_id.as_str());
             lease = &parts.membership.bridge_lease;
         }
+
         let session = GroupSessionParts {
             config: Arc::clone(&parts.config),
             client,
@@ -145,6 +162,7 @@ impl ConsumerSystem {
             events: parts.coordinator.inbox(),
             guard,
         };
+
         let start = move |_: &mut Context<GroupSession>| GroupSession::new(session);
         parts.group_session.put(parts.start_child(GROUP_SESSION, start));
     }
@@ -154,17 +172,22 @@ impl ConsumerSystem {
         if self.parts.config.bootstrap_servers.is_empty() && self.parts.config.has_group() {
             return;
         }
+
         let guard = self.guard(METADATA, ctx);
         let parts = &self.parts;
+
         let coordinator = parts.coordinator.clone();
-        let tell = move |changes| coordinator.do_send::<Changes>(changes);
-        let metadata = TopicMetadataParts::new(&parts.config, parts.connect.clone(), tell, guard);
+        let notify_coordinator = move |changes| coordinator.do_send::<Changes>(changes);
+        let metadata =
+            TopicMetadataParts::new(&parts.config, parts.connect.clone(), notify_coordinator, guard);
+
         let scope = match &parts.subscription {
             Subscription::Static(topics) => {
                 Some(topics.iter().map(|(name, _)| name.as_str().into()).collect_tree())
             }
             _ => None,
         };
+
         let cluster = Arc::clone(&parts.brokers);
         let max_age = parts.config.filter_max_age;
         let start = move |_: &mut Context<TopicMetadata>| {
@@ -176,16 +199,13 @@ impl ConsumerSystem {
     fn start_coordinator(&mut self, ctx: &mut Context<Self>) {
         let guard = self.guard(COORDINATOR, ctx);
         let parts = &self.parts;
+
+        let co_partitioned = parts.co_partitioned.iter().flat_map(CoPartitioned::topics);
         let coordinator = CoordinatorParts {
             config: Arc::clone(&parts.config),
             consumer_id: parts.consumer_id.clone(),
             subscription: parts.subscription.clone(),
-            co_partitioned: parts
-                .co_partitioned
-                .iter()
-                .flat_map(CoPartitioned::topics)
-                .cloned()
-                .collect_tree(),
+            co_partitioned: co_partitioned.cloned().collect_tree(),
             selection: Arc::clone(&parts.selection),
             registry: Arc::clone(&parts.registry),
             lease: Arc::clone(&parts.lease),
@@ -202,6 +222,7 @@ impl ConsumerSystem {
             requirements: Arc::clone(&parts.requirements),
             listener: parts.listener.clone(),
         };
+
         let start =
             move |_: &mut Context<RebalanceCoordinator>| RebalanceCoordinator::new(coordinator, guard);
         parts.coordinator.put(parts.start_child(COORDINATOR, start));
@@ -210,37 +231,43 @@ impl ConsumerSystem {
     fn start_committer(&mut self, ctx: &mut Context<Self>) {
         let guard = self.guard(COMMITTER, ctx);
         let parts = &self.parts;
-        let mut kafka = ChannelSettings::of(&parts.config);
+        let config = &parts.config;
+
+        let mut kafka = ChannelSettings::of(config);
         if let Some(kafka) = &mut kafka {
             kafka.connect = parts.connect.clone().with_timeout(kafka.connect.socket_timeout);
         }
-        let config = &parts.config;
+
+        let has_commit_timer = config.auto_commit_enable && !config.exactly_once;
+        let transactions = parts.writing.transactions.clone().map(|shared| TransactorSetup {
+            shared,
+            client: parts.writing.setup.client.clone(),
+            group: config.group_id.as_str().into(),
+            interval: config.transaction_interval,
+            timeout: config.transaction_timeout,
+            is_static: config.group_instance_id.is_some(),
+            rewind: parts.offsets.system().inbox(),
+        });
+        let member = config.coordination.uses_group_coordinator().then(|| GroupMember {
+            membership: Arc::clone(&parts.membership),
+            session: parts.group_session.clone(),
+            bridge: config.coordination == Coordination::Bridge,
+        });
+
         let committer = CommitterSetup {
             kafka,
-            paths: GroupPaths::new(&parts.config.group_id),
+            paths: GroupPaths::new(&config.group_id),
             registry: Arc::clone(&parts.registry),
             session: parts.session.clone(),
             lost: parts.coordinator.inbox(),
-            interval: (config.auto_commit_enable && !config.exactly_once)
-                .then_some(config.auto_commit_interval),
-            transactions: parts.writing.transactions.clone().map(|shared| TransactorSetup {
-                shared,
-                client: parts.writing.setup.client.clone(),
-                group: config.group_id.as_str().into(),
-                interval: config.transaction_interval,
-                timeout: config.transaction_timeout,
-                is_static: config.group_instance_id.is_some(),
-                rewind: parts.offsets.system().inbox(),
-            }),
+            interval: has_commit_timer.then_some(config.auto_commit_interval),
+            transactions,
             automatic: parts.commits_automatically(),
-            member: parts.config.coordination.uses_group_coordinator().then(|| GroupMember {
-                membership: Arc::clone(&parts.membership),
-                session: parts.group_session.clone(),
-                bridge: parts.config.coordination == Coordination::Bridge,
-            }),
+            member,
             inherited: Arc::clone(&parts.inherited),
             guard,
         };
+
         let start = move |_: &mut Context<OffsetCommitter>| OffsetCommitter::with(committer);
         parts.committer.put(parts.start_child(COMMITTER, start));
     }
@@ -248,12 +275,15 @@ impl ConsumerSystem {
     fn start_fetchers(&mut self, ctx: &mut Context<Self>) {
         let guard = self.guard(FETCHERS, ctx);
         let parts = &self.parts;
+
         let mut settings = FetchSettings::from(&*parts.config);
         settings.connect = parts.connect.clone();
         settings.cluster = Arc::clone(&parts.brokers);
         settings.metadata = parts.metadata.clone();
         settings.retry_topics = parts.writing.delays.keys().cloned().collect();
-        let (store, arbiter) = (ResetStore::slot(parts.committer.clone()), parts.fetching.clone());
+
+        let store = ResetStore::slot(parts.committer.clone());
+        let arbiter = parts.fetching.clone();
         let start =
             move |_: &mut Context<FetcherManager>| FetcherManager::with(settings, store, arbiter, guard);
         parts.fetchers.put(parts.start_child(FETCHERS, start));
@@ -262,22 +292,27 @@ impl ConsumerSystem {
     pub(super) fn start_writer(&mut self, ctx: &mut Context<Self>) {
         let guard = self.guard(self.parts.writing.name, ctx);
         let meter = self.parts.meter.child(self.parts.writing.name);
+
         self.parts.writing.setup.start(&self.parts.fetching, meter, Some(guard));
         self.parts.writing.output.set_running(true);
     }
 
     fn start_direct_writer(&mut self, ctx: &mut Context<Self>) {
         let Some(setup) = self.parts.writing.direct.clone() else { return };
+
         let guard = self.guard(DIRECT_WRITER, ctx);
-        setup.start(&self.parts.fetching, self.parts.meter.child(DIRECT_WRITER), Some(guard));
+        let meter = self.parts.meter.child(DIRECT_WRITER);
+        setup.start(&self.parts.fetching, meter, Some(guard));
     }
 
     fn start_group_reader(&mut self, ctx: &mut Context<Self>) {
         if !self.parts.config.has_group() {
             return;
         }
+
         let guard = self.guard(GROUP_READER, ctx);
         let parts = &self.parts;
+
         let reader = ReaderParts {
             config: Arc::clone(&parts.config),
             consumer_id: parts.consumer_id.to_string(),
@@ -287,6 +322,7 @@ impl ConsumerSystem {
             connect: parts.connect.clone(),
             guard,
         };
+
         let start = move |_: &mut Context<GroupReader>| GroupReader::new(reader);
         parts.group_reader.put(parts.start_child(GROUP_READER, start));
     }
@@ -295,22 +331,26 @@ impl ConsumerSystem {
         let guard = self.guard(&format!("{STREAM}{}", stream.name), ctx);
         let report = self.parts.streams.report_of(&stream.name);
         let handler = self.parts.handlers.get(&stream.name);
+
         let mut options = ReadOptions::from(&*self.parts.config);
         // an earlier member may have written retries in a transaction that was aborted
-        options.read_committed |= handler.is_some_and(|it| it.handling().stage > 0);
+        options.read_committed |= handler.is_some_and(|handler| handler.handling().stage > 0);
+
         let parts = StreamParts {
             name: stream.name.clone(),
             credit: Arc::clone(&stream.credit),
             options,
-            handler: handler.map(|it| it.for_stream(&self.parts.config, &report.meter)),
+            handler: handler.map(|handler| handler.for_stream(&self.parts.config, &report.meter)),
             commit_after: self.parts.commit_after.clone(),
-            letters: handler.and_then(|it| self.parts.dead_letters(it.handling())),
+            letters: handler.and_then(|handler| self.parts.dead_letters(handler.handling())),
             registry: Arc::clone(&self.parts.registry),
             fetchers: self.parts.fetchers.clone(),
             guard,
         };
-        let its = self.parts.stream_arbiters.get(&stream.name).filter(|arbiter| arbiter.alive());
-        let arbiter = its.unwrap_or(&self.parts.control);
+
+        let own_arbiter = self.parts.stream_arbiters.get(&stream.name).filter(|arbiter| arbiter.alive());
+        let arbiter = own_arbiter.unwrap_or(&self.parts.control);
+
         let committer = self.parts.committer.clone();
         let start = move |_: &mut Context<StreamQueue>| StreamQueue::in_member(parts, report, committer);
         stream.queue.put(Address::start(arbiter, stream.credit.queue_meter.clone(), start));
@@ -322,7 +362,9 @@ impl ConsumerSystem {
         let streams = Arc::clone(&self.parts.streams);
         let name = child.strip_prefix(STREAM).unwrap_or(child);
         let Some(stream) = streams.all().find(|stream| stream.name == name) else { return };
-        if self.leaves_with_arbiter(name, ctx) {
+
+        let is_leaving = self.leaves_with_arbiter(name, ctx);
+        if is_leaving {
             return;
         }
         self.start_stream(stream, ctx);
@@ -341,11 +383,13 @@ impl ConsumerSystem {
     pub(super) fn leaves_with_arbiter(&self, stream: &str, ctx: &mut Context<Self>) -> bool {
         let has_ended = self.parts.handlers.contains_key(stream)
             && self.parts.stream_arbiters.get(stream).is_some_and(|arbiter| !arbiter.alive());
+
         if has_ended {
             tracing::error!(stream, "the handler's arbiter has stopped; shutting down the member");
             self.alive.life().set_fault(format!("the arbiter of the handler of stream {stream} has stopped"));
             ctx.notify(Shutdown { within: None, why: "the arbiter of a handler has ended" });
         }
+
         has_ended
     }
 }
@@ -362,9 +406,9 @@ impl Parts {
 
     /// Restarts fetching for these claims.
     pub(super) fn fetch_again(&self, claims: Vec<Arc<OwnedPartition>>) {
-        let assigned = claims.into_iter().filter_map(|partition| {
-            let stream = self.stream_of(&partition)?.queue.get()?.recipient();
-            Some(Assigned { partition, stream })
+        let assigned = claims.into_iter().filter_map(|claim| {
+            let stream = self.stream_of(&claim)?.queue.get()?.recipient();
+            Some(Assigned { partition: claim, stream })
         });
         self.fetchers.do_send(StartFetching(assigned.collect()));
     }

@@ -66,6 +66,7 @@ impl ShutdownOutcome {
 /// The state that outlives the member's actors: its threads, shutdown deadlines and outcome.
 pub(crate) struct Life {
     state: Mutex<State>,
+    /// The outcome of the shutdown; `None` until the threads have ended.
     over: watch::Sender<Option<ShutdownOutcome>>,
     /// The result of the first join; `None` while it lasts, and if a shutdown interrupted it.
     pub(super) joined: watch::Sender<Option<Result<(), JoinError>>>,
@@ -131,6 +132,7 @@ impl Life {
         self.add_to_outcome(what);
     }
 
+    /// Like [`cut_off`](Self::cut_off), without a warning.
     pub(super) fn add_to_outcome(&self, what: String) {
         self.state().outcome.cut_off.push(what);
     }
@@ -151,20 +153,34 @@ impl Life {
     /// Waits until the shutdown is over.
     pub(super) async fn over(&self) -> ShutdownOutcome {
         let mut over = self.over.subscribe();
+
         // cannot fail: `self` holds the sender
-        over.wait_for(Option::is_some).await.ok().and_then(|over| over.clone()).unwrap_or_default()
+        let outcome = over.wait_for(Option::is_some).await;
+        outcome.ok().and_then(|outcome| outcome.clone()).unwrap_or_default()
     }
 
     /// Stops the threads and publishes the outcome. Called after the actors have ended.
     pub(super) fn end(&self) {
         let threads = std::mem::take(&mut self.state().threads);
         let now = Instant::now();
-        let stopped = || self.stopped.get().map_or(now + self.limit, tokio::time::Instant::into_std);
-        let until = || stopped().max(now + THREADS_END);
-        threads.iter().for_each(Thread::stop);
-        for name in threads.into_iter().filter_map(|thread| thread.join(until).err()) {
-            self.cut_off(format!("{name}: the thread is still busy and will stop when its work finishes"));
+
+        // a closure, because another shutdown request can bring the deadline forward during the wait
+        let until = || {
+            let stopped = self.stopped.get().map_or(now + self.limit, tokio::time::Instant::into_std);
+            stopped.max(now + THREADS_END)
+        };
+
+        for thread in &threads {
+            thread.stop();
         }
+        for thread in threads {
+            if let Err(name) = thread.join(until) {
+                self.cut_off(format!(
+                    "{name}: the thread is still busy and will stop when its work finishes"
+                ));
+            }
+        }
+
         let outcome = std::mem::take(&mut self.state().outcome);
         self.over.send_replace(Some(outcome));
     }
@@ -176,12 +192,13 @@ pub(super) struct Alive {
     streams: Arc<Streams>,
     /// `None` if the actors run on the caller's thread.
     control: Option<System>,
-    left: bool,
+    /// The member has left its group in an orderly way.
+    has_left: bool,
 }
 
 impl Alive {
     pub(super) fn new(life: Arc<Life>, streams: Arc<Streams>, control: Option<System>) -> Self {
-        Self { life, streams, control, left: false }
+        Self { life, streams, control, has_left: false }
     }
 
     pub(super) fn life(&self) -> &Arc<Life> {
@@ -189,21 +206,23 @@ impl Alive {
     }
 
     /// Notes that the member left its group in an orderly way.
-    pub(super) fn left(&mut self) {
-        self.left = true;
+    pub(super) fn mark_left(&mut self) {
+        self.has_left = true;
     }
 }
 
 impl Drop for Alive {
     fn drop(&mut self) {
-        if !self.left {
+        if !self.has_left {
             self.life.cut_off("the consumer system ended without leaving its group".to_owned());
+
             // end the pulled streams, or the application would wait on them forever
             for stream in self.streams.all() {
                 stream.queue.do_send(Stop);
                 stream.queue.clear();
             }
         }
+
         match &self.control {
             Some(system) => system.stop(),
             None => self.life.end(),
@@ -228,6 +247,7 @@ pub(super) struct Guard {
 static GUARDED: Mutex<Vec<Guarded>> = Mutex::new(Vec::new());
 
 struct Guarded {
+    /// The id of the application's `System`.
     application: usize,
     system: Addr<ConsumerSystem>,
     limit: Duration,
@@ -238,18 +258,25 @@ fn guarded() -> MutexGuard<'static, Vec<Guarded>> {
 }
 
 impl Guard {
+    /// Makes the member leave its group when the application's `System` stops, or when its runtime drops this guard.
     pub(super) fn watch(self, application: &Application, control: &ArbiterHandle) {
-        let (system, limit) = (self.system.clone(), self.limit);
-        // `block_on` outlives `System::stop`, and so does this guard
-        let (main, member) = (application.system.arbiter().clone(), system.clone());
+        let system = self.system.clone();
+        let limit = self.limit;
+
+        // `block_on` outlives `System::stop`, and so does this guard, so the control thread polls for that stop
+        let main_arbiter = application.system.arbiter().clone();
+        let member = system.clone();
         control.spawn(async move {
-            while main.alive() {
+            while main_arbiter.alive() {
                 tokio::time::sleep(STOP_CHECK).await;
             }
             member.do_send(Shutdown { within: Some(limit), why: SYSTEM_ENDED });
         });
+
         guarded().push(Guarded { application: application.system.id(), system, limit });
+
         application.spawn(async move {
+            // moves the whole guard into the task
             let guard = self;
             guard.life.over().await;
         });
@@ -258,15 +285,18 @@ impl Guard {
     /// Starts the shutdown of every member of this `System` at once, because their guards drop and block one by one.
     fn shut_down_all(&self) {
         let mut guarded = guarded();
-        let own = guarded.iter().position(|it| it.system == self.system);
-        let Some(Guarded { application, .. }) = own.map(|own| guarded.swap_remove(own)) else { return };
+        let Some(index) = guarded.iter().position(|member| member.system == self.system) else { return };
+        let application = guarded.swap_remove(index).application;
+
+        // the guard of a member that has ended is dropped although the runtime continues
         if self.life.outcome().is_some() {
             return;
         }
+
         let shutdown = |limit| Shutdown { within: Some(limit), why: SYSTEM_ENDED };
         self.system.do_send(shutdown(self.limit));
-        for Guarded { system, limit, .. } in guarded.iter().filter(|it| it.application == application) {
-            system.do_send(shutdown(*limit));
+        for member in guarded.iter().filter(|member| member.application == application) {
+            member.system.do_send(shutdown(member.limit));
         }
     }
 }
@@ -274,11 +304,15 @@ impl Guard {
 impl Drop for Guard {
     fn drop(&mut self) {
         // from here on, a handler that fails for lack of the application's runtime skips no record
-        self.host.iter().for_each(System::stop);
+        if let Some(host) = &self.host {
+            host.stop();
+        }
+
         self.shut_down_all();
         if self.life.outcome().is_some() {
             return;
         }
+
         // the margin lets the threads end after the shutdown
         let until = Instant::now() + self.limit + MARGIN;
         if !has_ended(&self.alive, until) {

@@ -111,6 +111,9 @@ use start::co_partitioned::CoPartitioned;
 use start::ports::Ports;
 use start::writing::Writing;
 
+/// The delay before the restart of a child that has used up its [`RestartBudget`].
+const LAST_RESTART_DELAY: Duration = Duration::from_secs(5);
+
 /// Asks for the [`Status`], gathered from the actors by message.
 #[derive(Message)]
 #[rtype(result = "Status")]
@@ -206,7 +209,7 @@ impl Parts {
 
     #[cfg(feature = "chaos")]
     pub(crate) fn direct_writer(&self) -> Option<&Slot<Writer>> {
-        self.writing.direct.as_ref().map(|it| &it.slot)
+        self.writing.direct.as_ref().map(|setup| &setup.slot)
     }
 
     fn describe_streams(&self) -> Vec<StreamStatus> {
@@ -214,9 +217,11 @@ impl Parts {
         if let Some(sharing) = &self.sharing {
             return sharing.describe_streams();
         }
+
         self.streams.describe(&self.registry)
     }
 
+    /// Whether a timer, a transaction or `commit_after` commits offsets without the application's request.
     fn commits_automatically(&self) -> bool {
         self.config.auto_commit_enable || self.config.exactly_once || self.commit_after.is_some()
     }
@@ -229,12 +234,13 @@ impl Parts {
 
     /// A stream's handle for dead letters, if a failure policy needs one.
     fn dead_letters(&self, handling: &Handling) -> Option<DeadLetters> {
+        if !self.writing.has_letters {
+            return None;
+        }
+
         let wait = self.letter_wait(handling);
         let group = &self.config.group_id;
-
-        self.writing
-            .has_letters
-            .then(|| DeadLetters::of_member(&self.writing.output, wait, group, self.consumer_id.as_str()))
+        Some(DeadLetters::of_member(&self.writing.output, wait, group, self.consumer_id.as_str()))
     }
 
     /// Applies `troupe.dead.letters.wait`.
@@ -257,7 +263,10 @@ impl Parts {
 /// The actor that supervises one member of a consumer group. Start with [`ConsumerSystem::builder`].
 pub struct ConsumerSystem {
     pub(crate) parts: Arc<Parts>,
+    /// The restart backoff of each child that has ended, by name.
     budgets: OrderedMap<String, RestartBudget>,
+    /// How often each child has been started, by name. That is also the number of its current instance, so the
+    /// [`ChildExited`] of an earlier instance restarts nothing.
     lives: OrderedMap<String, u64>,
     /// Members added by [`ConsumerHandle::subscribe`].
     added: Vec<ConsumerHandle>,
@@ -295,6 +304,7 @@ impl Actor for ConsumerSystem {
     fn started(&mut self, ctx: &mut Self::Context) {
         // before anything can be delivered
         self.parts.offsets.set(Address::of(ctx));
+
         self.start_all(ctx);
         self.watch_for_rejections(ctx);
         Monitor::start(&self.parts, ctx);
@@ -306,12 +316,14 @@ impl Handler<ChildExited> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, ChildExited { child, life }: ChildExited, ctx: &mut Self::Context) {
-        if self.parts.is_stopping() || self.lives.get(&child) != Some(&life) {
+        let is_current_instance = self.lives.get(&child) == Some(&life);
+        if self.parts.is_stopping() || !is_current_instance {
             return;
         }
+
         self.parts.meter.child(&child).count_restart();
         let budget = self.budgets.entry(child.clone()).or_default();
-        let delay = budget.next_delay().unwrap_or(Duration::from_secs(5));
+        let delay = budget.next_delay().unwrap_or(LAST_RESTART_DELAY);
         tracing::error!(
             child,
             ?delay,
@@ -319,6 +331,7 @@ impl Handler<ChildExited> for ConsumerSystem {
             why = "it ended unexpectedly",
             "restarting actor"
         );
+
         ctx.run_later(delay, move |this, ctx| {
             if !this.parts.is_stopping() {
                 this.restart(&child, ctx);

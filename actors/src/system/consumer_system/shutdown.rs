@@ -24,7 +24,7 @@ use crate::services::topic_metadata;
 use crate::system::group_view;
 
 /// The time for committing and releasing, on top of the drain timeout.
-const STEP: Duration = Duration::from_secs(5);
+const COMMIT_AND_RELEASE: Duration = Duration::from_secs(5);
 /// The time reserved for closing the session.
 const SESSION_CLOSE: Duration = Duration::from_secs(2);
 
@@ -46,7 +46,9 @@ impl Handler<Shutdown> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, shutdown: Shutdown, ctx: &mut Self::Context) {
-        if self.parts.begin_stopping() {
+        let is_first_request = self.parts.begin_stopping();
+
+        if is_first_request {
             let leaving = self.leave(shutdown);
             ctx.spawn(leaving);
         } else if let Some(within) = shutdown.within {
@@ -71,16 +73,24 @@ impl Handler<coordinator::MemberRefused> for ConsumerSystem {
 impl ConsumerSystem {
     /// Brings the deadlines of a running shutdown forward, if `within` is sooner.
     fn hurry(&self, within: Duration, why: &'static str) {
-        self.alive.life().stopped.bring_forward(Instant::now() + within);
-        if end_within(self.alive.life(), Instant::now(), within) {
-            self.parts.coordinator.do_send(coordinator::Shutdown { drain: drain_within(within) });
-            let shutdown = Shutdown { within: Some(within), why };
-            self.added.iter().for_each(|member| member.system.do_send(shutdown.clone()));
+        let life = self.alive.life();
+        life.stopped.bring_forward(Instant::now() + within);
+
+        let is_sooner = set_deadlines(life, Instant::now(), within);
+        if !is_sooner {
+            return;
+        }
+
+        self.parts.coordinator.do_send(coordinator::Shutdown { drain: drain_within(within) });
+        for member in &self.added {
+            member.system.do_send(Shutdown { within: Some(within), why });
         }
     }
 
+    /// Shuts down this member and its added members at the same time, and then stops this actor.
     fn leave(&mut self, Shutdown { within, why }: Shutdown) -> ResponseActFuture<Self, ()> {
         tracing::info!(why, ?within, "leaving the group");
+
         // keep the added members: their draining handlers may still commit through this member's handle
         let added = self.added.clone();
         let others = async move {
@@ -88,73 +98,90 @@ impl ConsumerSystem {
         };
         let own = leave_group(Arc::clone(&self.parts), within, Arc::clone(self.alive.life()));
         let all = async move { tokio::join!(own, others) };
+
         Box::pin(all.into_actor(self).map(|((), others), this, ctx| {
             let life = this.alive.life();
             for outcome in others {
-                outcome.cut_off.into_iter().for_each(|what| life.cut_off(what));
+                for what in outcome.cut_off {
+                    life.cut_off(what);
+                }
                 for (partition, count) in outcome.open_records {
                     life.add_open_records(partition, count);
                 }
             }
+
             // last, because the added members' handlers may emit through this member
             this.parts.writing.stop();
-            this.alive.left();
+            this.alive.mark_left();
             ctx.stop();
         }))
     }
 }
 
-/// The longest that handlers may take in a shutdown of length `all`. The rest is for committing and leaving.
-fn drain_within(all: Duration) -> Duration {
-    all - STEP.min(all / 2)
+/// The longest that handlers may take in a shutdown of length `total`. The rest is for committing and leaving.
+fn drain_within(total: Duration) -> Duration {
+    total - COMMIT_AND_RELEASE.min(total / 2)
 }
 
-/// Sets the deadlines for a shutdown of length `all`; returns `false` if they were already earlier.
-fn end_within(life: &Life, begun: Instant, all: Duration) -> bool {
-    let closed = begun + all;
-    life.drained.bring_forward(begun + drain_within(all));
-    life.released.bring_forward(closed - SESSION_CLOSE.min(all / 4));
+/// Sets the deadlines for a shutdown of length `total`; returns `false` if they were already earlier.
+///
+/// With 30 s, the handlers have until second 25, the commit and the release until 28, and the session's close until 30.
+fn set_deadlines(life: &Life, begun: Instant, total: Duration) -> bool {
+    let closed = begun + total;
+
+    life.drained.bring_forward(begun + drain_within(total));
+    life.released.bring_forward(closed - SESSION_CLOSE.min(total / 4));
     life.closed.bring_forward(closed)
 }
 
 /// The time limit for all steps. Nothing can be released without a session, and a shutdown must not hang, so the wait
 /// for a session is limited to two backoffs plus `zookeeper.connection.timeout.ms`.
-fn needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
+fn time_needed(config: &ConsumerConfig, is_connected: bool) -> Duration {
     if !is_connected {
         return config.drain_timeout.min(config.rebalance_backoff * 2) + config.zookeeper_connection_timeout;
     }
+
     let in_flight = match config.offsets_storage {
         // commits to Kafka are not fenced, so wait for two responses: the commit in flight and the final one
         OffsetsStorage::Kafka => config.offsets_channel_socket_timeout * 2,
         _ => Duration::ZERO,
     };
-    config.drain_timeout + in_flight + STEP + SESSION_CLOSE
+
+    config.drain_timeout + in_flight + COMMIT_AND_RELEASE + SESSION_CLOSE
 }
 
 /// Runs the shutdown steps. A dead or hung actor cannot block them: closing the session releases whatever remains.
 async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life>) {
     let begun = Instant::now();
     life.stopped.bring_forward(begun + within.unwrap_or(parts.config.shutdown_timeout));
+
     let has_zookeeper = parts.config.zookeeper().is_some();
     let status = timeout(DESCRIBE, parts.session.send(zk_session::Describe)).await;
     let is_connected = matches!(status, Ok(Ok(status)) if status.state == SessionState::Connected);
-    let needed = needed(&parts.config, is_connected || !has_zookeeper);
-    let all = within.map_or(needed, |within| within.min(needed));
-    end_within(&life, begun, all);
-    let drain = parts.config.drain_timeout.min(drain_within(all));
+
+    let needed = time_needed(&parts.config, is_connected || !has_zookeeper);
+    let total = within.map_or(needed, |within| within.min(needed));
+    set_deadlines(&life, begun, total);
+    let drain = parts.config.drain_timeout.min(drain_within(total));
+
     #[cfg(feature = "share")]
     if let Some(sharing) = &parts.sharing {
         sharing.leave(&life, begun + drain).await;
     }
+
+    // taken before the release removes the claims from the registry
     let claims = parts.registry.committable();
     let released = life.released.bound(parts.coordinator.send(coordinator::Shutdown { drain })).await;
+
     report_unfinished(&parts, &claims, &life);
     report_open_records(&claims, &life);
     // a mailbox error means that the rebalance coordinator panicked and released nothing
     if !matches!(released, Some(Ok(_))) && !claims.is_empty() {
         life.cut_off(format!("{} partitions were not released in time", claims.len()));
     }
+
     stop_children(&parts);
+
     let (left, closed) = tokio::join!(
         life.closed.bound(parts.group_session.send(group_session::Leave)),
         life.closed.bound(parts.session.send(zk_session::Shutdown)),
@@ -168,21 +195,28 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
     if has_zookeeper && !matches!(closed, Some(Ok(true))) {
         life.cut_off("the zookeeper session is not closed: its nodes stay until it expires".to_owned());
     }
+
     tracing::info!("consumer system left the group");
 }
 
 fn stop_children(parts: &Parts) {
     // the open records of a claim that was not released would keep a pull from seeing the end of its stream
-    parts.registry.committable().iter().for_each(|claim| claim.positions.with(Outbox::retire));
+    for claim in &parts.registry.committable() {
+        claim.positions.with(Outbox::retire);
+    }
+
     for stream in parts.streams.all() {
         stream.queue.do_send(stream_queue::Stop);
         stream.queue.clear();
     }
+
     parts.metadata.do_send(topic_metadata::Stop);
     parts.fetchers.do_send(fetcher_manager::Stop);
+
     parts.committer.do_send(offset_committer::Stop);
     // an empty slot stops pending commits from waiting for a restart
     parts.committer.clear();
+
     parts.group_reader.do_send(group_view::Stop);
     parts.group_reader.clear();
 }
@@ -190,14 +224,18 @@ fn stop_children(parts: &Parts) {
 /// Reports the records that the next owner will handle again.
 fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life) {
     let automatic = parts.commits_automatically();
+
     for claim in claims {
-        let (partition, acked) = (&claim.topic_partition, claim.positions.handled());
+        let partition = &claim.topic_partition;
+        let handled = claim.positions.handled();
         // records that are deferred after a successful flush were kept open on purpose
-        let acked = if claim.actor.is_unflushed() { acked } else { claim.positions.finished() };
+        let acked = if claim.actor.is_unflushed() { handled } else { claim.positions.finished() };
+
         let is_held = claim.gate.is_held() && !claim.holds_only_committed_records();
         if is_held || claim.expects_acknowledgement() {
             life.cut_off(format!("{partition}: the record at offset {acked} is still being handled"));
         }
+
         let committed = claim.commits.committed();
         if automatic && acked != NO_OFFSET && committed < acked {
             life.cut_off(format!(
@@ -250,8 +288,10 @@ impl ConsumerHandle {
     pub(crate) async fn leave(&self, within: Option<Duration>, why: &'static str) -> ShutdownOutcome {
         self.system.do_send(Shutdown { within, why });
         let Some(deadline) = within else { return self.life.over().await };
+
         // the actor may be gone already, while a handler's thread is still waited for
         self.life.stopped.bring_forward(Instant::now() + deadline);
+
         let over = tasks::with_runtime(async { timeout(deadline + DESCRIBE, self.life.over()).await }).await;
         over.unwrap_or_else(|_| ShutdownOutcome {
             cut_off: vec!["the shutdown is still in progress".to_owned()],

@@ -27,6 +27,7 @@ impl Application {
                 let thread = Thread::own(HOST, || {}).map_err(StartError::Thread)?;
                 let system = thread.system().ok_or(StartError::NoSystem)?;
                 life.add(thread);
+
                 Ok(Self { system, tokio: Some(tokio) })
             }
         }

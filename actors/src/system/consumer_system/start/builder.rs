@@ -14,7 +14,7 @@ use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 use super::application::Application;
 use super::co_partitioned::CoPartitioned;
 use super::first_join::{self, StartGuard};
-use super::ports::Ports;
+use super::ports::{Arbiters, Ports};
 use super::selecting;
 use super::writing::Writing;
 use crate::actors::coordinator::{Requirements, Selection};
@@ -106,7 +106,7 @@ pub struct Builder {
     /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
     /// The running system that the new member is added to.
-    to: Option<Address<ConsumerSystem>>,
+    parent: Option<Address<ConsumerSystem>>,
 }
 
 impl fmt::Debug for Builder {
@@ -130,12 +130,13 @@ impl Builder {
             output: OnceLock::new(),
             pending: PendingHandle(Arc::default()),
             commit_after: 0,
-            to: None,
+            parent: None,
         }
     }
 
     pub(crate) fn add_to(mut self, system: Address<ConsumerSystem>, ports: Ports) -> Self {
-        (self.to, self.ports) = (Some(system), ports);
+        self.parent = Some(system);
+        self.ports = ports;
         self
     }
 
@@ -307,7 +308,8 @@ impl Builder {
     /// Without ZooKeeper, the start also fails if no bootstrap server responds within `socket.timeout.ms` (at most 30 s),
     /// or if the broker or the group refuses a setting.
     pub async fn start(self) -> Result<ConsumerHandle, StartError> {
-        Box::pin(self.begin()).await?.joined().await
+        let starting = Box::pin(self.begin()).await?;
+        starting.joined().await
     }
 
     /// Starts the member like [`start`](Self::start), but returns its handle without waiting for any server. Until it
@@ -319,60 +321,55 @@ impl Builder {
     /// # Errors
     /// Returns [`StartError`] if there is no runtime, a subscription is invalid, or a security setting is unusable.
     pub async fn spawn(self) -> Result<ConsumerHandle, StartError> {
-        Ok(Box::pin(self.begin()).await?.hand_over())
+        let starting = Box::pin(self.begin()).await?;
+        Ok(starting.hand_over())
     }
 
+    /// Checks the settings, and starts the member's threads and its `ConsumerSystem`. The first join is still to come.
     async fn begin(mut self) -> Result<StartGuard, StartError> {
-        self.config.unreported().iter().for_each(|notice| tracing::warn!("{notice}"));
-        let uses_zookeeper = self.config.zookeeper().is_some();
-        let checked = subscribed::check(&self.subscribed, uses_zookeeper);
-        checked
-            .and_then(|()| {
-                if self.config.exactly_once {
-                    subscribed::check_transactional(&self.subscribed)
-                } else {
-                    Ok(())
-                }
-            })
-            .and_then(|()| self.check_listener())
-            .and_then(|()| self.check_share_group())
-            .and_then(|()| selecting::check(&self.config, &self.selection, &self.subscribed))
-            .and_then(|()| retry_topics::subscribe(&mut self.subscribed, uses_zookeeper))
-            .map_err(StartError::Subscription)?;
-        for set in &mut self.co_partitioned {
-            set.prepare(&self.subscribed, &mut self.config).map_err(StartError::Subscription)?;
+        for notice in self.config.unreported() {
+            tracing::warn!("{notice}");
         }
+
+        self.prepare_subscriptions().map_err(StartError::Subscription)?;
         if !self.ports.threads.are_own() && !System::is_registered() {
             return Err(StartError::OutsideTestkit);
         }
+
         let mut connect = ConnectOptions::from(&self.config);
         connect.transport = self.ports.transport.clone();
         let brokers = cluster_of(&self.config, Arc::clone(&self.ports.connector));
         connect.prepare().await.map_err(StartError::Security)?;
+
         let client = ClusterClient::new(&brokers, connect.clone());
         let writing = Writing::new(&self.config, self.output.get(), &self.subscribed, client)
             .map_err(StartError::Output)?;
+
         let life = Life::new(self.config.shutdown_timeout);
         let application = Application::current(&life)?;
         let meter = ActorMeter::default();
-        let laid_out = self
-            .start_closures(&application.system, &life)
-            .and_then(|()| self.lay_out(&application.system, &life, &meter))
-            .and_then(|streams| Ok((streams, self.ports.threads.start(&life)?)));
-        let ((streams, handlers, stream_arbiters), places) = laid_out.map_err(|error| {
-            life.end();
-            StartError::Thread(error)
-        })?;
-        let commit_after = self.counting().map(Arc::new);
+        let (layout, arbiters) = match self.start_threads(&application.system, &life, &meter) {
+            Ok(started) => started,
+            Err(error) => {
+                // stops the threads that have started
+                life.end();
+                return Err(StartError::Thread(error));
+            }
+        };
+        let StreamLayout { streams, handlers, stream_arbiters } = layout;
+
+        let commit_after = self.commit_trigger().map(Arc::new);
         let lease = Arc::new(Lease::new());
         let config = Arc::new(self.config);
         let registry = Arc::new(TopicRegistry::default());
         if config.exactly_once {
             registry.transactional_writer.get_or_init(|| writing.output.collector().id());
         }
+
         let consumer_id = consumer_id(&config);
         #[cfg(feature = "testkit")]
         self.ports.introduce(super::ports::progress_name(&config, &consumer_id), &registry);
+
         let memory = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
         let parts = Parts {
             consumer_id: consumer_id.clone(),
@@ -390,8 +387,8 @@ impl Builder {
             offsets: self.offsets.clone(),
             commit_after: commit_after.clone(),
             meter: meter.clone(),
-            control: places.control.clone(),
-            fetching: places.fetching,
+            control: arbiters.control.clone(),
+            fetching: arbiters.fetching,
             ports: self.ports.clone(),
             session: Slot::default(),
             group_session: Slot::default(),
@@ -412,6 +409,7 @@ impl Builder {
             #[cfg(feature = "share")]
             sharing: None,
         };
+
         if let Some(listener) = &parts.listener {
             let has_manual_commits = !parts.commits_automatically();
             let late_seeks = parts.offsets.system().inbox();
@@ -419,17 +417,24 @@ impl Builder {
         }
         #[cfg(feature = "share")]
         let parts = parts.with_sharing(&self.subscribed);
-        let (control, ended) = places.thread.unzip();
-        let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control);
+
+        let control_system = arbiters.control_thread.as_ref().map(|thread| thread.system.clone());
+        let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control_system);
+
         // the address precedes the actor, so that the pending handle is set before any handler runs
         let (system, unstarted) = Address::<ConsumerSystem>::before_start(meter.clone());
-        if let Some(alive) = ended {
-            let (system, life, limit) =
-                (system.uncounted().clone(), Arc::clone(&life), config.shutdown_timeout);
-            let host = application.tokio.is_some().then(|| application.system.clone());
-            Guard { system, life, alive, limit, host }.watch(&application, &places.control);
+        if let Some(control_thread) = arbiters.control_thread {
+            let guard = Guard {
+                system: system.uncounted().clone(),
+                life: Arc::clone(&life),
+                alive: control_thread.alive,
+                limit: config.shutdown_timeout,
+                host: application.tokio.is_some().then(|| application.system.clone()),
+            };
+            guard.watch(&application, &arbiters.control);
         }
-        let pulled = self.subscribed.into_iter().filter(|it| it.handler.is_none()).collect();
+
+        let pulled = self.subscribed.into_iter().filter(|subscribed| subscribed.handler.is_none()).collect();
         let handle = ConsumerHandle {
             system,
             meter,
@@ -447,8 +452,43 @@ impl Builder {
             sharing: parts.sharing.as_ref().map(Arc::downgrade).unwrap_or_default(),
         };
         self.pending.0.get_or_init(|| handle.clone());
-        unstarted.start(&places.control, |_| ConsumerSystem::new(parts, alive));
-        StartGuard::begin(handle, self.to).await
+
+        unstarted.start(&arbiters.control, |_| ConsumerSystem::new(parts, alive));
+        StartGuard::begin(handle, self.parent).await
+    }
+
+    /// Checks that the subscriptions fit the other settings, and adds the subscriptions of their retry topics.
+    fn prepare_subscriptions(&mut self) -> Result<(), String> {
+        let uses_zookeeper = self.config.zookeeper().is_some();
+
+        subscribed::check(&self.subscribed, uses_zookeeper)?;
+        if self.config.exactly_once {
+            subscribed::check_transactional(&self.subscribed)?;
+        }
+        self.check_listener()?;
+        self.check_share_group()?;
+        selecting::check(&self.config, &self.selection, &self.subscribed)?;
+
+        retry_topics::subscribe(&mut self.subscribed, uses_zookeeper)?;
+        for set in &mut self.co_partitioned {
+            set.prepare(&self.subscribed, &mut self.config)?;
+        }
+
+        Ok(())
+    }
+
+    /// Starts the threads of the rebalance closures, of the handlers and of the member's own actors.
+    fn start_threads(
+        &mut self,
+        system: &System,
+        life: &Arc<Life>,
+        meter: &ActorMeter,
+    ) -> io::Result<(StreamLayout, Arbiters)> {
+        self.start_closures(system, life)?;
+        let layout = self.lay_out(system, life, meter)?;
+        let arbiters = self.ports.threads.start(life)?;
+
+        Ok((layout, arbiters))
     }
 
     fn check_listener(&self) -> Result<(), String> {
@@ -474,68 +514,102 @@ impl Builder {
 
     /// Refuses what needs the order or the offsets that a share group lacks.
     fn check_share_group(&self) -> Result<(), String> {
-        let why = match () {
-            () if self.config.coordination != Coordination::Share => return Ok(()),
-            () if self.listener.is_some() => {
-                "a member of a share group owns no partitions; remove the rebalance listener"
-            }
-            () if !self.closures.is_empty() => {
-                "a member of a share group owns no partitions; remove on_assigned, on_revoked and on_lost"
-            }
-            () if !self.co_partitioned.is_empty() => {
-                "a share group gives the records of a key to any member; remove co_partitioned"
-            }
-            () if self.commit_after > 0 || !self.config.auto_commit_enable => {
+        if self.config.coordination != Coordination::Share {
+            return Ok(());
+        }
+
+        let refuse = |why: &str| Err(format!("{why}, or set troupe.coordination=kafka"));
+        if self.listener.is_some() {
+            return refuse("a member of a share group owns no partitions; remove the rebalance listener");
+        }
+        if !self.closures.is_empty() {
+            return refuse(
+                "a member of a share group owns no partitions; remove on_assigned, on_revoked and on_lost",
+            );
+        }
+        if !self.co_partitioned.is_empty() {
+            return refuse("a share group gives the records of a key to any member; remove co_partitioned");
+        }
+        if self.commit_after > 0 || !self.config.auto_commit_enable {
+            return refuse(
                 "a share group has no offsets to commit, and a handler's success accepts its record; remove commit_after and \
-                 enable.auto.commit=false"
-            }
-            #[cfg(feature = "share")]
-            () => return sharing::check(&self.subscribed),
-            #[cfg(not(feature = "share"))]
-            () => "this program is built without share groups; enable the feature `share` of kafka-troupe",
-        };
-        Err(format!("{why}, or set troupe.coordination=kafka"))
+                 enable.auto.commit=false",
+            );
+        }
+
+        #[cfg(feature = "share")]
+        {
+            sharing::check(&self.subscribed)
+        }
+        #[cfg(not(feature = "share"))]
+        {
+            refuse("this program is built without share groups; enable the feature `share` of kafka-troupe")
+        }
     }
 
-    fn counting(&self) -> Option<CommitAfter> {
-        let streams = self.subscribed.iter().map(|it| it.streams).sum();
-        (self.commit_after > 0)
-            .then(|| CommitAfter::new(self.commit_after, streams, self.offsets.system().inbox()))
+    /// The counter for [`commit_after`](Self::commit_after), unless that is disabled.
+    fn commit_trigger(&self) -> Option<CommitAfter> {
+        if self.commit_after == 0 {
+            return None;
+        }
+
+        let streams = self.subscribed.iter().map(|subscribed| subscribed.streams).sum();
+        Some(CommitAfter::new(self.commit_after, streams, self.offsets.system().inbox()))
     }
 
     /// Creates one stream per consumer thread id, and an OS thread for each stream that has a handler.
-    fn lay_out(&self, system: &System, life: &Life, meter: &ActorMeter) -> io::Result<LaidOut> {
-        let (mut streams, mut handlers, mut places) =
-            (Streams::default(), OrderedMap::new(), OrderedMap::new());
+    fn lay_out(&self, system: &System, life: &Life, meter: &ActorMeter) -> io::Result<StreamLayout> {
+        let mut streams = Streams::default();
+        let mut handlers = OrderedMap::new();
+        let mut stream_arbiters = OrderedMap::new();
+
         for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
             streams.share(topics.names(), *count);
+
             for index in 0..*count {
-                let chunks = self.config.queued_max_message_chunks as usize;
-                let mut credit = Credit::new(chunks, self.config.queued_max_bytes as usize);
-                credit.has_partition_actors =
-                    handler.as_ref().is_some_and(|it| it.handling().mode.is_per_partition());
-                if let Some(handler) = handler {
-                    credit.has_handler = true;
-                    credit.failure_policy = handler.handling().on_failure.clone();
-                }
+                let mut credit = self.new_credit(handler.as_ref());
                 credit.queue_meter = meter.child(&format!("{STREAM}{}", Streams::name(topics.name(), index)));
                 let name = streams.add(topics.name(), index, credit);
-                let place = match handler {
+
+                let arbiter = match handler {
                     Some(handler) => {
                         handlers.insert(name.clone(), handler.clone());
                         Some(self.ports.arbiter_for(format!("handler of stream {name}"), system, life)?)
                     }
                     None => Arbiter::try_current(),
                 };
-                places.extend(place.map(|place| (name, place)));
+                if let Some(arbiter) = arbiter {
+                    stream_arbiters.insert(name, arbiter);
+                }
             }
         }
-        Ok((Arc::new(streams), handlers, places))
+
+        Ok(StreamLayout { streams: Arc::new(streams), handlers, stream_arbiters })
+    }
+
+    /// The credit of one stream. `handler` is `None` if the stream is pulled.
+    fn new_credit(&self, handler: Option<&HandlerFactory>) -> Credit {
+        let chunks = self.config.queued_max_message_chunks as usize;
+        let bytes = self.config.queued_max_bytes as usize;
+        let mut credit = Credit::new(chunks, bytes);
+
+        credit.has_partition_actors =
+            handler.is_some_and(|handler| handler.handling().mode.is_per_partition());
+        if let Some(handler) = handler {
+            credit.has_handler = true;
+            credit.failure_policy = handler.handling().on_failure.clone();
+        }
+
+        credit
     }
 }
 
 /// The streams, with their handler factories and arbiters by stream name.
-type LaidOut = (Arc<Streams>, OrderedMap<String, HandlerFactory>, OrderedMap<String, ArbiterHandle>);
+struct StreamLayout {
+    streams: Arc<Streams>,
+    handlers: OrderedMap<String, HandlerFactory>,
+    stream_arbiters: OrderedMap<String, ArbiterHandle>,
+}
 
 /// `<group>_<host>-<millis>-<hex8>`, or `<group>_<consumer.id>`. Without a group, the first part is `none`.
 fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
@@ -543,10 +617,12 @@ fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
     if let Some(id) = &config.consumer_id {
         return ConsumerId::configured(group, id);
     }
+
     let host = platform::host_name();
     // the real clock, even in tests that pause time, so that ids stay unique
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     // `RandomState` is seeded by the operating system
     let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), millis);
+
     ConsumerId::generate(group, &host, u64::try_from(millis).unwrap_or_default(), random)
 }

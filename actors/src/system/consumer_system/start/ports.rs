@@ -16,6 +16,7 @@ use crate::system::consumer_system::life::Life;
 use crate::system::stream_runtime::StreamRuntime;
 use crate::system::threads::{CONTROL, FETCHING, Thread};
 
+/// The connections and threads that a member uses. An added member inherits them.
 #[derive(Clone)]
 pub(crate) struct Ports {
     pub(crate) connector: Arc<dyn ZkConnector>,
@@ -92,11 +93,18 @@ pub(crate) enum Threads {
 }
 
 /// The arbiters of a member's internal actors.
-pub(crate) struct Places {
+pub(crate) struct Arbiters {
     pub(crate) control: ArbiterHandle,
     pub(crate) fetching: ArbiterHandle,
-    /// The control thread; `None` if the actors run on the caller's thread.
-    pub(crate) thread: Option<(System, Receiver<()>)>,
+    /// `None` if the actors run on the caller's thread.
+    pub(crate) control_thread: Option<ControlThread>,
+}
+
+/// What stops the control thread, and what shows its end.
+pub(crate) struct ControlThread {
+    pub(crate) system: System,
+    /// Disconnects when the thread ends.
+    pub(crate) alive: Receiver<()>,
 }
 
 impl Threads {
@@ -106,23 +114,27 @@ impl Threads {
     }
 
     /// Starts the fetch thread and the control thread. The control thread calls [`Life::end`] when it stops.
-    pub(crate) fn start(self, life: &Arc<Life>) -> io::Result<Places> {
+    pub(crate) fn start(self, life: &Arc<Life>) -> io::Result<Arbiters> {
         match self {
             Self::Own => {
-                let fetching = Thread::own(FETCHING, || {})?;
-                let fetchers = fetching.arbiter();
-                life.add(fetching);
-                let end = Arc::clone(life);
-                let control = Thread::own(CONTROL, move || end.end())?;
-                let arbiter = control.arbiter();
-                let (system, alive) = control.into_parts();
-                let thread = system.map(|system| (system, alive));
-                Ok(Places { control: arbiter, fetching: fetchers, thread })
+                let fetch_thread = Thread::own(FETCHING, || {})?;
+                let fetching = fetch_thread.arbiter();
+                life.add(fetch_thread);
+
+                let life = Arc::clone(life);
+                let thread = Thread::own(CONTROL, move || life.end())?;
+                let control = thread.arbiter();
+                let (system, alive) = thread.into_parts();
+                let control_thread = system.map(|system| ControlThread { system, alive });
+
+                Ok(Arbiters { control, fetching, control_thread })
             }
             #[cfg(feature = "testkit")]
-            Self::Here => {
-                Ok(Places { control: Arbiter::current(), fetching: Arbiter::current(), thread: None })
-            }
+            Self::Here => Ok(Arbiters {
+                control: Arbiter::current(),
+                fetching: Arbiter::current(),
+                control_thread: None,
+            }),
         }
     }
 }

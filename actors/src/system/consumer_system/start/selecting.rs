@@ -34,50 +34,70 @@ pub(crate) fn check(
     all: &[Subscribed],
 ) -> Result<(), String> {
     if config.has_group() {
-        return match selection.partitions.is_empty() && selection.offsets.is_empty() {
-            true => Ok(()),
-            false => Err(
-                "a group assigns the partitions and stores their offsets; remove Builder::partitions and \
-                          Builder::start_offsets, or set troupe.coordination=none"
-                    .to_owned(),
-            ),
-        };
+        if selection.partitions.is_empty() && selection.offsets.is_empty() {
+            return Ok(());
+        }
+
+        let why = "a group assigns the partitions and stores their offsets; remove Builder::partitions and \
+                   Builder::start_offsets, or set troupe.coordination=none";
+        return Err(why.to_owned());
     }
+
     if config.bootstrap_servers.is_empty() && !config.finds_brokers_in_zookeeper() {
         return Err(
             "the configuration names no server; set bootstrap.servers or zookeeper.connect".to_owned()
         );
     }
+
     for Subscribed { topics, handler, .. } in all {
-        if handler.as_ref().is_some_and(|it| !it.handling().on_failure.stages().is_empty()) {
+        if handler.as_ref().is_some_and(|handler| !handler.handling().on_failure.stages().is_empty()) {
             return Err(format!(
                 "{topics}: with troupe.coordination=none, every process would handle the retries of all others; remove \
                  the retry topics, or use a group"
             ));
         }
     }
+
     if let Some((topic, _)) = selection.partitions.iter().find(|(_, chosen)| chosen.is_empty()) {
         return Err(format!(
             "topic {topic}: the list of Builder::partitions is empty; name at least one partition"
         ));
     }
+
     for key in selection.named() {
-        let is_subscribed = all.iter().any(|it| match &it.topics {
-            Topics::Named(names) => names.iter().any(|name| **name == *key.topic),
-            Topics::Matching(filter) => filter.allows(&key.topic, config.kept_out_topics()),
-        });
-        let why = match selection.offsets.get(&key) {
-            _ if !is_subscribed => "its topic has no subscription; add one, or correct the name",
-            _ if key.partition < 0 => "partitions are numbered from 0",
-            Some(..0) => {
-                "its start offset is negative; pass 0 or more, or omit it to apply auto.offset.reset"
-            }
-            Some(_) if !selection.includes(&key) => {
-                "it has a start offset, but Builder::partitions omits it; list it there"
-            }
-            _ => continue,
-        };
-        return Err(format!("partition {} of {}: {why}", key.partition, key.topic));
+        if let Err(why) = check_partition(config, selection, all, &key) {
+            return Err(format!("partition {} of {}: {why}", key.partition, key.topic));
+        }
     }
+
+    Ok(())
+}
+
+/// Checks a partition that the selection lists, or for which it has a start offset.
+fn check_partition(
+    config: &ConsumerConfig,
+    selection: &Selection,
+    all: &[Subscribed],
+    key: &TopicPartition,
+) -> Result<(), &'static str> {
+    let is_subscribed = all.iter().any(|subscribed| match &subscribed.topics {
+        Topics::Named(names) => names.iter().any(|name| **name == *key.topic),
+        Topics::Matching(filter) => filter.allows(&key.topic, config.kept_out_topics()),
+    });
+    if !is_subscribed {
+        return Err("its topic has no subscription; add one, or correct the name");
+    }
+    if key.partition < 0 {
+        return Err("partitions are numbered from 0");
+    }
+
+    let Some(&start_offset) = selection.offsets.get(key) else { return Ok(()) };
+    if start_offset < 0 {
+        return Err("its start offset is negative; pass 0 or more, or omit it to apply auto.offset.reset");
+    }
+    if !selection.includes(key) {
+        return Err("it has a start offset, but Builder::partitions omits it; list it there");
+    }
+
     Ok(())
 }

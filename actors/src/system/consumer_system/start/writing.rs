@@ -47,38 +47,46 @@ impl Writing {
             return Err(format!("{property}: {why}"));
         }
         let settings = if output.is_some() { Settings::of(config)? } else { Settings::for_letters(config) };
-        let handlers = subscribed.iter().filter_map(|it| it.handler.as_ref());
+
+        let handlers = subscribed.iter().filter_map(|subscribed| subscribed.handler.as_ref());
         let delays: OrderedMap<_, _> =
-            handlers.flat_map(|it| it.handling().on_failure.stages()).cloned().collect_tree();
-        let mut topics = dead_letter_topics(subscribed);
-        if let Some(topic) = config.actions_dead_letter_topic.as_ref().filter(|it| !topics.contains(it)) {
+            handlers.flat_map(|handler| handler.handling().on_failure.stages()).cloned().collect_tree();
+
+        let mut letter_topics = dead_letter_topics(subscribed);
+        if let Some(topic) = &config.actions_dead_letter_topic
+            && !letter_topics.contains(topic)
+        {
             if delays.contains_key(topic.as_str()) {
                 return Err(format!(
                     "troupe.actions.dead.letter.topic: {topic} is a retry topic; name a topic of its own"
                 ));
             }
-            topics.push(topic.clone());
+            letter_topics.push(topic.clone());
         }
-        let has_letters = !topics.is_empty() || !delays.is_empty();
+
+        let has_letters = !letter_topics.is_empty() || !delays.is_empty();
         // the released name is a metric label
-        let name = if topics.is_empty() { WRITER } else { LETTERS };
+        let name = if letter_topics.is_empty() { WRITER } else { LETTERS };
         let is_needed = has_letters || output.is_some() || config.exactly_once;
+
         let output = output.cloned().unwrap_or_else(|| Self::output(config));
-        let (plain, collector) =
-            (WriterSetup::of(output.buffer(), client.clone(), settings), output.collector());
-        let (setup, transactions, direct) = if config.exactly_once {
-            let mut setup = WriterSetup::new(collector.writer().clone(), client, settings);
-            let transactions = Transacting::install(
-                &mut setup,
-                collector,
-                transactional_id(config),
-                config.transaction_timeout,
-            );
-            (setup, Some(transactions), Some(plain))
+        let of_buffer = WriterSetup::of(output.buffer(), client.clone(), settings);
+        let collector = output.collector();
+
+        // With exactly once, the open transaction is its writer's only source, so the buffer needs a second writer.
+        let mut setup;
+        let mut transactions = None;
+        let mut direct = None;
+        if config.exactly_once {
+            setup = WriterSetup::new(collector.writer().clone(), client, settings);
+            let id = transactional_id(config);
+            transactions = Some(Transacting::install(&mut setup, collector, id, config.transaction_timeout));
+            direct = Some(of_buffer);
         } else {
-            (plain.with(Arc::clone(collector) as _), None, None)
-        };
-        lock(&setup.ledger).letters.topics = topics;
+            setup = of_buffer.with(Arc::clone(collector) as _);
+        }
+        lock(&setup.ledger).letters.topics = letter_topics;
+
         Ok(Self { output, setup, transactions, direct, name, is_needed, has_letters, delays })
     }
 
@@ -86,6 +94,7 @@ impl Writing {
     pub(crate) fn output(config: &ConsumerConfig) -> Output {
         let writer = Slot::default();
         let direct = if config.exactly_once { Slot::default() } else { writer.clone() };
+
         let collector = Collector::new(writer, config.output_linger, config.output_max_bytes as usize);
         let buffer = Buffer::new(direct, Limits::AWAITED);
         Output::new(collector, buffer, config.output_record_max_bytes as usize, config.exactly_once)
@@ -93,7 +102,10 @@ impl Writing {
 
     pub(crate) fn stop(&self) {
         self.output.set_running(false);
-        self.direct.iter().chain([&self.setup]).for_each(|writer| writer.stop("the member has shut down"));
+
+        for writer in self.direct.iter().chain([&self.setup]) {
+            writer.stop("the member has shut down");
+        }
     }
 }
 
@@ -106,12 +118,14 @@ impl Handler<GetOutput> for ConsumerSystem {
     type Result = Option<Output>;
 
     fn handle(&mut self, _: GetOutput, ctx: &mut Self::Context) -> Self::Result {
-        if !self.lives.contains_key(self.parts.writing.name) {
+        let has_started = self.lives.contains_key(self.parts.writing.name);
+        if !has_started {
             if self.parts.is_stopping() {
                 return None;
             }
             self.start_writer(ctx);
         }
+
         Some(self.parts.writing.output.clone())
     }
 }
@@ -124,6 +138,7 @@ impl ConsumerHandle {
     /// [`StartError::Output`] if `compression.type` or `partitioner` is invalid, or if the member has shut down.
     pub async fn output(&self) -> Result<Output, StartError> {
         Settings::of(&self.config).map_err(StartError::Output)?;
+
         let ended = || StartError::Output("the member has shut down; write with a Producer".to_owned());
         self.system.send(GetOutput).await.ok().flatten().ok_or_else(ended)
     }
@@ -138,7 +153,14 @@ impl Drop for Writing {
 
 /// A static member's id outlives the process, so that its successor aborts the open transaction at once.
 fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
-    let random = || format!("{:016x}", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
     let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
-    format!("{prefix}{}-{}", config.group_id, config.group_instance_id.clone().unwrap_or_else(random)).into()
+    let instance = match &config.group_instance_id {
+        Some(id) => id.clone(),
+        None => {
+            let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ());
+            format!("{random:016x}")
+        }
+    };
+
+    format!("{prefix}{}-{instance}", config.group_id).into()
 }
