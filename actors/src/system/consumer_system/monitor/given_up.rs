@@ -8,19 +8,38 @@ use super::Ctx;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
+/// Numbers of records that the member's streams have given up.
+#[derive(Default)]
+struct GivenUp {
+    skipped: u64,
+    dead_letters: u64,
+}
+
 pub(super) fn watch(ctx: &mut Ctx) {
-    let mut before = (0, 0);
+    let mut counted = GivenUp::default();
+
     ctx.run_interval(INTERVAL, move |system, _| {
         let streams = system.parts.describe_streams();
-        let now = streams.iter().fold((0, 0), |sum, it| (sum.0 + it.skipped, sum.1 + it.dead_letters));
-        // a stream that is being restarted is not listed
-        let (skipped, dead_letters) = (now.0.saturating_sub(before.0), now.1.saturating_sub(before.1));
-        before = (before.0 + skipped, before.1 + dead_letters);
-        let records = streams.iter().flat_map(|it| it.last_skipped.iter().chain(&it.last_dead_letter));
-        // a single record has its own line
-        let Some(last) = records.max_by_key(|it| it.at).filter(|_| skipped + dead_letters > 1) else {
-            return;
+        let total = GivenUp {
+            skipped: streams.iter().map(|stream| stream.skipped).sum(),
+            dead_letters: streams.iter().map(|stream| stream.dead_letters).sum(),
         };
+
+        // a stream that is being restarted is not listed, so the total can fall for a moment
+        let skipped = total.skipped.saturating_sub(counted.skipped);
+        let dead_letters = total.dead_letters.saturating_sub(counted.dead_letters);
+        counted.skipped += skipped;
+        counted.dead_letters += dead_letters;
+
+        // a single record has its own line
+        if skipped + dead_letters <= 1 {
+            return;
+        }
+
+        let records =
+            streams.iter().flat_map(|stream| stream.last_skipped.iter().chain(&stream.last_dead_letter));
+        let Some(last) = records.max_by_key(|record| record.at) else { return };
+
         let per_second = format!("{:.1}", (skipped + dead_letters) as f64 / INTERVAL.as_secs_f64());
         tracing::warn!(
             skipped,

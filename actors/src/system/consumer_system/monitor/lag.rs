@@ -28,43 +28,64 @@ const OVERDUE: Duration = REFRESH_AFTER.saturating_add(CHECK);
 /// How long leaders are trusted without a failure. A deposed leader may still respond, with an outdated end offset.
 const LEADERS_MAX_AGE: Duration = Duration::from_secs(30);
 
-type Claims = Vec<Arc<OwnedPartition>>;
+/// Identifies a request for end offsets. Partitions with the same key share one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct RequestKey {
+    broker_id: i32,
+    /// Whether the request asks for last stable offsets instead of high watermarks.
+    read_committed: bool,
+}
+
+/// A request for the end offsets of some claims.
+struct EndsRequest {
+    leader: BrokerAddress,
+    claims: Vec<Arc<OwnedPartition>>,
+}
 
 /// The refreshes in progress.
 pub(super) struct LagRefresh {
     pub(super) client: ClusterClient,
+    /// A lookup of the leaders is in flight.
     is_looking_up: bool,
-    /// Brokers with a request in flight, and whether that asks for stable offsets.
-    busy: BTreeSet<(i32, bool)>,
+    in_flight: BTreeSet<RequestKey>,
 }
 
 impl LagRefresh {
     pub(super) fn new(parts: &Parts) -> Self {
-        Self { client: parts.client().routine(), is_looking_up: false, busy: BTreeSet::new() }
+        Self { client: parts.client().routine(), is_looking_up: false, in_flight: BTreeSet::new() }
     }
 
     pub(super) fn watch(ctx: &mut Ctx) {
         ctx.run_interval(CHECK, |system, ctx| {
-            let is_due = |claim: &OwnedPartition| claim.log.high_watermark_age() >= REFRESH_AFTER;
-            if !system.parts.is_stopping() && !system.parts.registry.matching(is_due).is_empty() {
-                system.monitor.lag.refresh_leaders(&system.parts, ctx);
-                system.monitor.lag.refresh_ends(&system.parts, ctx);
+            if system.parts.is_stopping() || system.parts.registry.matching(is_due).is_empty() {
+                return;
             }
+
+            system.monitor.lag.refresh_leaders(&system.parts, ctx);
+            system.monitor.lag.refresh_ends(&system.parts, ctx);
         });
     }
 
     /// Starts a lookup if a refresh is due and the known leaders are in doubt.
     fn refresh_leaders(&mut self, parts: &Parts, ctx: &mut Ctx) {
-        let (claims, cluster) = (parts.registry.all(), &self.client.cluster);
+        let claims = parts.registry.all();
+        let cluster = &self.client.cluster;
+
         let is_in_doubt = |claim: &Arc<OwnedPartition>| {
             let is_known = cluster.leaders(&claim.topic_partition.topic, LEADERS_MAX_AGE).is_some();
-            claim.log.high_watermark_age() >= if is_known { OVERDUE } else { REFRESH_AFTER }
+            let max_age = if is_known { OVERDUE } else { REFRESH_AFTER };
+            claim.log.high_watermark_age() >= max_age
         };
-        if !claims.iter().any(is_in_doubt) || std::mem::replace(&mut self.is_looking_up, true) {
+        if !claims.iter().any(is_in_doubt) || self.is_looking_up {
             return;
         }
+        self.is_looking_up = true;
+
         let topics = claims.iter().map(|claim| Arc::clone(&claim.topic_partition.topic)).collect_tree();
-        let lookup = self.client.clone().leaders(topics, self.busy.iter().map(|(id, _)| *id).collect_tree());
+        // a broker that has not answered its request may be down, so the lookup asks it last
+        let unanswered = self.in_flight.iter().map(|key| key.broker_id).collect_tree();
+        let lookup = self.client.clone().leaders(topics, unanswered);
+
         ctx.spawn(fut::wrap_future(lookup).map(|found, system: &mut ConsumerSystem, ctx| {
             system.monitor.lag.is_looking_up = false;
             match found {
@@ -76,42 +97,65 @@ impl LagRefresh {
 
     /// Sends a request to each leader that has a partition due and no request in flight.
     fn refresh_ends(&mut self, parts: &Parts, ctx: &mut Ctx) {
-        let mut by_leader = BTreeMap::<_, (BrokerAddress, Claims)>::new();
-        // partitions that are not due yet share the request, so that they need none of their own
-        for claim in parts.registry.all().into_iter().filter(|it| it.log.high_watermark_age() >= CHECK) {
-            let leaders = self.client.cluster.leaders(&claim.topic_partition.topic, MEMORY);
-            if let Some(Ok((_, broker))) = leaders.as_ref().map(|it| it.broker_of(&claim.topic_partition)) {
-                let read_committed = parts.config.isolation_level == IsolationLevel::ReadCommitted
-                    || parts.writing.delays.contains_key(&claim.topic_partition.topic);
-                by_leader
-                    .entry((broker.id, read_committed))
-                    .or_insert_with(|| (broker.clone(), Vec::new()))
-                    .1
-                    .push(claim);
-            }
-        }
-        for (key @ (id, read_committed), (broker, claims)) in by_leader {
-            let is_due = claims.iter().any(|claim| claim.log.high_watermark_age() >= REFRESH_AFTER);
-            if !is_due || !self.busy.insert(key) {
+        for (key, EndsRequest { leader, claims }) in self.group_by_leader(parts) {
+            if !claims.iter().any(|claim| is_due(claim)) || self.in_flight.contains(&key) {
                 continue;
             }
+            self.in_flight.insert(key);
+
             let client = self.client.clone();
+            let RequestKey { broker_id, read_committed } = key;
             let refreshed = async move {
                 let requests = |connection| refresh(LeaderConnection { connection, read_committed }, &claims);
-                if let Err(why) = client.ask(&broker, requests).await {
-                    tracing::debug!(broker = id, %why, "request for end offsets failed");
+                if let Err(why) = client.ask(&leader, requests).await {
+                    tracing::debug!(broker = broker_id, %why, "request for end offsets failed");
                 }
             };
+
             ctx.spawn(fut::wrap_future(refreshed).map(move |(), system: &mut ConsumerSystem, _| {
-                system.monitor.lag.busy.remove(&key);
+                system.monitor.lag.in_flight.remove(&key);
             }));
         }
     }
+
+    /// Groups the claims whose leader is known, and whose end offset is at least [`CHECK`] old. Those that are not due yet
+    /// share the request, so that they need none of their own.
+    fn group_by_leader(&self, parts: &Parts) -> BTreeMap<RequestKey, EndsRequest> {
+        let mut requests = BTreeMap::new();
+
+        for claim in parts.registry.all() {
+            if claim.log.high_watermark_age() < CHECK {
+                continue;
+            }
+
+            let partition = &claim.topic_partition;
+            let Some(leaders) = self.client.cluster.leaders(&partition.topic, MEMORY) else { continue };
+            let Ok((_, leader)) = leaders.broker_of(partition) else { continue };
+
+            let read_committed = parts.config.isolation_level == IsolationLevel::ReadCommitted
+                || parts.writing.delays.contains_key(&partition.topic);
+            let request = requests
+                .entry(RequestKey { broker_id: leader.id, read_committed })
+                .or_insert_with(|| EndsRequest { leader: leader.clone(), claims: Vec::new() });
+            request.claims.push(claim);
+        }
+
+        requests
+    }
 }
 
-async fn refresh(mut leader: LeaderConnection, claims: &Claims) -> Result<(), ConnectionError> {
+fn is_due(claim: &OwnedPartition) -> bool {
+    claim.log.high_watermark_age() >= REFRESH_AFTER
+}
+
+async fn refresh(
+    mut leader: LeaderConnection,
+    claims: &[Arc<OwnedPartition>],
+) -> Result<(), ConnectionError> {
     let sent = Instant::now();
-    let listed = leader.list(claims.iter().map(|it| (it.topic_partition.clone(), LATEST)).collect()).await?;
+    let wanted = claims.iter().map(|claim| (claim.topic_partition.clone(), LATEST)).collect();
+    let listed = leader.list(wanted).await?;
+
     for claim in claims {
         let listed = listed.get(&claim.topic_partition).filter(|listed| listed.error.is_ok());
         if let Some(end) = listed.and_then(|listed| listed.offset) {
@@ -120,5 +164,6 @@ async fn refresh(mut leader: LeaderConnection, claims: &Claims) -> Result<(), Co
             claim.log.time_lag(claim.positions.acked());
         }
     }
+
     Ok(())
 }

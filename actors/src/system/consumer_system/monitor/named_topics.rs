@@ -19,11 +19,11 @@ use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// The interval between checks of the subscribed topics, which need no request.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between lookups of the retry and dead-letter topics.
-const LOOKUP: Duration = Duration::from_secs(15);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 /// The interval between reads of their settings.
-const SETTINGS: Duration = Duration::from_secs(600);
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(super) struct NamedTopics {
@@ -38,6 +38,7 @@ pub(super) struct NamedTopics {
 }
 
 impl NamedTopics {
+    /// The subscribed topics that have been missing for too long.
     fn overdue(&self) -> impl Iterator<Item = &String> {
         self.missing.iter().filter(|(_, since)| since.elapsed() >= GRACE).map(|(name, _)| name)
     }
@@ -67,11 +68,14 @@ impl NamedTopics {
         if parts.config.allow_missing_topics || topics.is_empty() {
             return;
         }
-        ctx.run_interval(CHECK, move |system, _| {
+
+        ctx.run_interval(CHECK_INTERVAL, move |system, _| {
+            let counts = &system.parts.registry.partition_counts;
+
             for topic in &topics {
                 // a topic that the member has not looked up yet has no count
-                if system.parts.registry.partition_counts.get(topic.as_str()).is_some_and(|count| *count == 0)
-                {
+                let is_missing = counts.get(topic.as_str()).is_some_and(|count| *count == 0);
+                if is_missing {
                     system.monitor.topics.missing.entry(topic.clone()).or_insert_with(Instant::now);
                 } else {
                     system.monitor.topics.missing.remove(topic);
@@ -84,14 +88,18 @@ impl NamedTopics {
         if parts.co_partitioned.is_empty() {
             return;
         }
+
         let mut last_together = Instant::now();
-        ctx.run_interval(CHECK, move |system, _| {
+        ctx.run_interval(CHECK_INTERVAL, move |system, _| {
             let Parts { co_partitioned, registry, config, .. } = &*system.parts;
-            let separation = co_partitioned.iter().find_map(|set| set.separation(registry, config));
+            let mut separation = co_partitioned.iter().find_map(|set| set.separation(registry, config));
             if separation.is_none() {
                 last_together = Instant::now();
+            } else if last_together.elapsed() < GRACE {
+                // a rebalance may separate the partitions for a moment
+                separation = None;
             }
-            let separation = separation.filter(|_| last_together.elapsed() >= GRACE);
+
             match (&system.monitor.topics.separation, &separation) {
                 (None, Some(why)) => tracing::error!(why, "records with the same key do not meet"),
                 (Some(_), None) => tracing::info!("the co-partitioned topics are no longer separated"),
@@ -106,45 +114,62 @@ impl NamedTopics {
         let for_letters = lock(&parts.writing.setup.ledger).letters.topics.clone();
         let for_retries = parts.writing.delays.keys().cloned();
         let topics: BTreeSet<Arc<str>> =
-            for_letters.iter().map(|it| it.as_str().into()).chain(for_retries).collect_tree();
+            for_letters.iter().map(|topic| topic.as_str().into()).chain(for_retries).collect_tree();
         if topics.is_empty() || parts.is_stopping() {
             return;
         }
+
         // a member of a ZooKeeper group can join before it has read the brokers
         if parts.brokers.brokers().iter().all(Vec::is_empty) {
-            ctx.run_later(CHECK / 5, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
+            ctx.run_later(CHECK_INTERVAL / 5, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
             return;
         }
+
         // cached leaders would start the retry topics first, and the other partitions would wait for their empty fetch
-        let (client, named) = (parts.client().routine(), topics.clone());
+        let client = parts.client().routine();
+        let named = topics.clone();
         let lookup = async move { client.metadata(Some(&named)).await };
+
         ctx.spawn(fut::wrap_future(lookup).map(move |found, system: &mut ConsumerSystem, ctx: &mut Ctx| {
             // other checks report brokers that do not respond
             if let Ok(response) = found {
                 for topic in topics {
-                    let exists =
-                        response.topics.iter().any(|it| it.name == topic && !it.partitions.is_empty());
+                    let exists = response
+                        .topics
+                        .iter()
+                        .any(|listed| listed.name == topic && !listed.partitions.is_empty());
                     system.monitor.topics.note_topic(&system.parts, exists, topic, ctx);
                 }
             }
-            ctx.run_later(LOOKUP, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
+
+            ctx.run_later(LOOKUP_INTERVAL, |system, ctx| Self::watch_letter_topics(&system.parts, ctx));
         }));
     }
 
+    /// Reports a change in the existence of a retry or dead-letter topic, and checks its settings when that is due.
     fn note_topic(&mut self, parts: &Arc<Parts>, exists: bool, topic: Arc<str>, ctx: &mut Ctx) {
         let delay = parts.writing.delays.get(&topic).copied();
+
         if !exists {
             self.settings_read.remove(&topic);
-            // a retry topic is a subscribed one
-            if delay.is_none() && self.missing_for_letters.insert(topic.to_string()) {
+            // a retry topic is a subscribed one, and is reported as that
+            if delay.is_some() {
+                return;
+            }
+
+            let is_newly_missing = self.missing_for_letters.insert(topic.to_string());
+            if is_newly_missing {
                 tracing::error!(%topic, "the dead-letter topic does not exist, or an ACL hides it, so its first letter would block a partition; correct the name, create the topic, or grant Write on it");
             }
             return;
         }
-        if self.missing_for_letters.remove(&*topic) {
+
+        let was_missing = self.missing_for_letters.remove(&*topic);
+        if was_missing {
             tracing::info!(%topic, "the dead-letter topic exists now");
         }
-        if self.settings_read.get(&topic).is_none_or(|at| at.elapsed() >= SETTINGS) {
+
+        if self.settings_read.get(&topic).is_none_or(|at| at.elapsed() >= SETTINGS_INTERVAL) {
             self.settings_read.insert(Arc::clone(&topic), Instant::now());
             ctx.spawn(fut::wrap_future(check_settings(Arc::clone(parts), topic, delay)));
         }
@@ -155,14 +180,16 @@ impl NamedTopics {
 async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, delay: Option<Duration>) {
     let brokers = KafkaAdmin::with(parts.client());
     let is_compacted = brokers.is_compacted(&topic).await == Ok(true);
+
     let Some(delay) = delay else {
         if is_compacted {
             tracing::error!(%topic, "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete");
         }
         return;
     };
+
     let retention = brokers.topic_setting(&topic, "retention.ms").await.ok().flatten();
-    match retention.and_then(|it| it.parse::<i64>().ok()) {
+    match retention.and_then(|text| text.parse::<i64>().ok()) {
         Some(retention_ms) if (0..=delay.as_millis() as i64).contains(&retention_ms) => {
             tracing::error!(%topic, retention_ms, ?delay, "the retry topic can delete records before they are due; raise its retention.ms well above the delay");
         }
@@ -171,6 +198,7 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, delay: Option<Durati
             tracing::info!(%topic, "the retention of the retry topic was not checked, which needs Kafka 1.1 and the ACL DescribeConfigs");
         }
     }
+
     if is_compacted {
         tracing::error!(%topic, "the retry topic is compacted, so a record can replace an earlier one that waits; set cleanup.policy=delete");
     }

@@ -35,10 +35,12 @@ const CHECK: Duration = Duration::from_secs(1);
 
 /// The partitions that were waiting for records at the last check.
 #[derive(Default)]
-pub(super) struct Stalls(OrderedMap<TopicPartition, Waiting>);
+pub(super) struct Stalls {
+    waiting: OrderedMap<TopicPartition, FetchWait>,
+}
 
 /// A partition that has been waiting for records at one position.
-struct Waiting {
+struct FetchWait {
     claim: Arc<OwnedPartition>,
     position: i64,
     /// The partition's count of moves towards its turn on the connection.
@@ -46,6 +48,7 @@ struct Waiting {
     /// The end offset when the wait began.
     end: i64,
     began: Instant,
+    /// The same moment by the wall clock, for the status.
     since: SystemTime,
     /// Whether the topic's configuration has shown that it is compacted.
     is_compacted: bool,
@@ -68,14 +71,19 @@ fn waits_at(claim: &OwnedPartition) -> Option<i64> {
     if !(0..claim.log.high_watermark()).contains(&position) {
         return None;
     }
+
     let has_room = !claim.positions.has_unhandled() && claim.queue.is_idle() && claim.credit.free_bytes() > 0;
     (has_room && claim.gate.may_open() && claim.gate.is_leased()).then_some(position)
 }
 
-impl Waiting {
+impl FetchWait {
     fn of(claim: Arc<OwnedPartition>) -> Option<Self> {
-        let (position, end) = (waits_at(&claim)?, claim.log.high_watermark());
-        let (began, since, moves) = (Instant::now(), clock::now(), claim.queue.moves());
+        let position = waits_at(&claim)?;
+        let end = claim.log.high_watermark();
+        let began = Instant::now();
+        let since = clock::now();
+        let moves = claim.queue.moves();
+
         Some(Self {
             claim,
             position,
@@ -90,6 +98,7 @@ impl Waiting {
         })
     }
 
+    /// Whether this is still the same wait: nothing has arrived, and the partition has come no closer to its turn.
     fn continues(&self) -> bool {
         waits_at(&self.claim) == Some(self.position)
             && self.claim.queue.moves() == self.moves
@@ -102,6 +111,7 @@ impl Waiting {
         log.high_watermark() < self.end || self.outage_at.is_some_and(|at| log.last_fetch() >= Some(at))
     }
 
+    /// Whether a fetch of the partition has completed within the last `limit`.
     fn is_fetched(&self, limit: Duration) -> bool {
         self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit)
     }
@@ -115,23 +125,26 @@ impl Waiting {
         if self.began.elapsed() < limit || self.is_compacted_tail(limit) {
             return None;
         }
-        Some(match self.claim.problems.fetch_failure() {
-            Some((_, error)) => error,
-            None if self.is_fetched(limit) => {
-                "stalled with lag and an empty queue: the broker returns no records below the end \
-                                   of the log; check the broker's log and its storage"
-                    .to_owned()
-            }
-            None => {
-                "stalled with lag and an empty queue: no fetch completes; check the partition's leader, its \
-                     quotas and the network"
-                    .to_owned()
-            }
-        })
+
+        if let Some((_, error)) = self.claim.problems.fetch_failure() {
+            return Some(error);
+        }
+
+        let why = if self.is_fetched(limit) {
+            "stalled with lag and an empty queue: the broker returns no records below the end of the log; check the \
+             broker's log and its storage"
+        } else {
+            "stalled with lag and an empty queue: no fetch completes; check the partition's leader, its quotas and \
+             the network"
+        };
+        Some(why.to_owned())
     }
 
+    /// Sets the report, and logs the beginning and the end of a stall.
     fn report(&mut self, stall: Option<String>) {
-        let (partition, offset) = (&self.claim.topic_partition, self.position);
+        let partition = &self.claim.topic_partition;
+        let offset = self.position;
+
         match (&self.stall, &stall) {
             (None, Some(why)) => {
                 tracing::warn!(%partition, offset, lag = self.claim.lag(), why, "partition is stalled");
@@ -141,6 +154,7 @@ impl Waiting {
             }
             _ => {}
         }
+
         self.stall = stall;
     }
 }
@@ -148,16 +162,14 @@ impl Waiting {
 impl Stalls {
     /// Whether the partition waits for records, and that is no stall so far.
     pub(super) fn excuses(&self, partition: &TopicPartition) -> bool {
-        self.0.get(partition).is_some_and(|it| it.stall.is_none())
+        self.waiting.get(partition).is_some_and(|waiting| waiting.stall.is_none())
     }
 
     /// Marks a stalled partition as unfetched, which health, metrics and the dashboard report.
     pub(super) fn add_to(&self, shown: &mut status::OwnedPartition) {
-        let waiting = self.0.get(&TopicPartition::new(shown.topic.as_str(), shown.partition));
-        let Some(Waiting { stall: Some(why), since, .. }) = waiting.filter(|waiting| waiting.continues())
-        else {
-            return;
-        };
+        let key = TopicPartition::new(shown.topic.as_str(), shown.partition);
+        let waiting = self.waiting.get(&key).filter(|waiting| waiting.continues());
+        let Some(FetchWait { stall: Some(why), since, .. }) = waiting else { return };
 
         let since_ms = clock::millis(*since);
         if shown.unfetched.is_empty() || shown.unfetched_since_ms > since_ms {
@@ -173,11 +185,12 @@ impl Stalls {
     /// The offsets at the ends of logs from which the cleaner has removed all batches.
     pub(super) fn compacted_tails(&self, parts: &Parts) -> OrderedMap<TopicPartition, Range<i64>> {
         let limit = stall_limit(parts);
-        let is_tail = |it: &Waiting| {
-            let is_answered = it.claim.log.last_fetch().is_some_and(|at| at >= it.began + limit);
-            is_answered && it.continues() && it.is_compacted_tail(limit)
+        let is_tail = |waiting: &FetchWait| {
+            let is_answered = waiting.claim.log.last_fetch().is_some_and(|at| at >= waiting.began + limit);
+            is_answered && waiting.continues() && waiting.is_compacted_tail(limit)
         };
-        let tails = self.0.iter().filter(|(_, waiting)| is_tail(waiting));
+
+        let tails = self.waiting.iter().filter(|(_, waiting)| is_tail(waiting));
         tails.map(|(key, waiting)| (key.clone(), waiting.position..waiting.end)).collect_tree()
     }
 
@@ -187,23 +200,30 @@ impl Stalls {
                 puller.warn_if_silent(stream.credit.open_records());
             }
         }
+
         let limit = stall_limit(parts);
-        self.0.retain(|_, waiting| {
+        self.waiting.retain(|_, waiting| {
             let continues = waiting.continues();
-            waiting.report(waiting.diagnose(limit).filter(|_| continues));
+            let stall = waiting.diagnose(limit);
+            waiting.report(if continues { stall } else { None });
             continues
         });
-        let (mut asked, now) = (BTreeSet::new(), Instant::now());
-        for waiting in
-            parts.registry.matching(|it| waits_at(it).is_some()).into_iter().filter_map(Waiting::of)
-        {
-            let key = waiting.claim.topic_partition.clone();
-            let waiting = self.0.entry(key.clone()).or_insert(waiting);
-            if !waiting.is_fetched(limit) && waiting.claim.problems.fetch_failure().is_some() {
+
+        let mut asked_topics = BTreeSet::new();
+        let now = Instant::now();
+        for claim in parts.registry.matching(|claim| waits_at(claim).is_some()) {
+            let Some(new_wait) = FetchWait::of(claim) else { continue };
+            let key = new_wait.claim.topic_partition.clone();
+            let waiting = self.waiting.entry(key.clone()).or_insert(new_wait);
+
+            let is_outage = !waiting.is_fetched(limit) && waiting.claim.problems.fetch_failure().is_some();
+            if is_outage {
                 waiting.outage_at = Some(now);
             } else if !waiting.is_compacted && waiting.read_at <= now {
                 waiting.read_at = now + GRACE;
-                if asked.insert(Arc::clone(&key.topic)) {
+
+                let is_first_of_topic = asked_topics.insert(Arc::clone(&key.topic));
+                if is_first_of_topic {
                     Self::read_cleanup_policy(parts, key, ctx);
                 }
             }
@@ -221,9 +241,11 @@ impl Stalls {
                 _ => brokers.is_compacted(&name).await == Ok(true),
             }
         };
+
         ctx.spawn(fut::wrap_future(is_compacted).map(move |is_compacted, system: &mut ConsumerSystem, _| {
             // one request serves all partitions of the topic
-            for (_, waiting) in system.monitor.stalls.0.iter_mut().filter(|(it, _)| it.topic == key.topic) {
+            let all = system.monitor.stalls.waiting.iter_mut();
+            for (_, waiting) in all.filter(|(partition, _)| partition.topic == key.topic) {
                 waiting.is_compacted |= is_compacted;
                 waiting.read_at = Instant::now() + GRACE;
             }

@@ -17,20 +17,29 @@ use crate::system::consumer_system::Parts;
 /// The interval between checks.
 const CHECK: Duration = Duration::from_secs(1);
 
+/// One time by both clocks: the monotonic one measures the wait, and the status shows the wall clock.
+#[derive(Clone, Copy)]
+struct Moment {
+    monotonic: Instant,
+    wall: SystemTime,
+}
+
 /// A partition whose handler has been busy at the same position since an earlier check.
-struct Waiting {
+struct RunningCall {
     claim: Arc<OwnedPartition>,
     acked: i64,
     /// What the partition's actor does, if it is not handling a record.
     step: Option<ActorStep>,
-    since: (Instant, SystemTime),
+    since: Moment,
     /// The limit has passed, and the warning was logged.
     is_stuck: bool,
 }
 
 /// The partitions whose handlers were busy at the last check.
 #[derive(Default)]
-pub(super) struct StuckHandlers(Vec<Waiting>);
+pub(super) struct StuckHandlers {
+    calls: Vec<RunningCall>,
+}
 
 impl StuckHandlers {
     pub(super) fn watch(parts: &Parts, ctx: &mut Ctx) {
@@ -43,29 +52,34 @@ impl StuckHandlers {
     }
 
     fn check(&mut self, registry: &TopicRegistry, limit: Duration) {
-        let now = (Instant::now(), clock::now());
+        let now = Moment { monotonic: Instant::now(), wall: clock::now() };
+
         // keep claims that have left the registry (after a seek or a loss): their handler still blocks its stream
-        self.0.retain_mut(|waiting| waiting.is_with_handler(now));
+        self.calls.retain_mut(|call| call.refresh(now));
+
         for claim in registry.matching(is_with_handler).into_iter().chain(registry.unflushed()) {
-            let is_known = self.0.iter().any(|waiting| Arc::ptr_eq(&waiting.claim, &claim));
+            let is_known = self.calls.iter().any(|call| Arc::ptr_eq(&call.claim, &claim));
             if !is_known && is_with_handler(&claim) {
-                self.0.push(Waiting::new(claim, now));
+                self.calls.push(RunningCall::new(claim, now));
             }
         }
-        self.0.iter_mut().for_each(|waiting| waiting.note(now.0, limit));
+
+        for call in &mut self.calls {
+            call.warn_if_stuck(now.monotonic, limit);
+        }
     }
 
     /// The calls that are stuck now.
     pub(super) fn faults(&self, taken_ms: i64) -> Vec<Fault> {
-        let mut stuck: Vec<_> = self.0.iter().filter(|waiting| waiting.is_stuck).collect();
-        stuck.shared_sort_by_key(|waiting| (&waiting.claim.topic_partition, waiting.acked));
+        let mut stuck: Vec<_> = self.calls.iter().filter(|call| call.is_stuck).collect();
+        stuck.shared_sort_by_key(|call| (&call.claim.topic_partition, call.acked));
 
-        let fault = |waiting: &Waiting| {
-            let (kind, cause) = waiting.diagnosis();
+        let fault = |call: &RunningCall| {
+            let (kind, cause) = call.diagnosis();
             Fault::new(kind, cause)
-                .at(waiting.claim.topic_partition.clone(), waiting.acked)
-                .lasting(clock::millis(waiting.since.1), taken_ms)
-                .naming(waiting.claim.thread.to_string())
+                .at(call.claim.topic_partition.clone(), call.acked)
+                .lasting(clock::millis(call.since.wall), taken_ms)
+                .naming(call.claim.thread.to_string())
         };
         stuck.into_iter().map(fault).collect()
     }
@@ -76,8 +90,8 @@ pub(super) fn is_with_handler(claim: &OwnedPartition) -> bool {
     claim.gate.is_held() && !claim.waits_for_retry()
 }
 
-impl Waiting {
-    fn new(claim: Arc<OwnedPartition>, since: (Instant, SystemTime)) -> Self {
+impl RunningCall {
+    fn new(claim: Arc<OwnedPartition>, since: Moment) -> Self {
         let acked = claim.positions.acked();
         let step = claim.actor.running_step();
         Self { claim, acked, step, since, is_stuck: false }
@@ -96,25 +110,26 @@ impl Waiting {
         }
     }
 
-    /// Whether the handler is still busy. Restarts the timer if the position has advanced, or another step has begun.
-    fn is_with_handler(&mut self, now: (Instant, SystemTime)) -> bool {
+    /// Restarts the timer if the position has advanced, or another step has begun. Returns whether the handler is still busy.
+    fn refresh(&mut self, now: Moment) -> bool {
         let is_with_handler = is_with_handler(&self.claim);
         let has_moved =
             self.claim.positions.acked() != self.acked || self.claim.actor.running_step() != self.step;
 
         if !is_with_handler || has_moved {
-            self.moved_on();
+            self.log_end_of_wait();
             *self = Self::new(Arc::clone(&self.claim), now);
         }
         is_with_handler
     }
 
-    fn note(&mut self, now: Instant, limit: Duration) {
-        if !self.is_stuck && now - self.since.0 >= limit {
+    fn warn_if_stuck(&mut self, now: Instant, limit: Duration) {
+        if !self.is_stuck && now - self.since.monotonic >= limit {
             self.is_stuck = true;
 
+            let (_, cause) = self.diagnosis();
             let message = match self.step {
-                Some(_) => self.diagnosis().1,
+                Some(_) => cause,
                 None => "handler is stuck on a record",
             };
             let Self { claim, acked, .. } = self;
@@ -122,10 +137,10 @@ impl Waiting {
         }
     }
 
-    fn moved_on(&self) {
+    fn log_end_of_wait(&self) {
         if self.is_stuck {
-            let Self { claim, acked, since: (since, _), .. } = self;
-            tracing::info!(partition = %claim.topic_partition, offset = *acked, after = ?since.elapsed(), "handler is no longer stuck");
+            let Self { claim, acked, since, .. } = self;
+            tracing::info!(partition = %claim.topic_partition, offset = *acked, after = ?since.monotonic.elapsed(), "handler is no longer stuck");
         }
     }
 }

@@ -57,6 +57,7 @@ impl Handler<GetStatus> for ConsumerSystem {
     fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
         let added = self.describe_added();
         let parts = &self.parts;
+
         let session = ask(parts.session.probe(zk_session::Describe));
         let member = ask(parts.group_session.probe(DescribeMembership));
         let topics = ask(parts.metadata.probe(topic_metadata::Describe));
@@ -67,7 +68,7 @@ impl Handler<GetStatus> for ConsumerSystem {
         let direct = parts.writing.direct.clone();
         let reader = ask(parts.group_reader.probe(group_view::Describe));
 
-        let mut status = begin(parts, &self.monitor);
+        let mut status = from_shared_state(parts, &self.monitor);
         status.actions = self.actions.counts.clone();
         let findings = self.monitor.findings(parts, status.taken_ms);
 
@@ -81,25 +82,33 @@ impl Handler<GetStatus> for ConsumerSystem {
             handled: parts.meter.child(name).messages(),
             answered_in_ms: None,
         }));
-        let (registry, lease) = (Arc::clone(&parts.registry), Arc::clone(&parts.lease));
+        let registry = Arc::clone(&parts.registry);
+        let lease = Arc::clone(&parts.lease);
         let life = Arc::clone(self.alive.life());
         #[cfg(feature = "share")]
         let sharing = parts.sharing.clone();
+
         Box::pin(async move {
-            let all = join!(session, member, topics, group, committer, fetchers, letters, reader, added);
-            let (session, member, topics, group, committer, fetchers, mut letters, reader, added) = all;
-            if let (Some((status, _)), Some(direct)) = (&mut letters, &direct) {
-                status.add(direct);
+            let (session, member, topics, group, committer, fetchers, mut letters, reader, added) =
+                join!(session, member, topics, group, committer, fetchers, letters, reader, added);
+            if let (Some((writer, _)), Some(direct)) = (&mut letters, &direct) {
+                writer.add(direct);
             }
-            let asked =
+            let replies =
                 Replies { session, member, topics, group, committer, fetchers, letters, reader, streams };
 
             let snapshot = &mut status.snapshot;
-            snapshot.actors = children.into_iter().map(|child| asked.with_response_time(child)).collect();
-            asked.fill(snapshot);
-            asked.member.iter().for_each(|(member, _)| add_membership(snapshot, member, &lease));
-            (snapshot.records, snapshot.bytes) = registry.counted();
+            snapshot.actors = children.into_iter().map(|child| replies.with_response_time(child)).collect();
+            replies.fill(snapshot);
+            if let Some((member, _)) = &replies.member {
+                add_membership(snapshot, member, &lease);
+            }
+
+            let (records, bytes) = registry.counted();
+            snapshot.records = records;
+            snapshot.bytes = bytes;
             snapshot.added = added.iter().map(|member| member.snapshot.clone()).collect();
+
             if is_leaving {
                 // actors that the shutdown has stopped do not reply, which must not count as a failure
                 snapshot.phase = "leaving".to_owned();
@@ -108,17 +117,20 @@ impl Handler<GetStatus> for ConsumerSystem {
             }
 
             add_unwritten_letters(&mut status, &registry);
-            asked.add_faults_of_streams(&mut status);
-            findings.add_to(&mut status, asked.fault_of_group());
+            replies.add_faults_of_streams(&mut status);
+            findings.add_to(&mut status, replies.fault_of_group());
 
-            status.membership = asked.member.map(|(member, _)| GroupMembership::new(&config, member));
-            status.output = asked.letters.map(|(writer, _)| writer.output);
+            status.membership = replies.member.map(|(member, _)| GroupMembership::new(&config, member));
+            status.output = replies.letters.map(|(writer, _)| writer.output);
             status.added = added;
+
             #[cfg(feature = "share")]
             if let Some(sharing) = sharing {
                 sharing.describe(&mut status).await;
             }
-            lock(&life.additions).iter().for_each(|add| add(&mut status));
+            for addition in lock(&life.additions).iter() {
+                addition(&mut status);
+            }
 
             status.conclude();
             status
@@ -127,9 +139,11 @@ impl Handler<GetStatus> for ConsumerSystem {
 }
 
 /// The part of the status that comes from shared state.
-fn begin(parts: &Parts, monitor: &Monitor) -> Status {
-    let (group, consumer_id) = (parts.config.group_id.clone(), parts.consumer_id.as_str().to_owned());
+fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
+    let group = parts.config.group_id.clone();
+    let consumer_id = parts.consumer_id.as_str().to_owned();
     let claims = parts.registry.all();
+
     let snapshot = StatusSnapshot {
         group: group.clone(),
         consumer_id: consumer_id.clone(),
@@ -139,15 +153,20 @@ fn begin(parts: &Parts, monitor: &Monitor) -> Status {
         ..StatusSnapshot::default()
     };
     let mut status = Status { group, consumer_id, snapshot, ..Status::default() };
-    (status.skipping_resets, status.records_skipped_by_reset) = parts.registry.skipped.totals();
+
+    let (resets, skipped_records) = parts.registry.skipped.totals();
+    status.skipping_resets = resets;
+    status.records_skipped_by_reset = skipped_records;
     status.handlers = parts.streams.describe_handlers();
     status.ended_pauses = parts.registry.ended_pauses();
     status.actor_metrics = describe_actors(&parts.meter, &parts.streams);
     status.lost_zookeeper_sessions = parts.config.zookeeper().map(|_| parts.holder.lost_sessions.get());
+
     if parts.config.coordination != Coordination::Share {
-        status.rebalance_events =
-            Some(parts.meter.child(children::COORDINATOR).kept::<EventCounter>().events());
+        let coordinator_meter = parts.meter.child(children::COORDINATOR);
+        status.rebalance_events = Some(coordinator_meter.kept::<EventCounter>().events());
     }
+
     let delays = parts.writing.delays.iter();
     status.retry_delays = delays.map(|(topic, delay)| (topic.to_string(), *delay)).collect_tree();
 
@@ -155,14 +174,20 @@ fn begin(parts: &Parts, monitor: &Monitor) -> Status {
         add_partition(&mut status, parts, monitor, claim);
 
         let key = &claim.topic_partition;
-        let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();
-        let age = claim.log.time_lag(claim.positions.acked());
-        status.time_lags.extend(age.map(|age| (key.clone(), age.saturating_sub(delay))));
-        status.delayed.extend(claim.due_in().map(|left| (key.clone(), left)));
+        if let Some(age) = claim.log.time_lag(claim.positions.acked()) {
+            // a record of a retry topic is meant to wait for its delay
+            let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();
+            status.time_lags.insert(key.clone(), age.saturating_sub(delay));
+        }
+        if let Some(left) = claim.due_in() {
+            status.delayed.insert(key.clone(), left);
+        }
     }
+
     let with_lag = claims.iter().filter(|claim| claim.lag().is_some());
     status.lag_ages =
-        with_lag.map(|it| (it.topic_partition.clone(), it.log.high_watermark_age())).collect_tree();
+        with_lag.map(|claim| (claim.topic_partition.clone(), claim.log.high_watermark_age())).collect_tree();
+
     status
 }
 
@@ -256,13 +281,12 @@ impl Replies {
         if let Some((fetching, _)) = &self.fetchers {
             describe_fetching(snapshot, fetching);
         }
+
         snapshot.commits =
             self.committer.as_ref().map(|(committer, _)| describe_commits(committer, &snapshot.partitions));
-        snapshot.dead_letters = self
-            .letters
-            .as_ref()
-            .map(|(writer, _)| writer.letters.clone())
-            .filter(|it| !it.topics.is_empty());
+
+        let letters = self.letters.as_ref().map(|(writer, _)| &writer.letters);
+        snapshot.dead_letters = letters.filter(|letters| !letters.topics.is_empty()).cloned();
         snapshot.streams = self.streams.iter().map(describe_stream).collect();
     }
 }
@@ -276,6 +300,7 @@ fn describe_fetching(snapshot: &mut StatusSnapshot, fetching: &FetchingStatus) {
     };
     snapshot.actors.extend(fetching.brokers.iter().map(actor));
     snapshot.brokers = fetching.brokers.iter().map(describe_broker).collect();
+
     let waiting = |waiting: &fetcher_manager::WaitingPartition| status::WaitingPartition {
         topic: waiting.partition.topic.to_string(),
         partition: waiting.partition.partition,
@@ -310,10 +335,11 @@ fn describe_topics(topics: &TopicMetadataStatus) -> status::TopicMetadata {
 
 /// Omits failed commits of partitions that are no longer owned: this member can never retry them.
 fn describe_commits(committer: &CommitterStatus, owned: &[status::OwnedPartition]) -> status::Commits {
-    let is_owned = |tp: &TopicPartition| {
-        owned.iter().any(|owned| owned.partition == tp.partition && *owned.topic == *tp.topic)
+    let is_owned = |key: &TopicPartition| {
+        owned.iter().any(|owned| owned.partition == key.partition && *owned.topic == *key.topic)
     };
     let failing = committer.failing.iter().filter(|failing| is_owned(&failing.partition));
+
     status::Commits {
         written: committer.commits,
         to_zookeeper: committer.to_zookeeper,
@@ -339,13 +365,15 @@ fn describe_group(snapshot: &mut StatusSnapshot, group: &GroupStatus) {
     snapshot.phase = format!("{:?}", group.phase).to_lowercase();
     snapshot.generation = group.generation.0;
     snapshot.peers = group.peers.iter().map(describe_peer).collect();
+
     let last = group.traces.iter().rev().cloned().collect();
     snapshot.rebalances =
         Some(status::Rebalances { count: group.rebalances, last, total_ms: as_millis(group.took) });
 }
 
 fn describe_peer(fault: &PeerFault) -> status::PeerFault {
-    let partition = |tp: &TopicPartition| Partition { topic: tp.topic.to_string(), partition: tp.partition };
+    let partition =
+        |key: &TopicPartition| Partition { topic: key.topic.to_string(), partition: key.partition };
     status::PeerFault {
         member: fault.member.clone(),
         partitions: fault.partitions.iter().map(partition).collect(),

@@ -9,6 +9,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::{Fault, Health, snapshot};
 use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 
 use super::{ActorMetrics, ConsumerHandle, GroupMembership, RebalanceEvents};
@@ -16,7 +17,6 @@ use crate::actors::stream_queue::HandlerStatus;
 use crate::base::sync::lock;
 use crate::data::share_status::ShareStatus;
 use crate::services::writer::OutputStatus;
-use kafka_troupe_proto::health::{Fault, Health, snapshot};
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
 /// fields.

@@ -14,8 +14,10 @@ pub(super) fn add_partition(status: &mut Status, parts: &Parts, monitor: &Monito
     let taken_ms = status.taken_ms;
     let mut partition = describe(&parts.registry, claim);
 
+    // read before a stall is added, which uses the same field
     let has_failed_fetch = !partition.unfetched.is_empty();
     monitor.add_stall(&mut partition);
+
     let kind = if claim.problems.is_batch_oversized(partition.fetched) {
         FaultKind::BatchTooLarge
     } else if has_failed_fetch {
@@ -30,33 +32,33 @@ pub(super) fn add_partition(status: &mut Status, parts: &Parts, monitor: &Monito
     status.faults.extend(first_wait(parts, monitor, claim, taken_ms));
 }
 
-fn describe(registry: &TopicRegistry, partition: &OwnedPartition) -> status::OwnedPartition {
-    let (records, bytes) = registry.counted_of(partition);
-    let unfetched = partition.problems.fetch_failure();
-    let known = |offset: i64| Some(offset).filter(|offset| *offset != NO_OFFSET);
+fn describe(registry: &TopicRegistry, claim: &OwnedPartition) -> status::OwnedPartition {
+    let (records, bytes) = registry.counted_of(claim);
+    let fetch_failure = claim.problems.fetch_failure();
+    let known = |offset: i64| (offset != NO_OFFSET).then_some(offset);
 
     // a record is not finished while the partition waits for its letter
-    let handled = partition.positions.handled();
-    let awaited_letter = partition.positions.with(|outbox| outbox.first_awaited_unstored_letter());
+    let handled = claim.positions.handled();
+    let awaited_letter = claim.positions.with(|outbox| outbox.first_awaited_unstored_letter());
     let acked = awaited_letter.map_or(handled, |input| input.min(handled));
 
     status::OwnedPartition {
-        topic: partition.topic_partition.topic.to_string(),
-        partition: partition.topic_partition.partition,
-        thread: partition.thread.to_string(),
-        owned_since_ms: millis(partition.owned_since),
-        fetched: partition.positions.fetched(),
-        delivered: partition.positions.delivered(),
+        topic: claim.topic_partition.topic.to_string(),
+        partition: claim.topic_partition.partition,
+        thread: claim.thread.to_string(),
+        owned_since_ms: millis(claim.owned_since),
+        fetched: claim.positions.fetched(),
+        delivered: claim.positions.delivered(),
         acked,
-        committed: known(partition.commits.committed()),
-        high_watermark: known(partition.log.high_watermark()),
-        lag: partition.lag(),
+        committed: known(claim.commits.committed()),
+        high_watermark: known(claim.log.high_watermark()),
+        lag: claim.lag(),
         records,
         bytes,
-        unfetched_since_ms: unfetched.as_ref().map_or(0, |(since, _)| millis(*since)),
-        unfetched: unfetched.map_or_else(String::new, |(_, why)| why),
-        committed_ms: partition.commits.committed_ms(),
-        halted: partition.halts().iter().map(|(reason, _)| reason.as_str().to_owned()).collect(),
+        unfetched_since_ms: fetch_failure.as_ref().map_or(0, |(since, _)| millis(*since)),
+        unfetched: fetch_failure.map_or_else(String::new, |(_, why)| why),
+        committed_ms: claim.commits.committed_ms(),
+        halted: claim.halts().iter().map(|(reason, _)| reason.as_str().to_owned()).collect(),
     }
 }
 

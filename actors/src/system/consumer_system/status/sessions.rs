@@ -41,21 +41,23 @@ pub struct GroupMembership {
 
 impl GroupMembership {
     pub(crate) fn new(config: &ConsumerConfig, status: MembershipStatus) -> Self {
+        let state = match status.state {
+            MembershipState::Idle => "idle",
+            MembershipState::Joining => "joining",
+            MembershipState::Rebalancing => "rebalancing",
+            MembershipState::Stable => "stable",
+            MembershipState::Refused => "refused",
+        };
+
         Self {
             coordination: config.coordination,
             protocol: config.group_protocol,
-            state: match status.state {
-                MembershipState::Idle => "idle",
-                MembershipState::Joining => "joining",
-                MembershipState::Rebalancing => "rebalancing",
-                MembershipState::Stable => "stable",
-                MembershipState::Refused => "refused",
-            },
-            member_id: status.identity.as_ref().map(|it| it.member_id.to_string()),
+            state,
+            member_id: status.identity.as_ref().map(|identity| identity.member_id.to_string()),
             instance_id: config.group_instance_id.clone(),
-            generation: status.identity.map(|it| it.generation),
+            generation: status.identity.map(|identity| identity.generation),
             assignor: status.assignor,
-            coordinator: status.coordinator.map(|it| it.address().to_string()),
+            coordinator: status.coordinator.map(|broker| broker.address().to_string()),
             is_leader: status.is_leader,
             sessions: status.sessions,
             lost_sessions: status.losses,
@@ -70,8 +72,9 @@ pub(super) fn describe_session(session: &SessionStatus) -> status::Session {
         SessionState::Suspended => status::SessionState::Suspended,
         SessionState::Failed | SessionState::Closed => status::SessionState::Expired,
     };
+
     let id = session.id.unwrap_or_default();
-    status::Session { id, ..in_state(state, session.session_timeout, session.lease_remaining) }
+    status::Session { id, ..session_in_state(state, session.session_timeout, session.lease_remaining) }
 }
 
 /// Adds the group session's status to a snapshot that has the replies of all other actors.
@@ -81,6 +84,7 @@ pub(super) fn add_membership(snapshot: &mut StatusSnapshot, member: &MembershipS
     if is_waiting && snapshot.phase == "stable" {
         "joining".clone_into(&mut snapshot.phase);
     }
+
     if !snapshot.uses_zookeeper() {
         let state = match member.state {
             MembershipState::Idle | MembershipState::Joining => status::SessionState::Connecting,
@@ -88,8 +92,8 @@ pub(super) fn add_membership(snapshot: &mut StatusSnapshot, member: &MembershipS
             _ if member.failing.is_some() => status::SessionState::Suspended,
             _ => status::SessionState::Connected,
         };
-        let timeout = member.identity.as_ref().map(|it| it.session_timeout);
-        snapshot.session = Some(in_state(state, timeout, lease.remaining()));
+        let timeout = member.identity.as_ref().map(|identity| identity.session_timeout);
+        snapshot.session = Some(session_in_state(state, timeout, lease.remaining()));
     } else if let Some(session) = &mut snapshot.session
         && !snapshot.partitions.is_empty()
         && !lease.is_live()
@@ -99,7 +103,11 @@ pub(super) fn add_membership(snapshot: &mut StatusSnapshot, member: &MembershipS
     }
 }
 
-fn in_state(state: status::SessionState, timeout: Option<Duration>, lease: Duration) -> status::Session {
+fn session_in_state(
+    state: status::SessionState,
+    timeout: Option<Duration>,
+    lease: Duration,
+) -> status::Session {
     status::Session {
         state: state.into(),
         id: 0,

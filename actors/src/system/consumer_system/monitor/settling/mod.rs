@@ -26,7 +26,7 @@ use crate::actors::stream_queue::Mode;
 use crate::base::clock;
 use crate::base::sync::lock;
 use crate::clients::brokers::MEMORY;
-use crate::data::registry::{HaltReason, OwnedPartition};
+use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
 use crate::system::consumer_system::{Parts, Status};
 use watch::{Sample, Watch};
 
@@ -40,16 +40,16 @@ const ABSENCE: Duration = Duration::from_secs(60);
 /// The partitions that had work at the last check.
 #[derive(Default)]
 pub(super) struct Settling {
-    partitions: OrderedMap<TopicPartition, Followed>,
+    partitions: OrderedMap<TopicPartition, TrackedPartition>,
     /// When any partition of each stream last moved.
     moved: OrderedMap<String, Instant>,
     /// The aborted transactions at the last check.
     aborts: u64,
 }
 
-struct Followed {
+struct TrackedPartition {
     watch: Watch,
-    claim: Seen,
+    claim: ClaimState,
     /// When the partition was last owned.
     checked: Instant,
     /// When the partition last made progress, or was first seen with work.
@@ -70,7 +70,7 @@ struct Report {
 }
 
 /// What shows that a claim has changed between two checks.
-struct Seen {
+struct ClaimState {
     claim: Weak<OwnedPartition>,
     generation: Generation,
     actor_restarts: usize,
@@ -78,13 +78,16 @@ struct Seen {
     jumps: u64,
 }
 
-impl Seen {
+impl ClaimState {
     fn of(claim: &Arc<OwnedPartition>) -> Self {
-        let (actor_restarts, resets) = (claim.actor.restarts(), claim.positions.resets());
-        let (generation, jumps) = (claim.generation, claim.positions.jumps());
-        Self { claim: Arc::downgrade(claim), generation, actor_restarts, resets, jumps }
+        let actor_restarts = claim.actor.restarts();
+        let resets = claim.positions.resets();
+        let jumps = claim.positions.jumps();
+
+        Self { claim: Arc::downgrade(claim), generation: claim.generation, actor_restarts, resets, jumps }
     }
 
+    /// Whether `claim` is another claim, or its position has been set since this state was taken.
     fn has_jumped(&self, claim: &Arc<OwnedPartition>) -> bool {
         self.claim.as_ptr() != Arc::as_ptr(claim) || self.jumps != claim.positions.jumps()
     }
@@ -92,31 +95,61 @@ impl Seen {
 
 /// What the partitions of one stream that have work are doing.
 #[derive(Default)]
-struct Stream {
+struct StreamActivity {
     partitions: u32,
     /// A partition whose handler is running.
     calling: Option<TopicPartition>,
-    /// A partition whose records are retried, and their error. A gathered batch holds up the whole stream meanwhile.
-    retrying: Option<(TopicPartition, String)>,
+    /// A partition whose records are retried. A gathered batch holds up the whole stream meanwhile.
+    retrying: Option<RetryingPartition>,
 }
 
-/// The failures that concern all partitions with output.
-struct Writes {
-    /// The cause of an abort since the last check.
-    abort: Option<String>,
-    error: Option<String>,
+struct RetryingPartition {
+    partition: TopicPartition,
+    why: String,
 }
 
-fn settled(claim: &OwnedPartition) -> i64 {
-    match claim.is_transactional() {
-        true => claim.rewind_position().unwrap_or(-1).min(claim.positions.acked()),
-        false => claim.positions.settled(),
+impl StreamActivity {
+    fn add(&mut self, claim: &OwnedPartition) {
+        let partition = &claim.topic_partition;
+        self.partitions += 1;
+
+        if is_with_handler(claim) {
+            self.calling = Some(partition.clone());
+        }
+        if self.retrying.is_none()
+            && let Some(retried) = claim.retried()
+        {
+            self.retrying = Some(RetryingPartition { partition: partition.clone(), why: retried.why });
+        }
     }
 }
 
+/// The failures that concern all partitions with output.
+struct WriteFailures {
+    /// The cause of an abort since the last check.
+    abort: Option<String>,
+    /// The writer's last error.
+    error: Option<String>,
+}
+
+/// The position that counts as progress. With transactions it stops at the rewind position, because an abort repeats all
+/// later records.
+fn settled(claim: &OwnedPartition) -> i64 {
+    if claim.is_transactional() {
+        claim.rewind_position().unwrap_or(NO_OFFSET).min(claim.positions.acked())
+    } else {
+        claim.positions.settled()
+    }
+}
+
+/// A sample that has only the claim's positions.
 fn positions(claim: &OwnedPartition) -> Sample {
-    let (settled, acked, end) = (settled(claim), claim.positions.acked(), claim.log.high_watermark());
-    Sample { settled, acked, end, ..Sample::default() }
+    Sample {
+        settled: settled(claim),
+        acked: claim.positions.acked(),
+        end: claim.log.high_watermark(),
+        ..Sample::default()
+    }
 }
 
 fn is_paused(claim: &OwnedPartition) -> bool {
@@ -125,39 +158,54 @@ fn is_paused(claim: &OwnedPartition) -> bool {
         || claim.is_starting()
 }
 
-/// The failure that the claim reports now.
+/// The failure that the claim reports now. If it has several, the first of these checks decides.
 fn failure(claim: &OwnedPartition) -> Option<String> {
+    if let Some(retried) = claim.retried() {
+        return Some(retried.why);
+    }
+
+    if let Some((output, _)) = claim.positions.with(|outbox| outbox.report())
+        && output.attempts > 0
+    {
+        return Some(output.why);
+    }
+
+    if let Some(of_decoder) = claim.problems.first_wait() {
+        return Some(of_decoder.why);
+    }
+
     let is_failure = |reason: &HaltReason| matches!(reason, HaltReason::Failed | HaltReason::Unreadable);
-    let halt = || claim.halts().into_iter().rfind(|(reason, _)| is_failure(reason)).map(|(_, halt)| halt.why);
-    let output = || claim.positions.with(|it| it.report()).map(|(it, _)| it).filter(|it| it.attempts > 0);
-    let retried = claim.retried().or_else(output).or_else(|| claim.problems.first_wait());
-    retried.map(|it| it.why).or_else(halt).or_else(|| Some(claim.problems.fetch_failure()?.1))
+    if let Some((_, halt)) = claim.halts().into_iter().rfind(|(reason, _)| is_failure(reason)) {
+        return Some(halt.why);
+    }
+
+    claim.problems.fetch_failure().map(|(_, why)| why)
 }
 
 impl Parts {
-    /// How long a partition may have work without settling any: the longest that a calm record can take.
+    /// How long a partition may have work without settling any: the longest that a record can take if nothing fails.
     fn settling_limit(&self, claim: &OwnedPartition) -> Duration {
         let config = &self.config;
         let call = if config.handler_stuck.is_zero() { USUAL_CALL } else { config.handler_stuck };
-        let gathering = match self.handling_of(claim).map(|it| it.mode) {
+        let gathering = match self.handling_of(claim).map(|handling| handling.mode) {
             Some(Mode::Gathered(gather)) => gather.longest_wait(),
             _ => Duration::ZERO,
         };
         let transaction = if config.exactly_once { config.transaction_interval } else { Duration::ZERO };
+
         (call + GRACE + config.output_linger + transaction).saturating_add(gathering)
     }
 
     fn stream_name(&self, claim: &OwnedPartition) -> &str {
-        self.streams.of(&claim.topic_partition.topic, claim.thread.index()).map_or("", |it| &it.name)
+        self.stream_of(claim).map_or("", |stream| &stream.name)
     }
 }
 
-impl Followed {
+impl TrackedPartition {
     fn new(claim: &Arc<OwnedPartition>) -> Self {
-        let (watch, claim) = (Watch::new(positions(claim)), Seen::of(claim));
         Self {
-            watch,
-            claim,
+            watch: Watch::new(positions(claim)),
+            claim: ClaimState::of(claim),
             checked: Instant::now(),
             since: clock::now(),
             cause: None,
@@ -166,31 +214,49 @@ impl Followed {
         }
     }
 
+    /// Samples the claim, and remembers its state for the next check.
     fn sample(&mut self, claim: &Arc<OwnedPartition>, stalls: &Stalls) -> Sample {
         // in this order, a position that has jumped is seen with its jump
-        let (positions, now) = (positions(claim), Seen::of(claim));
-        let is_same = now.claim.ptr_eq(&self.claim.claim);
+        let positions = positions(claim);
+        let state = ClaimState::of(claim);
+        let is_same_claim = state.claim.ptr_eq(&self.claim.claim);
+
         // after a truncation or in a recreated topic, the former positions mean nothing
-        if now.resets != self.claim.resets && (0..self.watch.last().settled).contains(&positions.end) {
+        let has_log_shrunk = (0..self.watch.last().settled).contains(&positions.end);
+        if state.resets != self.claim.resets && has_log_shrunk {
             *self = Self::new(claim);
         }
+
         let has_jumped = self.claim.has_jumped(claim);
-        let before = std::mem::replace(&mut self.claim, now);
+        let before = std::mem::replace(&mut self.claim, state);
+
+        // a new claim of the same generation comes from a recovery, and one of another generation from a rebalance
         let has_returned = self.claim.generation != before.generation;
+        let has_restarted =
+            if is_same_claim { self.claim.actor_restarts != before.actor_restarts } else { !has_returned };
+
         let finished = claim.positions.finished();
         Sample {
             is_writing: positions.settled < finished,
             is_deferring: finished < positions.acked,
             is_resting: is_paused(claim) || claim.due_in().is_some() || !claim.gate.is_leased(),
             is_fetching: stalls.excuses(&claim.topic_partition),
-            has_restarted: if is_same {
-                self.claim.actor_restarts != before.actor_restarts
-            } else {
-                !has_returned
-            },
+            has_restarted,
             has_returned,
             has_jumped,
             ..positions
+        }
+    }
+
+    /// Remembers the most specific failure that is known at a check without progress. The writer's last error may be old,
+    /// so it counts only if the partition waits for output and has no other cause.
+    fn note_cause(&mut self, of_claim: Option<String>, writes: &WriteFailures, is_writing: bool) {
+        if of_claim.is_some() {
+            self.cause = of_claim;
+        } else if writes.abort.is_some() {
+            self.cause.clone_from(&writes.abort);
+        } else if is_writing && self.cause.is_none() {
+            self.cause.clone_from(&writes.error);
         }
     }
 
@@ -205,28 +271,38 @@ impl Followed {
 
     /// Whether nothing but the application's loop keeps the partition from progress. A failure that has passed counts only if
     /// records were delivered in vain, as before an abort.
-    fn is_unpulled(&self, parts: &Parts, claim: &OwnedPartition, stream: &Stream) -> bool {
+    fn is_unpulled(&self, parts: &Parts, claim: &OwnedPartition, stream: &StreamActivity) -> bool {
         let is_idle = stream.calling.is_none() && !self.watch.last().is_writing;
         let has_failed = failure(claim).is_some() || (self.cause.is_some() && self.has_delivered);
 
         parts.handling_of(claim).is_none() && is_idle && !has_failed
     }
 
-    fn explain(&self, parts: &Parts, claim: &OwnedPartition, stream: &Stream) -> Report {
-        let (name, restarts) = (parts.stream_name(claim), self.watch.restarts());
+    fn explain(&self, parts: &Parts, claim: &OwnedPartition, stream: &StreamActivity) -> Report {
+        let name = parts.stream_name(claim);
+        let restarts = self.watch.restarts();
         let is_unpulled = self.is_unpulled(parts, claim, stream);
 
-        let why = match (&self.cause, &stream.calling, &stream.retrying) {
-            _ if is_unpulled => format!("the application does not pull stream {name}"),
-            (Some(cause), ..) => format!("the last cause: {cause}"),
-            _ if self.watch.last().is_writing => "its output or its transaction is not complete".to_owned(),
-            _ if restarts > 1 => format!("its claim or its actor has restarted {}", times(restarts)),
-            (_, Some(other), _) if *other != claim.topic_partition => {
-                format!("stream {name} is busy with {other}")
+        let why = if is_unpulled {
+            format!("the application does not pull stream {name}")
+        } else if let Some(cause) = &self.cause {
+            format!("the last cause: {cause}")
+        } else if self.watch.last().is_writing {
+            "its output or its transaction is not complete".to_owned()
+        } else if restarts > 1 {
+            format!("its claim or its actor has restarted {}", times(restarts))
+        } else {
+            match (&stream.calling, &stream.retrying) {
+                (Some(other), _) if *other != claim.topic_partition => {
+                    format!("stream {name} is busy with {other}")
+                }
+                (None, Some(RetryingPartition { partition: other, why })) => {
+                    format!("stream {name} retries records of {other}: {why}")
+                }
+                _ => "no cause is known".to_owned(),
             }
-            (_, None, Some((other, why))) => format!("stream {name} retries records of {other}: {why}"),
-            _ => "no cause is known".to_owned(),
         };
+
         Report { why: format!("it has work and settles no record; {why}"), is_unpulled }
     }
 }
@@ -251,43 +327,44 @@ impl Settling {
 
     /// Forgets the partitions whose only lag is a compacted tail, in which no record could end a report.
     fn forget_finished(&mut self, tails: &OrderedMap<TopicPartition, Range<i64>>) {
-        self.partitions
-            .retain(|key, it| tails.get(key).is_none_or(|tail| it.watch.last().settled < tail.start));
+        self.partitions.retain(|key, tracked| {
+            tails.get(key).is_none_or(|tail| tracked.watch.last().settled < tail.start)
+        });
     }
 
     fn check(&mut self, parts: &Parts, stalls: &Stalls) {
-        let is_followed = |it: &OwnedPartition| self.partitions.contains_key(&it.topic_partition);
-        let claims = parts.registry.matching(|it| is_followed(it) || positions(it).has_work());
-        let mut streams = OrderedMap::<&str, Stream>::new();
+        let is_tracked = |claim: &OwnedPartition| self.partitions.contains_key(&claim.topic_partition);
+        let claims = parts.registry.matching(|claim| is_tracked(claim) || positions(claim).has_work());
+
+        let mut streams = OrderedMap::<&str, StreamActivity>::new();
         for claim in &claims {
-            let stream = streams.entry(parts.stream_name(claim)).or_default();
-            stream.partitions += 1;
-            if is_with_handler(claim) {
-                stream.calling = Some(claim.topic_partition.clone());
-            }
-            if stream.retrying.is_none() {
-                stream.retrying = claim.retried().map(|it| (claim.topic_partition.clone(), it.why));
-            }
+            streams.entry(parts.stream_name(claim)).or_default().add(claim);
         }
-        let writes = self.writes(parts);
+
+        let writes = self.write_failures(parts);
         for claim in &claims {
             if let Some(stream) = streams.get(&parts.stream_name(claim)) {
                 self.check_one(parts, stalls, claim, stream, &writes);
             }
         }
-        self.partitions.retain(|_, it| it.watch.last().has_work() && it.checked.elapsed() < ABSENCE);
+
+        self.partitions
+            .retain(|_, tracked| tracked.watch.last().has_work() && tracked.checked.elapsed() < ABSENCE);
     }
 
-    fn writes(&mut self, parts: &Parts) -> Writes {
+    /// Reads the writer's failures. Only the first call after an abort returns that.
+    fn write_failures(&mut self, parts: &Parts) -> WriteFailures {
         let status = &lock(&parts.writing.setup.ledger).status;
-        let transactions = status.transactions.as_ref();
-        let has_aborted =
-            transactions.is_some_and(|it| std::mem::replace(&mut self.aborts, it.aborted) != it.aborted);
-        let abort = transactions.and_then(|it| it.last_abort.as_ref()).filter(|_| has_aborted);
-        Writes {
-            abort: abort.map(|why| format!("a transaction was aborted: {why}")),
-            error: status.last_error.clone(),
+
+        let mut abort = None;
+        if let Some(transactions) = &status.transactions
+            && transactions.aborted != self.aborts
+        {
+            self.aborts = transactions.aborted;
+            abort = transactions.last_abort.as_ref().map(|why| format!("a transaction was aborted: {why}"));
         }
+
+        WriteFailures { abort, error: status.last_error.clone() }
     }
 
     fn check_one(
@@ -295,75 +372,91 @@ impl Settling {
         parts: &Parts,
         stalls: &Stalls,
         claim: &Arc<OwnedPartition>,
-        stream: &Stream,
-        writes: &Writes,
+        stream: &StreamActivity,
+        writes: &WriteFailures,
     ) {
-        let (partition, name, limit) =
-            (&claim.topic_partition, parts.stream_name(claim), parts.settling_limit(claim));
-        let Some(followed) = self.partitions.get_mut(partition) else {
-            self.partitions.insert(partition.clone(), Followed::new(claim));
+        let partition = &claim.topic_partition;
+        let name = parts.stream_name(claim);
+        let limit = parts.settling_limit(claim);
+
+        let Some(tracked) = self.partitions.get_mut(partition) else {
+            self.partitions.insert(partition.clone(), TrackedPartition::new(claim));
             return;
         };
-        let mut sample = followed.sample(claim, stalls);
+
+        let mut sample = tracked.sample(claim, stalls);
         // the application has allowed calls to take any time
-        sample.is_resting |=
-            parts.config.handler_stuck.is_zero() && stream.calling.is_some() && !sample.is_writing;
+        let is_in_unlimited_call = parts.config.handler_stuck.is_zero() && stream.calling.is_some();
+        sample.is_resting |= is_in_unlimited_call && !sample.is_writing;
+
         let failure = failure(claim);
-        let is_silent = failure.is_none();
+        let has_failure = failure.is_some();
         sample.stream_still_for = self.moved.get(name).map_or(limit, Instant::elapsed);
-        let is_queued = is_silent && sample.stream_still_for < limit;
-        let (turns, has_handled) =
-            (if is_queued { stream.partitions } else { 1 }, sample.acked > followed.watch.last().acked);
-        followed.checked = Instant::now();
-        let has_settled = followed.watch.note(sample, CHECK, turns, limit);
+
+        // While its stream moves, a partition without a failure may wait for one turn of each partition of that stream.
+        let is_queued = !has_failure && sample.stream_still_for < limit;
+        let turns = if is_queued { stream.partitions } else { 1 };
+        let has_handled = sample.acked > tracked.watch.last().acked;
+
+        tracked.checked = Instant::now();
+        let has_settled = tracked.watch.note(sample, CHECK, turns, limit);
         if has_settled || (has_handled && sample.is_deferring) {
             self.moved.insert(name.to_owned(), Instant::now());
         }
+
         if has_settled {
-            (followed.since, followed.cause) = (clock::now(), None);
-            followed.has_delivered = false;
+            tracked.since = clock::now();
+            tracked.cause = None;
+            tracked.has_delivered = false;
         } else {
-            followed.has_delivered |= has_handled || sample.is_writing;
-            let of_writer = writes.error.clone().filter(|_| sample.is_writing && followed.cause.is_none());
-            followed.cause = failure.or_else(|| writes.abort.clone()).or(of_writer).or(followed.cause.take());
+            tracked.has_delivered |= has_handled || sample.is_writing;
+            tracked.note_cause(failure, writes, sample.is_writing);
         }
-        let report = followed.watch.is_overdue(limit).then(|| followed.explain(parts, claim, stream));
+
+        if !tracked.watch.is_overdue(limit) {
+            tracked.report = None;
+            return;
+        }
+
+        let report = tracked.explain(parts, claim, stream);
+        let why = &report.why;
         // a failure has its own line
-        if let (None, Some(Report { why, .. }), true) = (&followed.report, &report, is_silent)
-            && parts.brokers.is_news("settling", why, MEMORY)
-        {
+        let needs_warning = tracked.report.is_none() && !has_failure;
+        if needs_warning && parts.brokers.is_news("settling", why, MEMORY) {
             tracing::warn!(%partition, offset = sample.settled, lag = claim.lag(), why, "partition makes no progress");
         }
-        followed.report = report;
+        tracked.report = Some(report);
     }
 
     /// The last failure of a partition that has made no progress since.
     pub(super) fn last_cause(&self, parts: &Parts, partition: &TopicPartition) -> Option<&str> {
-        let followed = self.partitions.get(partition)?;
-        followed.unpassed_offset(parts, partition)?;
-        followed.cause.as_deref()
+        let tracked = self.partitions.get(partition)?;
+        let is_at_same_offset = tracked.unpassed_offset(parts, partition).is_some();
+
+        if is_at_same_offset { tracked.cause.as_deref() } else { None }
     }
 
     /// The partitions without progress now.
     pub(super) fn describe(&self, parts: &Parts, taken_ms: i64) -> Unsettled {
         let mut unsettled = Unsettled::default();
 
-        for (partition, followed) in self.partitions.iter() {
-            let Some(Report { why, is_unpulled }) = &followed.report else { continue };
-            let Some(offset) = followed.unpassed_offset(parts, partition) else { continue };
+        for (partition, tracked) in self.partitions.iter() {
+            let Some(Report { why, is_unpulled }) = &tracked.report else { continue };
+            let Some(offset) = tracked.unpassed_offset(parts, partition) else { continue };
 
             if *is_unpulled {
-                let waited = clock::now().duration_since(followed.since).unwrap_or_default();
+                let waited = clock::now().duration_since(tracked.since).unwrap_or_default();
                 unsettled.unpulled.insert(partition.clone(), waited);
             }
 
             let fault = Fault::new(FaultKind::NoProgress, why)
                 .at(partition.clone(), offset)
-                .lasting(clock::millis(followed.since), taken_ms)
+                .lasting(clock::millis(tracked.since), taken_ms)
                 .failing_if(!is_unpulled);
             let stream = parts.registry.get(partition).map(|claim| parts.stream_name(&claim).to_owned());
             unsettled.overdue.push(Overdue { fault, stream });
         }
+
         unsettled
     }
 }

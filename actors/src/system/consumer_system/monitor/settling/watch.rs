@@ -33,15 +33,16 @@ pub(super) struct Sample {
 
 impl Sample {
     pub(super) fn has_work(&self) -> bool {
-        self.settled < self.end.max(self.acked) && self.end.max(self.acked) > 0
+        let end = self.end.max(self.acked);
+        self.settled < end && end > 0
     }
 }
 
 /// The time for which a partition has had work and has settled none.
 pub(super) struct Watch {
     last: Sample,
-    /// The position that the partition must pass.
-    mark: i64,
+    /// The position that the partition must pass to make progress.
+    to_pass: i64,
     /// The highest position so far.
     furthest: i64,
     /// The partition has gone back since it last passed `furthest`.
@@ -57,16 +58,15 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn new(sample: Sample) -> Self {
-        let (mark, zero) = (sample.settled, Duration::ZERO);
         Self {
             last: sample,
-            mark,
-            furthest: mark,
+            to_pass: sample.settled,
+            furthest: sample.settled,
             is_repeating: false,
             restarts: 0,
-            waited: zero,
-            unhandled: zero,
-            excused: zero,
+            waited: Duration::ZERO,
+            unhandled: Duration::ZERO,
+            excused: Duration::ZERO,
         }
     }
 
@@ -80,7 +80,7 @@ impl Watch {
 
     /// Whether the partition has made progress if it is at `settled`.
     pub(super) fn is_passed_by(&self, settled: i64) -> bool {
-        settled > self.mark
+        settled > self.to_pass
     }
 
     pub(super) fn is_overdue(&self, limit: Duration) -> bool {
@@ -89,46 +89,84 @@ impl Watch {
 
     /// Adds a sample that was taken `elapsed` after the last. `turns` is the number of partitions with which this one shares
     /// a stream that makes progress, or else 1. Returns whether the partition has made progress.
-    pub(super) fn note(&mut self, sample: Sample, elapsed: Duration, turns: u32, limit: Duration) -> bool {
-        let sample = Sample { end: if sample.end < 0 { self.last.end } else { sample.end }, ..sample };
-        let last = std::mem::replace(&mut self.last, sample);
-        // One repetition is work, as when an actor rebuilds its state. A second one must get further.
-        if sample.settled < last.settled && !self.is_repeating && !self.is_overdue(limit) {
-            (self.mark, self.is_repeating) = (sample.settled, true);
+    pub(super) fn note(
+        &mut self,
+        mut sample: Sample,
+        elapsed: Duration,
+        turns: u32,
+        limit: Duration,
+    ) -> bool {
+        if sample.end < 0 {
+            sample.end = self.last.end;
         }
+        let last = std::mem::replace(&mut self.last, sample);
+
+        // One repetition is work, as when an actor rebuilds its state. A second one must get further. If the partition goes
+        // back from 5,000 to 0, then 1 is progress. If it goes back again at 20, it must pass 20.
+        let has_gone_back = sample.settled < last.settled;
+        if has_gone_back && !self.is_repeating && !self.is_overdue(limit) {
+            self.to_pass = sample.settled;
+            self.is_repeating = true;
+        }
+
         // a restart that chooses a later position of the repetition has handled nothing
         if sample.has_jumped && sample.settled <= self.furthest {
-            self.mark = self.mark.max(sample.settled);
+            self.to_pass = self.to_pass.max(sample.settled);
         }
+
         if self.is_passed_by(sample.settled) {
-            let (furthest, is_repeating) =
-                (self.furthest, self.is_repeating && sample.settled <= self.furthest);
-            *self = Self { furthest: furthest.max(sample.settled), is_repeating, ..Self::new(sample) };
+            let is_repeating = self.is_repeating && sample.settled <= self.furthest;
+            let furthest = self.furthest.max(sample.settled);
+            *self = Self { furthest, is_repeating, ..Self::new(sample) };
             return true;
         }
+
         // a rebalance does not end a window that the application keeps open
-        self.restarts += u32::from(sample.has_restarted || (sample.has_returned && !last.is_deferring));
+        if sample.has_restarted || (sample.has_returned && !last.is_deferring) {
+            self.restarts += 1;
+        }
+
         if sample.acked != last.acked || sample.acked >= sample.end {
             self.unhandled = Duration::ZERO;
         }
-        if sample.stream_still_for < last.stream_still_for.saturating_add(elapsed / 2) {
+
+        // If the stream has not moved, its still time has grown by `elapsed`. Half of that allows for an inexact timer.
+        let has_stream_moved = sample.stream_still_for < last.stream_still_for.saturating_add(elapsed / 2);
+        if has_stream_moved {
             self.excused = Duration::ZERO;
         } else if sample.stream_still_for >= limit {
             // no other partition has had a turn
             self.waited += std::mem::take(&mut self.excused);
         }
-        let is_calm = self.restarts < MOST_RESTARTS && !sample.is_writing;
-        match () {
-            () if sample.is_resting || (is_calm && sample.is_fetching) => {}
-            () if is_calm && sample.is_deferring && sample.acked >= sample.end => {}
-            () if is_calm && sample.is_deferring => self.unhandled += elapsed / turns,
-            () if is_calm => {
-                self.waited += elapsed / turns;
-                self.excused += elapsed - elapsed / turns;
-            }
-            () => self.waited += elapsed,
-        }
+
+        self.count_wait(&sample, elapsed, turns);
         false
+    }
+
+    /// Counts the part of `elapsed` that is no intended wait.
+    fn count_wait(&mut self, sample: &Sample, elapsed: Duration, turns: u32) {
+        if sample.is_resting {
+            return;
+        }
+
+        // neither fetches, deferrals nor other partitions excuse a wait for output, or one with many restarts
+        if sample.is_writing || self.restarts >= MOST_RESTARTS {
+            self.waited += elapsed;
+            return;
+        }
+
+        if sample.is_fetching {
+            return;
+        }
+
+        // With 10 partitions on the stream, a second counts as 100 ms, and the rest as the turns of the other nine.
+        let own_share = elapsed / turns;
+        if !sample.is_deferring {
+            self.waited += own_share;
+            self.excused += elapsed - own_share;
+        } else if sample.acked < sample.end {
+            self.unhandled += own_share;
+        }
     }
 }
 
