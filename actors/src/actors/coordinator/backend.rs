@@ -11,20 +11,44 @@ use kafka_troupe_proto::group::{Input, Machine, PeerCheck};
 use super::bridge::BridgeGroup;
 use super::brokers::{self, BrokerGroup};
 use super::groupless::NoGroup;
-use super::starting::Start;
-use super::zookeeper::{self, ZooKeeperGroup};
-use super::{CoordinatorParts, Core, Ctx, Source, settings, spawn};
+use super::starting::PartitionStart;
+use super::zookeeper::{self, MarkerPolicy, ZooKeeperGroup};
+use super::{CoordinatorParts, Core, Ctx, TopicSource, machine_settings, spawn};
 use crate::actors::group_session::MembershipEvent;
 
+/// The parts of a rebalance coordinator that depend on the kind of group.
+pub(super) struct BackendSetup {
+    pub(super) backend: Box<dyn Backend>,
+    pub(super) machine: Machine,
+    pub(super) source: TopicSource,
+}
+
+impl BackendSetup {
+    /// For a member that locks its partitions with owner nodes.
+    fn with_owner_nodes(backend: Box<dyn Backend>, parts: &CoordinatorParts) -> Self {
+        Self { backend, machine: Machine::new(machine_settings(parts)), source: zookeeper::source(parts) }
+    }
+
+    /// For a member that is granted its partitions.
+    fn with_grants(backend: Box<dyn Backend>, parts: &CoordinatorParts) -> Self {
+        Self {
+            backend,
+            machine: Machine::for_grants(machine_settings(parts)),
+            source: brokers::source(parts),
+        }
+    }
+}
+
 /// Creates the back end, the machine and the source of topics for the member's kind of group.
-pub(super) fn choose(parts: &CoordinatorParts) -> (Box<dyn Backend>, Machine, Source) {
-    let with_nodes = |backend| (backend, Machine::new(settings(parts)), zookeeper::source(parts));
-    let with_grants = |backend| (backend, Machine::for_grants(settings(parts)), brokers::source(parts));
+pub(super) fn choose(parts: &CoordinatorParts) -> BackendSetup {
     match parts.config.coordination {
-        Coordination::Bridge => with_nodes(Box::new(BridgeGroup::new(parts)) as _),
-        Coordination::Kafka => with_grants(Box::<BrokerGroup>::default() as _),
-        Coordination::None => with_grants(Box::<NoGroup>::default()),
-        _ => with_nodes(Box::new(ZooKeeperGroup::new(parts, false))),
+        Coordination::Bridge => BackendSetup::with_owner_nodes(Box::new(BridgeGroup::new(parts)), parts),
+        Coordination::Kafka => BackendSetup::with_grants(Box::<BrokerGroup>::default(), parts),
+        Coordination::None => BackendSetup::with_grants(Box::<NoGroup>::default(), parts),
+        _ => {
+            let group = ZooKeeperGroup::new(parts, MarkerPolicy::Refuse);
+            BackendSetup::with_owner_nodes(Box::new(group), parts)
+        }
     }
 }
 
@@ -46,7 +70,7 @@ pub(super) trait Backend: Any + Send + Sync {
     fn partitions_changed(&mut self, _: &mut Core, _: &mut Ctx) {}
 
     /// Corrects what the stores have returned for a starting partition.
-    fn correct(&self, _: &Core, _: &Start, _: &mut Evidence) {}
+    fn correct_evidence(&self, _: &Core, _: &PartitionStart, _: &mut Evidence) {}
 
     /// Called when a partition has entered the registry.
     fn partition_started(&mut self, _: &Core, _: &TopicPartition) {}
@@ -84,8 +108,9 @@ pub(super) trait Backend: Any + Send + Sync {
 
 /// Returns `backend` if it is a `B`, or else the `B` that it contains.
 pub(super) fn find<B: Backend>(backend: &mut dyn Backend) -> Option<&mut B> {
-    match (backend as &dyn Any).is::<B>() {
-        true => (backend as &mut dyn Any).downcast_mut(),
-        false => backend.inner().into_iter().find_map(find),
+    if (backend as &dyn Any).is::<B>() {
+        (backend as &mut dyn Any).downcast_mut()
+    } else {
+        backend.inner().into_iter().find_map(find)
     }
 }

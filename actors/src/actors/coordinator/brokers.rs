@@ -13,11 +13,12 @@ use kafka_troupe_proto::group::start::Evidence;
 use kafka_troupe_proto::group::{Effect, Generation, Grant, Input, Phase, SessionNumber};
 use tokio::time::{Instant, sleep};
 
-use super::snapshot::{Read, own_member};
-use super::starting::Start;
-use super::topics::{Reading, TopicIdStore};
-use super::{Backend, CoordinatorParts, Core, Ctx, Source, Topics, replace, security};
-use crate::actors::coordinator::requirements;
+use super::snapshot::{GroupRead, own_member};
+use super::starting::PartitionStart;
+use super::topics::{TopicIdStore, TopicReader};
+use super::{
+    Backend, CoordinatorParts, Core, Ctx, TopicSource, Topics, replace_task, requirements, security,
+};
 use crate::actors::group_session::{Join, MembershipEvent, Revoked};
 use crate::actors::offset_committer::ProveMembership;
 use crate::data::lease::SessionEpoch;
@@ -25,7 +26,7 @@ use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;
 
 /// How long a member waits for its first Metadata response; `socket.timeout.ms` if that is shorter.
-const BOOTSTRAP: Duration = Duration::from_secs(30);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two attempts during that time.
 const BOOTSTRAP_RETRY: Duration = Duration::from_millis(500);
 
@@ -46,53 +47,72 @@ pub(super) struct BrokerGroup {
     /// Copies of the previous instance's claims, until each is started again or released.
     adopted: OrderedMap<TopicPartition, OwnedPartition>,
     /// The timer that polls the metadata of unknown granted partitions.
-    poll: Option<SpawnHandle>,
+    poll_timer: Option<SpawnHandle>,
 }
 
 /// Topics and brokers come from Metadata responses, and only this member remembers the topic ids.
-pub(super) fn source(parts: &CoordinatorParts) -> Source {
-    Source::Metadata(TopicIdStore::Memory(Arc::default()), parts.metadata.clone())
+pub(super) fn source(parts: &CoordinatorParts) -> TopicSource {
+    TopicSource::Metadata { ids: TopicIdStore::Memory(Arc::default()), metadata: parts.metadata.clone() }
 }
 
-fn number(session: SessionEpoch) -> SessionNumber {
+fn session_number(session: SessionEpoch) -> SessionNumber {
     SessionNumber(session.0.cast_signed())
 }
 
-/// The topics to subscribe to. A KIP-848 coordinator refuses a whole heartbeat that lists a denied topic, and a classic
-/// leader with other ACLs would assign partitions that this member cannot read.
-fn allowed(topics: &Topics) -> BTreeSet<Arc<str>> {
+/// The session in which this member is in the group right now, if any.
+fn current_session(core: &Core) -> Option<SessionEpoch> {
+    core.parts.membership.identity().map(|member| member.session)
+}
+
+/// The topics to subscribe to, which are those that no ACL denies. A KIP-848 coordinator refuses a whole heartbeat that
+/// lists a denied topic, and a classic leader with other ACLs would assign partitions that this member cannot read.
+fn allowed_topics(topics: &Topics) -> BTreeSet<Arc<str>> {
     topics.iter().filter(|(_, topic)| !topic.is_denied).map(|(name, _)| Arc::clone(name)).collect_tree()
 }
 
 /// Reads the brokers and this member's topics. The group coordinator knows the other members.
-pub(super) fn read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
-    let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
-    let before = core.topics.clone();
+pub(super) fn read(core: &Core) -> impl Future<Output = Result<GroupRead, String>> + use<> {
+    let parts = Arc::clone(&core.parts);
+    let source = core.source.clone();
+    let session = core.session;
+    let previous_topics = core.topics.clone();
+
     async move {
-        let reading = source.open(session).await?;
-        // positions are valid only in the cluster where the member first joined
-        if let Reading::Metadata(_, _, picture, _) = &reading
-            && let Some(id) = &picture.cluster_id
+        let reader = source.open(session).await?;
+
+        // Positions are valid only in the cluster where the member first joined.
+        if let TopicReader::Metadata { snapshot, .. } = &reader
+            && let Some(id) = &snapshot.cluster_id
         {
             parts.client.options.cluster.set(Arc::clone(id));
         }
-        let filtered = parts.subscription.topic_filter().is_some();
-        let names = if filtered { reading.names(&parts.config).await? } else { Vec::new() };
+
+        let has_topic_filter = parts.subscription.topic_filter().is_some();
+        let names = if has_topic_filter { reader.names(&parts.config).await? } else { Vec::new() };
         let own = own_member(&parts, &names)?;
-        let topics = reading.topics(own.topics.keys().cloned().collect_tree(), &before).await?;
-        Ok(Read { members: vec![own], brokers: reading.brokers().await?, topics, filtered })
+
+        let wanted = own.topics.keys().cloned().collect_tree();
+        let topics = reader.topics(wanted, &previous_topics).await?;
+        let brokers = reader.brokers().await?;
+
+        Ok(GroupRead { members: vec![own], brokers, topics, has_topic_filter })
     }
 }
 
 /// Like [`read`], but first waits for a bootstrap server and checks the security settings and the brokers' version.
-pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<Read, String>> + use<> {
-    let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
-    let (read, until) = (read(core), Instant::now() + BOOTSTRAP.min(parts.client.options.socket_timeout));
+pub(super) fn first_read(core: &Core) -> impl Future<Output = Result<GroupRead, String>> + use<> {
+    let parts = Arc::clone(&core.parts);
+    let source = core.source.clone();
+    let session = core.session;
+    let read = read(core);
+    let deadline = Instant::now() + BOOTSTRAP_TIMEOUT.min(parts.client.options.socket_timeout);
+
     async move {
         loop {
             let has_metadata = source.open(session).await.is_ok();
             security::check(&parts, &source, has_metadata).await?;
-            if has_metadata || Instant::now() >= until {
+
+            if has_metadata || Instant::now() >= deadline {
                 requirements::check(&parts, &source).await?;
                 return read.await;
             }
@@ -106,16 +126,25 @@ impl Backend for BrokerGroup {
     fn recover(&mut self, core: &mut Core, ctx: &mut Ctx) {
         let claims = core.parts.registry.committable();
         let session = claims.first().map(|claim| claim.epoch);
-        self.adopted = claims.iter().map(|it| (it.topic_partition.clone(), it.renewed())).collect_tree();
-        Self::after(Arc::clone(&core.parts).stop_inherited(), ctx, move |this, core, generation, ctx| {
+        self.adopted =
+            claims.iter().map(|claim| (claim.topic_partition.clone(), claim.renewed())).collect_tree();
+
+        let stopped = Arc::clone(&core.parts).stop_inherited();
+        Self::after(stopped, ctx, move |this, core, generation, ctx| {
             core.recovering = false;
+
             if let Some(session) = session {
-                let claims = this.adopted.iter().filter(|(_, claim)| claim.epoch == session);
-                let claims = claims.map(|(tp, claim)| (tp.clone(), claim.thread.clone()));
-                core.machine.adopt_claims(number(session), generation, claims.collect_tree());
+                let threads = this
+                    .adopted
+                    .iter()
+                    .filter(|(_, claim)| claim.epoch == session)
+                    .map(|(partition, claim)| (partition.clone(), claim.thread.clone()))
+                    .collect_tree();
+                core.machine.adopt_claims(session_number(session), generation, threads);
                 core.session = session;
             }
-            this.lose_unless(core, core.parts.membership.identity().map(|it| it.session), ctx);
+
+            this.lose_unless_claimed_in(core, current_session(core), ctx);
             this.step(core, Input::SessionStarted, ctx);
         });
     }
@@ -123,7 +152,7 @@ impl Backend for BrokerGroup {
     /// A restart of the group session ends its membership without an event.
     fn rejoin(&mut self, core: &mut Core, ctx: &mut Ctx) {
         let Some(topics) = self.topics.take() else { return };
-        self.lose_unless(core, core.parts.membership.identity().map(|it| it.session), ctx);
+        self.lose_unless_claimed_in(core, current_session(core), ctx);
         if core.machine.phase() != Phase::Leaving {
             self.failing = None;
             self.subscribe(core, topics);
@@ -137,7 +166,7 @@ impl Backend for BrokerGroup {
                 Effect::Register { generation } => Self::join(core, generation, ctx),
                 Effect::ReadGroup { generation } => Self::read_topics(core, generation, ctx),
                 Effect::Start { generation, session, partition, thread, appeared } => {
-                    let start = Start { generation, session, partition, thread, appeared };
+                    let start = PartitionStart { generation, session, partition, thread, appeared };
                     core.start(start, false, async |survey, _| Ok(survey), ctx);
                 }
                 Effect::Release { partition, .. } => self.released(core, partition),
@@ -151,31 +180,32 @@ impl Backend for BrokerGroup {
 
     fn membership_event(&mut self, core: &mut Core, event: MembershipEvent, ctx: &mut Ctx) {
         match event {
-            // the first `Join` after a restart makes the group session repeat its state
+            // The first `Join` after a restart makes the group session repeat its state.
             _ if self.topics.is_none() => {}
             MembershipEvent::Joined { session } => {
-                self.lose_unless(core, Some(session), ctx);
-                core.answer_registered(&Ok(number(session)));
+                self.lose_unless_claimed_in(core, Some(session), ctx);
+                core.answer_registered(&Ok(session_number(session)));
             }
             MembershipEvent::Granted { session, grant } => self.granted(core, session, grant, ctx),
             MembershipEvent::Lost { .. } => {
-                self.lose_unless(core, None, ctx);
-                // the loss has cancelled any read of the topics
+                self.lose_unless_claimed_in(core, None, ctx);
+                // The loss has cancelled any read of the topics.
                 self.partitions_changed(core, ctx);
             }
             MembershipEvent::Failing(why) => {
-                // the cause may pass, so the member starts and its health reports it
                 if why.is_some() {
-                    core.answer_registered(&Ok(number(core.session)));
-                    // the cause may be a topic that has been denied since the last poll
+                    // The cause may pass, so the member starts, and its health reports the failure.
+                    core.answer_registered(&Ok(session_number(core.session)));
+                    // The cause may be a topic that has been denied since the last poll.
                     core.parts.metadata.do_send(PollNow);
                 }
                 self.failing = why;
             }
             MembershipEvent::Refused(why) => {
                 tracing::error!(why, "the group coordinator refused this member");
-                // a member that is still starting is shut down by its failed start
-                if core.waiting.is_empty() {
+
+                // A member that is still starting is shut down by its failed start.
+                if core.registration_waiters.is_empty() {
                     (core.parts.refused)(MemberRefused(why.clone()));
                 }
                 core.answer_registered(&Err(why.clone()));
@@ -192,9 +222,13 @@ impl Backend for BrokerGroup {
         }
     }
 
-    fn correct(&self, _: &Core, start: &Start, evidence: &mut Evidence) {
-        if let Some(own) = self.adopted.get(&start.partition).filter(|it| it.session == start.session) {
-            own.correct_stale(&mut evidence.in_kafka);
+    /// Raises an offset below the last commit of the previous instance's claim. That claim was in the same session, so
+    /// there was no other owner in between.
+    fn correct_evidence(&self, _: &Core, start: &PartitionStart, evidence: &mut Evidence) {
+        if let Some(claim) = self.adopted.get(&start.partition)
+            && claim.session == start.session
+        {
+            claim.correct_stale(&mut evidence.in_kafka);
         }
     }
 
@@ -213,24 +247,31 @@ impl Backend for BrokerGroup {
 impl BrokerGroup {
     /// Expands the subscription and passes it to the group session.
     fn join(core: &Core, generation: Generation, ctx: &mut Ctx) {
-        Self::after(first_read(core), ctx, move |this, core, read, ctx| match read {
-            _ if generation != core.machine.generation() => {}
-            Ok(read) => {
-                core.set_brokers(read.brokers);
-                this.subscribe(core, allowed(&read.topics));
+        Self::after(first_read(core), ctx, move |this, core, read, ctx| {
+            if generation != core.machine.generation() {
+                return;
             }
-            Err(why) => {
-                core.answer_registered(&Err(why.clone()));
-                // with an adopted session, the machine would retry by planning without a grant
-                this.lose_unless(core, None, ctx);
-                let generation = core.machine.generation();
-                this.step(core, Input::Registered { generation, outcome: Err(why) }, ctx);
+
+            match read {
+                Ok(read) => {
+                    core.set_brokers(read.brokers);
+                    this.subscribe(core, allowed_topics(&read.topics));
+                }
+                Err(why) => {
+                    core.answer_registered(&Err(why.clone()));
+
+                    // A machine that still had an adopted session would retry by planning without a grant.
+                    this.lose_unless_claimed_in(core, None, ctx);
+                    let generation = core.machine.generation();
+                    this.step(core, Input::Registered { generation, outcome: Err(why) }, ctx);
+                }
             }
         });
     }
 
     fn subscribe(&mut self, core: &Core, topics: BTreeSet<Arc<str>>) {
-        if self.topics.replace(topics.clone()).as_ref() != Some(&topics) {
+        let previous = self.topics.replace(topics.clone());
+        if previous.as_ref() != Some(&topics) {
             core.parts.group_session.do_send(Join { topics });
         }
     }
@@ -240,32 +281,48 @@ impl BrokerGroup {
             if generation != core.machine.generation() {
                 return;
             }
-            let outcome = read.map(|read| core.apply(read));
-            if outcome.is_ok() {
-                this.subscribe(core, allowed(&core.topics));
-                if let Some(partition) = this.poll_unknown(core, ctx) {
-                    tracing::warn!(%partition, "an assigned partition is not among those of the subscribed topics; waiting for metadata");
+
+            let outcome = match read {
+                Ok(read) => {
+                    let snapshot = core.apply(read);
+                    this.subscribe(core, allowed_topics(&core.topics));
+                    if let Some(partition) = this.poll_unknown(core, ctx) {
+                        tracing::warn!(
+                            %partition,
+                            "an assigned partition is not among those of the subscribed topics; waiting for metadata"
+                        );
+                    }
+                    Ok(snapshot)
                 }
-            }
+                Err(why) => Err(why),
+            };
             this.step(core, Input::GroupRead { generation, outcome }, ctx);
         });
     }
 
-    /// Polls metadata while the grant is ahead of it. Returns the first such partition.
+    /// Polls metadata for as long as the grant has a partition that the metadata lacks. Returns the first such partition.
     pub(super) fn poll_unknown(&mut self, core: &Core, ctx: &mut Ctx) -> Option<TopicPartition> {
-        replace(&mut self.poll, None, ctx);
-        let is_unknown = |tp: &&TopicPartition| {
-            core.topics.get(&tp.topic).is_none_or(|it| it.partitions.binary_search(&tp.partition).is_err())
+        replace_task(&mut self.poll_timer, None, ctx);
+
+        let is_known = |partition: &TopicPartition| {
+            let topic = core.topics.get(&partition.topic);
+            topic.is_some_and(|topic| topic.partitions.binary_search(&partition.partition).is_ok())
         };
-        let unknown = core.machine.grant()?.partitions.iter().find(is_unknown)?.clone();
+        let grant = core.machine.grant()?;
+        let unknown = grant.partitions.iter().find(|partition| !is_known(partition))?.clone();
+
         core.parts.metadata.do_send(PollNow);
         let pause = sleep(core.parts.config.rebalance_backoff.max(BOOTSTRAP_RETRY));
-        self.poll = Some(Self::after(pause, ctx, |this, core, (), ctx| drop(this.poll_unknown(core, ctx))));
+        let timer = Self::after(pause, ctx, |this, core, (), ctx| {
+            this.poll_unknown(core, ctx);
+        });
+        self.poll_timer = Some(timer);
+
         Some(unknown)
     }
 
     /// Loses all partitions unless they were claimed in the `current` session.
-    fn lose_unless(&mut self, core: &mut Core, current: Option<SessionEpoch>, ctx: &mut Ctx) {
+    fn lose_unless_claimed_in(&mut self, core: &mut Core, current: Option<SessionEpoch>, ctx: &mut Ctx) {
         if core.machine.session().is_some() && current != Some(core.session) {
             self.step(core, Input::SessionExpired, ctx);
         }
@@ -273,19 +330,27 @@ impl BrokerGroup {
 
     fn granted(&mut self, core: &mut Core, session: SessionEpoch, grant: Grant, ctx: &mut Ctx) {
         if core.machine.grant() != Some(&grant) {
+            // An eagerly revoked partition that the new grant does not return is no longer this member's, so its pause ends.
             let returnable = std::mem::take(&mut self.returnable);
-            returnable.difference(&grant.partitions).for_each(|tp| core.parts.registry.released(tp));
+            for partition in returnable.difference(&grant.partitions) {
+                core.parts.registry.released(partition);
+            }
         }
+
         core.session = session;
-        self.step(core, Input::GrantedIn { session: number(session), grant }, ctx);
+        self.step(core, Input::GrantedIn { session: session_number(session), grant }, ctx);
     }
 
     /// Ends the pause of a released partition, unless an eager rebalance may return it.
     fn released(&mut self, core: &Core, partition: TopicPartition) {
         self.adopted.remove(&partition);
+
         let config = &core.parts.config;
         let (assignors, _) = core.parts.membership.assignors(config);
-        if config.group_protocol == GroupProtocol::Classic && assignors.iter().any(|it| it.is_eager()) {
+        let is_eager = config.group_protocol == GroupProtocol::Classic
+            && assignors.iter().any(|assignor| assignor.is_eager());
+
+        if is_eager {
             self.returnable.insert(partition);
         } else {
             core.parts.registry.released(&partition);

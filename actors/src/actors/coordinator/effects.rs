@@ -28,19 +28,19 @@ impl Core {
             }
             Effect::Drop { partitions, why } => self.lose(&partitions, &why),
             Effect::SetTimer { generation, at } => {
-                let delay = Duration::from_millis(at.saturating_sub(self.now()));
+                let delay = self.time_until(at);
                 ctx.run_later(delay, move |this, ctx| this.step(Input::TimerRang { generation }, ctx));
             }
             Effect::Report(progress) => {
                 self.traces.note(&progress);
                 if matches!(progress, Progress::Settled { .. }) {
-                    self.forget_unstarted();
+                    self.prune_failing_starts();
                 }
             }
             Effect::Leave => {
                 self.guard.dismiss();
                 ctx.stop();
-                self.leaving.clear();
+                self.shutdown_waiters.clear();
             }
             unknown => tracing::error!(?unknown, "ignored an unknown effect of the rebalance machine"),
         }
@@ -56,41 +56,71 @@ impl Core {
     fn close(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
-        end: fn(&DeliveryGate),
+        stop_delivery: fn(&DeliveryGate),
     ) -> Vec<Arc<OwnedPartition>> {
-        self.starting.retain(|tp, _| !partitions.contains(tp));
-        let owned: Vec<_> = partitions.iter().filter_map(|tp| self.parts.registry.retire(tp)).collect();
-        for partition in &owned {
-            end(&partition.gate);
+        self.starting.retain(|partition, _| !partitions.contains(partition));
+
+        let mut claims = Vec::new();
+        for partition in partitions {
+            if let Some(claim) = self.parts.registry.retire(partition) {
+                claims.push(claim);
+            }
         }
-        let names = || partitions.iter().cloned().collect::<Vec<_>>();
-        self.parts.fetchers.do_send(StopFetching(names()));
+        for claim in &claims {
+            stop_delivery(&claim.gate);
+        }
+
+        let listed = || partitions.iter().cloned().collect::<Vec<_>>();
+        self.parts.fetchers.do_send(StopFetching(listed()));
         for stream in self.parts.streams.all() {
-            stream.queue.do_send(Clear(names()));
+            stream.queue.do_send(Clear(listed()));
         }
-        owned
+
+        claims
     }
 
-    /// Drops lost partitions without a final commit, even those that were already being revoked (INV-7).
+    /// Drops lost partitions without a final commit, even those that were already being revoked. Another member may own
+    /// them by now, so nothing more may be delivered or committed under their claims (INV-7).
     fn lose(&mut self, partitions: &BTreeSet<TopicPartition>, why: &str) {
         self.close(partitions, DeliveryGate::close);
-        partitions.iter().for_each(|tp| self.parts.registry.forget(tp));
-        partitions.iter().for_each(|tp| self.parts.registry.history.lost(tp));
+
+        for partition in partitions {
+            self.parts.registry.forget(partition);
+        }
+        for partition in partitions {
+            self.parts.registry.history.lost(partition);
+        }
+
         if let Some(listener) = &self.parts.listener {
-            listener.lost(self.parts.call_context(self.machine.generation()), partitions, why);
+            let context = self.parts.call_context(self.machine.generation());
+            listener.lost(context, partitions, why);
         }
     }
 
-    /// Revokes partitions, whose handlers are cut off `at` this time. The machine releases them afterwards (INV-2).
-    fn stop(&mut self, generation: Generation, partitions: BTreeSet<TopicPartition>, at: u64, ctx: &mut Ctx) {
-        let (parts, stopped_by) = (Arc::clone(&self.parts), self.stopped_by.clone());
-        let end = Instant::now() + Duration::from_millis(at.saturating_sub(self.now()));
+    /// Revokes partitions, and cuts their handlers off at `deadline` on the machine's clock.
+    ///
+    /// The machine releases the partitions only when it receives [`Input::Stopped`], so delivery has ended before another
+    /// member can claim them (INV-2).
+    fn stop(
+        &mut self,
+        generation: Generation,
+        partitions: BTreeSet<TopicPartition>,
+        deadline: u64,
+        ctx: &mut Ctx,
+    ) {
+        let parts = Arc::clone(&self.parts);
+        let shutdown_deadline = self.shutdown_deadline.clone();
+        let drain_deadline = Instant::now() + self.time_until(deadline);
         let call = ReleaseCall::about(parts.listener.clone(), parts.call_context(generation), &partitions);
-        let owned = self.close(&partitions, DeliveryGate::begin_drain);
-        owned.iter().for_each(|partition| self.keep_unflushed_if_gone(partition));
+
+        let claims = self.close(&partitions, DeliveryGate::begin_drain);
+        for claim in &claims {
+            self.suppress_final_commit_if_deleted(claim);
+        }
+
         let is_leaving = self.machine.phase() == Phase::Leaving;
         let why = if is_leaving { ReleaseReason::Shutdown } else { ReleaseReason::Rebalance };
-        let io = async move { parts.hand_over(owned, call, why, end, stopped_by).await };
+        let io = async move { parts.hand_over(claims, call, why, drain_deadline, shutdown_deadline).await };
         spawn(io, ctx, move |(), this, ctx| this.step(Input::Stopped { generation, partitions }, ctx));
     }
 }
@@ -102,58 +132,88 @@ impl CoordinatorParts {
 
     /// Stops and commits the partitions of the actor's previous instance. Returns the last rebalance that claimed one.
     pub(super) async fn stop_inherited(self: Arc<Self>) -> Generation {
-        let (left, end) = (self.registry.committable(), Instant::now() + self.config.drain_timeout);
-        let generation = left.iter().map(|partition| partition.generation).max().unwrap_or_default();
+        let claims = self.registry.committable();
+        let drain_deadline = Instant::now() + self.config.drain_timeout;
+        let generation = claims.iter().map(|claim| claim.generation).max().unwrap_or_default();
         let call = ReleaseCall::about_all(self.listener.clone(), self.call_context(generation));
-        for partition in &left {
-            partition.gate.begin_drain();
-            self.registry.retire(&partition.topic_partition);
+
+        for claim in &claims {
+            claim.gate.begin_drain();
+            self.registry.retire(&claim.topic_partition);
         }
-        if !left.is_empty() {
-            self.fetchers.do_send(StopFetching(left.iter().map(|it| it.topic_partition.clone()).collect()));
+        if !claims.is_empty() {
+            let partitions = claims.iter().map(|claim| claim.topic_partition.clone()).collect();
+            self.fetchers.do_send(StopFetching(partitions));
         }
+
         // Flush even with no partitions: the previous instance's final commit may still be queued, and must finish
         // before any position is read or any partition released.
-        self.hand_over(left, call, ReleaseReason::Restarted, end, Deadline::new()).await;
+        self.hand_over(claims, call, ReleaseReason::Restarted, drain_deadline, Deadline::new()).await;
+
         generation
     }
 
-    /// Waits for the handlers of closed partitions, then for the listener, and makes the final commit (INV-3). All of it
-    /// ends by `end`, or by `stopped_by` if that comes first.
+    /// Waits for the handlers of closed claims, then for the listener, and makes the final commit.
+    ///
+    /// The commit comes after delivery has stopped and before the release, so the next owner resumes where this member
+    /// ended (INV-3). All three steps end by `drain_deadline`, or by `shutdown_deadline` if that comes first.
     async fn hand_over(
         &self,
-        owned: Vec<Arc<OwnedPartition>>,
+        claims: Vec<Arc<OwnedPartition>>,
         call: ReleaseCall,
         why: ReleaseReason,
-        end: Instant,
-        stopped_by: Deadline,
+        drain_deadline: Instant,
+        shutdown_deadline: Deadline,
     ) {
-        let end = || stopped_by.get().map_or(end, |by| by.min(end));
-        let share = call.share_of_handlers(end().saturating_duration_since(Instant::now()));
-        if stopped_by
-            .bound(tasks::join_all(owned.iter().map(|partition| drain(partition, share))))
-            .await
-            .is_none()
-        {
+        // This is evaluated twice, because a shutdown can be requested while the handlers drain.
+        let earliest_deadline = || match shutdown_deadline.get() {
+            Some(shutdown) => shutdown.min(drain_deadline),
+            None => drain_deadline,
+        };
+
+        let time_left = earliest_deadline().saturating_duration_since(Instant::now());
+        let handler_limit = call.share_of_handlers(time_left);
+        let drains = tasks::join_all(claims.iter().map(|claim| drain(claim, handler_limit)));
+        if shutdown_deadline.bound(drains).await.is_none() {
             tracing::warn!(why = "the shutdown deadline passed", "stopped waiting for handlers");
         }
-        owned.iter().for_each(|partition| partition.gate.close());
-        let until = end();
-        call.ask(&owned, why, until.saturating_duration_since(Instant::now())).await;
-        // if the committer is restarting, nothing is committed and the records are redelivered
-        let partitions = self.registry.settle(owned);
-        let _ = self.committer.send(FlushGeneration { partitions: partitions.clone(), until }).await;
-        partitions.iter().for_each(|it| it.leave_transactions());
+        for claim in &claims {
+            claim.gate.close();
+        }
+
+        let until = earliest_deadline();
+        call.ask(&claims, why, until.saturating_duration_since(Instant::now())).await;
+
+        // If the committer is restarting, nothing is committed and the records are redelivered.
+        let claims = self.registry.settle(claims);
+        let _ = self.committer.send(FlushGeneration { partitions: claims.clone(), until }).await;
+        for claim in &claims {
+            claim.leave_transactions();
+        }
     }
 }
 
-/// Waits up to `limit` for the handler to finish its current record (rule 6), and for its output.
-async fn drain(partition: &OwnedPartition, limit: Duration) {
-    let tp = &partition.topic_partition;
-    if !partition.wound_up(limit).await {
-        tracing::warn!(partition = %tp, offset = partition.positions.handled(), ?limit, why = "troupe.drain.timeout.ms", "handler did not finish in time; the record at this offset will be redelivered to the next owner");
+/// Waits up to `limit` for the handler to finish its current record, and for its output. The wait is bounded because the
+/// next owner may be a Scala member, which stops trying to claim after its last attempt (rule 6).
+async fn drain(claim: &OwnedPartition, limit: Duration) {
+    let partition = &claim.topic_partition;
+
+    let has_finished = claim.wound_up(limit).await;
+    if !has_finished {
+        tracing::warn!(
+            %partition,
+            offset = claim.positions.handled(),
+            ?limit,
+            why = "troupe.drain.timeout.ms",
+            "handler did not finish in time; the record at this offset will be redelivered to the next owner"
+        );
     }
-    if let Some(offset) = partition.positions.held_by_output() {
-        tracing::warn!(partition = %tp, offset, "output was not stored before the release; the records from this offset will be redelivered to the next owner");
+
+    if let Some(offset) = claim.positions.held_by_output() {
+        tracing::warn!(
+            %partition,
+            offset,
+            "output was not stored before the release; the records from this offset will be redelivered to the next owner"
+        );
     }
 }

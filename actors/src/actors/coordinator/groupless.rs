@@ -11,10 +11,11 @@ use kafka_troupe_proto::group::start::{Evidence, InKafka, Survey};
 use kafka_troupe_proto::group::{Effect, Generation, Grant, Input, SessionNumber};
 
 use super::brokers::{first_read, read};
-use super::starting::Start;
+use super::starting::PartitionStart;
 use super::{Backend, Core, Ctx, Topics};
 use crate::data::lease::{BootInstant, SessionEpoch};
 
+// The only session of a member without a group, as the lease and the machine number it.
 const EPOCH: SessionEpoch = SessionEpoch(1);
 const SESSION: SessionNumber = SessionNumber(1);
 
@@ -25,7 +26,7 @@ pub(crate) struct Selection {
     pub(crate) partitions: OrderedMap<Arc<str>, BTreeSet<i32>>,
     pub(crate) offsets: OrderedMap<TopicPartition, i64>,
     /// The first grant. Every other partition was added while the member ran.
-    first: OnceLock<BTreeSet<TopicPartition>>,
+    first_grant: OnceLock<BTreeSet<TopicPartition>>,
 }
 
 impl Selection {
@@ -42,31 +43,37 @@ impl Selection {
         listed.chain(self.offsets.keys().cloned())
     }
 
+    /// Grants the selected partitions that exist, and remembers the first grant.
     fn grant(&self, topics: &Topics) -> Grant {
         let existing = topics.iter().flat_map(|(name, topic)| {
             topic.partitions.iter().map(|number| TopicPartition::new(Arc::clone(name), *number))
         });
         let partitions: BTreeSet<_> = existing.filter(|key| self.includes(key)).collect_tree();
-        self.first.get_or_init(|| partitions.clone());
+
+        self.first_grant.get_or_init(|| partitions.clone());
         Grant { number: 0, partitions }
     }
 
     /// Describes a listed partition that its topic lacks. A missing topic has a report of its own.
     fn missing(&self, topics: &Topics) -> Option<String> {
         self.partitions.iter().find_map(|(name, chosen)| {
-            let (last, wanted) = (topics.get(name)?.partitions.last()?, chosen.last()?);
-            (wanted > last).then(|| {
-                format!(
-                    "{name}-{wanted} does not exist: the topic's last partition is {last}; correct the list of \
-                     Builder::partitions, add the partition, or set troupe.allow.missing.topics=true"
-                )
-            })
+            let last = topics.get(name)?.partitions.last()?;
+            let wanted = chosen.last()?;
+            if wanted <= last {
+                return None;
+            }
+
+            Some(format!(
+                "{name}-{wanted} does not exist: the topic's last partition is {last}; correct the list of \
+                 Builder::partitions, add the partition, or set troupe.allow.missing.topics=true"
+            ))
         })
     }
 }
 
 #[derive(Default)]
 pub(super) struct NoGroup {
+    /// Describes a chosen partition that does not exist.
     failing: Option<String>,
 }
 
@@ -74,10 +81,12 @@ impl Backend for NoGroup {
     fn recover(&mut self, core: &mut Core, ctx: &mut Ctx) {
         core.session = EPOCH;
         core.parts.lease.extend_to(EPOCH, BootInstant::now() + Duration::MAX);
-        Self::after(Arc::clone(&core.parts).stop_inherited(), ctx, |this, core, generation, ctx| {
+
+        let stopped = Arc::clone(&core.parts).stop_inherited();
+        Self::after(stopped, ctx, |this, core, generation, ctx| {
             core.recovering = false;
-            if core.parts.selection.first.get().is_some() {
-                // no other member waits for a release, so the claims need not be adopted
+            if core.parts.selection.first_grant.get().is_some() {
+                // No other member waits for a release, so the claims need not be adopted.
                 core.machine.adopt_claims(SESSION, generation, Default::default());
             }
             this.step(core, Input::SessionStarted, ctx);
@@ -93,7 +102,8 @@ impl Backend for NoGroup {
                 Effect::Register { generation } => Self::begin(core, generation, ctx),
                 Effect::ReadGroup { generation } => Self::read_topics(core, generation, ctx),
                 Effect::Start { generation, session, partition, thread, appeared } => {
-                    Self::start(core, Start { generation, session, partition, thread, appeared }, ctx);
+                    let start = PartitionStart { generation, session, partition, thread, appeared };
+                    Self::start(core, start, ctx);
                 }
                 Effect::Release { partition, .. } => core.parts.registry.released(&partition),
                 Effect::Revoked { .. } => {}
@@ -103,7 +113,7 @@ impl Backend for NoGroup {
     }
 
     /// Drops the offset of a deleted topic, as brokers do. Without topic ids, no stamp would reveal it.
-    fn correct(&self, core: &Core, start: &Start, evidence: &mut Evidence) {
+    fn correct_evidence(&self, core: &Core, start: &PartitionStart, evidence: &mut Evidence) {
         if core.parts.registry.history.is_new_log(&start.partition) {
             evidence.in_kafka = InKafka::default();
         }
@@ -117,17 +127,22 @@ impl Backend for NoGroup {
 impl NoGroup {
     /// Makes the first grant once a broker has responded.
     fn begin(core: &Core, generation: Generation, ctx: &mut Ctx) {
-        Self::after(first_read(core), ctx, move |this, core, read, ctx| match read {
-            _ if generation != core.machine.generation() => {}
-            Ok(read) => {
-                core.set_brokers(read.brokers);
-                let grant = core.parts.selection.grant(&read.topics);
-                this.step(core, Input::GrantedIn { session: SESSION, grant }, ctx);
-                core.answer_registered(&Ok(SESSION));
+        Self::after(first_read(core), ctx, move |this, core, read, ctx| {
+            if generation != core.machine.generation() {
+                return;
             }
-            Err(why) => {
-                core.answer_registered(&Err(why.clone()));
-                this.step(core, Input::Registered { generation, outcome: Err(why) }, ctx);
+
+            match read {
+                Ok(read) => {
+                    core.set_brokers(read.brokers);
+                    let grant = core.parts.selection.grant(&read.topics);
+                    this.step(core, Input::GrantedIn { session: SESSION, grant }, ctx);
+                    core.answer_registered(&Ok(SESSION));
+                }
+                Err(why) => {
+                    core.answer_registered(&Err(why.clone()));
+                    this.step(core, Input::Registered { generation, outcome: Err(why) }, ctx);
+                }
             }
         });
     }
@@ -137,32 +152,45 @@ impl NoGroup {
             if generation != core.machine.generation() {
                 return;
             }
-            let outcome = read.map(|read| core.apply(read));
-            if outcome.is_ok() {
-                this.follow_topics(core, ctx);
-            }
+
+            let outcome = match read {
+                Ok(read) => {
+                    let snapshot = core.apply(read);
+                    this.follow_topics(core, ctx);
+                    Ok(snapshot)
+                }
+                Err(why) => Err(why),
+            };
             this.step(core, Input::GroupRead { generation, outcome }, ctx);
         });
     }
 
+    /// Brings the grant and the report of a missing partition up to date with the last read of the topics.
     fn follow_topics(&mut self, core: &mut Core, ctx: &mut Ctx) {
         let parts = &core.parts;
-        let missing = parts.selection.missing(&core.topics).filter(|_| !parts.config.allow_missing_topics);
-        if let Some(why) = missing.as_ref().filter(|_| self.failing != missing) {
+
+        let missing =
+            if parts.config.allow_missing_topics { None } else { parts.selection.missing(&core.topics) };
+        if let Some(why) = &missing
+            && self.failing != missing
+        {
             tracing::warn!(why, "a chosen partition cannot be read");
         }
         self.failing = missing;
+
         let grant = parts.selection.grant(&core.topics);
         if core.machine.grant() != Some(&grant) {
             self.step(core, Input::Granted(grant), ctx);
         }
     }
 
-    fn start(core: &mut Core, mut start: Start, ctx: &mut Ctx) {
+    fn start(core: &mut Core, mut start: PartitionStart, ctx: &mut Ctx) {
         let selection = &core.parts.selection;
-        start.appeared |= selection.first.get().is_some_and(|first| !first.contains(&start.partition));
-        // an application with offsets has read before, so a reset that skips records is a warning
+        start.appeared |= selection.first_grant.get().is_some_and(|first| !first.contains(&start.partition));
+
+        // An application with offsets has read before, so a reset that skips records is a warning.
         let has_history = !selection.offsets.is_empty();
-        core.start(start, false, async move |survey, _| Ok(Survey { has_history, ..survey }), ctx);
+        let complete_survey = async move |survey, _| Ok(Survey { has_history, ..survey });
+        core.start(start, false, complete_survey, ctx);
     }
 }

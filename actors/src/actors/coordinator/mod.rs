@@ -87,16 +87,16 @@ use crate::data::registry::TopicRegistry;
 use crate::services::rebalance_listener::RebalanceListener;
 use crate::services::topic_metadata::TopicMetadata;
 
-use backend::Backend;
+use backend::{Backend, BackendSetup};
 pub(crate) use brokers::MemberRefused;
 pub(crate) use events::EventCounter;
 pub use events::RebalanceEvents;
 pub(crate) use groupless::Selection;
 use report::Traces;
 pub(crate) use requirements::Requirements;
-use starting::Ready;
-use survey::{GroupOffsets, Reads};
-use topics::{Incarnation, Source, Topics};
+use starting::ReadyStart;
+use survey::{GroupOffsets, SharedReads};
+use topics::{Incarnation, TopicSource, Topics};
 
 /// Requests this member's view of the group.
 #[derive(Message)]
@@ -204,18 +204,23 @@ struct Core {
     /// Set until the back end has recovered the previous instance's claims. No rebalance starts until then.
     recovering: bool,
     /// Where topics and brokers are read from.
-    source: Source,
+    source: TopicSource,
     /// The machine's clock counts milliseconds from here.
-    began: Instant,
+    clock_origin: Instant,
     /// The session in which this member registered.
     session: SessionEpoch,
     /// Claimed partitions that wait for their position or the listener, with the rebalance that claimed them.
+    ///
+    /// Removing an entry cancels the start: its result is ignored unless this map still has the same rebalance for it.
     starting: OrderedMap<TopicPartition, Generation>,
-    /// Claimed partitions that fail to start, and since when. The machine counts them as owned and reports nothing.
-    unstarted: OrderedMap<TopicPartition, Instant>,
-    /// Partitions to include in the next call to the listener.
-    asked_next: Vec<Ready>,
-    offsets_in_kafka: Reads<(), GroupOffsets>,
+    /// Claimed partitions that fail to start, with the time of the first failure.
+    ///
+    /// The machine counts them as owned and reports nothing, so the core reports those that keep failing.
+    failing_starts: OrderedMap<TopicPartition, Instant>,
+    /// Partitions to include in the next call to the listener. While there are any, an `AskListener` is on its way.
+    ready_for_listener: Vec<ReadyStart>,
+    /// The read of the group's offsets in Kafka, which all starts of one rebalance share.
+    offsets_in_kafka: SharedReads<(), GroupOffsets>,
     /// The relevant topics as of the last group read.
     topics: Topics,
     /// Those of `topics` that this member subscribes to; `None` before the first group read.
@@ -223,42 +228,44 @@ struct Core {
     /// The topic incarnation to which each running partition's position refers; `None` if brokers do not report it.
     incarnations: OrderedMap<TopicPartition, Option<Incarnation>>,
     /// Whether any member subscribed with a filter at the last group read.
-    filtered: bool,
-    /// The tasks of single partitions. As futures of the context, all would be polled at every wake-up.
+    has_topic_filter: bool,
+    /// The tasks that work on single partitions. As futures of the context, they would all be polled at every wake-up.
     operations: JoinSet<()>,
     traces: Traces,
-    waiting: Vec<oneshot::Sender<Result<SessionNumber, String>>>,
-    /// The senders of [`Shutdown`], which wait until these are dropped.
-    leaving: Vec<oneshot::Sender<()>>,
+    /// The callers of [`WaitRegistered`] that have no reply yet.
+    registration_waiters: Vec<oneshot::Sender<Result<SessionNumber, String>>>,
+    /// The callers of [`Shutdown`], which wait until these senders are dropped.
+    shutdown_waiters: Vec<oneshot::Sender<()>>,
     /// The drain deadline of a requested shutdown.
-    stopped_by: Deadline,
+    shutdown_deadline: Deadline,
 }
 
 impl RebalanceCoordinator {
     pub(crate) fn new(parts: CoordinatorParts, guard: ExitGuard) -> Self {
-        let (backend, machine, source) = backend::choose(&parts);
+        let BackendSetup { backend, machine, source } = backend::choose(&parts);
         let core = Core {
             guard,
             machine: machine.co_partitioning(parts.co_partitioned.clone()),
             recovering: true,
             source,
-            began: Instant::now(),
+            clock_origin: Instant::now(),
             session: SessionEpoch::default(),
             starting: OrderedMap::new(),
-            unstarted: OrderedMap::new(),
-            asked_next: Vec::new(),
-            offsets_in_kafka: Reads::default(),
+            failing_starts: OrderedMap::new(),
+            ready_for_listener: Vec::new(),
+            offsets_in_kafka: SharedReads::default(),
             topics: Topics::new(),
             subscribed: None,
             incarnations: OrderedMap::new(),
-            filtered: false,
+            has_topic_filter: false,
             operations: JoinSet::new(),
             traces: Traces::new(&parts.config.group_id, parts.consumer_id.as_str()),
-            waiting: Vec::new(),
-            leaving: Vec::new(),
-            stopped_by: Deadline::new(),
+            registration_waiters: Vec::new(),
+            shutdown_waiters: Vec::new(),
+            shutdown_deadline: Deadline::new(),
             parts: Arc::new(parts),
         };
+
         Self { core, backend, events: ActorMeter::current().kept() }
     }
 
@@ -273,24 +280,33 @@ impl RebalanceCoordinator {
         if input == Input::Trigger(Reason::PartitionsChanged) && self.core.machine.phase() == Phase::Leaving {
             self.core.read_topics_while_leaving(ctx);
         }
+
         self.backend.step(&mut self.core, input, ctx);
     }
 }
 
 impl Core {
+    /// The time on the machine's clock, in milliseconds.
     fn now(&self) -> u64 {
-        millis(self.began.elapsed())
+        millis(self.clock_origin.elapsed())
+    }
+
+    /// How long it is until `time` on the machine's clock. Zero if that has passed.
+    fn time_until(&self, time: u64) -> Duration {
+        Duration::from_millis(time.saturating_sub(self.now()))
     }
 
     fn spawn_operation(&mut self, operation: impl Future<Output = ()> + 'static) {
+        // The set keeps a finished task until it is joined.
         while self.operations.try_join_next().is_some() {}
+
         self.operations.spawn_local(Box::pin(operation) as ResponseFuture<()>);
     }
 
     fn answer_registered(&mut self, outcome: &Result<SessionNumber, String>) {
-        for waiting in self.waiting.drain(..) {
-            // the caller may have stopped waiting
-            let _ = waiting.send(outcome.clone());
+        for waiter in self.registration_waiters.drain(..) {
+            // The caller may have stopped waiting.
+            let _ = waiter.send(outcome.clone());
         }
     }
 }
@@ -305,7 +321,7 @@ fn spawn<T: 'static>(
 }
 
 /// Cancels the task in `slot`, and stores `next` there.
-fn replace(slot: &mut Option<SpawnHandle>, next: Option<SpawnHandle>, ctx: &mut Ctx) {
+fn replace_task(slot: &mut Option<SpawnHandle>, next: Option<SpawnHandle>, ctx: &mut Ctx) {
     if let Some(task) = std::mem::replace(slot, next) {
         ctx.cancel_future(task);
     }
@@ -315,7 +331,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn settings(parts: &CoordinatorParts) -> Settings {
+fn machine_settings(parts: &CoordinatorParts) -> Settings {
     Settings {
         consumer_id: parts.consumer_id.as_str().to_owned(),
         strategy: Strategy::configured(&parts.config),
@@ -359,12 +375,15 @@ impl Handler<WaitRegistered> for RebalanceCoordinator {
     type Result = ResponseFuture<Result<SessionNumber, String>>;
 
     fn handle(&mut self, _: WaitRegistered, _: &mut Self::Context) -> Self::Result {
-        let (answer, outcome) = oneshot::channel();
+        let (reply, outcome) = oneshot::channel();
         match self.core.machine.session() {
-            // the receiver is held below
-            Some(session) => drop(answer.send(Ok(session))),
-            None => self.core.waiting.push(answer),
+            Some(session) => {
+                // This cannot fail, because the receiver is held below.
+                let _ = reply.send(Ok(session));
+            }
+            None => self.core.registration_waiters.push(reply),
         }
+
         Box::pin(async {
             outcome.await.unwrap_or_else(|_| Err("the rebalance coordinator stopped".to_owned()))
         })
@@ -376,17 +395,15 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
 
     fn handle(&mut self, _: DescribeGroup, _: &mut Self::Context) -> Self::Result {
         let Self { core, backend, .. } = self;
+        let failure = backend.failing().or(core.traces.failing());
+
         MessageResult(GroupStatus {
             phase: core.machine.phase(),
             generation: core.machine.generation(),
             rebalances: core.traces.totals.settled.get(),
             took: Duration::from_micros(core.traces.totals.micros.get()),
             traces: core.traces.past.iter().cloned().collect(),
-            failing: backend
-                .failing()
-                .or(core.traces.failing())
-                .map(str::to_owned)
-                .or_else(|| core.denials()),
+            failing: failure.map(str::to_owned).or_else(|| core.denials()),
             peers: backend.peers().map(|peers| peers.faults().to_vec()).unwrap_or_default(),
             messages: ActorMeter::current().messages(),
         })
@@ -398,12 +415,17 @@ impl Handler<DescribeShare> for RebalanceCoordinator {
 
     fn handle(&mut self, _: DescribeShare, _: &mut Self::Context) -> Self::Result {
         let machine = &self.core.machine;
-        let partitions = (machine.phase() == Phase::Stable).then(|| match machine.grant() {
-            // a grant can be ahead of the metadata, and so of the plan
-            Some(grant) => grant.partitions.clone(),
-            None => machine.plan().keys().cloned().collect_tree(),
-        });
-        Some(Share { topics: self.core.subscribed.clone()?, partitions })
+        let partitions = if machine.phase() != Phase::Stable {
+            None
+        } else if let Some(grant) = machine.grant() {
+            // A grant can list partitions that the metadata, and therefore the plan, does not have yet.
+            Some(grant.partitions.clone())
+        } else {
+            Some(machine.plan().keys().cloned().collect_tree())
+        };
+
+        let topics = self.core.subscribed.clone()?;
+        Some(Share { topics, partitions })
     }
 }
 
@@ -411,11 +433,13 @@ impl Handler<Shutdown> for RebalanceCoordinator {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, Shutdown { drain }: Shutdown, ctx: &mut Self::Context) -> Self::Result {
-        self.core.stopped_by.bring_forward(Instant::now() + drain);
-        let (answer, done) = oneshot::channel();
-        self.core.leaving.push(answer);
+        self.core.shutdown_deadline.bring_forward(Instant::now() + drain);
+        let (waiter, done) = oneshot::channel();
+        self.core.shutdown_waiters.push(waiter);
+
         self.step(Input::Shutdown, ctx);
-        // the sender is dropped when the member has left, or when this actor exits
+
+        // The sender is dropped when the member has left, or when this actor exits.
         Box::pin(async { done.await.unwrap_or(()) })
     }
 }

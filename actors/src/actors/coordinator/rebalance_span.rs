@@ -41,11 +41,17 @@ impl RebalanceSpan {
             .record("claimed", trace.claimed)
             .record("moved", trace.moved)
             .record("outcome", outcome);
-        let waited_for: Vec<_> = trace.waited_for.iter().filter_map(|it| it.partition.as_ref()).collect();
+
+        let waited_for: Vec<_> = trace
+            .waited_for
+            .iter()
+            .filter_map(|wait| wait.partition.as_ref())
+            .map(|partition| format!("{}-{}", partition.topic, partition.partition))
+            .collect();
         if !waited_for.is_empty() {
-            let names = waited_for.iter().map(|it| format!("{}-{}", it.topic, it.partition));
-            self.0.record("waited_for", names.collect::<Vec<_>>().join(","));
+            self.0.record("waited_for", waited_for.join(","));
         }
+
         if !trace.error.is_empty() {
             self.0.record("error", &*trace.error);
         }

@@ -1,5 +1,5 @@
 //! Handles topics that are deleted and recreated under the same name. The group's snapshot looks unchanged, but an
-//! offset of the old topic would skip records of the new one.
+//! offset of the old topic would skip records of the new one: if the group had reached 500, it would miss 0 to 499.
 //!
 //! * An offset node written before the transaction that created the topic's node belongs to the old topic. No old
 //!   offset may therefore be written after that transaction. Commits stop from when the change is noticed until the
@@ -29,44 +29,70 @@ use super::{Core, Ctx, spawn};
 use crate::actors::fetcher_manager::TopicsRemade;
 use crate::data::registry::OwnedPartition;
 
+/// The topic to which the position of a starting partition refers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PositionTopic {
+    /// No newer topic of that name is known.
+    Current,
+    /// The last group read found a newer topic of the same name.
+    Deleted,
+}
+
 impl Core {
     /// Applies the topics of a group read. Unwatches those that no longer matter, such as deleted topics of a filter
     /// and topics of a member that left.
-    pub(super) fn apply_topics(&mut self, topics: Topics, filtered: bool) {
-        self.filtered = filtered;
-        let before = std::mem::replace(&mut self.topics, topics);
-        before.keys().filter(|name| !self.topics.contains_key(*name)).for_each(|it| self.source.unwatch(it));
+    pub(super) fn apply_topics(&mut self, topics: Topics, has_topic_filter: bool) {
+        self.has_topic_filter = has_topic_filter;
+        let previous = std::mem::replace(&mut self.topics, topics);
+        for name in previous.keys() {
+            if !self.topics.contains_key(name) {
+                self.source.unwatch(name);
+            }
+        }
+
         let existing = self.topics.iter().filter(|(_, topic)| topic.exists);
-        self.parts.registry.history.set_topics(existing.map(|(name, it)| (Arc::clone(name), it.identity)));
+        let identities = existing.map(|(name, topic)| (Arc::clone(name), topic.identity));
+        self.parts.registry.history.set_topics(identities);
+
         let counts = &self.parts.registry.partition_counts;
         counts.retain(|name, _| self.topics.contains_key(name));
         for (name, topic) in self.topics.iter() {
-            counts.insert(Arc::clone(name), u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX));
+            let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+            counts.insert(Arc::clone(name), count);
         }
-        self.keep_outdated_uncommitted();
+
+        self.suppress_commits_of_outdated_topics();
         self.mark_recreated();
-        self.parts.registry.unflushed().iter().for_each(|partition| self.keep_unflushed_if_gone(partition));
+        for claim in &self.parts.registry.unflushed() {
+            self.suppress_final_commit_if_deleted(claim);
+        }
     }
 
-    /// A leaving member no longer reads its group, but its handlers may delay the final commit past a recreation.
+    /// Checks for recreated topics during a shutdown. A leaving member no longer reads its group, but its handlers may
+    /// delay the final commit past a recreation.
     pub(super) fn read_topics_while_leaving(&self, ctx: &mut Ctx) {
-        let (source, session, before) = (self.source.clone(), self.session, self.topics.clone());
+        let source = self.source.clone();
+        let session = self.session;
+        let previous = self.topics.clone();
         let read = async move {
-            source.open(session).await?.topics(before.keys().cloned().collect_tree(), &before).await
+            let reader = source.open(session).await?;
+            let wanted = previous.keys().cloned().collect_tree();
+            reader.topics(wanted, &previous).await
         };
+
         spawn(read, ctx, |read, this, _| match read {
-            Ok(topics) => this.core.apply_topics(topics, this.core.filtered),
+            Ok(topics) => this.core.apply_topics(topics, this.core.has_topic_filter),
             Err(why) => tracing::warn!(why, "cannot check for recreated topics before the final commit"),
         });
     }
 
     /// Stops commits for topics with a superseded id, whose offsets would be attributed to the new topic.
-    fn keep_outdated_uncommitted(&self) {
-        let is_outdated =
-            |key: &&TopicPartition| self.topics.get(&key.topic).is_some_and(|topic| topic.is_outdated);
-        let outdated = self.incarnations.keys().filter(is_outdated);
-        for partition in outdated.filter_map(|key| self.parts.registry.get(key)) {
-            partition.topic_recreated();
+    fn suppress_commits_of_outdated_topics(&self) {
+        for partition in self.incarnations.keys() {
+            let is_outdated = self.topics.get(&partition.topic).is_some_and(|topic| topic.is_outdated);
+            if is_outdated && let Some(claim) = self.parts.registry.get(partition) {
+                claim.topic_recreated();
+            }
         }
     }
 
@@ -75,43 +101,64 @@ impl Core {
         self.topics.get(topic)?.incarnation
     }
 
-    /// Records the incarnation in which a partition starts. Returns whether the last group read found a newer one.
-    pub(super) fn begin_under(
+    /// Records the topic incarnation in which a partition starts. `validated` is the one against which its position was
+    /// validated.
+    ///
+    /// The position and the group are read separately, so either read may be the first to see a recreation.
+    pub(super) fn record_start_incarnation(
         &mut self,
         partition: &TopicPartition,
-        incarnation: Option<Incarnation>,
-    ) -> bool {
-        let last = self.incarnation(&partition.topic);
-        if last.is_some() && incarnation > last {
+        validated: Option<Incarnation>,
+    ) -> PositionTopic {
+        let known = self.incarnation(&partition.topic);
+        if known.is_some() && validated > known {
+            // The read of the position saw the recreation first.
             self.parts.registry.history.topic_recreated(&partition.topic);
         }
-        let is_recreated = last.zip(incarnation).is_some_and(|(last, begun)| last > begun);
-        self.incarnations.insert(partition.clone(), if is_recreated { last } else { incarnation.or(last) });
-        is_recreated
+
+        if validated.is_some() && known > validated {
+            // The group read saw the recreation first.
+            self.incarnations.insert(partition.clone(), known);
+            return PositionTopic::Deleted;
+        }
+
+        self.incarnations.insert(partition.clone(), validated.or(known));
+        PositionTopic::Current
     }
 
     /// Marks the partitions of recreated topics. They are not committed until they have a position in the new topic.
     fn mark_recreated(&mut self) {
-        let (mut recreated, registry) = (Vec::new(), &self.parts.registry);
-        // revoked partitions are kept until their final commit is done
+        let registry = &self.parts.registry;
+
+        // Revoked partitions are kept until their final commit is done.
         self.incarnations.retain(|partition, _| registry.may_be_written(partition));
-        for (partition, begun) in self.incarnations.iter_mut() {
-            let Some(Topic { incarnation: Some(now), identity, .. }) = self.topics.get(&partition.topic)
+
+        let mut recreated = Vec::new();
+        for (partition, recorded) in self.incarnations.iter_mut() {
+            let Some(Topic { incarnation: Some(latest), identity, .. }) = self.topics.get(&partition.topic)
             else {
                 continue;
             };
-            // upgraded brokers report ids for topics that had none, and a read may predate the partition's start
-            let began = begun.get_or_insert(*now);
-            if now > began {
-                *began = *now;
+
+            // Upgraded brokers report ids for topics that had none. That is no recreation.
+            let recorded = recorded.get_or_insert(*latest);
+
+            // `latest` can also be the older one, because the group read may predate the partition's start.
+            if latest > recorded {
+                *recorded = *latest;
                 tracing::warn!(%partition, "topic was deleted and recreated; resetting the position");
                 registry.topic_remade(partition);
                 recreated.push(partition.clone());
             }
-            if let Some(identity) = identity.filter(|_| now == began) {
-                registry.identify(partition, identity, !self.parts.membership.grant_excludes(Some(identity)));
+
+            if latest == recorded
+                && let Some(identity) = *identity
+            {
+                let is_granted = !self.parts.membership.grant_excludes(Some(identity));
+                registry.identify(partition, identity, is_granted);
             }
         }
+
         if !recreated.is_empty() {
             self.parts.fetchers.do_send(TopicsRemade(recreated));
         }
@@ -119,9 +166,10 @@ impl Core {
 
     /// Suppresses the final commit if the topic was deleted. The topic could be recreated before the write, and the
     /// offset would then be attributed to the new topic.
-    pub(super) fn keep_unflushed_if_gone(&self, partition: &OwnedPartition) {
-        if !self.topics.get(&partition.topic_partition.topic).is_some_and(|topic| topic.exists) {
-            partition.topic_recreated();
+    pub(super) fn suppress_final_commit_if_deleted(&self, claim: &OwnedPartition) {
+        let exists = self.topics.get(&claim.topic_partition.topic).is_some_and(|topic| topic.exists);
+        if !exists {
+            claim.topic_recreated();
         }
     }
 }

@@ -14,15 +14,15 @@ use crate::base::actor_meter::{ActorMeter, Counter};
 use crate::base::clock;
 
 /// How many past rebalances are kept.
-const KEPT: usize = 32;
+const KEPT_TRACES: usize = 32;
 
 /// Past rebalances, the current one, and persistent failures.
 #[derive(Default)]
 pub(super) struct Traces {
-    /// Group and consumer id.
-    member: (String, String),
+    group: String,
+    consumer_id: String,
     pub(super) past: VecDeque<RebalanceTrace>,
-    current: Option<Current>,
+    current: Option<CurrentRebalance>,
     pub(super) totals: Arc<Totals>,
     /// Why assigned partitions have remained unclaimed for too long.
     unowned: Option<String>,
@@ -40,7 +40,7 @@ pub(super) struct Totals {
 }
 
 /// A rebalance in progress.
-struct Current {
+struct CurrentRebalance {
     trace: RebalanceTrace,
     began: Instant,
     span: RebalanceSpan,
@@ -49,7 +49,7 @@ struct Current {
 impl Traces {
     pub(super) fn new(group: &str, consumer_id: &str) -> Self {
         let totals = ActorMeter::current().kept();
-        Self { member: (group.to_owned(), consumer_id.to_owned()), totals, ..Self::default() }
+        Self { group: group.to_owned(), consumer_id: consumer_id.to_owned(), totals, ..Self::default() }
     }
 
     pub(super) fn failing(&self) -> Option<&str> {
@@ -58,7 +58,8 @@ impl Traces {
 
     /// Reports that a claimed partition has failed to start for too long.
     pub(super) fn report_start_failure(&mut self, generation: Generation, why: &str) {
-        fail(&mut self.unstarted, generation, why, "a partition keeps failing to start; still retrying");
+        let what = "a partition keeps failing to start; still retrying";
+        report_failure(&mut self.unstarted, generation, why, what);
     }
 
     pub(super) fn clear_start_failure(&mut self) {
@@ -67,9 +68,14 @@ impl Traces {
 
     pub(super) fn note(&mut self, progress: &Progress) {
         if let Progress::Started { generation, reasons } = progress {
-            self.begin(generation.0, reasons.iter().map(|reason| reason.as_str().to_owned()).collect());
+            let reasons = reasons.iter().map(|reason| reason.as_str().to_owned()).collect();
+            self.begin(generation.0, reasons);
         }
-        let span = self.current.as_ref().map_or_else(Span::none, |current| current.span.0.clone());
+
+        let span = match &self.current {
+            Some(current) => current.span.0.clone(),
+            None => Span::none(),
+        };
         span.in_scope(|| self.log(progress));
     }
 
@@ -82,14 +88,19 @@ impl Traces {
             }
             Progress::Planned { generation, kept, released, claimed, moved } => {
                 tracing::info!(%generation, kept, released, claimed, moved, "rebalance planned");
-                self.with(|trace| {
-                    (trace.kept, trace.released) = (count(*kept), count(*released));
-                    (trace.claimed, trace.moved) = (count(*claimed), count(*moved));
-                });
+                if let Some(trace) = self.current_trace() {
+                    trace.kept = count(*kept);
+                    trace.released = count(*released);
+                    trace.claimed = count(*claimed);
+                    trace.moved = count(*moved);
+                }
             }
             Progress::Waiting { generation, holders } => {
                 tracing::info!(%generation, ?holders, "waiting for owners to release partitions");
-                self.with(|trace| trace.waited_for = holders.iter().map(waited_for).collect());
+                if let Some(trace) = self.current_trace() {
+                    trace.waited_for =
+                        holders.iter().map(|(partition, holder)| waited_for(partition, holder)).collect();
+                }
             }
             Progress::Settled { generation, owned } => {
                 tracing::info!(%generation, owned, "rebalance done");
@@ -99,14 +110,20 @@ impl Traces {
             }
             Progress::Failing { generation, why } => {
                 let what = "assigned partitions have remained unclaimed for too long; still retrying";
-                fail(&mut self.unowned, *generation, why, what);
+                report_failure(&mut self.unowned, *generation, why, what);
             }
             Progress::Lost { partitions, why } => {
                 tracing::warn!(partitions = partitions.len(), why, "partitions lost");
-                self.with(|trace| trace.error.clone_from(why));
+                if let Some(trace) = self.current_trace() {
+                    trace.error.clone_from(why);
+                }
             }
             Progress::Retrying { generation, why } => {
-                tracing::warn!(%generation, why, "rebalance step failed; retrying after rebalance.backoff.ms");
+                tracing::warn!(
+                    %generation,
+                    why,
+                    "rebalance step failed; retrying after rebalance.backoff.ms"
+                );
                 self.end(Outcome::BackingOff, why);
             }
             unknown => tracing::info!(?unknown, "rebalance"),
@@ -116,7 +133,7 @@ impl Traces {
     /// Starts a trace, or adds the reasons to the current one if the rebalance restarted before it settled.
     fn begin(&mut self, generation: u64, reasons: Vec<String>) {
         match &mut self.current {
-            Some(Current { trace, span, .. }) => {
+            Some(CurrentRebalance { trace, span, .. }) => {
                 trace.generation = generation;
                 trace.reasons.extend(reasons);
                 trace.reasons.dedup();
@@ -125,37 +142,36 @@ impl Traces {
             None => {
                 let started_ms = clock::millis(clock::now());
                 let trace = RebalanceTrace { generation, started_ms, reasons, ..RebalanceTrace::default() };
-                let (group, consumer_id) = &self.member;
-                let span = rebalance_span::new(group, consumer_id, &trace);
-                self.current = Some(Current { trace, began: Instant::now(), span });
+                let span = rebalance_span::new(&self.group, &self.consumer_id, &trace);
+                self.current = Some(CurrentRebalance { trace, began: Instant::now(), span });
             }
         }
     }
 
-    fn with(&mut self, change: impl FnOnce(&mut RebalanceTrace)) {
-        if let Some(Current { trace, .. }) = &mut self.current {
-            change(trace);
-        }
+    fn current_trace(&mut self) -> Option<&mut RebalanceTrace> {
+        self.current.as_mut().map(|current| &mut current.trace)
     }
 
     fn end(&mut self, outcome: Outcome, error: &str) {
-        if let Some(Current { mut trace, began, span }) = self.current.take() {
-            let took = began.elapsed();
-            self.totals.micros.add(u64::try_from(took.as_micros()).unwrap_or_default());
-            trace.duration_ms = super::millis(took);
-            trace.set_outcome(outcome);
-            error.clone_into(&mut trace.error);
-            span.end(&trace);
-            if self.past.len() == KEPT {
-                self.past.pop_front();
-            }
-            self.past.push_back(trace);
+        let Some(CurrentRebalance { mut trace, began, span }) = self.current.take() else { return };
+
+        let took = began.elapsed();
+        self.totals.micros.add(u64::try_from(took.as_micros()).unwrap_or_default());
+
+        trace.duration_ms = super::millis(took);
+        trace.set_outcome(outcome);
+        error.clone_into(&mut trace.error);
+        span.end(&trace);
+
+        if self.past.len() == KEPT_TRACES {
+            self.past.pop_front();
         }
+        self.past.push_back(trace);
     }
 }
 
 /// Logs the first of consecutive failures and keeps the latest reason.
-fn fail(failure: &mut Option<String>, generation: Generation, why: &str, what: &str) {
+fn report_failure(failure: &mut Option<String>, generation: Generation, why: &str, what: &str) {
     if failure.is_none() {
         tracing::error!(%generation, why, "{what}");
     }
@@ -166,7 +182,7 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-fn waited_for((tp, holder): (&TopicPartition, &String)) -> WaitedFor {
-    let partition = Partition { topic: tp.topic.to_string(), partition: tp.partition };
-    WaitedFor { partition: Some(partition), holder: holder.clone() }
+fn waited_for(partition: &TopicPartition, holder: &str) -> WaitedFor {
+    let partition = Partition { topic: partition.topic.to_string(), partition: partition.partition };
+    WaitedFor { partition: Some(partition), holder: holder.to_owned() }
 }

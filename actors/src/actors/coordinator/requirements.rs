@@ -7,11 +7,14 @@ use std::time::Duration;
 use kafka_troupe_proto::kafka::produce::{ProduceRequest, magic_of};
 use tokio::time::timeout;
 
-use super::{CoordinatorParts, Source};
+use super::{CoordinatorParts, TopicSource};
 use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection};
 
 /// The longest that one round of questions delays a start. Detecting Kafka 0.9 takes a second.
-const LIMIT: Duration = Duration::from_secs(4);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The first record format that has headers.
+const MAGIC_WITH_HEADERS: i8 = 2;
 
 /// What a member needs from its brokers, and whether they have it.
 #[derive(Default)]
@@ -33,7 +36,7 @@ impl Requirements {
 }
 
 /// Runs the check, or repeats its outcome. Only a response fails it, because a broker that is down may be of any version.
-pub(super) async fn check(parts: &CoordinatorParts, source: &Source) -> Result<(), String> {
+pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) -> Result<(), String> {
     let Requirements { without_headers, outcome } = &*parts.requirements;
     let Some(refusal) = without_headers else { return Ok(()) };
     if let Some(outcome) = outcome.get() {
@@ -41,9 +44,11 @@ pub(super) async fn check(parts: &CoordinatorParts, source: &Source) -> Result<(
     }
 
     let brokers = match source {
-        Source::Metadata(..) => parts.client.candidates(),
-        // ZooKeeper's errors are reported when the member registers
-        Source::ZooKeeper(znodes, protocol) => znodes.brokers(*protocol, false).await.unwrap_or_default().0,
+        TopicSource::Metadata { .. } => parts.client.candidates(),
+        // ZooKeeper's errors are reported when the member registers.
+        TopicSource::ZooKeeper { znodes, protocol } => {
+            znodes.brokers(*protocol, false).await.unwrap_or_default().usable
+        }
     };
     let checked = match broker_without_headers(&parts.client, brokers).await {
         Some(old) => Err(format!("{refusal} (broker {} at {} is older)", old.id, old.address())),
@@ -59,16 +64,19 @@ async fn broker_without_headers(
     client: &ClusterClient,
     mut brokers: Vec<BrokerAddress>,
 ) -> Option<BrokerAddress> {
-    let has_headers =
-        |connection: Connection| async move { Ok(magic_of(connection.version_of::<ProduceRequest>()?) >= 2) };
+    let has_headers = |connection: Connection| async move {
+        let version = connection.version_of::<ProduceRequest>()?;
+        Ok(magic_of(version) >= MAGIC_WITH_HEADERS)
+    };
 
-    let (first, first_has_headers) =
-        timeout(LIMIT, client.ask_any(brokers.clone(), has_headers)).await.ok()?.ok()?;
+    let first_answer = timeout(ROUND_TIMEOUT, client.ask_any(brokers.clone(), has_headers)).await;
+    let Ok(Ok((first, first_has_headers))) = first_answer else { return None };
     if first_has_headers {
         return None;
     }
 
     brokers.retain(|broker| !broker.is_at(&first));
-    let second = timeout(LIMIT, client.ask_any(brokers, has_headers)).await;
-    (!matches!(second, Ok(Ok((_, true))))).then_some(first)
+    let second_answer = timeout(ROUND_TIMEOUT, client.ask_any(brokers, has_headers)).await;
+    let second_has_headers = matches!(second_answer, Ok(Ok((_, true))));
+    if second_has_headers { None } else { Some(first) }
 }

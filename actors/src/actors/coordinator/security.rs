@@ -3,37 +3,43 @@
 
 use kafka_troupe_proto::zk::broker::BrokerError;
 
-use super::{CoordinatorParts, Source};
+use super::{CoordinatorParts, TopicSource};
 use crate::clients::broker_connection::ExpectedCluster;
 use crate::clients::brokers::check_security;
 
 /// Runs the check, or repeats its outcome. `has_metadata` means that a bootstrap server has already responded.
 pub(super) async fn check(
     parts: &CoordinatorParts,
-    source: &Source,
+    source: &TopicSource,
     has_metadata: bool,
 ) -> Result<(), String> {
     if let Some(outcome) = parts.security_check.get() {
         return outcome.clone();
     }
+
     let mut connect = parts.client.options.clone();
     connect.cluster = ExpectedCluster::default();
+
     let outcome = match source {
-        Source::Metadata(..) if has_metadata => Ok(()),
-        Source::Metadata(..) => check_security(&parts.client.cluster.seeds(), &connect).await,
-        // a member without security settings waits for a usable broker, and reports that it has none
-        Source::ZooKeeper(..) if connect.is_plain() => Ok(()),
-        Source::ZooKeeper(znodes, protocol) => match znodes.brokers(*protocol, false).await {
-            Ok((usable, unusable)) if usable.is_empty() => check_listeners(&unusable),
-            Ok((usable, _)) => check_security(&usable, &connect).await,
-            // ZooKeeper's errors are reported when the member registers or reads the group
-            _ => Ok(()),
+        TopicSource::Metadata { .. } if has_metadata => Ok(()),
+        TopicSource::Metadata { .. } => check_security(&parts.client.cluster.seeds(), &connect).await,
+        // A member without security settings waits for a usable broker, and reports that it has none.
+        TopicSource::ZooKeeper { .. } if connect.is_plain() => Ok(()),
+        TopicSource::ZooKeeper { znodes, protocol } => match znodes.brokers(*protocol, false).await {
+            Ok(brokers) if brokers.usable.is_empty() => check_listeners(&brokers.unusable),
+            Ok(brokers) => check_security(&brokers.usable, &connect).await,
+            // ZooKeeper's errors are reported when the member registers or reads the group.
+            Err(_) => Ok(()),
         },
     };
+
     parts.security_check.get_or_init(|| outcome).clone()
 }
 
+/// Fails if any of these brokers is unusable because it has no listener for `security.protocol`.
 fn check_listeners(unusable: &[BrokerError]) -> Result<(), String> {
-    let missing = unusable.iter().find(|error| matches!(error, BrokerError::NoEndpoint { .. }));
-    missing.map_or(Ok(()), |error| Err(format!("no broker matches security.protocol: {error}")))
+    match unusable.iter().find(|error| matches!(error, BrokerError::NoEndpoint { .. })) {
+        Some(error) => Err(format!("no broker matches security.protocol: {error}")),
+        None => Ok(()),
+    }
 }

@@ -9,36 +9,40 @@ use super::{CoordinatorParts, Core, Topics};
 use crate::clients::brokers::BrokerAddress;
 
 /// The result of one group read.
-pub(super) struct Read {
+pub(super) struct GroupRead {
     pub(super) members: Vec<Member>,
     pub(super) brokers: Vec<BrokerAddress>,
     /// The topics that affect this member's assignment.
     pub(super) topics: Topics,
     /// Whether any member subscribes with a filter, so that the list of topics matters.
-    pub(super) filtered: bool,
+    pub(super) has_topic_filter: bool,
 }
 
 impl Core {
     /// Applies the brokers and topics of a read, and returns the machine's view of it.
-    pub(super) fn apply(&mut self, Read { members, brokers, topics, filtered }: Read) -> GroupSnapshot {
-        let partitions = topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone()));
-        let snapshot =
-            GroupSnapshot { members, partitions: partitions.collect_tree(), brokers: brokers.len() };
+    pub(super) fn apply(&mut self, read: GroupRead) -> GroupSnapshot {
+        let GroupRead { members, brokers, topics, has_topic_filter } = read;
+        let partitions =
+            topics.iter().map(|(name, topic)| (Arc::clone(name), topic.partitions.clone())).collect_tree();
+        let snapshot = GroupSnapshot { members, partitions, brokers: brokers.len() };
+
         if let Some(own) = snapshot.member(self.parts.consumer_id.as_str()) {
             self.subscribed = Some(own.topics.keys().cloned().collect_tree());
         }
         self.set_brokers(brokers);
-        self.apply_topics(topics, filtered);
+        self.apply_topics(topics, has_topic_filter);
+
         snapshot
     }
 }
 
 /// Expands this member's subscription. A filter selects from `names`.
 pub(super) fn own_member(parts: &CoordinatorParts, names: &[String]) -> Result<Member, String> {
-    let (id, own) = (parts.consumer_id.as_str(), &parts.subscription);
-    let mut member =
-        Member::expand(id, own, names, parts.config.kept_out_topics()).map_err(|it| it.to_string())?;
-    if let Some(Ok(filter)) = own.topic_filter()
+    let id = parts.consumer_id.as_str();
+    let mut member = Member::expand(id, &parts.subscription, names, parts.config.kept_out_topics())
+        .map_err(|error| error.to_string())?;
+
+    if let Some(Ok(filter)) = parts.subscription.topic_filter()
         && member.topics.is_empty()
     {
         tracing::warn!(
@@ -46,6 +50,7 @@ pub(super) fn own_member(parts: &CoordinatorParts, names: &[String]) -> Result<M
             "no topic matches the filter (a regular expression for whole names); waiting for one"
         );
     }
+
     member.topics.extend(parts.streams.named());
     Ok(member)
 }

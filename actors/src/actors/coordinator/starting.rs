@@ -6,11 +6,12 @@ use std::sync::Arc;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
-use kafka_troupe_proto::group::start::{self, Origin, Survey};
+use kafka_troupe_proto::group::start::{self, Origin, Stamp, Survey};
 use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
 
+use super::recreated::PositionTopic;
 use super::{CoordinatorParts, Core, Ctx, Incarnation, RebalanceCoordinator, spawn};
 use crate::actors::broker_fetcher::Assigned;
 use crate::actors::fetcher_manager::StartFetching;
@@ -24,17 +25,25 @@ use crate::services::rebalance_listener::{
 use crate::services::topic_metadata::PollNow;
 
 /// A partition, and the rebalance and claim under which it starts.
-pub(super) struct Start {
+pub(super) struct PartitionStart {
     pub(super) generation: Generation,
     pub(super) session: SessionNumber,
     pub(super) partition: TopicPartition,
     pub(super) thread: ConsumerThreadId,
+    /// Whether the partition was added while the member was running.
     pub(super) appeared: bool,
 }
 
+/// What the stores hold for a starting partition.
+struct StoredOffsets {
+    found: Found,
+    /// The topic incarnation against which the offsets were validated.
+    incarnation: Option<Incarnation>,
+}
+
 /// A partition whose position has been read.
-pub(super) struct Ready {
-    start: Start,
+pub(super) struct ReadyStart {
+    start: PartitionStart,
     position: Position,
     decided: start::Start,
     /// The topic incarnation against which the position was validated.
@@ -45,9 +54,8 @@ pub(super) struct Ready {
 #[derive(Message)]
 #[rtype(result = "()")]
 struct PositionRead {
-    start: Start,
-    /// What the stores hold, and the topic incarnation against which they validated it.
-    found: Result<(Found, Option<Incarnation>), String>,
+    start: PartitionStart,
+    stored: Result<StoredOffsets, String>,
 }
 
 /// Calls the listener for all partitions that are ready.
@@ -56,112 +64,162 @@ struct PositionRead {
 struct AskListener;
 
 impl Core {
-    /// Starts a partition. Its position must be read after the claim (rule 7). If it has none, the back end may
-    /// `complete` the survey of the group, given the transaction that recorded the topic.
+    /// Starts a claimed partition by reading its position. Only a read after the claim is sure to see the previous owner's
+    /// final commit (rule 7).
+    ///
+    /// If the partition's own offsets do not decide where it starts, the group's other offsets are read too. The back
+    /// end adds its evidence to those in `complete_survey`, which also receives the ZooKeeper transaction that recorded
+    /// the topic.
     pub(super) fn start(
         &mut self,
-        start: Start,
+        start: PartitionStart,
         is_granted: bool,
-        complete: impl AsyncFnOnce(Survey, Option<i64>) -> Result<Survey, String> + 'static,
+        complete_survey: impl AsyncFnOnce(Survey, Option<i64>) -> Result<Survey, String> + 'static,
         ctx: &mut Ctx,
     ) {
         self.starting.insert(start.partition.clone(), start.generation);
-        let (topics, known) = (self.source.topic_nodes(), self.incarnation(&start.partition.topic));
-        let read = ReadPosition { partition: start.partition.clone(), topics };
-        let read = self.parts.committer.send(ReadStores { read, is_granted });
-        let (survey, actor) = (self.survey(&start), Address::of(ctx));
+
+        let topic_nodes = self.source.topic_nodes();
+        let known_incarnation = self.incarnation(&start.partition.topic);
+        let read = ReadPosition { partition: start.partition.clone(), topics: topic_nodes };
+        let reply = self.parts.committer.send(ReadStores { read, is_granted });
+        let survey = self.survey(&start);
+        let actor = Address::of(ctx);
+
         self.spawn_operation(async move {
-            let found = async {
-                let found = read.await.map_err(|_| "the offset committer is not running".to_owned())?;
+            let read_stores = async {
+                let found = reply.await.map_err(|_| "the offset committer is not running".to_owned())?;
                 let mut found = found.map_err(|error| error.to_string())?;
+
                 if start::decide(&found.evidence).origin == Origin::NewGroup {
-                    found.evidence.survey = complete(survey.await?, found.since).await?;
+                    let survey = survey.await?;
+                    found.evidence.survey = complete_survey(survey, found.since).await?;
                 }
-                let incarnation = topics.map_or(known, |_| found.since.map(Incarnation));
-                Ok((found, incarnation))
+
+                let incarnation = match topic_nodes {
+                    Some(_) => found.since.map(Incarnation),
+                    None => known_incarnation,
+                };
+                Ok(StoredOffsets { found, incarnation })
             };
-            actor.do_send(PositionRead { start, found: found.await });
+
+            let stored = read_stores.await;
+            actor.do_send(PositionRead { start, stored });
         });
     }
 
     /// Fails if the topic was recreated after the last group read, so that its stamp cannot be checked yet.
     fn check_topic_is_known(&self, partition: &TopicPartition, found: &Found) -> Result<(), String> {
-        let is_newer =
-            self.incarnation(&partition.topic).zip(found.since).is_some_and(|(last, now)| now > last.0);
-        match is_newer && start::Stamp::parse(&found.evidence.in_kafka.metadata).is_some() {
-            true => Err("the topic was recreated during the rebalance".to_owned()),
-            false => Ok(()),
+        let is_newer = match (self.incarnation(&partition.topic), found.since) {
+            (Some(known), Some(since)) => Incarnation(since) > known,
+            _ => false,
+        };
+
+        if is_newer && Stamp::parse(&found.evidence.in_kafka.metadata).is_some() {
+            return Err("the topic was recreated during the rebalance".to_owned());
         }
+        Ok(())
     }
 
-    /// Applies rule 21. What this member remembers counts only where the stores hold less.
-    fn decide(&self, start: Start, mut found: Found, incarnation: Option<Incarnation>) -> Ready {
+    /// Decides where a partition starts from what is stored, so that any member would decide the same (rule 21). What
+    /// this member remembers counts only where the stores hold less.
+    fn decide(&self, start: PartitionStart, stored: StoredOffsets) -> ReadyStart {
+        let StoredOffsets { mut found, incarnation } = stored;
         let partition = &start.partition;
+
         found.evidence.now = self.stamp_now(&partition.topic);
         if incarnation > self.incarnation(&partition.topic) {
-            // the last group read found an earlier topic of this name
+            // The last group read found an earlier topic of this name, so the identity in the stamp is outdated.
             found.evidence.now.topic = None;
         }
         let mut decided = start::decide(&found.evidence);
-        if let (Origin::OnlyInZookeeper, Some(offset)) = (decided.origin, decided.offset) {
+
+        if decided.origin == Origin::OnlyInZookeeper
+            && let Some(offset) = decided.offset
+        {
             if self.parts.registry.history.has_committed_beyond(partition, offset) {
-                (decided.origin, decided.offset) = (Origin::Missing, None);
+                // ZooKeeper has 100, but this member has committed 500 to Kafka, which no longer has that offset. So 100 is
+                // a leftover, and not the group's position.
+                decided.origin = Origin::Missing;
+                decided.offset = None;
             } else {
-                tracing::warn!(%partition, offset, why = "dual.commit.enabled=false", "Kafka has no offset for the partition; starting at the offset in ZooKeeper");
+                tracing::warn!(
+                    %partition,
+                    offset,
+                    why = "dual.commit.enabled=false",
+                    "Kafka has no offset for the partition; starting at the offset in ZooKeeper"
+                );
             }
         }
+
         if start.appeared && decided.offset.is_none() {
             decided.origin = Origin::Added;
+            // A stamp counts the partitions that the group began with, and this is not one of them.
             decided.stamp.partitions = decided.stamp.partitions.min(partition.partition);
         }
-        Ready { position: found.position(&decided), start, decided, incarnation }
+
+        ReadyStart { position: found.position(&decided), start, decided, incarnation }
     }
 
     /// Whether this start has not been cancelled.
-    fn is_starting(&self, start: &Start) -> bool {
+    fn is_starting(&self, start: &PartitionStart) -> bool {
         self.starting.get(&start.partition) == Some(&start.generation)
     }
 
-    /// Whether a failure has lasted long enough to be reported (rule 2).
-    fn is_late(&self, since: Instant) -> bool {
+    /// Whether a failure has lasted for `rebalance.max.retries` x `rebalance.backoff.ms`. From then on it is reported,
+    /// although the member keeps trying (rule 2).
+    fn is_overdue(&self, since: Instant) -> bool {
         let config = &self.parts.config;
         since.elapsed() >= config.rebalance_backoff * config.rebalance_max_retries
     }
 
     /// Forgets the failed starts of partitions that this member no longer holds.
-    pub(super) fn forget_unstarted(&mut self) {
-        self.unstarted.retain(|tp, _| self.machine.holds(tp));
+    pub(super) fn prune_failing_starts(&mut self) {
+        self.failing_starts.retain(|partition, _| self.machine.holds(partition));
         self.update_start_failure();
     }
 
     /// Clears the reported failure once no start is overdue.
     fn update_start_failure(&mut self) {
-        if !self.unstarted.values().any(|since| self.is_late(*since)) {
+        if !self.failing_starts.values().any(|since| self.is_overdue(*since)) {
             self.traces.clear_start_failure();
         }
     }
 
-    fn register_and_fetch(&mut self, ready: &Ready) -> Result<(), String> {
-        let Ready { start: start @ Start { partition, .. }, position, decided, incarnation } = ready;
-        if self.parts.membership.grant_excludes(self.stamp_now(&partition.topic).topic) {
+    /// Creates the claim of a ready partition, adds it to the registry, and tells its stream and the fetchers.
+    fn register_and_fetch(&mut self, ready: &ReadyStart) -> Result<(), String> {
+        let start = &ready.start;
+        let partition = &start.partition;
+
+        let topic_identity = self.stamp_now(&partition.topic).topic;
+        if self.parts.membership.grant_excludes(topic_identity) {
             self.parts.metadata.do_send(PollNow);
-            return Err("the topic was recreated: the assignment and the metadata have different topic ids"
-                .to_owned());
+            let why = "the topic was recreated: the assignment and the metadata have different topic ids";
+            return Err(why.to_owned());
         }
-        let mut position = *position;
-        let mut decided = *decided;
-        let chosen = self.parts.listener.as_ref().map(|listener| listener.pending.start(partition));
-        let chosen = chosen.unwrap_or_default();
-        let mut target = chosen.target;
-        if self.begin_under(partition, *incarnation) {
-            position.earlier_topic |= position.offset.is_some_and(|at| at > 0);
-            let stamp = start::Stamp { partitions: 0, ..self.stamp_now(&partition.topic) };
+
+        let listener_choice = match &self.parts.listener {
+            Some(listener) => listener.pending.start(partition),
+            None => Default::default(),
+        };
+
+        let mut position = ready.position;
+        let mut decided = ready.decided;
+        if self.record_start_incarnation(partition, ready.incarnation) == PositionTopic::Deleted {
+            // Offset 0 skips nothing, so it is valid in the new topic too.
+            position.earlier_topic |= position.offset.is_some_and(|offset| offset > 0);
+            let stamp = Stamp { partitions: 0, ..self.stamp_now(&partition.topic) };
             decided = start::Start { origin: Origin::Recreated, epoch: None, stamp, ..decided };
         }
-        let stream = self.parts.streams.of(&partition.topic, start.thread.index());
-        let stream = stream.ok_or_else(|| format!("there is no stream for {}", start.thread))?;
-        let queue = stream.queue.get().ok_or_else(|| format!("stream {} is not running", stream.name))?;
-        let claim = Claim {
+
+        let Some(stream) = self.parts.streams.of(&partition.topic, start.thread.index()) else {
+            return Err(format!("there is no stream for {}", start.thread));
+        };
+        let Some(queue) = stream.queue.get() else {
+            return Err(format!("stream {} is not running", stream.name));
+        };
+
+        let terms = Claim {
             topic_partition: partition.clone(),
             generation: start.generation,
             session: start.session,
@@ -170,41 +228,60 @@ impl Core {
             appeared: start.appeared || matches!(decided.origin, Origin::Added | Origin::Recreated),
             position,
         };
-        let owned = OwnedPartition::new(claim, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
-        let mut owned = owned.starting_as(&decided);
-        owned.start = chosen.start;
+        let claim = OwnedPartition::new(terms, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
+        let mut claim = claim.starting_as(&decided);
+        claim.start = listener_choice.start;
         if self.parts.listener.as_ref().is_some_and(|listener| listener.halts_partitions()) {
-            owned.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
+            claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
         }
-        owned.follows_recreation |= self.parts.registry.history.is_new_log(partition);
-        if let Some(offset) = target.take_if(|offset| owned.may_be_of_old_log(*offset)) {
-            tracing::warn!(%partition, offset, why = "the topic was recreated", "ignored the listener's seek");
+        claim.follows_recreation |= self.parts.registry.history.is_new_log(partition);
+
+        let mut seek = listener_choice.target;
+        if let Some(offset) = seek
+            && claim.may_be_of_old_log(offset)
+        {
+            seek = None;
+            tracing::warn!(
+                %partition,
+                offset,
+                why = "the topic was recreated",
+                "ignored the listener's seek"
+            );
         }
-        tracing::info!(%partition, offset = target.or(position.offset), thread = %start.thread, "partition starts");
-        let partition = Arc::new(target.map(|offset| owned.sought(offset)).unwrap_or(owned));
-        self.parts.registry.insert(Arc::clone(&partition));
-        if target.is_some() {
-            self.parts.committer.do_send(CommitSought(Arc::clone(&partition)));
+
+        tracing::info!(
+            %partition,
+            offset = seek.or(position.offset),
+            thread = %start.thread,
+            "partition starts"
+        );
+        let claim = Arc::new(seek.map(|offset| claim.sought(offset)).unwrap_or(claim));
+
+        self.parts.registry.insert(Arc::clone(&claim));
+        if seek.is_some() {
+            self.parts.committer.do_send(CommitSought(Arc::clone(&claim)));
         }
-        queue.do_send(Claimed(partition.topic_partition.clone()));
-        let assigned = Assigned { partition, stream: queue.recipient() };
+        queue.do_send(Claimed(claim.topic_partition.clone()));
+        let assigned = Assigned { partition: claim, stream: queue.recipient() };
         self.parts.fetchers.do_send(StartFetching(vec![assigned]));
+
         Ok(())
     }
 
     /// Reports a failed start to the machine, after notifying the listener if it has seen the start.
-    fn start_failed(&mut self, Start { generation, partition, .. }: Start, why: String, ctx: &mut Ctx) {
+    fn start_failed(&mut self, start: PartitionStart, why: String, ctx: &mut Ctx) {
+        let PartitionStart { generation, partition, .. } = start;
         self.starting.remove(&partition);
-        let since = *self.unstarted.entry(partition.clone()).or_insert_with(Instant::now);
-        if self.is_late(since) {
+
+        let since = *self.failing_starts.entry(partition.clone()).or_insert_with(Instant::now);
+        if self.is_overdue(since) {
             self.traces.report_start_failure(generation, &why);
         }
-        let (parts, limit) = (&self.parts, self.parts.config.drain_timeout);
-        let call = ReleaseCall::about(
-            parts.listener.clone(),
-            parts.call_context(generation),
-            &[partition.clone()].into(),
-        );
+
+        let parts = &self.parts;
+        let limit = parts.config.drain_timeout;
+        let partitions = [partition.clone()].into();
+        let call = ReleaseCall::about(parts.listener.clone(), parts.call_context(generation), &partitions);
         let io = async move { call.ask(&[], ReleaseReason::StartFailed, limit).await };
         spawn(io, ctx, move |(), this, ctx| {
             this.step(Input::StartFailed { generation, partition, why }, ctx);
@@ -214,51 +291,58 @@ impl Core {
 
 impl RebalanceCoordinator {
     /// Calls the listener for the ready partitions of one rebalance, and starts them together.
-    fn ask(
+    fn ask_listener(
         &mut self,
         listener: &Arc<RebalanceListener>,
         generation: Generation,
-        ready: Vec<Ready>,
+        starts: Vec<ReadyStart>,
         ctx: &mut Ctx,
     ) {
         let positions =
-            ready.iter().map(|it| (it.start.partition.clone(), it.position.offset)).collect_tree();
+            starts.iter().map(|ready| (ready.start.partition.clone(), ready.position.offset)).collect_tree();
 
-        // Closures may take any time, and need the lease. Only a member with claims can renew that, or show their lag.
+        // Closures may take any time, and they need the lease. Only a member with claims can renew the lease or show the
+        // lag of these partitions. So the claims come first, halted, and the closure runs afterwards.
         if listener.halts_partitions() {
             listener.begin_start(generation, &positions);
-            for partition in ready {
-                self.finish_start(partition, ctx);
+            for ready in starts {
+                self.finish_start(ready, ctx);
             }
 
             let CoordinatorParts { consumer_id, registry, .. } = &*self.core.parts;
-            return listener.assign(AssignedPartitions::new(
-                consumer_id.to_string(),
-                positions,
-                Arc::clone(registry),
-            ));
+            let assigned = AssignedPartitions::new(consumer_id.to_string(), positions, Arc::clone(registry));
+            listener.assign(assigned);
+            return;
         }
 
         let assignment = match (self.core.machine.grant(), self.backend.peers()) {
             (None, Some(peers)) => Arc::clone(peers.plan()),
             _ => Arc::new(self.core.machine.plan().clone()),
         };
-        let answer =
-            listener.before_starting(self.core.parts.call_context(generation), positions, assignment);
-        spawn(answer, ctx, |(), this, ctx| ready.into_iter().for_each(|it| this.finish_start(it, ctx)));
+        let context = self.core.parts.call_context(generation);
+        let answer = listener.before_starting(context, positions, assignment);
+        spawn(answer, ctx, |(), this, ctx| {
+            for ready in starts {
+                this.finish_start(ready, ctx);
+            }
+        });
     }
 
-    fn finish_start(&mut self, ready: Ready, ctx: &mut Ctx) {
-        let (core, partition) = (&mut self.core, &ready.start.partition);
+    fn finish_start(&mut self, ready: ReadyStart, ctx: &mut Ctx) {
+        let core = &mut self.core;
         if !core.is_starting(&ready.start) {
             return;
         }
+
         if let Err(why) = core.register_and_fetch(&ready) {
             return core.start_failed(ready.start, why, ctx);
         }
+
+        let partition = &ready.start.partition;
         self.backend.partition_started(core, partition);
         core.starting.remove(partition);
-        if core.unstarted.remove(partition).is_some() {
+        let had_failed = core.failing_starts.remove(partition).is_some();
+        if had_failed {
             core.update_start_failure();
         }
     }
@@ -267,23 +351,29 @@ impl RebalanceCoordinator {
 impl Handler<PositionRead> for RebalanceCoordinator {
     type Result = ();
 
-    fn handle(&mut self, PositionRead { start, found }: PositionRead, ctx: &mut Ctx) {
+    fn handle(&mut self, PositionRead { start, stored }: PositionRead, ctx: &mut Ctx) {
         let core = &mut self.core;
         if !core.is_starting(&start) {
             return;
         }
-        let (mut found, incarnation) =
-            match found.and_then(|it| core.check_topic_is_known(&start.partition, &it.0).map(|()| it)) {
-                Ok(found) => found,
-                Err(why) => return core.start_failed(start, why, ctx),
-            };
-        self.backend.correct(core, &start, &mut found.evidence);
-        let ready = core.decide(start, found, incarnation);
+
+        let mut stored = match stored {
+            Ok(stored) => stored,
+            Err(why) => return core.start_failed(start, why, ctx),
+        };
+        if let Err(why) = core.check_topic_is_known(&start.partition, &stored.found) {
+            return core.start_failed(start, why, ctx);
+        }
+
+        self.backend.correct_evidence(core, &start, &mut stored.found.evidence);
+        let ready = core.decide(start, stored);
         if core.parts.listener.is_none() {
             return self.finish_start(ready, ctx);
         }
-        core.asked_next.push(ready);
-        if core.asked_next.len() == 1 {
+
+        // The partitions that become ready before `AskListener` is handled share one call.
+        core.ready_for_listener.push(ready);
+        if core.ready_for_listener.len() == 1 {
             ctx.notify(AskListener);
         }
     }
@@ -294,14 +384,16 @@ impl Handler<AskListener> for RebalanceCoordinator {
 
     fn handle(&mut self, _: AskListener, ctx: &mut Self::Context) {
         let Some(listener) = self.core.parts.listener.clone() else { return };
+
         let mut by_rebalance: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for ready in std::mem::take(&mut self.core.asked_next) {
+        for ready in std::mem::take(&mut self.core.ready_for_listener) {
             if self.core.is_starting(&ready.start) {
                 by_rebalance.entry(ready.start.generation).or_default().push(ready);
             }
         }
-        for (generation, ready) in by_rebalance {
-            self.ask(&listener, generation, ready, ctx);
+
+        for (generation, starts) in by_rebalance {
+            self.ask_listener(&listener, generation, starts, ctx);
         }
     }
 }

@@ -20,27 +20,38 @@ use kafka_troupe_proto::group::Generation;
 use kafka_troupe_proto::group::start::{Stamp, Survey};
 use tokio::task::JoinSet;
 
-use super::starting::Start;
+use super::starting::PartitionStart;
 use super::{CoordinatorParts, Core};
 use crate::services::admin::KafkaAdmin;
 
-/// A read that starts when it is first awaited. It is not local, because the public coordinator is `Send` and `Sync`.
-type Lazy<T> = Shared<BoxFuture<'static, Result<Arc<T>, String>>>;
+/// The partition count in the stamp of a topic whose partitions are unknown. It makes no partition look added.
+const UNKNOWN_PARTITION_COUNT: i32 = i32::MAX;
 
-/// The reads of the current rebalance, by key.
+/// A read that starts when it is first awaited, and whose clones all get the same result. It is not a local future,
+/// because the public coordinator is `Send` and `Sync`.
+type LazyRead<T> = Shared<BoxFuture<'static, Result<Arc<T>, String>>>;
+
+/// The reads that all starts of the current rebalance share, by key.
 #[derive(Default)]
-pub(super) struct Reads<K, T>(Generation, BTreeMap<K, Lazy<T>>);
+pub(super) struct SharedReads<K, T> {
+    /// The rebalance to which `reads` belong.
+    generation: Generation,
+    reads: BTreeMap<K, LazyRead<T>>,
+}
 
-impl<K: Ord, T: Send + Sync + 'static> Reads<K, T> {
+impl<K: Ord, T: Send + Sync + 'static> SharedReads<K, T> {
     /// Returns the read of `key` in this rebalance. Only the first call creates it.
-    pub(super) fn get<F>(&mut self, generation: Generation, key: K, read: impl FnOnce() -> F) -> Lazy<T>
+    pub(super) fn get<F>(&mut self, generation: Generation, key: K, read: impl FnOnce() -> F) -> LazyRead<T>
     where
         F: Future<Output = Result<T, String>> + Send + 'static,
     {
-        if std::mem::replace(&mut self.0, generation) != generation {
-            self.1.clear();
+        if self.generation != generation {
+            self.generation = generation;
+            self.reads.clear();
         }
-        self.1.entry(key).or_insert_with(|| read().map_ok(Arc::new).boxed().shared()).clone()
+
+        let shared = self.reads.entry(key).or_insert_with(|| read().map_ok(Arc::new).boxed().shared());
+        shared.clone()
     }
 }
 
@@ -49,12 +60,19 @@ pub(super) type GroupOffsets = OrderedMap<Arc<str>, BTreeSet<Stamp>>;
 
 impl Core {
     /// Surveys the group's offsets in Kafka for a starting partition. Nothing is read until the result is awaited.
-    pub(super) fn survey(&mut self, start: &Start) -> impl Future<Output = Result<Survey, String>> + use<> {
-        let (parts, topic) = (&self.parts, Arc::clone(&start.partition.topic));
+    pub(super) fn survey(
+        &mut self,
+        start: &PartitionStart,
+    ) -> impl Future<Output = Result<Survey, String>> + use<> {
+        let parts = &self.parts;
+        let topic = Arc::clone(&start.partition.topic);
         let offsets = self.offsets_in_kafka.get(start.generation, (), || group_offsets(Arc::clone(parts)));
+
         // Brokers delete a deleted topic's offsets, which leaves the generation as the only trace of earlier members.
-        let has_rebalanced = (parts.config.auto_commit_enable || parts.config.exactly_once)
-            && parts.membership.identity().is_some_and(|it| it.generation > 1);
+        let commits_by_itself = parts.config.auto_commit_enable || parts.config.exactly_once;
+        let has_rebalanced =
+            commits_by_itself && parts.membership.identity().is_some_and(|member| member.generation > 1);
+
         offsets.map_ok(move |offsets| Survey {
             stamps: offsets.get(&topic).into_iter().flatten().copied().collect(),
             is_younger_than_offsets: false,
@@ -65,30 +83,43 @@ impl Core {
     /// Describes a topic as of the last group read.
     pub(super) fn stamp_now(&self, topic: &str) -> Stamp {
         let topic = self.topics.get(topic);
-        let count = topic.and_then(|it| it.partitions.last()).map_or(i32::MAX, |last| last.saturating_add(1));
-        Stamp::new(
-            count,
-            topic.and_then(|it| it.identity),
-            self.parts.client.options.cluster.get().as_deref(),
-        )
+        let last_partition = topic.and_then(|topic| topic.partitions.last());
+        let count = last_partition.map_or(UNKNOWN_PARTITION_COUNT, |last| last.saturating_add(1));
+        let identity = topic.and_then(|topic| topic.identity);
+        let cluster_id = self.parts.client.options.cluster.get();
+
+        Stamp::new(count, identity, cluster_id.as_deref())
     }
 }
 
 async fn group_offsets(parts: Arc<CoordinatorParts>) -> Result<GroupOffsets, String> {
-    let (config, mut found) = (&parts.config, GroupOffsets::new());
-    let resets = [config.auto_offset_reset, config.new_partitions_reset];
+    let config = &parts.config;
+    let mut offsets = GroupOffsets::new();
+
+    // If both settings start at the beginning, it does not matter whether a partition was added.
+    let always_starts_at_beginning = config.auto_offset_reset == OffsetReset::Smallest
+        && config.new_partitions_reset == OffsetReset::Smallest;
     let is_in_kafka = config.has_group() && config.offsets_storage == OffsetsStorage::Kafka;
-    if !is_in_kafka || resets == [OffsetReset::Smallest; 2] {
-        return Ok(found);
+    if !is_in_kafka || always_starts_at_beginning {
+        return Ok(offsets);
     }
-    let kafka = KafkaAdmin::with(parts.client.clone()).asking_once().of_groups_in_kafka();
-    let (kafka, group) = (kafka.with_timeout(config.offsets_channel_socket_timeout), config.group_id.clone());
-    // a local task that ends with this future, because the admin client's futures are not `Send`
+
+    let kafka = KafkaAdmin::with(parts.client.clone())
+        .asking_once()
+        .of_groups_in_kafka()
+        .with_timeout(config.offsets_channel_socket_timeout);
+    let group = config.group_id.clone();
+
+    // The admin client's futures are not `Send`, so they run in a local task. The set ends that task with this future.
     let mut task = JoinSet::new();
     task.spawn_local(async move { kafka.stored(&group).await.map_err(|error| error.to_string()) });
-    let stored = task.join_next().await.and_then(Result::ok);
-    for (partition, committed) in stored.ok_or("the task that reads the group's offsets has failed")?? {
-        found.entry(partition.topic).or_default().extend(Stamp::parse(&committed.metadata));
+    let Some(Ok(stored)) = task.join_next().await else {
+        return Err("the task that reads the group's offsets has failed".to_owned());
+    };
+
+    for (partition, committed) in stored? {
+        let stamps = offsets.entry(partition.topic).or_default();
+        stamps.extend(Stamp::parse(&committed.metadata));
     }
-    Ok(found)
+    Ok(offsets)
 }

@@ -14,7 +14,7 @@ use kafka_troupe_proto::zk::broker::SecurityProtocol;
 use kafka_troupe_proto::zk::paths;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 
-use super::zookeeper::Znodes;
+use super::zookeeper::{IdRecord, Znodes};
 use super::{Core, RebalanceCoordinator};
 use crate::actors::offset_committer::TopicNodes;
 use crate::base::supervise::Slot;
@@ -60,22 +60,34 @@ pub(super) enum TopicIdStore {
 
 /// The source of topics and brokers.
 #[derive(Clone)]
-pub(super) enum Source {
-    ZooKeeper(Znodes, SecurityProtocol),
+pub(super) enum TopicSource {
+    /// Kafka's own nodes. `protocol` selects one listener of each broker.
+    ZooKeeper { znodes: Znodes, protocol: SecurityProtocol },
     /// `bootstrap.servers` is set.
-    Metadata(TopicIdStore, Slot<TopicMetadata>),
+    Metadata { ids: TopicIdStore, metadata: Slot<TopicMetadata> },
 }
 
-/// One read of a [`Source`]. Reads from ZooKeeper set watches.
-pub(super) enum Reading {
-    ZooKeeper(Znodes, SecurityProtocol),
-    Metadata(TopicIdStore, SessionEpoch, Arc<MetadataSnapshot>, Slot<TopicMetadata>),
+/// One read of a [`TopicSource`]. Reads from ZooKeeper set watches.
+pub(super) enum TopicReader {
+    ZooKeeper {
+        znodes: Znodes,
+        protocol: SecurityProtocol,
+    },
+    Metadata {
+        ids: TopicIdStore,
+        /// The only session in which this read may record a topic id.
+        session: SessionEpoch,
+        snapshot: Arc<MetadataSnapshot>,
+        metadata: Slot<TopicMetadata>,
+    },
 }
 
-impl Source {
+impl TopicSource {
     /// Stops watching a topic that no longer matters.
     pub(super) fn unwatch(&self, topic: &str) {
-        if let Self::ZooKeeper(znodes, _) | Self::Metadata(TopicIdStore::Znodes(znodes), _) = self {
+        if let Self::ZooKeeper { znodes, .. } | Self::Metadata { ids: TopicIdStore::Znodes(znodes), .. } =
+            self
+        {
             znodes.unwatch(paths::topic(topic));
             znodes.unwatch(znodes.paths.topic(topic));
         }
@@ -84,34 +96,34 @@ impl Source {
     /// The nodes that reveal whether an offset predates the recreation of its topic.
     pub(super) fn topic_nodes(&self) -> Option<TopicNodes> {
         match self {
-            Self::ZooKeeper(..) => Some(TopicNodes::Kafka),
-            Self::Metadata(TopicIdStore::Znodes(_), _) => Some(TopicNodes::Group),
-            Self::Metadata(TopicIdStore::Memory(_), _) => None,
+            Self::ZooKeeper { .. } => Some(TopicNodes::Kafka),
+            Self::Metadata { ids: TopicIdStore::Znodes(_), .. } => Some(TopicNodes::Group),
+            Self::Metadata { ids: TopicIdStore::Memory(_), .. } => None,
         }
     }
 
     /// Begins a read, with the topics that the polls have covered so far. Any write that it causes runs only in
     /// `session`.
-    pub(super) async fn open(&self, session: SessionEpoch) -> Result<Reading, String> {
+    pub(super) async fn open(&self, session: SessionEpoch) -> Result<TopicReader, String> {
         match self {
-            Self::ZooKeeper(znodes, protocol) => Ok(Reading::ZooKeeper(znodes.clone(), *protocol)),
-            Self::Metadata(ids, metadata) => Ok(Reading::Metadata(
-                ids.clone(),
-                session,
-                read(metadata, Some(BTreeSet::new())).await?,
-                metadata.clone(),
-            )),
+            Self::ZooKeeper { znodes, protocol } => {
+                Ok(TopicReader::ZooKeeper { znodes: znodes.clone(), protocol: *protocol })
+            }
+            Self::Metadata { ids, metadata } => {
+                let snapshot = read(metadata, Some(BTreeSet::new())).await?;
+                Ok(TopicReader::Metadata { ids: ids.clone(), session, snapshot, metadata: metadata.clone() })
+            }
         }
     }
 }
 
-impl Reading {
+impl TopicReader {
     /// Makes this read and the member's polls of metadata cover `scope`.
     pub(super) async fn follow(&mut self, scope: Scope) -> Result<(), String> {
-        if let Self::Metadata(_, _, picture, metadata) = self {
+        if let Self::Metadata { snapshot, metadata, .. } = self {
             metadata.do_send(Follow(scope.clone()));
-            if !picture.covers(&scope) {
-                *picture = read(metadata, scope).await?;
+            if !snapshot.covers(&scope) {
+                *snapshot = read(metadata, scope).await?;
             }
         }
         Ok(())
@@ -120,12 +132,14 @@ impl Reading {
     /// Returns the brokers with a usable address. Others are logged and skipped.
     pub(super) async fn brokers(&self) -> Result<Vec<BrokerAddress>, String> {
         match self {
-            Self::ZooKeeper(znodes, protocol) => {
-                let (usable, unusable) = znodes.brokers(*protocol, true).await?;
-                unusable.iter().for_each(|error| tracing::warn!(%error, "broker cannot be used"));
-                Ok(usable)
+            Self::ZooKeeper { znodes, protocol } => {
+                let brokers = znodes.brokers(*protocol, true).await?;
+                for error in &brokers.unusable {
+                    tracing::warn!(%error, "broker cannot be used");
+                }
+                Ok(brokers.usable)
             }
-            Self::Metadata(_, _, picture, _) => Ok(picture.brokers.clone()),
+            Self::Metadata { snapshot, .. } => Ok(snapshot.brokers.clone()),
         }
     }
 
@@ -133,67 +147,93 @@ impl Reading {
     /// internal but that the old consumer does not know as such.
     pub(super) async fn names(&self, config: &ConsumerConfig) -> Result<Vec<String>, String> {
         match self {
-            Self::ZooKeeper(znodes, _) => {
+            Self::ZooKeeper { znodes, .. } => {
                 znodes.children(paths::BROKER_TOPICS, true).await.map_err(|error| error.to_string())
             }
-            Self::Metadata(_, _, picture, _) => {
+            Self::Metadata { snapshot, .. } => {
                 let is_left_out = |name: &str, is_internal| {
                     is_internal && config.exclude_internal_topics && !INTERNAL_TOPICS.contains(&name)
                 };
-                let topics = picture.topics.iter();
-                let topics = topics.filter(|(name, topic)| !is_left_out(name, topic.is_internal));
-                Ok(topics.map(|(name, _)| name).chain(&picture.denied).map(ToString::to_string).collect())
+                let topics =
+                    snapshot.topics.iter().filter(|(name, topic)| !is_left_out(name, topic.is_internal));
+                let names = topics.map(|(name, _)| name).chain(&snapshot.denied);
+                Ok(names.map(ToString::to_string).collect())
             }
         }
     }
 
-    /// Reads the `wanted` topics. `before` is the result of the previous read.
-    pub(super) async fn topics(&self, wanted: BTreeSet<Arc<str>>, before: &Topics) -> Result<Topics, String> {
-        if let Self::Metadata(.., metadata) = self {
+    /// Reads the `wanted` topics. `previous` is the result of the previous read.
+    pub(super) async fn topics(
+        &self,
+        wanted: BTreeSet<Arc<str>>,
+        previous: &Topics,
+    ) -> Result<Topics, String> {
+        if let Self::Metadata { metadata, .. } = self {
             metadata.do_send(Watch(wanted.clone()));
         }
-        let topics = try_join_all(wanted.iter().map(|name| self.topic(name, before.get(name)))).await?;
+
+        let reads = wanted.iter().map(|name| self.topic(name, previous.get(name)));
+        let topics = try_join_all(reads).await?;
         Ok(wanted.into_iter().zip(topics).collect_tree())
     }
 
-    async fn topic(&self, name: &Arc<str>, before: Option<&Topic>) -> Result<Topic, String> {
-        let (ids, session, picture, metadata) = match self {
-            Self::ZooKeeper(znodes, _) => return znodes.topic(name, before).await,
-            Self::Metadata(ids, session, picture, metadata) => (ids, *session, picture, metadata),
+    async fn topic(&self, name: &Arc<str>, previous: Option<&Topic>) -> Result<Topic, String> {
+        let (ids, session, snapshot, metadata) = match self {
+            Self::ZooKeeper { znodes, .. } => return znodes.topic(name, previous).await,
+            Self::Metadata { ids, session, snapshot, metadata } => (ids, *session, snapshot, metadata),
         };
-        let is_denied = picture.denied.contains(name);
-        let (id, partitions) = match picture.topics.get(name) {
-            Some(topic) => (topic.id, topic.partitions.clone()),
-            None if is_denied => {
-                tracing::warn!(topic = %name, why = topic_denial(name), "topic cannot be read; waiting for access");
-                match before.and_then(|topic| topic.identity) {
-                    Some(TopicIdentity::Id(id)) => (Some(id), Vec::new()),
-                    _ => (None, Vec::new()),
+
+        let mut topic = Topic { exists: true, is_denied: snapshot.denied.contains(name), ..Topic::default() };
+        let id = match snapshot.topics.get(name) {
+            Some(reported) => {
+                topic.partitions = reported.partitions.clone();
+                reported.id
+            }
+            None if topic.is_denied => {
+                tracing::warn!(
+                    topic = %name,
+                    why = topic_denial(name),
+                    "topic cannot be read; waiting for access"
+                );
+
+                // The metadata has no id for a denied topic, so the topic keeps the one that it had.
+                match previous.and_then(|previous| previous.identity) {
+                    Some(TopicIdentity::Id(id)) => Some(id),
+                    _ => None,
                 }
             }
             None => {
-                tracing::warn!(topic = %name, "topic does not exist, or an ACL denies DESCRIBE on it; waiting for it to be created");
+                tracing::warn!(
+                    topic = %name,
+                    "topic does not exist, or an ACL denies DESCRIBE on it; waiting for it to be created"
+                );
                 return Ok(Topic::default());
             }
         };
-        let identity = id.map(TopicIdentity::Id);
-        let topic = Topic { exists: true, partitions, is_denied, identity, ..Topic::default() };
         let Some(id) = id else { return Ok(topic) };
-        let incarnation = match ids {
+        topic.identity = Some(TopicIdentity::Id(id));
+
+        let record = match ids {
             TopicIdStore::Znodes(znodes) => znodes.in_session(session).record_topic_id(name, id).await?,
-            TopicIdStore::Memory(seen) => {
-                let same = before.filter(|it| it.identity == identity).and_then(|it| it.incarnation);
-                Some(same.unwrap_or_else(|| Incarnation(seen.fetch_add(1, Relaxed))))
+            TopicIdStore::Memory(ids_seen) => {
+                let unchanged = previous.filter(|previous| previous.identity == topic.identity);
+                match unchanged.and_then(|previous| previous.incarnation) {
+                    Some(incarnation) => IdRecord::Current(incarnation),
+                    None => IdRecord::Current(Incarnation(ids_seen.fetch_add(1, Relaxed))),
+                }
             }
         };
-        if incarnation.is_some() {
-            return Ok(Topic { incarnation, ..topic });
+
+        match record {
+            IdRecord::Current(incarnation) => Ok(Topic { incarnation: Some(incarnation), ..topic }),
+            // The topic keeps its previous state, or has no partitions if it is new to us. A change of its node or of
+            // the brokers' metadata triggers another read.
+            IdRecord::Superseded => {
+                metadata.do_send(Outdated { topic: Arc::clone(name), id });
+                let topic = previous.cloned().unwrap_or(Topic { exists: true, ..Topic::default() });
+                Ok(Topic { is_outdated: true, ..topic })
+            }
         }
-        // The id is superseded, so the topic keeps its previous state, or has no partitions if it is new to us. A
-        // change of its node or of the brokers' metadata triggers another read.
-        metadata.do_send(Outdated { topic: Arc::clone(name), id });
-        let topic = before.cloned().unwrap_or(Topic { exists: true, ..Topic::default() });
-        Ok(Topic { is_outdated: true, ..topic })
     }
 }
 
@@ -201,7 +241,7 @@ impl Core {
     /// Describes the denied topics that this member subscribes to by name. A filter is meant to skip such topics.
     pub(super) fn denials(&self) -> Option<String> {
         let named = self.parts.streams.named();
-        let denied = named.filter(|(name, _)| self.topics.get(name).is_some_and(|it| it.is_denied));
+        let denied = named.filter(|(name, _)| self.topics.get(name).is_some_and(|topic| topic.is_denied));
         denied.map(|(name, _)| topic_denial(&name)).reduce(|all, next| all + "; " + &next)
     }
 }
@@ -212,18 +252,26 @@ impl Handler<Changes> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, changes: Changes, ctx: &mut Self::Context) {
-        if !changes.partitions.is_empty() {
+        let has_changed_partitions = !changes.partitions.is_empty();
+        if has_changed_partitions {
             self.backend.partitions_changed(&mut self.core, ctx);
         }
-        let reads = self.core.machine.phase() == Phase::Reading;
-        let concerned = reads || changes.partitions.iter().any(|topic| self.core.topics.contains_key(topic));
-        let reasons = [
-            (changes.brokers, Reason::BrokersChanged),
-            (changes.topics && (reads || self.core.filtered), Reason::TopicsChanged),
-            (concerned && !changes.partitions.is_empty(), Reason::PartitionsChanged),
-        ];
-        for (_, reason) in reasons.into_iter().filter(|(is_it, _)| *is_it) {
-            self.step(Input::Trigger(reason), ctx);
+
+        // Both are decided before the first trigger, which can change the phase.
+        let core = &self.core;
+        let is_reading = core.machine.phase() == Phase::Reading;
+        let topic_list_matters = is_reading || core.has_topic_filter;
+        let partitions_matter =
+            is_reading || changes.partitions.iter().any(|topic| core.topics.contains_key(topic));
+
+        if changes.brokers {
+            self.step(Input::Trigger(Reason::BrokersChanged), ctx);
+        }
+        if changes.topics && topic_list_matters {
+            self.step(Input::Trigger(Reason::TopicsChanged), ctx);
+        }
+        if has_changed_partitions && partitions_matter {
+            self.step(Input::Trigger(Reason::PartitionsChanged), ctx);
         }
     }
 }

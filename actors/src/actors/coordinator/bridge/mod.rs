@@ -14,10 +14,10 @@ use kafka_troupe_proto::group::{Effect, Generation, Input, PeerCheck, Phase};
 use tokio::time::{sleep, timeout};
 
 use super::brokers::BrokerGroup;
-use super::snapshot::Read;
-use super::starting::Start;
-use super::zookeeper::ZooKeeperGroup;
-use super::{Backend, CoordinatorParts, Core, Ctx, replace};
+use super::snapshot::GroupRead;
+use super::starting::PartitionStart;
+use super::zookeeper::{MarkerPolicy, ZooKeeperGroup, ZooKeeperRead};
+use super::{Backend, CoordinatorParts, Core, Ctx, replace_task};
 use crate::actors::group_session::{Holding, Join, Leave, MembershipEvent, Revoked};
 use crate::actors::offset_committer::{ProveMembership, TagOffsets};
 use crate::data::lease::SessionEpoch;
@@ -28,21 +28,25 @@ pub(super) struct BridgeGroup {
     brokers: BrokerGroup,
     bridge: Bridge,
     /// The path of this member's node under `bridges`.
-    node: String,
+    node_path: String,
     /// Whether the last read of the group found [`Mode::Blocked`].
     is_blocked: bool,
     /// Why the ZooKeeper plan is not safe.
     failing: Option<String>,
+    /// The task of the latest [`Action::Commit`].
     committing: Option<SpawnHandle>,
+    /// The task of the latest [`Action::Acknowledge`].
     acknowledging: Option<SpawnHandle>,
 }
 
 impl Backend for BridgeGroup {
     fn recover(&mut self, core: &mut Core, ctx: &mut Ctx) {
         Self::watch_outsiders(core, ctx);
+
         Self::after(self.zookeeper.find_nodes(core), ctx, |this, core, found, ctx| {
             if found.is_none() {
-                // the ZooKeeper session may have ended unnoticed, and a grant would block its partitions until the next
+                // The ZooKeeper session may have ended unnoticed. Until the next one begins, this member cannot read
+                // the partitions of a grant, and would only keep them from the others.
                 core.parts.group_session.do_send(Leave);
             }
             this.zookeeper.adopt(core, found, ctx);
@@ -52,9 +56,10 @@ impl Backend for BridgeGroup {
     /// A restart of the group session ends its membership without an event.
     fn rejoin(&mut self, core: &mut Core, ctx: &mut Ctx) {
         self.zookeeper.rejoin(core, ctx);
+
         if self.bridge.is_in_group() {
             if core.parts.membership.identity().is_none() {
-                self.feed(core, Event::Lost("the group session was restarted".to_owned()), ctx);
+                self.step_bridge(core, Event::Lost("the group session was restarted".to_owned()), ctx);
             }
             self.brokers.failing = None;
             self.subscribe(core);
@@ -62,7 +67,7 @@ impl Backend for BridgeGroup {
     }
 
     fn step(&mut self, core: &mut Core, input: Input, ctx: &mut Ctx) {
-        self.feed(core, Event::Machine(input), ctx);
+        self.step_bridge(core, Event::Machine(input), ctx);
     }
 
     fn membership_event(&mut self, core: &mut Core, event: MembershipEvent, ctx: &mut Ctx) {
@@ -70,11 +75,11 @@ impl Backend for BridgeGroup {
             _ if !self.bridge.is_in_group() => {}
             MembershipEvent::Joined { .. } => {}
             MembershipEvent::Granted { session, grant } => {
-                self.feed(core, Event::Granted(session.0, grant), ctx);
+                self.step_bridge(core, Event::Granted(session.0, grant), ctx);
             }
-            MembershipEvent::Lost { why, .. } => self.feed(core, Event::Lost(why), ctx),
+            MembershipEvent::Lost { why, .. } => self.step_bridge(core, Event::Lost(why), ctx),
             MembershipEvent::Failing(why) => self.brokers.failing = why,
-            // all bridges join at once, so shutting down would let one invalid setting stop the whole group
+            // All bridges join at once, so shutting down would let one invalid setting stop the whole group.
             MembershipEvent::Refused(why) => {
                 tracing::error!(
                     why,
@@ -104,9 +109,9 @@ impl Backend for BridgeGroup {
 
 impl BridgeGroup {
     pub(super) fn new(parts: &CoordinatorParts) -> Self {
-        let zookeeper = ZooKeeperGroup::new(parts, true);
+        let zookeeper = ZooKeeperGroup::new(parts, MarkerPolicy::Accept);
         Self {
-            node: bridge_path(&zookeeper.znodes.paths, parts.consumer_id.as_str()),
+            node_path: bridge_path(&zookeeper.znodes.paths, parts.consumer_id.as_str()),
             zookeeper,
             brokers: BrokerGroup::default(),
             bridge: Bridge::default(),
@@ -118,30 +123,33 @@ impl BridgeGroup {
     }
 
     /// Steps the bridge, which steps the machine, and runs the actions in order.
-    fn feed(&mut self, core: &mut Core, event: Event, ctx: &mut Ctx) {
+    fn step_bridge(&mut self, core: &mut Core, event: Event, ctx: &mut Ctx) {
         let now = core.now();
         for action in self.bridge.step(&mut core.machine, now, event) {
-            let group = &core.parts.group_session;
+            let group_session = &core.parts.group_session;
             match action {
                 Action::Machine(Effect::Register { generation }) => {
-                    let path = self.node.clone();
-                    let and = async move |znodes, id| node::create(&znodes, &path, id).await.map(drop);
-                    self.zookeeper.register(core, generation, and, ctx);
+                    let path = self.node_path.clone();
+                    let create_node = async move |znodes, session| {
+                        node::create(&znodes, &path, session).await?;
+                        Ok(())
+                    };
+                    self.zookeeper.register(core, generation, create_node, ctx);
                 }
                 Action::Machine(Effect::ReadGroup { generation }) => self.read_mode(core, generation, ctx),
                 Action::Machine(Effect::Start { generation, session, partition, thread, appeared }) => {
-                    let start = Start { generation, session, partition, thread, appeared };
+                    let start = PartitionStart { generation, session, partition, thread, appeared };
                     self.zookeeper.start(core, start, self.bridge.is_granted(), ctx);
                 }
                 Action::Machine(effect) => self.zookeeper.run(core, effect, ctx),
-                Action::Holding(partitions) => group.do_send(Holding(partitions)),
+                Action::Holding(partitions) => group_session.do_send(Holding(partitions)),
                 Action::Join => {
                     tracing::info!("the group is moving to the brokers; joining their group");
                     self.subscribe(core);
                     self.zookeeper.forget_peers(core, ctx);
                 }
                 Action::Revoked { session, grant } => {
-                    group.do_send(Revoked { session: SessionEpoch(session), grant });
+                    group_session.do_send(Revoked { session: SessionEpoch(session), grant });
                 }
                 Action::Commit(session) => self.commit_as_member(core, session, ctx),
                 Action::RequireLease(session) => {
@@ -151,9 +159,9 @@ impl BridgeGroup {
                 }
                 Action::Acknowledge(marker) => self.acknowledge(core, marker, ctx),
                 Action::Leave => {
-                    group.do_send(Leave);
+                    group_session.do_send(Leave);
                     self.brokers.failing = None;
-                    replace(&mut self.committing, None, ctx);
+                    replace_task(&mut self.committing, None, ctx);
                 }
             }
         }
@@ -161,77 +169,105 @@ impl BridgeGroup {
 
     /// Reads the group and its mode, and passes both to the bridge.
     fn read_mode(&mut self, core: &Core, generation: Generation, ctx: &mut Ctx) {
-        let (read, parts) = (self.zookeeper.read(core), Arc::clone(&core.parts));
+        let read_group = self.zookeeper.read(core);
+        let parts = Arc::clone(&core.parts);
         let follows_zookeeper = self.bridge.follows_zookeeper();
+
         let io = async move {
-            let (read, marker) = read.await?;
+            let ZooKeeperRead { group, marker } = read_group.await?;
             let mode = match marker {
                 Some(marker) => Mode::Marked(marker),
                 None if follows_zookeeper => Mode::Unmarked,
-                None => outsiders::mode(parts, read.brokers.clone()).await,
+                // Owner nodes do not exclude a member of the broker group that is not a bridge. So the bridge looks for
+                // one before it begins to follow ZooKeeper's plan (rule 19).
+                None => outsiders::mode(parts, group.brokers.clone()).await,
             };
-            Ok((read, mode))
+            Ok((group, mode))
         };
-        Self::after(io, ctx, move |this, core, read, ctx| match read {
-            _ if generation != core.machine.generation() => {}
-            Ok((read, mode)) => this.mode_read(core, read, mode, ctx),
-            Err(why) => this.step(core, Input::GroupRead { generation, outcome: Err(why) }, ctx),
+
+        Self::after(io, ctx, move |this, core, read, ctx| {
+            if generation != core.machine.generation() {
+                return;
+            }
+
+            match read {
+                Ok((group, mode)) => this.apply_read(core, group, mode, ctx),
+                Err(why) => this.step(core, Input::GroupRead { generation, outcome: Err(why) }, ctx),
+            }
         });
     }
 
-    fn mode_read(&mut self, core: &mut Core, read: Read, mode: Mode, ctx: &mut Ctx) {
+    fn apply_read(&mut self, core: &mut Core, read: GroupRead, mode: Mode, ctx: &mut Ctx) {
         let snapshot = core.apply(read);
         if mode == Mode::Unmarked {
             self.zookeeper.expect_of_peers(core, &snapshot, ctx);
         }
+
         if let Some(own) = snapshot.member(core.parts.consumer_id.as_str())
             && !own.topics.keys().eq(self.brokers.topics.iter().flatten())
         {
             self.brokers.topics = Some(own.topics.keys().cloned().collect_tree());
             self.subscribe(core);
         }
-        let blocked = if let Mode::Blocked(why) = &mode { Some(why.clone()) } else { None };
-        if std::mem::replace(&mut self.is_blocked, blocked.is_some()) || blocked.is_some() {
-            self.report_outsiders(blocked);
+
+        if let Mode::Blocked(why) = &mode {
+            self.is_blocked = true;
+            self.report_outsiders(Some(why.clone()));
+        } else if self.is_blocked {
+            self.is_blocked = false;
+            self.report_outsiders(None);
         }
-        self.feed(core, Event::GroupRead(core.machine.generation(), snapshot, mode), ctx);
+
+        self.step_bridge(core, Event::GroupRead(core.machine.generation(), snapshot, mode), ctx);
         self.brokers.poll_unknown(core, ctx);
     }
 
     /// Sends the subscription to the group session, if the member belongs in the broker group.
     fn subscribe(&self, core: &Core) {
         if self.bridge.is_in_group() && core.machine.phase() != Phase::Leaving {
-            core.parts
-                .group_session
-                .do_send(Join { topics: self.brokers.topics.clone().unwrap_or_default() });
+            let topics = self.brokers.topics.clone().unwrap_or_default();
+            core.parts.group_session.do_send(Join { topics });
         }
     }
 
+    /// Commits all claims as a member of the broker group, until that succeeds. This opens the brokers' lease before
+    /// delivery needs it.
     fn commit_as_member(&mut self, core: &Core, session: u64, ctx: &mut Ctx) {
         let parts = Arc::clone(&core.parts);
         let io = async move {
-            let (lease, backoff) = (&parts.membership.bridge_lease, parts.config.rebalance_backoff);
+            let lease = &parts.membership.bridge_lease;
+            let backoff = parts.config.rebalance_backoff;
+
             parts.committer.do_send(ProveMembership);
-            // the committer reports its failures
+            // The committer reports its own failures.
             while !matches!(parts.committer.send(TagOffsets).await, Ok(Ok(()))) {
                 sleep(backoff).await;
             }
+
+            // This is created before the check, so that a renewal right after the check is not missed.
             let renewed = lease.renewed();
             if !lease.is_live_in(SessionEpoch(session)) {
-                // claims without a stored offset cannot open the lease, and requiring it early is safe
+                // Claims without a stored offset cannot open the lease, so the wait is bounded. It is safe to require
+                // the lease before it is open.
                 let _ = timeout(backoff, renewed).await;
             }
         };
-        let task =
-            Self::after(io, ctx, move |this, core, (), ctx| this.feed(core, Event::Committed(session), ctx));
-        replace(&mut self.committing, Some(task), ctx);
+
+        let task = Self::after(io, ctx, move |this, core, (), ctx| {
+            this.step_bridge(core, Event::Committed(session), ctx);
+        });
+        replace_task(&mut self.committing, Some(task), ctx);
     }
 
+    /// Writes the acknowledgement of `marker` to this bridge's node, instead of any that is still being written.
     fn acknowledge(&mut self, core: &Core, marker: Option<Marker>, ctx: &mut Ctx) {
-        let Some(id) = core.machine.session() else { return };
-        let (znodes, backoff) =
-            (self.zookeeper.znodes.in_session(core.session), core.parts.config.rebalance_backoff);
-        let io = node::write(znodes, self.node.clone(), id, acknowledgement(marker), backoff);
-        replace(&mut self.acknowledging, Some(ctx.spawn(fut::wrap_future(io))), ctx);
+        let Some(session) = core.machine.session() else { return };
+
+        let znodes = self.zookeeper.znodes.in_session(core.session);
+        let backoff = core.parts.config.rebalance_backoff;
+        let io = node::write(znodes, self.node_path.clone(), session, acknowledgement(marker), backoff);
+
+        let task = ctx.spawn(fut::wrap_future(io));
+        replace_task(&mut self.acknowledging, Some(task), ctx);
     }
 }

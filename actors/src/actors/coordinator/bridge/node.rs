@@ -8,31 +8,48 @@ use tokio::time::sleep;
 use crate::actors::coordinator::zookeeper::Znodes;
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
-/// Creates the node unless it exists, and returns its data and version. The registration must come first, because it
+/// The contents of a bridge's node.
+pub(super) struct BridgeNode {
+    data: Vec<u8>,
+    version: i32,
+}
+
+/// Creates the node unless it exists, and returns its contents. The member must register first, because the registration
 /// waits for the end of an earlier session with the same `consumer.id`.
 pub(super) async fn create(
     znodes: &Znodes,
     path: &str,
-    id: SessionNumber,
-) -> Result<(Vec<u8>, i32), ZkError> {
+    session: SessionNumber,
+) -> Result<BridgeNode, ZkError> {
     let mut read = znodes.data(path, false).await;
     if let Err(ZkError::NoNode(_)) = read {
         znodes.create_ephemeral(path, "").await?;
         read = znodes.data(path, false).await;
     }
+
     let (data, stat) = read?;
-    match stat.ephemeral_owner {
-        holder if holder == id.0 => Ok((data, stat.version)),
-        holder => Err(ZkError::Held { call: ZkCall::new("create", path), holder }),
+    if stat.ephemeral_owner != session.0 {
+        return Err(ZkError::Held { call: ZkCall::new("create", path), holder: stat.ephemeral_owner });
     }
+    Ok(BridgeNode { data, version: stat.version })
 }
 
 /// Writes an acknowledgement, retrying until it is stored.
-pub(super) async fn write(znodes: Znodes, path: String, id: SessionNumber, data: String, backoff: Duration) {
-    let attempt = async || match create(&znodes, &path, id).await? {
-        (stored, _) if stored == data.as_bytes() => Ok(()),
-        (_, version) => znodes.set(&path, data.clone(), version).await,
+pub(super) async fn write(
+    znodes: Znodes,
+    path: String,
+    session: SessionNumber,
+    data: String,
+    backoff: Duration,
+) {
+    let attempt = async || {
+        let node = create(&znodes, &path, session).await?;
+        if node.data == data.as_bytes() {
+            return Ok(());
+        }
+        znodes.set(&path, data.clone(), node.version).await
     };
+
     while let Err(error) = attempt().await {
         tracing::warn!(%error, "failed to update this bridge's acknowledgement; retrying");
         sleep(backoff).await;

@@ -13,15 +13,17 @@ use crate::clients::brokers::BrokerAddress;
 use crate::services::admin::{AdminError, KafkaAdmin};
 
 /// The time limit of one check, including retries.
-const LIMIT: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between checks if `session.timeout.ms` is not set: a third of its default.
-const PERIOD: Duration = Duration::from_secs(15);
+const DEFAULT_PERIOD: Duration = Duration::from_secs(15);
 
 /// Returns the client id and host of an outsider, if there is one.
-async fn find(parts: Arc<CoordinatorParts>) -> Result<Option<String>, AdminError> {
-    let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(LIMIT).of_groups_in_kafka();
-    let members =
-        kafka.consumers(&parts.config.group_id).await?.map(|group| group.members).unwrap_or_default();
+async fn find_outsider(parts: Arc<CoordinatorParts>) -> Result<Option<String>, AdminError> {
+    let kafka = KafkaAdmin::with(parts.client.clone()).with_timeout(CHECK_TIMEOUT).of_groups_in_kafka();
+    let group = kafka.consumers(&parts.config.group_id).await?;
+    let members = group.map(|group| group.members).unwrap_or_default();
+
+    // The client id of a bridge contains its consumer id.
     let outsider = members.iter().find(|member| consumer_id(&member.client_id).is_none());
     Ok(outsider.map(|member| format!("client {:?} at {}", member.client_id, member.host)))
 }
@@ -29,7 +31,8 @@ async fn find(parts: Arc<CoordinatorParts>) -> Result<Option<String>, AdminError
 /// Returns the mode of a group without a marker.
 pub(super) async fn mode(parts: Arc<CoordinatorParts>, brokers: Vec<BrokerAddress>) -> Mode {
     parts.client.cluster.set(&brokers);
-    match find(parts).await {
+
+    match find_outsider(parts).await {
         Ok(None) => Mode::Unmarked,
         Ok(Some(outsider)) => Mode::Blocked(format!(
             "cannot use ZooKeeper's assignment while {outsider} is in the broker group and is not a bridge; \
@@ -43,22 +46,25 @@ pub(super) async fn mode(parts: Arc<CoordinatorParts>, brokers: Vec<BrokerAddres
 
 impl BridgeGroup {
     /// Whether this member delivers under owner nodes alone.
-    fn is_exposed(&self, core: &Core) -> bool {
+    fn relies_on_owner_nodes(&self, core: &Core) -> bool {
         !self.bridge.is_granted() && core.machine.running().next().is_some()
     }
 
-    /// Checks periodically while an outsider would be a second reader, or while one blocks the way back.
+    /// Checks periodically while an outsider would be a second reader, or while one keeps this bridge from following
+    /// ZooKeeper's plan.
     pub(super) fn watch_outsiders(core: &Core, ctx: &mut Ctx) {
-        let period = core.parts.config.session_timeout.map_or(PERIOD, |timeout| timeout / 3);
+        let period = core.parts.config.session_timeout.map_or(DEFAULT_PERIOD, |timeout| timeout / 3);
+
         Self::after(sleep(period), ctx, |this, core, (), ctx| {
-            if !this.is_exposed(core) && !this.is_blocked {
+            if !this.relies_on_owner_nodes(core) && !this.is_blocked {
                 this.report_outsiders(None);
                 return Self::watch_outsiders(core, ctx);
             }
-            let find = find(Arc::clone(&core.parts));
-            Self::after(find, ctx, |this, core, found, ctx| {
+
+            let check = find_outsider(Arc::clone(&core.parts));
+            Self::after(check, ctx, |this, core, found, ctx| {
                 match found {
-                    Ok(found) => this.outsiders_checked(core, found, ctx),
+                    Ok(outsider) => this.outsiders_checked(core, outsider, ctx),
                     Err(error) => tracing::debug!(%error, "failed to describe the broker group"),
                 }
                 Self::watch_outsiders(core, ctx);
@@ -66,22 +72,30 @@ impl BridgeGroup {
         });
     }
 
-    fn outsiders_checked(&mut self, core: &mut Core, found: Option<String>, ctx: &mut Ctx) {
-        if !self.is_blocked {
-            self.report_outsiders(found.filter(|_| self.is_exposed(core)).map(|outsider| {
-                format!(
-                    "partitions may have two readers: {outsider} is in the broker group and is not a bridge; \
-                     stop it until `troupe groups move --to kafka` has succeeded"
-                )
-            }));
-        } else if found.is_none() {
-            self.step(core, Input::Trigger(Reason::ConsumersChanged), ctx);
+    fn outsiders_checked(&mut self, core: &mut Core, outsider: Option<String>, ctx: &mut Ctx) {
+        if self.is_blocked {
+            if outsider.is_none() {
+                // Only a read of the group ends the block.
+                self.step(core, Input::Trigger(Reason::ConsumersChanged), ctx);
+            }
+            return;
         }
+
+        let why = match outsider {
+            Some(outsider) if self.relies_on_owner_nodes(core) => Some(format!(
+                "partitions may have two readers: {outsider} is in the broker group and is not a bridge; \
+                 stop it until `troupe groups move --to kafka` has succeeded"
+            )),
+            _ => None,
+        };
+        self.report_outsiders(why);
     }
 
     /// Logs the first of consecutive failures and keeps the latest reason.
     pub(super) fn report_outsiders(&mut self, why: Option<String>) {
-        if let (None, Some(why)) = (&self.failing, &why) {
+        if self.failing.is_none()
+            && let Some(why) = &why
+        {
             tracing::error!(why, "ZooKeeper's assignment is not safe for this bridge");
         }
         self.failing = why;

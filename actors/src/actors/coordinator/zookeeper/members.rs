@@ -12,45 +12,90 @@ use kafka_troupe_proto::group::{Generation, Input, Member, SessionNumber};
 use kafka_troupe_proto::zk::registration::{Registration, Subscription};
 use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
 
-use super::{Znodes, ZooKeeperGroup, cluster};
-use crate::actors::coordinator::snapshot::{Read, own_member};
+use super::{MarkerPolicy, Znodes, ZooKeeperGroup, cluster};
+use crate::actors::coordinator::snapshot::{GroupRead, own_member};
 use crate::actors::coordinator::{Core, Ctx, requirements, security, spawn};
 use crate::actors::zk_session::Registered;
 use crate::base::clock;
 use crate::clients::zookeeper::ZkError;
 
+/// One read of a group's znodes.
+pub(in crate::actors::coordinator) struct ZooKeeperRead {
+    pub group: GroupRead,
+    /// Set if the group has moved to the brokers.
+    pub marker: Option<Marker>,
+}
+
+/// The nodes under `ids`.
+struct Registrations {
+    members: Vec<RegisteredMember>,
+    marker: Option<Marker>,
+}
+
+/// A valid registration.
+struct RegisteredMember {
+    id: String,
+    subscription: Subscription,
+}
+
+/// A node under `ids`, which is either a registration or the marker.
+struct IdNode {
+    name: String,
+    data: Vec<u8>,
+    /// The transaction that created the node.
+    czxid: i64,
+}
+
 impl ZooKeeperGroup {
-    /// Creates this member's node under `ids`, unless a check shows that it could not read its share. `and` completes
-    /// the registration before the machine learns of it.
+    /// Creates this member's node under `ids`, unless a check shows that it could not read its share. `complete` runs
+    /// afterwards, before the machine learns of the registration.
     pub fn register(
         &self,
         core: &Core,
         generation: Generation,
-        and: impl AsyncFnOnce(Znodes, SessionNumber) -> Result<(), ZkError> + 'static,
+        complete: impl AsyncFnOnce(Znodes, SessionNumber) -> Result<(), ZkError> + 'static,
         ctx: &mut Ctx,
     ) {
-        let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
+        let parts = Arc::clone(&core.parts);
+        let source = core.source.clone();
+        let session = core.session;
         let record = Registration::new(parts.subscription.clone(), clock::millis(clock::now())).to_json();
-        let (znodes, accepts_marker) = (self.znodes.clone(), self.accepts_marker);
+        let znodes = self.znodes.clone();
+        let marker_policy = self.marker_policy;
+
         let io = async move {
-            let reading = source.open(session).await;
-            security::check(&parts, &source, reading.is_ok()).await?;
+            let reader = source.open(session).await;
+            security::check(&parts, &source, reader.is_ok()).await?;
             requirements::check(&parts, &source).await?;
-            // brokers that do not answer yet are verified when the group is read
-            if let Ok(reading) = reading {
-                cluster::verify(&parts, &reading, &BTreeSet::new()).await?;
+            // Brokers that do not answer yet are verified when the group is read.
+            if let Ok(reader) = reader {
+                cluster::verify(&parts, &reader, &BTreeSet::new()).await?;
             }
-            // the others would leave partitions to a member that cannot compute the assignment
-            for (id, subscription) in registrations(&znodes, false, accepts_marker).await?.0 {
-                subscription.topic_filter().transpose().map_err(|error| unusable(&znodes, &id, &error))?;
+
+            // With a filter in the group that it cannot evaluate, this member cannot compute the assignment. If it
+            // registered anyway, the others would leave it partitions that it never claims.
+            let registrations = read_registrations(&znodes, false, marker_policy).await?;
+            for member in registrations.members {
+                if let Some(Err(error)) = member.subscription.topic_filter() {
+                    return Err(unsupported_filter(&znodes, &member.id, &error));
+                }
             }
-            let Registered { session, id } =
-                znodes.register(parts.consumer_id.as_str(), record).await.map_err(|it| it.to_string())?;
-            and(znodes.in_session(session), SessionNumber(id)).await.map_err(|error| error.to_string())?;
-            Ok((session, SessionNumber(id)))
+
+            let registered = znodes
+                .register(parts.consumer_id.as_str(), record)
+                .await
+                .map_err(|error| error.to_string())?;
+            let completion = complete(znodes.in_session(registered.session), SessionNumber(registered.id));
+            completion.await.map_err(|error| error.to_string())?;
+            Ok(registered)
         };
-        spawn(io, ctx, move |registered: Result<_, String>, this, ctx| {
-            let outcome = registered.inspect(|(epoch, _)| this.core.session = *epoch).map(|(_, id)| id);
+
+        spawn(io, ctx, move |registered: Result<Registered, String>, this, ctx| {
+            if let Ok(registered) = &registered {
+                this.core.session = registered.session;
+            }
+
+            let outcome = registered.map(|registered| SessionNumber(registered.id));
             this.core.answer_registered(&outcome);
             this.step(Input::Registered { generation, outcome }, ctx);
         });
@@ -58,73 +103,91 @@ impl ZooKeeperGroup {
 
     /// Reads the group, and its marker if it has moved to the brokers. Errors are retriable and name the node or the
     /// brokers.
-    pub fn read(
-        &mut self,
-        core: &Core,
-    ) -> impl Future<Output = Result<(Read, Option<Marker>), String>> + use<> {
+    pub fn read(&mut self, core: &Core) -> impl Future<Output = Result<ZooKeeperRead, String>> + use<> {
+        // Forget the locks that no operation holds or waits for.
         self.node_locks.retain(|_, node_lock| Arc::strong_count(node_lock) > 1);
-        let (parts, source, session) = (Arc::clone(&core.parts), core.source.clone(), core.session);
-        let (znodes, before) = (self.znodes.in_session(session), core.topics.clone());
-        let accepts_marker = self.accepts_marker;
+
+        let parts = Arc::clone(&core.parts);
+        let source = core.source.clone();
+        let session = core.session;
+        let znodes = self.znodes.in_session(session);
+        let previous_topics = core.topics.clone();
+        let marker_policy = self.marker_policy;
+
         async move {
-            let mut reading = source.open(session).await?;
-            let brokers = reading.brokers().await?;
-            let (registrations, marker) = registrations(&znodes, true, accepts_marker).await?;
-            let filtered = registrations.iter().any(|(_, it)| it.topic_filter().is_some());
-            // under range, another member's filter matters only where it matches one of this member's topics
+            let mut reader = source.open(session).await?;
+            let brokers = reader.brokers().await?;
+            let Registrations { members: registered, marker } =
+                read_registrations(&znodes, true, marker_policy).await?;
+
+            // Under range, another member's filter matters only where it matches one of this member's topics.
+            let has_topic_filter =
+                registered.iter().any(|member| member.subscription.topic_filter().is_some());
             let is_range = parts.config.partition_assignment_strategy == AssignmentStrategy::Range;
-            let needs_all = parts.subscription.topic_filter().is_some() || (filtered && !is_range);
-            if needs_all {
-                reading.follow(None).await?;
+            let needs_all_topics =
+                parts.subscription.topic_filter().is_some() || (has_topic_filter && !is_range);
+            if needs_all_topics {
+                reader.follow(None).await?;
             }
-            let names = if filtered { reading.names(&parts.config).await? } else { Vec::new() };
-            let members = registrations.iter().map(|(id, subscription)| {
-                let member = Member::expand(id, subscription, &names, parts.config.kept_out_topics());
-                member.map_err(|error| unusable(&znodes, id, &error))
-            });
-            let members = members.collect::<Result<Vec<_>, _>>()?;
-            let wanted = wanted_topics(&members, own_member(&parts, &names)?, &parts.config);
-            if !needs_all {
-                reading.follow(Some(wanted.clone())).await?;
+
+            let names = if has_topic_filter { reader.names(&parts.config).await? } else { Vec::new() };
+            let mut members = Vec::new();
+            for RegisteredMember { id, subscription } in &registered {
+                let member = Member::expand(id, subscription, &names, parts.config.kept_out_topics())
+                    .map_err(|error| unsupported_filter(&znodes, id, &error))?;
+                members.push(member);
             }
-            cluster::bind(&parts, &reading, &wanted, &znodes).await?;
-            let topics = reading.topics(wanted, &before).await?;
-            Ok((Read { members, brokers, topics, filtered }, marker))
+
+            let own = own_member(&parts, &names)?;
+            let wanted = wanted_topics(&members, own, &parts.config);
+            if !needs_all_topics {
+                reader.follow(Some(wanted.clone())).await?;
+            }
+
+            cluster::bind(&parts, &reader, &wanted, &znodes).await?;
+            let topics = reader.topics(wanted, &previous_topics).await?;
+
+            Ok(ZooKeeperRead { group: GroupRead { members, brokers, topics, has_topic_filter }, marker })
         }
     }
 }
 
 /// Reads all registrations and the marker. Skips nodes that are deleted between the listing and the read; the watch
 /// reports them.
-async fn registrations(
+async fn read_registrations(
     znodes: &Znodes,
     watch: bool,
-    accepts_marker: bool,
-) -> Result<(Vec<(String, Subscription)>, Option<Marker>), String> {
-    let ids = znodes.children(&znodes.paths.ids(), watch).await.map_err(|error| error.to_string())?;
-    let reads = ids.into_iter().map(async |id| match znodes.data(&znodes.paths.id(&id), false).await {
-        Ok((data, stat)) => Ok(Some((id, data, stat.czxid))),
+    marker_policy: MarkerPolicy,
+) -> Result<Registrations, String> {
+    let names = znodes.children(&znodes.paths.ids(), watch).await.map_err(|error| error.to_string())?;
+    let reads = names.into_iter().map(async |name| match znodes.data(&znodes.paths.id(&name), false).await {
+        Ok((data, stat)) => Ok(Some(IdNode { name, data, czxid: stat.czxid })),
         Err(ZkError::NoNode(_)) => Ok(None),
         Err(error) => Err(error.to_string()),
     });
-    let mut read: Vec<_> = try_join_all(reads).await?.into_iter().flatten().collect();
-    let marker = read.extract_if(.., |(id, ..)| id == MARKER).next().map(|(.., czxid)| Marker(czxid));
-    if marker.is_some() && !accepts_marker {
+    let mut nodes: Vec<_> = try_join_all(reads).await?.into_iter().flatten().collect();
+
+    let marker_node = nodes.extract_if(.., |node| node.name == MARKER).next();
+    let marker = marker_node.map(|node| Marker(node.czxid));
+    if marker.is_some() && marker_policy == MarkerPolicy::Refuse {
         return Err(format!(
             "the group has moved to the brokers ({} exists): set troupe.coordination=bridge, or move the group back \
              with `troupe groups move --to zookeeper`",
             marker_path(&znodes.paths)
         ));
     }
-    Ok((read.into_iter().filter_map(|(id, data, _)| parse(znodes, id, &data)).collect(), marker))
+
+    let members = nodes.into_iter().filter_map(|node| parse_registration(znodes, node)).collect();
+    Ok(Registrations { members, marker })
 }
 
-/// Skips an invalid registration with a warning, whereas it stops every Scala member (rule 11).
-fn parse(znodes: &Znodes, id: String, data: &[u8]) -> Option<(String, Subscription)> {
-    match Registration::parse(&id, data) {
-        Ok(registration) => Some((id, registration.subscription)),
+/// Skips an invalid registration with a warning, so that the assignment is computed without that member (rule 11). Such
+/// a node stops every Scala member.
+fn parse_registration(znodes: &Znodes, node: IdNode) -> Option<RegisteredMember> {
+    match Registration::parse(&node.name, &node.data) {
+        Ok(registration) => Some(RegisteredMember { id: node.name, subscription: registration.subscription }),
         Err(error) => {
-            let path = znodes.paths.id(&id);
+            let path = znodes.paths.id(&node.name);
             tracing::warn!(path, %error, "invalid registration; planning without this member");
             None
         }
@@ -134,14 +197,14 @@ fn parse(znodes: &Znodes, id: String, data: &[u8]) -> Option<(String, Subscripti
 /// The error for a filter that Java's regex engine supports and ours does not. Such a member cannot be skipped like an
 /// invalid registration: it is active, and a plan without it would take its partitions. No plan is made, so owned
 /// partitions keep running and nothing is claimed.
-fn unusable(znodes: &Znodes, id: &str, error: &TopicFilterError) -> String {
+fn unsupported_filter(znodes: &Znodes, id: &str, error: &TopicFilterError) -> String {
     let path = znodes.paths.id(id);
     format!(
         "cannot compute the assignment while {path} is in the group, because its topic filter is unsupported: {error}"
     )
 }
 
-/// Range needs the partitions of our own topics only; round-robin those of all members.
+/// The topics whose partitions the assignment needs: this member's own under range, and all members' under round-robin.
 fn wanted_topics(members: &[Member], own: Member, config: &ConsumerConfig) -> BTreeSet<Arc<str>> {
     if config.partition_assignment_strategy == AssignmentStrategy::Range {
         return own.topics.into_keys().collect_tree();

@@ -19,26 +19,36 @@ use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::{ClaimAnswer, Effect, Generation, Input, PeerCheck};
 use tokio::sync::Mutex;
 
+pub(super) use self::members::ZooKeeperRead;
+pub(super) use self::topics::IdRecord;
 pub(super) use self::znodes::Znodes;
-use super::starting::Start;
+use super::starting::PartitionStart;
 use super::topics::TopicIdStore;
-use super::{Backend, CoordinatorParts, Core, Ctx, Source};
+use super::{Backend, CoordinatorParts, Core, Ctx, TopicSource};
 use crate::actors::zk_session::SubscribeOutlet;
 use crate::base::mailbox::Address;
 use crate::data::lease::SessionEpoch;
 
+/// How a member treats the marker, the node which shows that its group has moved to the brokers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MarkerPolicy {
+    /// The member is a bridge, and follows the move.
+    Accept,
+    /// The marker is an error.
+    Refuse,
+}
+
 /// What a member knows of its group's znodes.
 pub(super) struct ZooKeeperGroup {
     pub(super) znodes: Znodes,
-    /// Whether the group may have moved to the brokers. Otherwise its marker is an error.
-    accepts_marker: bool,
+    marker_policy: MarkerPolicy,
     /// The last session that was reported as connected.
-    seen: Option<SessionEpoch>,
+    last_connected: Option<SessionEpoch>,
     /// Serializes the operations on each owner node.
     node_locks: OrderedMap<TopicPartition, Arc<Mutex<()>>>,
     /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
     /// so the resulting `ReadOwner` is skipped.
-    watched: Option<TopicPartition>,
+    just_watched: Option<TopicPartition>,
     surveys: survey::Surveys,
     /// Checks that other members follow the assignment.
     peers: PeerCheck,
@@ -46,21 +56,23 @@ pub(super) struct ZooKeeperGroup {
 }
 
 /// Topics and brokers come from Kafka's znodes, unless `bootstrap.servers` is set.
-pub(super) fn source(parts: &CoordinatorParts) -> Source {
-    match parts.config.bootstrap_servers.is_empty() {
-        true => Source::ZooKeeper(Znodes::new(parts), parts.config.security.protocol()),
-        false => Source::Metadata(TopicIdStore::Znodes(Znodes::new(parts)), parts.metadata.clone()),
+pub(super) fn source(parts: &CoordinatorParts) -> TopicSource {
+    let znodes = Znodes::new(parts);
+    if parts.config.bootstrap_servers.is_empty() {
+        TopicSource::ZooKeeper { znodes, protocol: parts.config.security.protocol() }
+    } else {
+        TopicSource::Metadata { ids: TopicIdStore::Znodes(znodes), metadata: parts.metadata.clone() }
     }
 }
 
 impl ZooKeeperGroup {
-    pub fn new(parts: &CoordinatorParts, accepts_marker: bool) -> Self {
+    pub fn new(parts: &CoordinatorParts, marker_policy: MarkerPolicy) -> Self {
         Self {
             znodes: Znodes::new(parts),
-            accepts_marker,
-            seen: None,
+            marker_policy,
+            last_connected: None,
             node_locks: OrderedMap::new(),
-            watched: None,
+            just_watched: None,
             surveys: survey::Surveys::default(),
             peers: peers::new_check(parts),
             peer_timer: None,
@@ -73,10 +85,9 @@ impl ZooKeeperGroup {
             Effect::Register { generation } => self.register(core, generation, async |_, _| Ok(()), ctx),
             Effect::ReadGroup { generation } => self.read_group(core, generation, ctx),
             Effect::Claim { session, partition, thread } => {
-                self.on_node(core, partition, ctx, async move |znodes, partition| Input::Claimed {
-                    session,
-                    answer: znodes.claim(&partition, &thread).await,
-                    partition,
+                self.on_node(core, partition, ctx, async move |znodes, partition| {
+                    let answer = znodes.claim(&partition, &thread).await;
+                    Input::Claimed { session, partition, answer }
                 });
             }
             Effect::Rethread { session, partition, thread } => {
@@ -89,13 +100,15 @@ impl ZooKeeperGroup {
             Effect::Release { session, partition } => {
                 core.parts.registry.released(&partition);
                 self.on_node(core, partition, ctx, async move |znodes, partition| {
-                    let outcome = znodes.release(session, &partition).await.map_err(|it| it.to_string());
+                    let outcome =
+                        znodes.release(session, &partition).await.map_err(|error| error.to_string());
                     Input::Released { session, partition, outcome }
                 });
             }
             Effect::ReadOwner { partition, .. } => self.read_owner(core, partition, ctx),
             Effect::Start { generation, session, partition, thread, appeared } => {
-                self.start(core, Start { generation, session, partition, thread, appeared }, false, ctx);
+                let start = PartitionStart { generation, session, partition, thread, appeared };
+                self.start(core, start, false, ctx);
             }
             effect => core.run(effect, ctx),
         }
@@ -103,12 +116,14 @@ impl ZooKeeperGroup {
 
     fn read_group(&mut self, core: &Core, generation: Generation, ctx: &mut Ctx) {
         Self::after(self.read(core), ctx, move |this, core, read, ctx| match read {
-            Ok((read, _)) if generation != core.machine.generation() => core.set_brokers(read.brokers),
-            read => {
-                let outcome = read.map(|(read, _)| core.apply(read));
-                let outcome = outcome.inspect(|snapshot| this.expect_of_peers(core, snapshot, ctx));
-                this.step(core, Input::GroupRead { generation, outcome }, ctx);
+            // The read is outdated by a later rebalance, so only its brokers are used.
+            Ok(read) if generation != core.machine.generation() => core.set_brokers(read.group.brokers),
+            Ok(read) => {
+                let snapshot = core.apply(read.group);
+                this.expect_of_peers(core, &snapshot, ctx);
+                this.step(core, Input::GroupRead { generation, outcome: Ok(snapshot) }, ctx);
             }
+            Err(why) => this.step(core, Input::GroupRead { generation, outcome: Err(why) }, ctx),
         });
     }
 }

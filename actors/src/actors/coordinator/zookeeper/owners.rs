@@ -25,7 +25,9 @@ impl ZooKeeperGroup {
         operation: impl AsyncFnOnce(Znodes, TopicPartition) -> Input + 'static,
     ) {
         let node_lock = Arc::clone(self.node_locks.entry(partition.clone()).or_default());
-        let (znodes, actor) = (self.znodes.in_session(core.session), Address::of(ctx));
+        let znodes = self.znodes.in_session(core.session);
+        let actor = Address::of(ctx);
+
         core.spawn_operation(async move {
             let node_lock = node_lock.lock_owned().await;
             let result = AssertUnwindSafe(operation(znodes, partition)).catch_unwind().await;
@@ -35,12 +37,15 @@ impl ZooKeeperGroup {
 
     /// Reads and watches an owner node, unless a failed claim has just done so.
     pub(super) fn read_owner(&mut self, core: &mut Core, partition: TopicPartition, ctx: &mut Ctx) {
-        if let Some(session) = core.machine.session().filter(|_| self.watched.as_ref() != Some(&partition)) {
-            self.on_node(core, partition, ctx, async move |znodes, partition| {
-                let outcome = znodes.owner(&partition, true).await.map_err(|error| error.to_string());
-                Input::OwnerRead { session, partition, outcome }
-            });
+        let Some(session) = core.machine.session() else { return };
+        if self.just_watched.as_ref() == Some(&partition) {
+            return;
         }
+
+        self.on_node(core, partition, ctx, async move |znodes, partition| {
+            let outcome = znodes.owner(&partition, true).await.map_err(|error| error.to_string());
+            Input::OwnerRead { session, partition, outcome }
+        });
     }
 }
 
@@ -56,20 +61,24 @@ impl Handler<OperationDone> for RebalanceCoordinator {
     type Result = ();
 
     fn handle(&mut self, OperationDone { result, _guard }: OperationDone, ctx: &mut Self::Context) {
-        // propagate a panic, or the machine would wait for the result forever
-        let input = result.unwrap_or_else(|panic| resume_unwind(panic));
+        let input = match result {
+            Ok(input) => input,
+            // If the panic stayed in the task, the machine would wait for the result forever.
+            Err(panic) => resume_unwind(panic),
+        };
+
         if let Input::Claimed { partition, answer: ClaimAnswer::Held(_), .. } = &input {
-            self.set_watched(Some(partition.clone()));
+            self.set_just_watched(Some(partition.clone()));
         }
         self.step(input, ctx);
-        self.set_watched(None);
+        self.set_just_watched(None);
     }
 }
 
 impl RebalanceCoordinator {
-    fn set_watched(&mut self, partition: Option<TopicPartition>) {
+    fn set_just_watched(&mut self, partition: Option<TopicPartition>) {
         if let Some(zookeeper) = find::<ZooKeeperGroup>(&mut *self.backend) {
-            zookeeper.watched = partition;
+            zookeeper.just_watched = partition;
         }
     }
 }

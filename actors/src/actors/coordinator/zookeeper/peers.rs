@@ -10,7 +10,6 @@
 //! Troupe member that waits for it. A Scala member in that position releases its whole share, which all members notice.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_troupe_proto::TopicPartition;
@@ -22,22 +21,25 @@ use kafka_troupe_proto::zk::ConsumerId;
 use tokio::time::sleep;
 
 use super::{Znodes, ZooKeeperGroup};
-use crate::actors::coordinator::{Backend, CoordinatorParts, Core, Ctx, millis, replace, settings};
+use crate::actors::coordinator::{
+    Backend, CoordinatorParts, Core, Ctx, machine_settings, millis, replace_task,
+};
 use crate::clients::zookeeper::ZkError;
 
 /// The limit on concurrent reads. It is low because the check is not urgent.
-const READS: usize = 4;
+const MAX_CONCURRENT_READS: usize = 4;
 
 /// Creates a check that has not seen the group. ZooKeeper notifies all members of a topic change at once, but members
 /// that poll can plan differently for `metadata.max.age.ms`. They are waited for like any owner, and not reported.
 pub(super) fn new_check(parts: &CoordinatorParts) -> PeerCheck {
     let config = &parts.config;
-    let late = if config.bootstrap_servers.is_empty() {
+    let metadata_delay = if config.bootstrap_servers.is_empty() {
         0
     } else {
         millis(config.metadata_max_age.max(config.filter_max_age))
     };
-    PeerCheck::new(settings(parts)).learning_late(late)
+
+    PeerCheck::new(machine_settings(parts)).learning_late(metadata_delay)
 }
 
 impl ZooKeeperGroup {
@@ -54,33 +56,43 @@ impl ZooKeeperGroup {
     }
 
     fn schedule_peer_check(&mut self, core: &Core, ctx: &mut Ctx) {
-        let delay = self.peers.due().map(|due| sleep(Duration::from_millis(due.saturating_sub(core.now()))));
-        let timer = delay.map(|it| Self::after(it, ctx, |this, core, (), ctx| this.check_peers(core, ctx)));
-        replace(&mut self.peer_timer, timer, ctx);
+        let mut timer = None;
+        if let Some(due) = self.peers.due() {
+            let delay = sleep(core.time_until(due));
+            timer = Some(Self::after(delay, ctx, |this, core, (), ctx| this.check_peers(core, ctx)));
+        }
+
+        replace_task(&mut self.peer_timer, timer, ctx);
     }
 
     fn check_peers(&mut self, core: &Core, ctx: &mut Ctx) {
         self.peer_timer = None;
-        let Some((asked, look)) = self.peers.look(core.now()) else { return };
-        // the owner nodes of our running partitions are already watched
-        let ours = core.machine.running().map(|(tp, _)| tp.clone()).collect_tree();
-        let io = owners(self.znodes.clone(), self.peers.clone(), look, core.parts.consumer_id.clone(), ours);
+        let Some((asked_at, look)) = self.peers.look(core.now()) else { return };
+
+        // The owner nodes of our running partitions are already watched.
+        let running = core.machine.running().map(|(partition, _)| partition.clone()).collect_tree();
+        let own_id = core.parts.consumer_id.clone();
+        let io = find_owners(self.znodes.clone(), self.peers.clone(), look, own_id, running);
+
         Self::after(io, ctx, move |this, core, outcome, ctx| {
-            let outcome = outcome.inspect_err(
-                |error| tracing::debug!(%error, "failed to read the owner nodes of other members"),
-            );
-            let before = this.peers.faults().to_vec();
-            if this.peers.owners_read(core.now(), asked, outcome) {
-                log(&before, this.peers.faults());
+            if let Err(error) = &outcome {
+                tracing::debug!(%error, "failed to read the owner nodes of other members");
             }
+
+            let known_faults = this.peers.faults().to_vec();
+            let has_changed = this.peers.owners_read(core.now(), asked_at, outcome);
+            if has_changed {
+                log_faults(&known_faults, this.peers.faults());
+            }
+
             this.schedule_peer_check(core, ctx);
         });
     }
 }
 
 /// Logs each fault once.
-fn log(before: &[PeerFault], faults: &[PeerFault]) {
-    for fault in faults.iter().filter(|fault| !before.contains(fault)) {
+fn log_faults(known: &[PeerFault], faults: &[PeerFault]) {
+    for fault in faults.iter().filter(|fault| !known.contains(fault)) {
         tracing::error!(member = fault.member, why = %fault, "another member does not follow the assignment");
     }
     if faults.is_empty() {
@@ -88,39 +100,60 @@ fn log(before: &[PeerFault], faults: &[PeerFault]) {
     }
 }
 
-async fn owners(
+/// Finds the owners that `look` asks for. The nodes of this member's `running` partitions are not read.
+async fn find_owners(
     znodes: Znodes,
     check: PeerCheck,
     look: Look,
-    own: ConsumerId,
-    ours: BTreeSet<TopicPartition>,
+    own_id: ConsumerId,
+    running: BTreeSet<TopicPartition>,
 ) -> Result<Owners, ZkError> {
     let mut wanted = match look {
         Look::These(partitions) => partitions,
         Look::All => {
-            let (listed, plan) = (znodes.owned(|topic| check.concerns(topic)).await?, check.plan());
-            let share = plan.iter().filter(|(_, thread)| thread.consumer() == own.as_str());
-            let is_whole = listed.iter().eq(plan.keys()) && share.map(|(tp, _)| tp).eq(&ours);
-            if is_whole && check.faults().is_empty() && sample_matches(&znodes, plan, &own).await? {
+            let listed = znodes.owned(|topic| check.concerns(topic)).await?;
+            let plan = check.plan();
+            let own_share = plan
+                .iter()
+                .filter(|(_, thread)| thread.consumer() == own_id.as_str())
+                .map(|(partition, _)| partition);
+
+            let looks_as_planned = listed.iter().eq(plan.keys()) && own_share.eq(&running);
+            if looks_as_planned && check.faults().is_empty() && sample_matches(&znodes, plan, &own_id).await?
+            {
                 return Ok(as_planned(plan));
             }
             listed
         }
     };
-    wanted.retain(|tp| !ours.contains(tp));
-    read(&znodes, wanted).await
+
+    wanted.retain(|partition| !running.contains(partition));
+    read_owners(&znodes, wanted).await
+}
+
+/// The first and the last partition of a member's share.
+struct ShareEnds<'a> {
+    first: &'a TopicPartition,
+    last: &'a TopicPartition,
 }
 
 /// Whether each other member owns the first and the last partition of its share.
-async fn sample_matches(znodes: &Znodes, plan: &Plan, own: &ConsumerId) -> Result<bool, ZkError> {
-    let mut ends = BTreeMap::new();
-    for (tp, thread) in plan {
-        ends.entry(thread.consumer()).or_insert([tp; 2])[1] = tp;
+async fn sample_matches(znodes: &Znodes, plan: &Plan, own_id: &ConsumerId) -> Result<bool, ZkError> {
+    let mut shares = BTreeMap::new();
+    for (partition, thread) in plan {
+        let ends = shares.entry(thread.consumer()).or_insert(ShareEnds { first: partition, last: partition });
+        ends.last = partition;
     }
-    ends.remove(own.as_str());
-    let sample: BTreeSet<_> = ends.into_values().flatten().cloned().collect_tree();
-    let owners = read(znodes, sample.clone()).await?;
-    Ok(sample.iter().all(|tp| owners.get(tp).is_some_and(|owner| owner.thread == plan[tp].as_str())))
+    shares.remove(own_id.as_str());
+
+    let sample: BTreeSet<_> =
+        shares.into_values().flat_map(|ends| [ends.first, ends.last]).cloned().collect_tree();
+    let owners = read_owners(znodes, sample.clone()).await?;
+
+    let is_as_planned = |partition: &TopicPartition| {
+        owners.get(partition).is_some_and(|owner| owner.thread == plan[partition].as_str())
+    };
+    Ok(sample.iter().all(is_as_planned))
 }
 
 /// The owners of a group that follows `plan`. The check does not compare sessions.
@@ -129,11 +162,12 @@ fn as_planned(plan: &Plan) -> Owners {
     plan.keys().cloned().zip(owners).collect_tree()
 }
 
-async fn read(znodes: &Znodes, wanted: BTreeSet<TopicPartition>) -> Result<Owners, ZkError> {
-    let reads = wanted.into_iter().map(async |tp| {
-        let owner = znodes.owner(&tp, false).await?;
-        Ok(owner.map(|owner| (tp, owner)))
+async fn read_owners(znodes: &Znodes, wanted: BTreeSet<TopicPartition>) -> Result<Owners, ZkError> {
+    let reads = wanted.into_iter().map(async |partition| {
+        let owner = znodes.owner(&partition, false).await?;
+        Ok(owner.map(|owner| (partition, owner)))
     });
-    let found = stream::iter(reads).buffer_unordered(READS);
+
+    let found = stream::iter(reads).buffer_unordered(MAX_CONCURRENT_READS);
     found.try_filter_map(async |owner| Ok(owner)).try_collect().await
 }

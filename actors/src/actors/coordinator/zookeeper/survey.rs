@@ -11,29 +11,30 @@ use kafka_troupe_proto::group::start::{Stamp, Survey};
 use kafka_troupe_proto::zk::paths;
 use tokio::time::timeout;
 
-use super::{Start, Znodes, ZooKeeperGroup};
-use crate::actors::coordinator::{CoordinatorParts, Core, Ctx, Reads};
+use super::{PartitionStart, Znodes, ZooKeeperGroup};
+use crate::actors::coordinator::{CoordinatorParts, Core, Ctx, SharedReads};
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 
 /// How long a member that stores offsets in ZooKeeper waits to learn whether Kafka has some, so that it can report what
 /// it skips. A later answer still causes its warning.
-const OTHER_STORE: Duration = Duration::from_millis(500);
+const KAFKA_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The reads of the group's znodes that starting partitions share.
 #[derive(Default)]
 pub(super) struct Surveys {
-    has_offsets: Reads<(), bool>,
-    topics: Reads<Arc<str>, TopicNodes>,
+    has_offsets: SharedReads<(), bool>,
+    topics: SharedReads<Arc<str>, GroupTopicNodes>,
     /// The topics whose node this member has checked for a stamp.
-    checked: BTreeSet<Arc<str>>,
+    stamp_checked: BTreeSet<Arc<str>>,
 }
 
 /// The group's nodes for one topic.
 #[derive(Default)]
-struct TopicNodes {
-    /// The transaction of the group's first claim.
+struct GroupTopicNodes {
+    /// The ZooKeeper transaction of the group's first claim, which created `owners/<topic>`.
     first_claim: Option<i64>,
-    /// The transaction of the group's first offset, while it has any.
+    /// The ZooKeeper transaction of the group's first offset, which created `offsets/<topic>`. `None` without offsets.
     first_offset: Option<i64>,
     stamp: Option<Stamp>,
 }
@@ -41,34 +42,52 @@ struct TopicNodes {
 impl ZooKeeperGroup {
     /// Starts a claimed partition; `is_granted` if a bridge has claimed it under a grant. Znodes are read only if the
     /// partition has no offset, except that a topic's node gets its stamp at the first claim.
-    pub fn start(&mut self, core: &mut Core, start: Start, is_granted: bool, ctx: &mut Ctx) {
-        let (parts, znodes) = (Arc::clone(&core.parts), self.znodes.in_session(core.session));
-        let (config, partition, surveys) =
-            (Arc::clone(&parts.config), start.partition.clone(), &mut self.surveys);
+    pub fn start(&mut self, core: &mut Core, start: PartitionStart, is_granted: bool, ctx: &mut Ctx) {
+        let parts = Arc::clone(&core.parts);
+        let config = Arc::clone(&parts.config);
+        let znodes = self.znodes.in_session(core.session);
+        let partition = start.partition.clone();
+        let topic = &partition.topic;
+        let surveys = &mut self.surveys;
+
+        let stores_in_zookeeper =
+            config.offsets_storage == OffsetsStorage::Zookeeper || config.dual_commit_enabled;
+        let stamps_topics = stores_in_zookeeper && !config.bootstrap_servers.is_empty();
+
         let has_offsets =
             surveys.has_offsets.get(start.generation, (), || has_offsets(parts, znodes.clone()));
-        let in_zookeeper = config.offsets_storage == OffsetsStorage::Zookeeper || config.dual_commit_enabled;
-        let (name, is_stamped) = (&partition.topic, in_zookeeper && !config.bootstrap_servers.is_empty());
-        let topic = surveys.topics.get(start.generation, Arc::clone(name), || {
-            let stamp = is_stamped.then(|| core.stamp_now(name));
-            topic_nodes(znodes.clone(), Arc::clone(name), stamp).map_err(|error| error.to_string())
+        let nodes = surveys.topics.get(start.generation, Arc::clone(topic), || {
+            let stamp = if stamps_topics { Some(core.stamp_now(topic)) } else { None };
+            read_topic_nodes(znodes.clone(), Arc::clone(topic), stamp).map_err(|error| error.to_string())
         });
-        if is_stamped && surveys.checked.insert(Arc::clone(name)) {
-            core.spawn_operation(topic.clone().map(drop));
+
+        // The read also writes the stamp, so it must run once for each topic even if no start awaits it.
+        if stamps_topics {
+            let is_first_claim = surveys.stamp_checked.insert(Arc::clone(topic));
+            if is_first_claim {
+                core.spawn_operation(nodes.clone().map(drop));
+            }
         }
-        let complete = async move |mut survey: Survey, since| {
+
+        let complete_survey = async move |mut survey: Survey, topic_since: Option<i64>| {
             survey.has_history |= *has_offsets.await?;
-            let topic = topic.await?;
-            survey.stamps.extend(topic.stamp);
-            // the group has read a deleted topic of this name
-            survey.has_history |=
-                config.auto_commit_enable && topic.first_claim.is_some_and(|it| Some(it) < since);
-            if let Some(first) = topic.first_offset.filter(|_| config.bootstrap_servers.is_empty()) {
-                survey.is_younger_than_offsets = created(&znodes, &partition).await? > first;
+
+            let nodes = nodes.await?;
+            survey.stamps.extend(nodes.stamp);
+
+            // A claim from before the topic was recorded shows that the group has read a deleted topic of this name.
+            let has_read_deleted_topic = nodes.first_claim.is_some_and(|claimed| Some(claimed) < topic_since);
+            survey.has_history |= config.auto_commit_enable && has_read_deleted_topic;
+
+            if config.bootstrap_servers.is_empty()
+                && let Some(first_offset) = nodes.first_offset
+            {
+                let created = creation_zxid(&znodes, &partition).await?;
+                survey.is_younger_than_offsets = created > first_offset;
             }
             Ok(survey)
         };
-        core.start(start, is_granted, complete, ctx);
+        core.start(start, is_granted, complete_survey, ctx);
     }
 }
 
@@ -78,9 +97,10 @@ async fn has_offsets(parts: Arc<CoordinatorParts>, znodes: Znodes) -> Result<boo
     if !topics.is_empty() || parts.config.offsets_storage != OffsetsStorage::Zookeeper {
         return Ok(!topics.is_empty());
     }
+
     let kafka = KafkaAdmin::with(parts.client.clone()).asking_once();
     let check = tokio::task::spawn_local(has_offsets_in_kafka(parts.config.group_id.clone(), kafka));
-    Ok(matches!(timeout(OTHER_STORE, check).await, Ok(Ok(true))))
+    Ok(matches!(timeout(KAFKA_CHECK_TIMEOUT, check).await, Ok(Ok(true))))
 }
 
 /// Warns if Kafka has offsets for a group that has none in ZooKeeper. A failure is no reason to delay the start,
@@ -93,6 +113,7 @@ async fn has_offsets_in_kafka(group: String, kafka: KafkaAdmin) -> bool {
             0
         }
     };
+
     if partitions > 0 {
         tracing::warn!(
             group,
@@ -103,33 +124,52 @@ async fn has_offsets_in_kafka(group: String, kafka: KafkaAdmin) -> bool {
              `troupe offsets copy --from kafka --to zookeeper --allow-lower`"
         );
     }
+
     partitions > 0
 }
 
-/// Reads a topic's nodes. With `now`, stamps the topic unless it has a stamp that belongs to existing offsets.
-async fn topic_nodes(znodes: Znodes, topic: Arc<str>, now: Option<Stamp>) -> Result<TopicNodes, ZkError> {
+/// Reads the group's nodes for a topic. With a `new_stamp`, also writes that, unless the topic has a stamp that belongs to
+/// existing offsets.
+async fn read_topic_nodes(
+    znodes: Znodes,
+    topic: Arc<str>,
+    new_stamp: Option<Stamp>,
+) -> Result<GroupTopicNodes, ZkError> {
     let offsets = znodes.stat(&znodes.paths.offsets_topic(&topic)).await?;
     let first_offset = offsets.filter(|stat| stat.num_children > 0).map(|stat| stat.czxid);
+
     let path = znodes.paths.owner_topic(&topic);
     let (data, stat) = znodes.data(&path, false).await?;
     let written = Stamp::parse(&String::from_utf8_lossy(&data));
-    let stamp = written.filter(|_| first_offset.is_some());
-    if let Some(now) = now.filter(|now| stamp.is_none() && written != Some(*now)) {
-        match znodes.set(&path, now.to_string(), stat.version).await {
-            // another member was first
+    let stamp = if first_offset.is_some() { written } else { None };
+
+    if let Some(new_stamp) = new_stamp
+        && stamp.is_none()
+        && written != Some(new_stamp)
+    {
+        match znodes.set(&path, new_stamp.to_string(), stat.version).await {
+            // A wrong version means that another member was first.
             Ok(()) | Err(ZkError::BadVersion(_)) => {}
             Err(error) => tracing::warn!(%error, "the partition count of the topic was not recorded"),
         }
     }
-    Ok(TopicNodes { first_claim: Some(stat.czxid), first_offset, stamp })
+
+    Ok(GroupTopicNodes { first_claim: Some(stat.czxid), first_offset, stamp })
 }
 
-/// The transaction that created a partition. The controller creates its node soon after the topic's node has listed it.
-async fn created(znodes: &Znodes, partition: &TopicPartition) -> Result<i64, String> {
-    let topic = paths::topic(&partition.topic);
+/// The ZooKeeper transaction that created a partition.
+///
+/// The controller creates the partition's node soon after the topic's node has listed it. Until then, the last change of
+/// the topic's node stands in for it.
+async fn creation_zxid(znodes: &Znodes, partition: &TopicPartition) -> Result<i64, String> {
     let stat = async |path: &str| znodes.stat(path).await.map_err(|error| error.to_string());
-    match stat(&format!("{topic}/partitions/{}", partition.partition)).await? {
-        Some(node) => Ok(node.czxid),
-        None => Ok(stat(&topic).await?.map_or(0, |node| node.mzxid)),
+    let topic_path = paths::topic(&partition.topic);
+    let partition_path = format!("{topic_path}/partitions/{}", partition.partition);
+
+    if let Some(partition_node) = stat(&partition_path).await? {
+        return Ok(partition_node.czxid);
     }
+
+    let topic_node = stat(&topic_path).await?;
+    Ok(topic_node.map_or(0, |node| node.mzxid))
 }

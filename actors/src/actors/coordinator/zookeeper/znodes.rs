@@ -39,33 +39,36 @@ impl Znodes {
     /// Parses the path of an owner node.
     pub fn owner_partition(&self, path: &str) -> Option<TopicPartition> {
         let rest = path.strip_prefix(&self.paths.owners())?.strip_prefix('/')?;
-        let (topic, partition) = rest.split_once('/')?;
-        Some(TopicPartition::new(topic, partition.parse().ok()?))
+        let (topic, number) = rest.split_once('/')?;
+        Some(TopicPartition::new(topic, number.parse().ok()?))
     }
 
     pub async fn register(&self, consumer_id: &str, record: String) -> Result<Registered, ZkError> {
         let path = self.paths.id(consumer_id);
         let register = Register { path: path.clone(), data: record.into_bytes() };
-        self.actor.send(register).await.unwrap_or_else(|_| Err(gone("register", &path)))
+        self.actor.send(register).await.unwrap_or_else(|_| Err(session_gone("register", &path)))
     }
 
     /// Lists the children of `path`. A missing node has none.
     pub async fn children(&self, path: &str, watch: bool) -> Result<Vec<String>, ZkError> {
         let read = ReadChildren { path: path.to_owned(), watch };
-        match self.actor.send(read).await.unwrap_or_else(|_| Err(gone("read children of", path))) {
+        let children =
+            self.actor.send(read).await.unwrap_or_else(|_| Err(session_gone("read children of", path)));
+
+        match children {
             Err(ZkError::NoNode(_)) => Ok(Vec::new()),
-            read => read,
+            children => children,
         }
     }
 
-    /// Lists the partitions of the `wanted` topics that have an owner node.
-    pub async fn owned(&self, wanted: impl Fn(&str) -> bool) -> Result<BTreeSet<TopicPartition>, ZkError> {
+    /// Lists the partitions that have an owner node, in the topics that `is_wanted` accepts.
+    pub async fn owned(&self, is_wanted: impl Fn(&str) -> bool) -> Result<BTreeSet<TopicPartition>, ZkError> {
         let mut found = BTreeSet::new();
         for topic in self.children(&self.paths.owners(), false).await? {
-            if wanted(&topic) {
+            if is_wanted(&topic) {
                 let nodes = self.children(&self.paths.owner_topic(&topic), false).await?;
                 let numbers = nodes.iter().filter_map(|node| node.parse().ok());
-                found.extend(numbers.map(|partition| TopicPartition::new(topic.as_str(), partition)));
+                found.extend(numbers.map(|number| TopicPartition::new(topic.as_str(), number)));
             }
         }
         Ok(found)
@@ -73,28 +76,29 @@ impl Znodes {
 
     pub async fn data(&self, path: &str, watch: bool) -> Result<(Vec<u8>, Stat), ZkError> {
         let read = ReadData { path: path.to_owned(), watch };
-        self.actor.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
+        self.actor.send(read).await.unwrap_or_else(|_| Err(session_gone("read", path)))
     }
 
     /// Reads a node's metadata, or `None` if the node is missing.
     pub async fn stat(&self, path: &str) -> Result<Option<Stat>, ZkError> {
         let read = ReadStat { path: path.to_owned() };
-        self.actor.send(read).await.unwrap_or_else(|_| Err(gone("read", path)))
+        self.actor.send(read).await.unwrap_or_else(|_| Err(session_gone("read", path)))
     }
 
     pub async fn create(&self, path: &str, data: String) -> Result<(), ZkError> {
         let create = CreatePersistent { session: self.epoch, path: path.to_owned(), data: data.into_bytes() };
-        self.actor.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
+        self.actor.send(create).await.unwrap_or_else(|_| Err(session_gone("create", path)))
     }
 
     pub async fn create_ephemeral(&self, path: &str, data: &str) -> Result<Claim, ZkError> {
         let create = CreateEphemeral { session: self.epoch, path: path.to_owned(), data: data.into() };
-        self.actor.send(create).await.unwrap_or_else(|_| Err(gone("create", path)))
+        self.actor.send(create).await.unwrap_or_else(|_| Err(session_gone("create", path)))
     }
 
     pub async fn set(&self, path: &str, data: String, version: i32) -> Result<(), ZkError> {
         let set = SetData { session: self.epoch, path: path.to_owned(), data: data.into_bytes(), version };
-        self.actor.send(set).await.unwrap_or_else(|_| Err(gone("set", path))).map(|_| ())
+        self.actor.send(set).await.unwrap_or_else(|_| Err(session_gone("set", path)))?;
+        Ok(())
     }
 
     pub fn unwatch(&self, path: String) {
@@ -102,18 +106,18 @@ impl Znodes {
     }
 
     /// Reads the partition's current owner.
-    pub async fn owner(&self, tp: &TopicPartition, watch: bool) -> Result<Option<Owner>, ZkError> {
-        match self.data(&self.paths.owner(tp), watch).await {
-            Ok((data, stat)) => Ok(Some(owner(&data, &stat))),
+    pub async fn owner(&self, partition: &TopicPartition, watch: bool) -> Result<Option<Owner>, ZkError> {
+        match self.data(&self.paths.owner(partition), watch).await {
+            Ok((data, stat)) => Ok(Some(parse_owner(&data, &stat))),
             Err(ZkError::NoNode(_)) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    pub async fn claim(&self, tp: &TopicPartition, thread: &ConsumerThreadId) -> ClaimAnswer {
-        match self.create_ephemeral(&self.paths.owner(tp), thread.as_str()).await {
+    pub async fn claim(&self, partition: &TopicPartition, thread: &ConsumerThreadId) -> ClaimAnswer {
+        match self.create_ephemeral(&self.paths.owner(partition), thread.as_str()).await {
             Ok(Claim::Created { .. }) => ClaimAnswer::Created,
-            Ok(Claim::Exists { data, stat }) => ClaimAnswer::Held(owner(&data, &stat)),
+            Ok(Claim::Exists { data, stat }) => ClaimAnswer::Held(parse_owner(&data, &stat)),
             Err(error) => ClaimAnswer::Unknown(error.to_string()),
         }
     }
@@ -122,27 +126,30 @@ impl Znodes {
     pub async fn rethread(
         &self,
         session: SessionNumber,
-        tp: &TopicPartition,
+        partition: &TopicPartition,
         thread: &ConsumerThreadId,
     ) -> Result<ClaimAnswer, ZkError> {
-        let path = self.paths.owner(tp);
+        let path = self.paths.owner(partition);
         let (_, stat) = self.data(&path, false).await?;
         if stat.ephemeral_owner != session.0 {
-            // watch another session's node, as a failed claim does
+            // Watch another session's node, as a failed claim does.
             let (data, stat) = self.data(&path, true).await?;
-            return Ok(ClaimAnswer::Held(owner(&data, &stat)));
+            return Ok(ClaimAnswer::Held(parse_owner(&data, &stat)));
         }
-        self.set(&path, thread.as_str().to_owned(), stat.version).await.map(|()| ClaimAnswer::Created)
+
+        self.set(&path, thread.as_str().to_owned(), stat.version).await?;
+        Ok(ClaimAnswer::Created)
     }
 
     /// Deletes an owner node only if it belongs to `session`.
-    pub async fn release(&self, session: SessionNumber, tp: &TopicPartition) -> Result<(), ZkError> {
-        let path = self.paths.owner(tp);
+    pub async fn release(&self, session: SessionNumber, partition: &TopicPartition) -> Result<(), ZkError> {
+        let path = self.paths.owner(partition);
         self.unwatch(path.clone());
+
         match self.data(&path, false).await {
             Ok((_, stat)) if stat.ephemeral_owner == session.0 => {
                 let delete = Delete { session: self.epoch, path: path.clone(), version: Some(stat.version) };
-                self.actor.send(delete).await.unwrap_or_else(|_| Err(gone("delete", &path)))
+                self.actor.send(delete).await.unwrap_or_else(|_| Err(session_gone("delete", &path)))
             }
             Ok(_) | Err(ZkError::NoNode(_)) => Ok(()),
             Err(error) => Err(error),
@@ -150,11 +157,11 @@ impl Znodes {
     }
 }
 
-fn owner(data: &[u8], stat: &Stat) -> Owner {
+fn parse_owner(data: &[u8], stat: &Stat) -> Owner {
     Owner { session: SessionNumber(stat.ephemeral_owner), thread: String::from_utf8_lossy(data).into_owned() }
 }
 
 /// The error for a request that failed because the session actor is restarting.
-fn gone(operation: &'static str, path: &str) -> ZkError {
+fn session_gone(operation: &'static str, path: &str) -> ZkError {
     ZkError::ConnectionLoss(ZkCall::new(operation, path))
 }
