@@ -37,7 +37,7 @@ pub(crate) struct Holding(pub BTreeSet<TopicPartition>);
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct CommitAnswered {
-    /// The identity that the request carried.
+    /// The member id and generation that the request carried.
     pub identity: MemberIdentity,
     /// The `host:port` of the broker that responded. Only the broker that answers the heartbeats can renew the lease.
     pub coordinator: Arc<str>,

@@ -10,7 +10,7 @@
 //! - *Talks to*: the group coordinator, also for metadata; the rebalance coordinator ([`MembershipEvent`]); the
 //!   [`Lease`]; the offset committer, through [`Membership`].
 
-mod link;
+mod coordinator_client;
 mod messages;
 mod requests;
 mod setup;
@@ -22,10 +22,10 @@ use std::time::Duration;
 use actix::prelude::*;
 use futures_util::future::{AbortHandle, abortable};
 use kafka_troupe_proto::config::ConsumerConfig;
-use kafka_troupe_proto::group::membership::{Effect, Input, MembershipMachine};
+use kafka_troupe_proto::group::membership::{Effect, Input, MembershipMachine, Request, Track};
 use tokio::sync::oneshot;
 
-use self::link::Link;
+use self::coordinator_client::CoordinatorClient;
 pub(crate) use self::messages::*;
 #[cfg(feature = "share")]
 pub(crate) use setup::new_member_id;
@@ -52,16 +52,23 @@ pub(crate) struct GroupSessionParts {
 pub(crate) struct GroupSession {
     parts: GroupSessionParts,
     machine: MembershipMachine,
-    link: Rc<Link>,
+    client: Rc<CoordinatorClient>,
+    /// The current session, from the machine's `Joined` until the member loses it or leaves.
     session: Option<SessionEpoch>,
-    /// The broker whose responses the session rests on.
-    assigner: Option<BrokerAddress>,
-    /// The latest request of each track.
+    /// The address of the broker that the machine takes for its group coordinator. The client may have moved on to another.
+    session_coordinator: Option<BrokerAddress>,
+    /// The latest request of each request sequence, indexed by [`Track`].
     requests: [Option<AbortHandle>; 2],
-    /// The next tick and its time.
-    timer: Option<(u64, SpawnHandle)>,
-    /// The senders of [`Leave`] that wait for its end.
-    leaving: Vec<oneshot::Sender<()>>,
+    timer: Option<TickTimer>,
+    /// The callers of [`Leave`], which wait until these senders are dropped.
+    leave_waiters: Vec<oneshot::Sender<()>>,
+}
+
+/// The timer of the machine's next tick.
+struct TickTimer {
+    /// When it fires, on the machine's clock.
+    at: u64,
+    handle: SpawnHandle,
 }
 
 fn millis(time: Duration) -> u64 {
@@ -78,56 +85,89 @@ impl GroupSession {
     pub fn new(parts: GroupSessionParts) -> Self {
         Self {
             machine: setup::machine(&parts),
-            link: Rc::new(Link::new(Arc::clone(&parts.config), parts.client.clone())),
-            assigner: None,
+            client: Rc::new(CoordinatorClient::new(Arc::clone(&parts.config), parts.client.clone())),
+            session_coordinator: None,
             parts,
             session: None,
             requests: [None, None],
             timer: None,
-            leaving: Vec::new(),
+            leave_waiters: Vec::new(),
         }
     }
 
     fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
         let effects = self.machine.step(now(), input);
-        let is_assigner = |it: &BrokerAddress| self.machine.coordinator() == Some(&it.address().to_string());
-        self.assigner = self.assigner.take().into_iter().chain(self.link.coordinator()).find(is_assigner);
+        self.update_session_coordinator();
+
         for effect in effects {
             self.perform(effect, ctx);
         }
+
+        self.schedule_tick(ctx);
+    }
+
+    /// Finds the broker that the machine names by `host:port`: either the previous one, or that of the last request.
+    fn update_session_coordinator(&mut self) {
+        let candidates = [self.session_coordinator.take(), self.client.coordinator()];
+        let is_named =
+            |broker: &BrokerAddress| self.machine.coordinator() == Some(&broker.address().to_string());
+        self.session_coordinator = candidates.into_iter().flatten().find(is_named);
+    }
+
+    /// Sets the timer to the time at which the machine wants its next tick. A timer for that time is kept.
+    fn schedule_tick(&mut self, ctx: &mut Context<Self>) {
         let wake_at = self.machine.wake_at();
-        if let Some((_, timer)) = self.timer.take_if(|(at, _)| Some(*at) != wake_at) {
-            ctx.cancel_future(timer);
+        if self.timer.as_ref().map(|timer| timer.at) == wake_at {
+            return;
         }
-        if let (None, Some(at)) = (self.timer, wake_at) {
-            let timer = ctx.run_later(Duration::from_millis(at.saturating_sub(now())), |this, ctx| {
+
+        if let Some(outdated) = self.timer.take() {
+            ctx.cancel_future(outdated.handle);
+        }
+
+        if let Some(at) = wake_at {
+            let delay = Duration::from_millis(at.saturating_sub(now()));
+            let handle = ctx.run_later(delay, |this, ctx| {
                 this.timer = None;
                 this.step(Input::Tick, ctx);
             });
-            self.timer = Some((at, timer));
+            self.timer = Some(TickTimer { at, handle });
         }
+    }
+
+    /// Sends a request, and passes its outcome to the machine unless the request is cancelled first.
+    fn send(&mut self, track: Track, request: Request, timeout: Duration, ctx: &mut Context<Self>) {
+        let client = Rc::clone(&self.client);
+        let (call, handle) = abortable(async move { client.call(track, request, timeout).await });
+        self.requests[track as usize] = Some(handle);
+
+        ctx.spawn(call.into_actor(self).map(|outcome, this, ctx| {
+            if let Ok(input) = outcome {
+                tracing::trace!(?input, "a request to the group coordinator has ended");
+                this.step(input, ctx);
+            }
+        }));
     }
 
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
         let group = self.parts.config.group_id.as_str();
-        // the machine emits the effects that need a session only after `Joined`
+        // The machine emits the effects that need a session only after `Joined`, so none of them sees the default.
         let session = self.session.unwrap_or_default();
+
         match effect {
             Effect::Send { lane: track, request, timeout } => {
-                let (link, timeout) = (Rc::clone(&self.link), Duration::from_millis(timeout));
-                let (call, handle) = abortable(async move { link.call(track, request, timeout).await });
-                self.requests[track as usize] = Some(handle);
-                ctx.spawn(call.into_actor(self).map(|outcome, this, ctx| {
-                    if let Ok(input) = outcome {
-                        tracing::trace!(?input, "a request to the group coordinator has ended");
-                        this.step(input, ctx);
-                    }
-                }));
+                self.send(track, request, Duration::from_millis(timeout), ctx);
             }
-            Effect::Cancel => self.requests.iter().flatten().for_each(AbortHandle::abort),
-            Effect::FindCoordinator => self.link.forget(),
+            Effect::Cancel => {
+                for request in self.requests.iter().flatten() {
+                    request.abort();
+                }
+            }
+            Effect::FindCoordinator => self.client.forget_coordinator(),
             Effect::Joined => {
-                let session = *self.session.insert(self.parts.membership.next_session());
+                let session = self.parts.membership.next_session();
+                self.session = Some(session);
+
                 let coordinator = self.machine.coordinator();
                 tracing::info!(group, session = session.0, coordinator, "joined the group");
                 self.emit(MembershipEvent::Joined { session });
@@ -146,10 +186,12 @@ impl GroupSession {
                 self.emit(MembershipEvent::Granted { session, grant });
             }
             Effect::Renewed { until } => {
-                self.parts.lease.extend_to(session, BootInstant::default() + Duration::from_millis(until));
+                let deadline = BootInstant::default() + Duration::from_millis(until);
+                self.parts.lease.extend_to(session, deadline);
             }
             Effect::Lost(why) => {
-                self.close();
+                self.close_session();
+
                 let group = &self.parts.config.group_id;
                 tracing::warn!(group, session = session.0, why, "lost the membership of the group");
                 self.parts.membership.count_loss();
@@ -177,8 +219,8 @@ impl GroupSession {
             }
             Effect::Refused(why) => self.emit(MembershipEvent::Refused(why)),
             Effect::Left => {
-                self.link.forget();
-                self.leaving.clear();
+                self.client.forget_coordinator();
+                self.leave_waiters.clear();
             }
         }
     }
@@ -188,7 +230,7 @@ impl GroupSession {
     }
 
     /// Stops delivery and commits under the current session.
-    fn close(&mut self) {
+    fn close_session(&mut self) {
         if let Some(session) = self.session.take() {
             self.parts.lease.close(session);
             self.parts.membership.clear(session);
@@ -196,11 +238,14 @@ impl GroupSession {
     }
 
     /// Repeats the events that describe the current state.
-    fn repeat(&self) {
-        if let Some((session, grant)) = self.session.zip(self.machine.grant().cloned()) {
+    fn repeat_state(&self) {
+        if let Some(session) = self.session
+            && let Some(grant) = self.machine.grant()
+        {
             self.emit(MembershipEvent::Joined { session });
-            self.emit(MembershipEvent::Granted { session, grant });
+            self.emit(MembershipEvent::Granted { session, grant: grant.clone() });
         }
+
         if let Some(why) = self.machine.refusal() {
             self.emit(MembershipEvent::Refused(why.to_owned()));
         } else if let Some(why) = self.machine.failing() {
@@ -214,7 +259,9 @@ impl Drop for GroupSession {
         if self.session.is_some() {
             self.parts.membership.count_loss();
         }
-        self.close();
+        self.close_session();
+
+        // A restarted actor joins under the same member id.
         self.parts.membership.keep_member_id(self.machine.member_id());
     }
 }
@@ -229,7 +276,7 @@ impl Handler<Join> for GroupSession {
     type Result = ();
 
     fn handle(&mut self, Join { topics }: Join, ctx: &mut Self::Context) {
-        self.repeat();
+        self.repeat_state();
         self.step(Input::Subscribe(topics), ctx);
     }
 }
@@ -269,10 +316,12 @@ impl Handler<Leave> for GroupSession {
 
     fn handle(&mut self, _: Leave, ctx: &mut Self::Context) -> Self::Result {
         let (sender, left) = oneshot::channel();
-        self.leaving.push(sender);
+        self.leave_waiters.push(sender);
+
         self.step(Input::Leave, ctx);
-        self.close();
-        // the sender is dropped when the member has left
+        self.close_session();
+
+        // The sender is dropped when the member has left.
         Box::pin(async move { left.await.unwrap_or_default() })
     }
 }
@@ -281,17 +330,25 @@ impl Handler<DescribeMembership> for GroupSession {
     type Result = MembershipStatus;
 
     fn handle(&mut self, _: DescribeMembership, _: &mut Self::Context) -> MembershipStatus {
-        let (machine, membership) = (&self.machine, &self.parts.membership);
+        let machine = &self.machine;
+        let membership = &self.parts.membership;
+
+        let state = match self.session {
+            Some(_) if machine.is_stable() => MembershipState::Stable,
+            Some(_) => MembershipState::Rebalancing,
+            None if machine.refusal().is_some() => MembershipState::Refused,
+            None if machine.is_active() => MembershipState::Joining,
+            None => MembershipState::Idle,
+        };
+        let coordinator = match self.session {
+            Some(_) => self.session_coordinator.clone(),
+            None => self.client.coordinator(),
+        };
+
         MembershipStatus {
-            state: match self.session {
-                Some(_) if machine.is_stable() => MembershipState::Stable,
-                Some(_) => MembershipState::Rebalancing,
-                None if machine.refusal().is_some() => MembershipState::Refused,
-                None if machine.is_active() => MembershipState::Joining,
-                None => MembershipState::Idle,
-            },
+            state,
             identity: membership.identity(),
-            coordinator: if self.session.is_some() { self.assigner.clone() } else { self.link.coordinator() },
+            coordinator,
             assignor: machine.assignor().map(str::to_owned),
             is_leader: machine.is_leader(),
             sessions: membership.sessions(),
@@ -305,7 +362,7 @@ impl Handler<Stop> for GroupSession {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
-        self.close();
+        self.close_session();
         self.parts.guard.dismiss();
         ctx.stop();
     }

@@ -41,7 +41,9 @@ pub(super) struct Exchange<'a> {
 
 impl Exchange<'_> {
     pub async fn perform(mut self, request: Request) -> Outcome {
-        let (group, instance) = (self.group(), self.instance());
+        let group = self.group();
+        let instance = self.instance();
+
         match request {
             Request::Capabilities => self.capabilities().await,
             Request::Metadata(topics) => self.metadata(&topics).await,
@@ -53,13 +55,19 @@ impl Exchange<'_> {
                 self.sync(member_id, generation, assignments).await
             }
             Request::Heartbeat { member_id: member, generation } => {
-                Ok(self.call(&HeartbeatRequest { group, generation, member, instance }).await?.error.into())
+                let response = self.call(&HeartbeatRequest { group, generation, member, instance }).await?;
+                Ok(response.error.into())
             }
             Request::Leave { member_id: member } => {
-                Ok(self.call(&LeaveGroupRequest { group, member }).await?.error.into())
+                let response = self.call(&LeaveGroupRequest { group, member }).await?;
+                Ok(response.error.into())
             }
             Request::ConsumerHeartbeat { member_id: member, epoch, rebalance_timeout, topics, owned } => {
-                let if_full = |value: &Option<String>| rebalance_timeout.and(value.as_deref()).map(Arc::from);
+                // A full heartbeat has the rebalance timeout. The others omit the settings that do not change.
+                let is_full = rebalance_timeout.is_some();
+                let if_full =
+                    |setting: &Option<String>| if is_full { setting.as_deref().map(Arc::from) } else { None };
+
                 let request = ConsumerGroupHeartbeatRequest {
                     group,
                     member,
@@ -88,6 +96,7 @@ impl Exchange<'_> {
         self.connection.call_with_timeout(request, self.timeout).await
     }
 
+    /// Turns a failure to encode or decode into an error of this connection.
     fn checked<T>(&self, coded: Result<T, WireError>) -> Result<T, ConnectionError> {
         coded.map_err(|error| ConnectionError::new(self.connection.address(), error.into()))
     }
@@ -95,22 +104,32 @@ impl Exchange<'_> {
     async fn capabilities(&mut self) -> Outcome {
         let join_version = self.connection.version_of::<JoinGroupRequest>().ok();
         let has_consumer_protocol = self.connection.version_of::<ConsumerGroupHeartbeatRequest>().is_ok();
-        let is_dictated = has_consumer_protocol && self.config.group_protocol == GroupProtocol::Consumer;
-        let session_timeout = if is_dictated { self.session_timeout().await? } else { None };
+
+        // Under KIP-848 the group sets the session timeout, and not the member.
+        let uses_group_timeout =
+            has_consumer_protocol && self.config.group_protocol == GroupProtocol::Consumer;
+        let session_timeout = if uses_group_timeout { self.session_timeout().await? } else { None };
+
         Ok(Response::Capabilities(Capabilities { join_version, has_consumer_protocol, session_timeout }))
     }
 
+    /// Reads the group's session timeout in milliseconds. Warns and returns `None` if the broker does not tell it.
     async fn session_timeout(&mut self) -> Result<Option<u64>, ConnectionError> {
         let mut error = ErrorCode::UnsupportedVersion;
         if self.connection.version_of::<DescribeConfigsRequest>().is_ok() {
-            let (name, keys) = (self.group(), Some(vec![SESSION_TIMEOUT.into()]));
-            let request = DescribeConfigsRequest { resource_type: DescribeConfigsRequest::GROUP, name, keys };
+            let request = DescribeConfigsRequest {
+                resource_type: DescribeConfigsRequest::GROUP,
+                name: self.group(),
+                keys: Some(vec![SESSION_TIMEOUT.into()]),
+            };
             let response = self.call(&request).await?;
+
             if let Some(Ok(timeout @ 1..)) = response.value(SESSION_TIMEOUT).map(str::parse::<u32>) {
                 return Ok(Some(timeout.into()));
             }
-            error = response.results.first().map_or(ErrorCode::None, |it| it.error);
+            error = response.results.first().map_or(ErrorCode::None, |result| result.error);
         }
+
         let error = if error.is_ok() { "the broker reports no value".to_owned() } else { error.to_string() };
         tracing::warn!(
             group = self.config.group_id,
@@ -122,15 +141,19 @@ impl Exchange<'_> {
     }
 
     async fn metadata(&mut self, topics: &Topics) -> Outcome {
-        let request = metadata_request(self.connection.version_of::<MetadataRequest>()?, Some(topics));
+        let version = self.connection.version_of::<MetadataRequest>()?;
+        let request = metadata_request(version, Some(topics));
         let response = self.call(&request).await?;
         self.connection.check_cluster(&response)?;
+
         if response.brokers.is_empty() {
-            // the broker has not heard from its controller, and would report every topic as missing
+            // The broker has not heard from its controller, and would report every topic as missing.
             return Ok(ErrorCode::CoordinatorNotAvailable.into());
         }
-        let (mut existing, mut denied) = (BTreeMap::new(), Topics::new());
-        for topic in response.topics.into_iter().filter(|it| topics.contains(&it.name)) {
+
+        let mut existing = BTreeMap::new();
+        let mut denied = Topics::new();
+        for topic in response.topics.into_iter().filter(|topic| topics.contains(&topic.name)) {
             if topic.error == ErrorCode::TopicAuthorizationFailed {
                 denied.insert(topic.name);
             } else if let Ok(partitions @ 1..) = i32::try_from(topic.partitions.len()) {
@@ -141,13 +164,18 @@ impl Exchange<'_> {
     }
 
     async fn describe(&mut self) -> Outcome {
-        let response = self.call(&DescribeGroupsRequest { groups: vec![self.group()] }).await?;
+        let request = DescribeGroupsRequest { groups: vec![self.group()] };
+        let response = self.call(&request).await?;
+
         Ok(match response.groups.into_iter().next() {
             Some(group) if !group.error.is_ok() => group.error.into(),
             Some(group) if &*group.state == "Stable" => {
-                let shares =
-                    group.members.into_iter().flat_map(|it| ConsumerAssignment::decode(it.assignment));
-                Response::Described(Some(shares.flat_map(|it| it.partitions).collect_tree()))
+                let assignments = group
+                    .members
+                    .into_iter()
+                    .filter_map(|member| ConsumerAssignment::decode(member.assignment).ok());
+                let assigned = assignments.flat_map(|assignment| assignment.partitions).collect_tree();
+                Response::Described(Some(assigned))
             }
             _ => Response::Described(None),
         })
@@ -166,8 +194,12 @@ impl Exchange<'_> {
             generation: member.generation,
             rack: self.config.client_rack.as_deref().map(Arc::from),
         };
-        let protocols =
-            assignors.iter().map(|it| Ok((it.protocol_name().into(), subscription.encode(!it.is_eager())?)));
+        let protocols = assignors.iter().map(|assignor| {
+            let name = assignor.protocol_name().into();
+            let metadata = subscription.encode(!assignor.is_eager())?;
+            Ok((name, metadata))
+        });
+
         let request = JoinGroupRequest {
             group: self.group(),
             session_timeout_ms: wire_millis(session_timeout),
@@ -178,6 +210,7 @@ impl Exchange<'_> {
             reason: None,
         };
         let response = self.call(&request).await?;
+
         Ok(match response.error {
             ErrorCode::None => Response::Joined(Round {
                 is_leader: response.leader == response.member,
@@ -201,10 +234,17 @@ impl Exchange<'_> {
         assignments: BTreeMap<Arc<str>, Partitions>,
     ) -> Outcome {
         let encoded = assignments.into_iter().map(|(member, share)| Ok((member, encode_assignment(&share)?)));
-        let (group, instance, assignments) =
-            (self.group(), self.instance(), self.checked(encoded.collect())?);
-        let response =
-            self.call(&SyncGroupRequest { group, generation, member, instance, assignments }).await?;
+        let assignments = self.checked(encoded.collect())?;
+
+        let request = SyncGroupRequest {
+            group: self.group(),
+            generation,
+            member,
+            instance: self.instance(),
+            assignments,
+        };
+        let response = self.call(&request).await?;
+
         Ok(match response.error {
             ErrorCode::None => {
                 let assignment = self.checked(ConsumerAssignment::decode(response.assignment))?;
@@ -216,13 +256,12 @@ impl Exchange<'_> {
 
     async fn consumer_heartbeat(&mut self, request: &ConsumerGroupHeartbeatRequest) -> Outcome {
         let response = self.call(request).await?;
-        let ids =
-            |(topic, partitions): (TopicId, Vec<i32>)| partitions.into_iter().map(move |it| (topic, it));
+
         Ok(match response.error {
             ErrorCode::None => Response::ConsumerHeartbeat {
                 epoch: response.epoch,
                 interval: u64::try_from(response.heartbeat_interval_ms).unwrap_or(0),
-                assignment: response.assignment.map(|topics| topics.into_iter().flat_map(ids).collect_tree()),
+                assignment: response.assignment.map(partition_ids),
             },
             code => Response::Error { code, message: response.message },
         })
@@ -233,6 +272,7 @@ fn wire_millis(millis: u64) -> i32 {
     i32::try_from(millis).unwrap_or(i32::MAX)
 }
 
+/// Groups partitions by their topic, as ConsumerGroupHeartbeat lists them.
 fn by_topic(partitions: PartitionIds) -> Vec<(TopicId, Vec<i32>)> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for (topic, partition) in partitions {
@@ -241,12 +281,35 @@ fn by_topic(partitions: PartitionIds) -> Vec<(TopicId, Vec<i32>)> {
     topics.into_iter().collect()
 }
 
+/// The inverse of [`by_topic`].
+fn partition_ids(topics: Vec<(TopicId, Vec<i32>)>) -> PartitionIds {
+    let ids = topics
+        .into_iter()
+        .flat_map(|(topic, partitions)| partitions.into_iter().map(move |partition| (topic, partition)));
+    ids.collect_tree()
+}
+
+/// Decodes a member of a JoinGroup response.
+///
 /// A member with an invalid subscription receives nothing, so that it cannot block the group.
 fn subscriber(JoinedMember { member: id, instance, metadata }: JoinedMember) -> Subscriber {
-    let subscription = ConsumerSubscription::decode(metadata).unwrap_or_else(|error| {
-        tracing::warn!(member = ?id, %error, "a member's subscription is invalid; assigning it no partitions");
-        ConsumerSubscription { topics: Vec::new(), owned: Vec::new(), generation: NO_GENERATION, rack: None }
-    });
+    let subscription = match ConsumerSubscription::decode(metadata) {
+        Ok(subscription) => subscription,
+        Err(error) => {
+            tracing::warn!(
+                member = ?id,
+                %error,
+                "a member's subscription is invalid; assigning it no partitions"
+            );
+            ConsumerSubscription {
+                topics: Vec::new(),
+                owned: Vec::new(),
+                generation: NO_GENERATION,
+                rack: None,
+            }
+        }
+    };
+
     Subscriber {
         id,
         instance_id: instance,

@@ -24,16 +24,19 @@ pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
         metadata_max_age: millis(config.metadata_max_age),
         needs_commits: parts.needs_commits,
     };
+
     let mut member_id = parts.membership.last_member_id();
     if member_id.is_empty() && config.group_protocol == GroupProtocol::Consumer {
         member_id = new_member_id().into();
     }
+
     MembershipMachine::new(settings, member_id)
 }
 
-/// A member id for KIP-848 or a share group. It ignores `consumer.id`, because two processes with one id would read the same partitions.
+/// A member id for KIP-848 or a share group. It ignores `consumer.id`, because two processes with one id would read the
+/// same partitions.
 pub(crate) fn new_member_id() -> String {
-    // `RandomState` is seeded by the operating system
+    // `RandomState` is seeded by the operating system.
     let random = RandomState::new();
     format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
 }

@@ -17,10 +17,11 @@ use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection, Unanswer
 
 /// The least time to find the group coordinator and connect to it, however short the request's timeout is.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The interval at which a member checks that its pending request is still at the coordinator.
-const RECHECK: Duration = Duration::from_secs(10);
+/// How often a member checks that the broker which holds its pending request is still the group coordinator.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) struct Link {
+/// Finds the group coordinator, and sends it the requests of one member.
+pub(super) struct CoordinatorClient {
     config: Arc<ConsumerConfig>,
     client: ClusterClient,
     key: CoordinatorKey,
@@ -29,7 +30,7 @@ pub(super) struct Link {
     coordinator: RefCell<Option<BrokerAddress>>,
 }
 
-impl Link {
+impl CoordinatorClient {
     pub fn new(config: Arc<ConsumerConfig>, client: ClusterClient) -> Self {
         let key = CoordinatorKey::Group(config.group_id.as_str().into());
         Self { config, client, key, meter: ActorMeter::current(), coordinator: RefCell::default() }
@@ -40,7 +41,7 @@ impl Link {
     }
 
     /// Makes the next request look up the coordinator.
-    pub fn forget(&self) {
+    pub fn forget_coordinator(&self) {
         if let Some(broker) = self.coordinator.take() {
             self.client.cluster.forget_coordinator(&self.key, &broker);
         }
@@ -48,30 +49,34 @@ impl Link {
 
     /// Sends a request to the coordinator, and returns the outcome as the machine's input.
     pub async fn call(&self, track: Track, request: Request, timeout: Duration) -> Input {
-        // the responses to these two wait for the other members
+        // The responses to JoinGroup and SyncGroup wait for the other members, so the meter does not count these requests.
         let is_rebalance = matches!(request, Request::Join { .. } | Request::Sync { .. });
-        let _request = (!is_rebalance).then(|| self.meter.begin_request());
+        let _request = if is_rebalance { None } else { Some(self.meter.begin_request()) };
 
         let mut connection = match Box::pin(self.open(timeout)).await {
             Ok(connection) => connection,
-            Err(errors) => return failure(track, errors),
+            Err(errors) => return failure_input(track, errors),
         };
-        let (broker, coordinator) = (connection.broker.clone(), Arc::from(connection.address()));
+        let broker = connection.broker.clone();
+        let coordinator = Arc::from(connection.address());
+
         let exchange = Exchange { connection: &mut connection, config: &self.config, timeout };
         let outcome = tokio::select! {
             biased;
             outcome = Box::pin(exchange.perform(request)) => outcome,
             () = Box::pin(self.moved_from(&broker)) => Ok(ErrorCode::NotCoordinator.into()),
         };
+
         match outcome {
             Ok(response) => Input::Answered { lane: track, coordinator, response },
-            Err(error) => failure(track, Unanswered(vec![error])),
+            Err(error) => failure_input(track, Unanswered(vec![error])),
         }
     }
 
     async fn open(&self, timeout: Duration) -> Result<Connection, Unanswered> {
         let mut client = self.client.clone();
         client.options.socket_timeout = client.options.socket_timeout.min(timeout.max(MIN_TIMEOUT));
+
         let broker = client.coordinator(&self.key).await?;
         self.coordinator.replace(Some(broker.clone()));
         client.connect(&broker).await.map_err(|error| Unanswered(vec![error]))
@@ -81,22 +86,27 @@ impl Link {
     /// would otherwise wait for the whole rebalance timeout.
     async fn moved_from(&self, broker: &BrokerAddress) {
         loop {
-            sleep(RECHECK).await;
-            if self.client.find_coordinator(&self.key).await.is_ok_and(|found| found != *broker) {
+            sleep(RECHECK_INTERVAL).await;
+
+            let found = self.client.find_coordinator(&self.key).await;
+            if found.is_ok_and(|coordinator| coordinator != *broker) {
                 return;
             }
         }
     }
 }
 
-fn failure(track: Track, errors: Unanswered) -> Input {
+/// Translates a request without a response into an input of the machine. A broker's refusal counts as a response.
+fn failure_input(track: Track, errors: Unanswered) -> Input {
     use ConnectionProblem::{NoCommonVersion, OtherCluster, Security, Wire};
+
     if let Some((address, error)) = errors.refusal() {
         return Input::Answered { lane: track, coordinator: address.into(), response: error.into() };
     }
-    let mut problems = errors.0.iter().map(|it| &it.problem);
-    let is_urgent =
-        problems.any(|it| matches!(it, Security(_) | OtherCluster { .. } | NoCommonVersion { .. } | Wire(_)));
+
+    let is_urgent = errors.0.iter().any(|error| {
+        matches!(error.problem, Security(_) | OtherCluster { .. } | NoCommonVersion { .. } | Wire(_))
+    });
     let why = format!("cannot reach the group coordinator: {}", String::from(errors));
     Input::Failed { lane: track, why, is_urgent }
 }
