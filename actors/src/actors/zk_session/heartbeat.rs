@@ -7,27 +7,28 @@
 //! A reply does not prove that the leader restarted the session's timer. The leader learns of a follower's live clients
 //! only from ping replies, every half tick, and not from their writes. After a pause it may thus answer a heartbeat and
 //! still count from before the pause. So a reply only confirms earlier heartbeats: those answered at least a quarter of
-//! the timeout (half of the longest tick) before this one was sent. See [`Proof`].
+//! the timeout (half of the longest tick) before this one was sent. See [`HeartbeatHistory`].
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::News;
-use super::holder::{ClientHolder, Live};
+use super::holder::{ClientHolder, LiveSession};
 use crate::clients::zookeeper::ZkError;
 use crate::clients::zookeeper::negotiation::check_granted;
 use crate::clients::zookeeper::port::{Stat, ZkEvent};
 use crate::data::lease::BootInstant;
 
 /// Heartbeats in one session timeout.
-const PER_TIMEOUT: u32 = 6;
+const BEATS_PER_TIMEOUT: u32 = 6;
 /// The heartbeat's path until the member is registered.
 const ROOT: &str = "/";
 
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum HeartbeatOutcome {
     /// The leader honours the session.
     Alive,
     /// The leader honours the session, but the node is missing.
@@ -37,142 +38,199 @@ enum Verdict {
     Refused(ZkError),
     Expired,
     /// The client pairs replies with the wrong requests.
-    Wrong(String),
+    Mismatched(String),
+}
+
+/// When a heartbeat was sent, and when its reply arrived.
+struct AnsweredBeat {
+    sent: BootInstant,
+    answered: BootInstant,
 }
 
 /// Derives from heartbeat replies how long the session is certain to live.
-struct Proof {
+struct HeartbeatHistory {
     session_timeout: Duration,
-    /// Send and reply times of the last heartbeat that the leader is known to have counted, and of all later ones.
-    beats: VecDeque<(BootInstant, BootInstant)>,
+    /// The last heartbeat that the leader is known to have counted, followed by all later ones. Never empty.
+    beats: VecDeque<AnsweredBeat>,
 }
 
-impl Proof {
+impl HeartbeatHistory {
     /// Starts tracking a session that the leader created or revalidated after `opened`.
     fn new(session_timeout: Duration, opened: BootInstant) -> Self {
-        Self { session_timeout, beats: [(opened, opened)].into() }
+        Self { session_timeout, beats: [AnsweredBeat { sent: opened, answered: opened }].into() }
     }
 
     /// Records a reply and returns the lease deadline: 2/3 of the timeout after `sent`, but at most one timeout after
     /// the last confirmed heartbeat was sent. Assumes a timeout of at least two ticks, the server's default minimum.
-    fn lease(&mut self, sent: BootInstant, answered: BootInstant) -> BootInstant {
-        self.beats.push_back((sent, answered));
-        let quarter = self.session_timeout / 4;
-        while self.beats.get(1).is_some_and(|(_, answered)| *answered + quarter <= sent) {
+    ///
+    /// Take a timeout of 12 s, a heartbeat at 2 s, and then a pause until 11 s. The reply at 11 s confirms only the
+    /// heartbeat at 2 s, so the lease ends at 14 s and not at 19 s.
+    fn lease_deadline(&mut self, sent: BootInstant, answered: BootInstant) -> BootInstant {
+        self.beats.push_back(AnsweredBeat { sent, answered });
+
+        let confirmation_delay = self.session_timeout / 4;
+        let is_confirmed = |beat: &AnsweredBeat| beat.answered + confirmation_delay <= sent;
+        while self.beats.get(1).is_some_and(is_confirmed) {
             self.beats.pop_front();
         }
-        let known = self.beats[0].0;
-        (sent + self.session_timeout * 2 / 3).min(known + self.session_timeout)
+
+        let regular_deadline = sent + self.session_timeout * 2 / 3;
+        let earliest_expiry = self.beats[0].sent + self.session_timeout;
+        regular_deadline.min(earliest_expiry)
     }
 }
 
 /// Sends heartbeats until the session ends, and extends the lease with each reply.
-pub(super) async fn beat(live: Arc<Live>, opened: BootInstant, holder: Weak<ClientHolder>) {
+pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: Weak<ClientHolder>) {
     let mut session_timeout = live.client.session_timeout();
     let mut unanswered_since = None;
-    let mut proof = Proof::new(session_timeout, opened);
+    let mut history = HeartbeatHistory::new(session_timeout, opened);
+
     loop {
         let sent = BootInstant::now();
-        let since = *unanswered_since.get_or_insert(sent);
-        let patience = session_timeout.saturating_sub(sent.since(since));
-        let verdict = ask(&live, patience).await;
+        let waiting_since = *unanswered_since.get_or_insert(sent);
+        let time_left = session_timeout.saturating_sub(sent.since(waiting_since));
+        let outcome = send_heartbeat(&live, time_left).await;
         let Some(holder) = holder.upgrade() else { return };
-        // connections are opened on this thread, so no handshake begins between here and the extension of the lease
-        let (granted, negotiated) = (live.client.session_timeout(), holder.lease.shortened_at(live.session));
+
+        // A reconnect may have shortened the timeout. Connections are opened on this thread, so no handshake begins
+        // between here and the extension of the lease.
+        let granted = live.client.session_timeout();
+        let negotiated_at = holder.lease.shortened_at(live.session);
         if granted < session_timeout {
             if let Err(why) = check_granted(granted) {
                 return holder.notify(live.session, News::Lost { why });
             }
+
             let what = format!(
                 "a zookeeper server shortened the session timeout from {session_timeout:?} to {granted:?}; \
                  check its maxSessionTimeout"
             );
             holder.notify(live.session, News::Warning(what));
-            (session_timeout, proof) = (granted, Proof::new(granted, negotiated.unwrap_or(opened)));
+            session_timeout = granted;
+            history = HeartbeatHistory::new(granted, negotiated_at.unwrap_or(opened));
         }
-        if let Verdict::Refused(error) = &verdict
-            && since == sent
+
+        // A refusal is logged only if no earlier heartbeat is unanswered, so that a series of them is logged once.
+        if let HeartbeatOutcome::Refused(error) = &outcome
+            && waiting_since == sent
         {
             holder.notify(live.session, News::Warning(error.to_string()));
         }
-        match verdict {
-            Verdict::Alive | Verdict::Missing => {
+
+        match outcome {
+            HeartbeatOutcome::Alive | HeartbeatOutcome::Missing => {
                 unanswered_since = None;
-                // a reply from the previous connection proves nothing about the new timeout
-                let is_outdated = negotiated >= Some(sent);
-                let lease = (!is_outdated).then(|| proof.lease(sent, BootInstant::now()));
-                if !answered(&live, &holder, lease, verdict == Verdict::Missing) {
-                    return;
+
+                if negotiated_at >= Some(sent) {
+                    // A reply from the previous connection proves nothing about the new timeout. So it does not extend
+                    // the lease, and another heartbeat follows at once.
+                    live.wake.notify_one();
+                } else {
+                    let deadline = history.lease_deadline(sent, BootInstant::now());
+                    if extend_lease(&live, &holder, deadline).is_break() {
+                        return;
+                    }
+                }
+
+                if outcome == HeartbeatOutcome::Missing {
+                    holder.notify(live.session, News::RegistrationMissing);
                 }
             }
-            Verdict::Unanswered | Verdict::Refused(_)
-                if BootInstant::now().since(since) < session_timeout => {}
-            Verdict::Unanswered | Verdict::Refused(_) => {
-                let why = format!("no heartbeat answered for {session_timeout:?}");
-                return holder.notify(live.session, News::Lost { why });
+            HeartbeatOutcome::Unanswered | HeartbeatOutcome::Refused(_) => {
+                if BootInstant::now().since(waiting_since) >= session_timeout {
+                    let why = format!("no heartbeat answered for {session_timeout:?}");
+                    return holder.notify(live.session, News::Lost { why });
+                }
             }
-            Verdict::Expired => return holder.notify(live.session, News::Client(ZkEvent::Expired)),
-            Verdict::Wrong(why) => return holder.notify(live.session, News::Lost { why }),
+            HeartbeatOutcome::Expired => return holder.notify(live.session, News::Client(ZkEvent::Expired)),
+            HeartbeatOutcome::Mismatched(why) => return holder.notify(live.session, News::Lost { why }),
         }
+
+        // Dropping the last handle of the holder ends the client, so this task must not keep one while it sleeps.
         drop(holder);
-        let next = (session_timeout / PER_TIMEOUT).saturating_sub(BootInstant::now().since(sent));
-        // sleep until the next heartbeat is due or requested
-        let _ = timeout(next, live.wake.notified()).await;
+
+        // Sleep until the next heartbeat is due or requested.
+        let interval = session_timeout / BEATS_PER_TIMEOUT;
+        let pause = interval.saturating_sub(BootInstant::now().since(sent));
+        let _ = timeout(pause, live.wake.notified()).await;
     }
 }
 
-/// Sends one heartbeat and waits up to `patience`. After a third of the timeout it switches servers, with at least a
-/// sixth left on the lease. With a single address, which may stand for several servers, it reconnects after two thirds,
-/// when the lease has expired anyway.
-async fn ask(live: &Live, patience: Duration) -> Verdict {
+/// One stage of the wait for a heartbeat's reply. Unless the wait is over at its end, the session then leaves its server.
+struct WaitStage {
+    /// The end of the stage, counted from when the heartbeat was sent.
+    limit: Duration,
+    /// Whether the session reconnects to the same address if it has no other.
+    or_connect_again: bool,
+}
+
+/// Sends one heartbeat and waits up to `time_left` for its reply.
+///
+/// After a third of the session timeout it switches servers, with at least a sixth left on the lease. With a single address,
+/// which may stand for several servers, it reconnects after two thirds, when the lease has expired anyway.
+async fn send_heartbeat(live: &LiveSession, time_left: Duration) -> HeartbeatOutcome {
     let path = live.registered().unwrap_or_else(|| ROOT.to_owned());
     let _request = live.meter.begin_request();
     let mut answer = live.client.beat(&path);
+
     let third = live.client.session_timeout() / 3;
-    let (asked, mut verdict) = (Instant::now(), Verdict::Unanswered);
-    for (limit, or_connect_again) in [(third, false), (third * 2, true), (patience, true)] {
-        if let Ok(answer) = timeout_at(asked + patience.min(limit), &mut answer).await {
-            verdict = judge(answer);
+    let stages = [
+        WaitStage { limit: third, or_connect_again: false },
+        WaitStage { limit: third * 2, or_connect_again: true },
+        WaitStage { limit: time_left, or_connect_again: true },
+    ];
+
+    let sent = Instant::now();
+    let mut outcome = HeartbeatOutcome::Unanswered;
+    for stage in stages {
+        if let Ok(answer) = timeout_at(sent + time_left.min(stage.limit), &mut answer).await {
+            outcome = classify(answer);
             break;
         }
-        if limit < patience {
-            live.client.leave_server(or_connect_again);
+        if stage.limit < time_left {
+            live.client.leave_server(stage.or_connect_again);
         }
     }
-    if verdict == Verdict::Missing && live.forget_registered(&path) {
-        return Verdict::Missing;
+
+    if outcome == HeartbeatOutcome::Missing {
+        let was_registration = live.forget_registered(&path);
+        if !was_registration {
+            // A missing node that is not our registration still proves that the leader replied.
+            return HeartbeatOutcome::Alive;
+        }
     }
-    // a missing node that is not our registration still proves that the leader replied
-    if verdict == Verdict::Missing { Verdict::Alive } else { verdict }
+    outcome
 }
 
-fn judge(answer: Result<Stat, ZkError>) -> Verdict {
+fn classify(answer: Result<Stat, ZkError>) -> HeartbeatOutcome {
     match answer {
-        // the leader checks the ACL before the version
-        Err(ZkError::BadVersion(_) | ZkError::NoAuth(_)) => Verdict::Alive,
-        Err(ZkError::NoNode(_)) => Verdict::Missing,
-        Err(ZkError::ConnectionLoss(_) | ZkError::Timeout { .. }) => Verdict::Unanswered,
-        Err(ZkError::SessionExpired(_)) => Verdict::Expired,
-        Err(error @ ZkError::Refused(_)) => Verdict::Refused(error),
-        Err(other) => Verdict::Wrong(other.to_string()),
-        Ok(stat) => {
-            Verdict::Wrong(format!("a heartbeat write unexpectedly succeeded with version {}", stat.version))
-        }
+        // The leader checks the ACL before the version.
+        Err(ZkError::BadVersion(_) | ZkError::NoAuth(_)) => HeartbeatOutcome::Alive,
+        Err(ZkError::NoNode(_)) => HeartbeatOutcome::Missing,
+        Err(ZkError::ConnectionLoss(_) | ZkError::Timeout { .. }) => HeartbeatOutcome::Unanswered,
+        Err(ZkError::SessionExpired(_)) => HeartbeatOutcome::Expired,
+        Err(error @ ZkError::Refused(_)) => HeartbeatOutcome::Refused(error),
+        Err(other) => HeartbeatOutcome::Mismatched(other.to_string()),
+        Ok(stat) => HeartbeatOutcome::Mismatched(format!(
+            "a heartbeat write unexpectedly succeeded with version {}",
+            stat.version
+        )),
     }
 }
 
-/// Extends the lease, or without one requests another heartbeat, and reports changes. False when the session is over.
-fn answered(live: &Live, holder: &ClientHolder, lease: Option<BootInstant>, missing: bool) -> bool {
-    match lease {
-        None => live.wake.notify_one(),
-        Some(until) if !holder.lease.extend_to(live.session, until) => return false,
-        Some(_) if live.verify() => holder.notify(live.session, News::Verified),
-        Some(_) => {}
+/// Extends the lease, and reports the first reply on a connection. Breaks if the lease is closed, which ends the session.
+fn extend_lease(live: &LiveSession, holder: &ClientHolder, deadline: BootInstant) -> ControlFlow<()> {
+    let is_open = holder.lease.extend_to(live.session, deadline);
+    if !is_open {
+        return ControlFlow::Break(());
     }
-    if missing {
-        holder.notify(live.session, News::RegistrationMissing);
+
+    let is_first_reply = live.verify();
+    if is_first_reply {
+        holder.notify(live.session, News::Verified);
     }
-    true
+    ControlFlow::Continue(())
 }
 
 #[cfg(test)]
@@ -183,21 +241,21 @@ mod tests {
     #[test]
     fn only_an_answer_of_the_leader_is_alive() {
         let call = || ZkCall::new("set data of", "/x");
-        assert_eq!(judge(Err(ZkError::BadVersion(call()))), Verdict::Alive);
-        assert_eq!(judge(Err(ZkError::NoAuth(call()))), Verdict::Alive);
-        assert_eq!(judge(Err(ZkError::NoNode(call()))), Verdict::Missing);
-        assert_eq!(judge(Err(ZkError::ConnectionLoss(call()))), Verdict::Unanswered);
-        assert_eq!(judge(Err(ZkError::SessionExpired(call()))), Verdict::Expired);
-        assert!(matches!(judge(Err(ZkError::NodeExists(call()))), Verdict::Wrong(_)));
-        assert!(matches!(judge(Ok(Stat::new(1, 1, 7, 0))), Verdict::Wrong(_)));
+        assert_eq!(classify(Err(ZkError::BadVersion(call()))), HeartbeatOutcome::Alive);
+        assert_eq!(classify(Err(ZkError::NoAuth(call()))), HeartbeatOutcome::Alive);
+        assert_eq!(classify(Err(ZkError::NoNode(call()))), HeartbeatOutcome::Missing);
+        assert_eq!(classify(Err(ZkError::ConnectionLoss(call()))), HeartbeatOutcome::Unanswered);
+        assert_eq!(classify(Err(ZkError::SessionExpired(call()))), HeartbeatOutcome::Expired);
+        assert!(matches!(classify(Err(ZkError::NodeExists(call()))), HeartbeatOutcome::Mismatched(_)));
+        assert!(matches!(classify(Ok(Stat::new(1, 1, 7, 0))), HeartbeatOutcome::Mismatched(_)));
     }
 
     /// The lease deadlines of a 12 s session, given its start and each heartbeat's send and reply time, in seconds.
     fn leases<const N: usize>(opened: u64, beats: [(u64, u64); N]) -> [u64; N] {
         let second = |seconds| BootInstant::default() + Duration::from_secs(seconds);
-        let mut proof = Proof::new(Duration::from_secs(12), second(opened));
+        let mut history = HeartbeatHistory::new(Duration::from_secs(12), second(opened));
         beats.map(|(sent, answered)| {
-            proof.lease(second(sent), second(answered)).since(BootInstant::default()).as_secs()
+            history.lease_deadline(second(sent), second(answered)).since(BootInstant::default()).as_secs()
         })
     }
 

@@ -6,19 +6,19 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
-use super::News;
-use super::SessionNews;
-use super::ZkSession;
-use super::heartbeat;
 use super::watches::Watches;
+use super::{News, SessionNews, ZkSession, heartbeat};
 use crate::base::actor_meter::{ActorMeter, Counter};
 use crate::base::mailbox::WeakAddress;
 use crate::base::sync::lock;
 use crate::clients::zookeeper::port::{EventSink, NodeChange, ZkClient, ZkEvent};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 
+/// The `ephemeral_owner` of a persistent node.
+pub(super) const NO_OWNER: i64 = 0;
+
 /// Holds the current session's client, the requested watches and the lease. Create one per consumer and pass it to each
-/// instance of its [`ZkSession`](super::ZkSession). Dropping the last handle ends the client.
+/// instance of its [`ZkSession`]. Dropping the last handle ends the client.
 pub struct ClientHolder {
     pub(super) lease: Arc<Lease>,
     pub(super) watches: Watches,
@@ -33,7 +33,7 @@ pub struct ClientHolder {
 #[derive(Default)]
 struct Inner {
     last_session: SessionEpoch,
-    live: Option<Arc<Live>>,
+    live: Option<Arc<LiveSession>>,
     /// The running actor. The reference is weak because the actor owns this holder.
     actor: Option<WeakAddress<ZkSession>>,
     /// Ids of our earlier sessions: their nodes are not ours any more.
@@ -61,13 +61,13 @@ impl ClientHolder {
         self.inner().actor = Some(actor);
     }
 
-    pub(super) fn live(&self) -> Option<Arc<Live>> {
+    pub(super) fn live(&self) -> Option<Arc<LiveSession>> {
         self.inner().live.clone()
     }
 
     /// Whether the session has ended and no actor has replaced it yet.
     pub fn is_over(&self) -> bool {
-        self.live().is_some_and(|live| live.over.load(Ordering::Acquire))
+        self.live().is_some_and(|live| live.has_ended.load(Ordering::Acquire))
     }
 
     pub(super) fn next_session(&self) -> SessionEpoch {
@@ -93,15 +93,17 @@ impl ClientHolder {
         opened: BootInstant,
         client: Arc<dyn ZkClient>,
     ) {
-        let live = Arc::new(Live::new(session, client, self.inner().past_ids.clone()));
+        let live = Arc::new(LiveSession::new(session, client, self.inner().past_ids.clone()));
         self.inner().live = Some(live.clone());
+
         let beat = heartbeat::beat(live.clone(), opened, Arc::downgrade(self));
         live.client.spawn(Box::pin(beat));
     }
 
     /// Closes the lease of `session` permanently and removes its client.
-    pub(super) fn retire(&self, session: SessionEpoch) -> Option<Arc<Live>> {
+    pub(super) fn retire(&self, session: SessionEpoch) -> Option<Arc<LiveSession>> {
         self.lease.close(session);
+
         let mut inner = self.inner();
         let live = inner.live.take_if(|live| live.session == session)?;
         inner.past_ids.extend(live.id());
@@ -113,10 +115,11 @@ impl ClientHolder {
         if news.ends_the_session() {
             self.lease.close(session);
             if let Some(live) = self.live().filter(|live| live.session == session) {
-                live.over.store(true, Ordering::Release);
+                live.has_ended.store(true, Ordering::Release);
             }
         }
-        // release the lock before sending, so that a busy arbiter cannot prolong it
+
+        // The lock is released before the message is sent, so that a busy arbiter cannot prolong it.
         let actor = self.inner().actor.as_ref().and_then(WeakAddress::upgrade);
         if let Some(actor) = actor {
             actor.do_send(SessionNews { session, news });
@@ -125,11 +128,13 @@ impl ClientHolder {
 
     /// Applies the part of an event that must not wait for a mailbox, then forwards the event to the actor.
     fn client_event(&self, session: SessionEpoch, event: ZkEvent) {
-        if let Some(live) = self.live().filter(|live| live.session == session)
-            && live.note(&event)
-        {
-            self.notify(session, News::RegistrationMissing);
+        if let Some(live) = self.live().filter(|live| live.session == session) {
+            let has_deleted_registration = live.apply_event(&event);
+            if has_deleted_registration {
+                self.notify(session, News::RegistrationMissing);
+            }
         }
+
         self.notify(session, News::Client(event));
     }
 }
@@ -144,20 +149,20 @@ impl Drop for ClientHolder {
 }
 
 /// The client and state of one session.
-pub(super) struct Live {
+pub(super) struct LiveSession {
     pub(super) session: SessionEpoch,
     pub(super) client: Arc<dyn ZkClient>,
     /// The actor's meter, for the tasks that run on the client's runtime.
     pub(super) meter: ActorMeter,
     /// Set when the session ends, so that a restarted actor notices.
-    pub(super) over: AtomicBool,
+    pub(super) has_ended: AtomicBool,
     /// Requests an immediate heartbeat.
     pub(super) wake: Notify,
     /// Wakes a registration that waits for another session's node to be deleted.
     pub(super) retry_registration: Notify,
-    /// Owner nodes that are being claimed or released.
+    /// The number of owner nodes that are being claimed or released.
     claims: AtomicUsize,
-    facts: Mutex<Facts>,
+    facts: Mutex<SessionFacts>,
 }
 
 /// The state of a session's latest connection.
@@ -171,40 +176,42 @@ enum Connection {
     Lost,
 }
 
+/// What the client's events and replies have shown about a session.
 #[derive(Default)]
-struct Facts {
+struct SessionFacts {
     connection: Connection,
     /// The session's id, once it has been read from one of our ephemeral nodes.
     id: Option<i64>,
-    /// Our ids node, once registered.
+    /// The path of our node under `ids`, once registered.
     registered: Option<String>,
     /// The paths of creates with an unknown outcome.
     in_doubt: BTreeSet<String>,
+    /// The ids of our earlier sessions, whose nodes may still exist but are not ours.
     past_ids: BTreeSet<i64>,
 }
 
-impl Live {
+impl LiveSession {
     fn new(session: SessionEpoch, client: Arc<dyn ZkClient>, past_ids: BTreeSet<i64>) -> Self {
         Self {
             session,
             client,
-            over: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
             wake: Notify::new(),
             retry_registration: Notify::new(),
             meter: ActorMeter::current(),
             claims: AtomicUsize::new(0),
-            facts: Mutex::new(Facts { past_ids, ..Facts::default() }),
+            facts: Mutex::new(SessionFacts { past_ids, ..SessionFacts::default() }),
         }
     }
 
-    fn facts(&self) -> MutexGuard<'_, Facts> {
+    fn facts(&self) -> MutexGuard<'_, SessionFacts> {
         lock(&self.facts)
     }
 
     /// Counts a claim or release as in flight until the guard is dropped.
-    pub(super) fn claiming(self: &Arc<Self>) -> Claiming {
+    pub(super) fn begin_claim(self: &Arc<Self>) -> ClaimGuard {
         self.claims.fetch_add(1, Ordering::AcqRel);
-        Claiming(self.clone())
+        ClaimGuard(self.clone())
     }
 
     /// The number of claims and releases in flight.
@@ -213,7 +220,7 @@ impl Live {
     }
 
     /// Applies an event. Returns whether it deleted our registration.
-    fn note(&self, event: &ZkEvent) -> bool {
+    fn apply_event(&self, event: &ZkEvent) -> bool {
         match event {
             ZkEvent::Connected => {
                 self.facts().connection = Connection::Unverified;
@@ -268,11 +275,12 @@ impl Live {
     }
 
     /// Records that a create at `path` has an unknown outcome, so a node there may be ours.
-    pub(super) fn doubt(&self, path: &str) {
+    pub(super) fn mark_in_doubt(&self, path: &str) {
         self.facts().in_doubt.insert(path.to_owned());
     }
 
-    pub(super) fn settle(&self, path: &str) {
+    /// Records that the outcome of a create at `path` is known.
+    pub(super) fn clear_doubt(&self, path: &str) {
         self.facts().in_doubt.remove(path);
     }
 
@@ -280,14 +288,14 @@ impl Live {
     /// session's id is unknown.
     pub(super) fn may_be_ours(&self, path: &str, owner: i64) -> bool {
         let facts = self.facts();
-        facts.in_doubt.contains(path) && owner != 0 && !facts.past_ids.contains(&owner)
+        facts.in_doubt.contains(path) && owner != NO_OWNER && !facts.past_ids.contains(&owner)
     }
 }
 
 /// The guard of a claim or release in flight.
-pub(super) struct Claiming(Arc<Live>);
+pub(super) struct ClaimGuard(Arc<LiveSession>);
 
-impl Drop for Claiming {
+impl Drop for ClaimGuard {
     fn drop(&mut self) {
         self.0.claims.fetch_sub(1, Ordering::AcqRel);
     }

@@ -46,7 +46,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 pub use self::holder::ClientHolder;
-use self::holder::Live;
+use self::holder::LiveSession;
 pub use self::messages::*;
 use self::port::{ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
 use self::watches::{WatchKey, WatchKind};
@@ -72,7 +72,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 struct Opened {
     session: SessionEpoch,
     /// When the attempt began.
-    at: BootInstant,
+    began: BootInstant,
     result: Result<Arc<dyn ZkClient>, ZkError>,
 }
 
@@ -122,7 +122,7 @@ pub struct ZkSession {
     guard: Option<ExitGuard>,
     subscribers: Vec<Outlet<SessionEvent>>,
     /// Pending [`WaitConnected`] requests.
-    waiting: Vec<oneshot::Sender<Result<SessionEpoch, ZkError>>>,
+    connect_waiters: Vec<oneshot::Sender<Result<SessionEpoch, ZkError>>>,
     /// The reported state. Once it is `Closed`, an `Opened` is discarded.
     state: SessionState,
     /// The error of a failed first connect.
@@ -154,61 +154,81 @@ impl ZkSession {
             holder,
             guard,
             subscribers: Vec::new(),
-            waiting: Vec::new(),
+            connect_waiters: Vec::new(),
             state: SessionState::Connecting,
             failure: None,
         }
     }
 
     fn open(&mut self, ctx: &mut Context<Self>) {
-        let (session, at) = (self.holder.next_session(), BootInstant::now());
+        let session = self.holder.next_session();
+        let began = BootInstant::now();
         let spec =
             ConnectSpec { lease: Some(self.holder.lease.clone()), ..ConnectSpec::new(session, &self.config) };
         let opening = self.connector.connect(spec, self.holder.sink(session));
+
         let actor = Address::of(ctx);
-        // if the actor has stopped, the message is dropped, which ends the client
-        tasks::spawn_local(async move { actor.do_send(Opened { session, at, result: opening.await }) });
+        tasks::spawn_local(async move {
+            let result = opening.await;
+            // If the actor has stopped, the message is dropped, which ends the client.
+            actor.do_send(Opened { session, began, result });
+        });
     }
 
     /// Abandons `session` and opens a new one.
-    fn renew(&mut self, session: SessionEpoch, why: &str, ctx: &mut Context<Self>) {
+    fn replace_session(&mut self, session: SessionEpoch, why: &str, ctx: &mut Context<Self>) {
         let Some(live) = self.holder.retire(session) else { return };
         tracing::warn!(session = session.0, why, "zookeeper session ended; opening a new one");
         self.holder.lost_sessions.add(1);
         close_in_background(live);
+
         self.state = SessionState::Connecting;
         self.publish(&SessionEvent::Expired { session });
         self.open(ctx);
     }
 
-    fn verified(&mut self, session: SessionEpoch, live: Arc<Live>) {
-        if self.holder.ever_connected.swap(true, Ordering::Relaxed) {
+    /// Announces a connection on which the first heartbeat was answered, and restores its watches.
+    fn connection_verified(&mut self, session: SessionEpoch, live: Arc<LiveSession>) {
+        let is_reconnect = self.holder.ever_connected.swap(true, Ordering::Relaxed);
+        if is_reconnect {
             self.holder.reconnects.fetch_add(1, Ordering::Relaxed);
         }
+
         self.state = SessionState::Connected;
         let timeout = live.client.session_timeout();
         tracing::info!(session = session.0, servers = %self.config.servers, ?timeout, "zookeeper connected");
-        for waiting in self.waiting.drain(..) {
-            let _ = waiting.send(Ok(session));
+
+        for waiter in self.connect_waiters.drain(..) {
+            let _ = waiter.send(Ok(session));
         }
         self.publish(&SessionEvent::Connected { session });
-        live.client.clone().spawn(Box::pin(watches::reread(live, self.holder.clone())));
+        self.restore_watches(live);
     }
 
-    fn failed(&mut self, why: ZkError, ctx: &mut Context<Self>) {
-        let again = self.holder.ever_connected.load(Ordering::Relaxed);
-        // a waiting caller receives the first failure and reports it with more context
-        if again || self.waiting.is_empty() {
-            tracing::error!(error = %why, again, "failed to open a zookeeper session");
+    /// Rereads all watched nodes on the client's runtime, which sets their watches again and reports what has changed.
+    fn restore_watches(&self, live: Arc<LiveSession>) {
+        let client = live.client.clone();
+        client.spawn(Box::pin(watches::reread(live, self.holder.clone())));
+    }
+
+    /// Reports a failed connect. It is retried only if a session has been established before.
+    fn connect_failed(&mut self, why: ZkError, ctx: &mut Context<Self>) {
+        let will_retry = self.holder.ever_connected.load(Ordering::Relaxed);
+
+        // A waiting caller receives the first failure, and reports it with more context.
+        if will_retry || self.connect_waiters.is_empty() {
+            tracing::error!(error = %why, again = will_retry, "failed to open a zookeeper session");
         }
         self.publish(&SessionEvent::Failed { why: why.clone() });
-        if again {
+
+        if will_retry {
             ctx.run_later(RECONNECT_PAUSE, Self::open);
             return;
         }
+
         self.state = SessionState::Failed;
-        for waiting in self.waiting.drain(..) {
-            let _ = waiting.send(Err(why.clone()));
+        for waiter in self.connect_waiters.drain(..) {
+            let _ = waiter.send(Err(why.clone()));
         }
         self.failure = Some(why);
     }
@@ -221,30 +241,35 @@ impl ZkSession {
     }
 
     fn publish_change(&mut self, key: WatchKey) {
-        let path = key.path;
-        self.publish(&match key.kind {
-            WatchKind::Children => SessionEvent::ChildrenChanged { path },
-            WatchKind::Data => SessionEvent::DataChanged { path },
-        });
+        let event = match key.kind {
+            WatchKind::Children => SessionEvent::ChildrenChanged { path: key.path },
+            WatchKind::Data => SessionEvent::DataChanged { path: key.path },
+        };
+        self.publish(&event);
     }
 
     fn client_event(&mut self, session: SessionEpoch, event: ZkEvent, ctx: &mut Context<Self>) {
         match event {
-            ZkEvent::Connected => {} // published once a heartbeat is answered
+            // The connection is announced once a heartbeat is answered.
+            ZkEvent::Connected => {}
             ZkEvent::Suspended => {
                 tracing::warn!(session = session.0, "zookeeper connection lost");
                 self.state = SessionState::Suspended;
                 self.publish(&SessionEvent::Suspended);
             }
-            ZkEvent::Expired => self.renew(session, "expired by the ensemble", ctx),
-            // a session that never worked counts as a failed connect, which is not repeated at once
+            ZkEvent::Expired => self.replace_session(session, "expired by the ensemble", ctx),
+            // A session that never worked counts as a failed connect, which is not repeated at once.
             ZkEvent::Broken { why } if self.state == SessionState::Connecting => {
-                self.holder.retire(session).into_iter().for_each(close_in_background);
-                self.failed(ZkError::Connect { connect: self.config.servers.to_string(), why }, ctx);
+                if let Some(live) = self.holder.retire(session) {
+                    close_in_background(live);
+                }
+
+                let error = ZkError::Connect { connect: self.config.servers.to_string(), why };
+                self.connect_failed(error, ctx);
             }
-            ZkEvent::Broken { why } => self.renew(session, &why, ctx),
+            ZkEvent::Broken { why } => self.replace_session(session, &why, ctx),
             ZkEvent::Fired { path, change } => {
-                for key in self.holder.watches.concerned(&path, change) {
+                for key in self.holder.watches.triggered_by(&path, change) {
                     match (change, key.kind) {
                         (NodeChange::Deleted, WatchKind::Data) => {
                             self.publish(&SessionEvent::Deleted { path: key.path });
@@ -256,12 +281,12 @@ impl ZkSession {
         }
     }
 
-    /// Runs `work` on the current client's runtime, for up to three operation timeouts plus `patience`.
+    /// Runs `work` on the current client's runtime, for up to three operation timeouts plus `extra_time`.
     fn run<T, W>(
         &self,
         call: ZkCall,
-        patience: Duration,
-        work: impl FnOnce(Arc<Live>) -> W,
+        extra_time: Duration,
+        work: impl FnOnce(Arc<LiveSession>) -> W,
     ) -> ResponseFuture<Result<T, ZkError>>
     where
         T: Send + 'static,
@@ -271,49 +296,58 @@ impl ZkSession {
             let error = self.failure.clone().unwrap_or(ZkError::ConnectionLoss(call));
             return Box::pin(async move { Err(error) });
         };
-        run_on(&live, call, self.config.operation_timeout * 3 + patience, Box::pin(work(live.clone())))
+
+        let limit = self.config.operation_timeout * 3 + extra_time;
+        let operation = Box::pin(work(live.clone()));
+        run_on(&live, call, limit, operation)
     }
 
-    /// [Runs](Self::run) `work` only if `planned` is the current session (rule 3).
+    /// [Runs](Self::run) `work` only if `planned` is the current session. Owner nodes are tracked per session, so a write
+    /// that was planned in one session must not create or delete a node in the next (rule 3).
     fn run_in<T, W>(
         &self,
         planned: SessionEpoch,
         call: ZkCall,
-        work: impl FnOnce(Arc<Live>) -> W,
+        work: impl FnOnce(Arc<LiveSession>) -> W,
     ) -> ResponseFuture<Result<T, ZkError>>
     where
         T: Send + 'static,
         W: Future<Output = Result<T, ZkError>> + Send + 'static,
     {
         let current = self.holder.live().map_or_else(SessionEpoch::default, |live| live.session);
-        // after a failed first connect, `run` returns that error instead
+
+        // After a failed first connect, `run` returns that error instead.
         if self.failure.is_none() && current != planned {
             return Box::pin(async move { Err(ZkError::SessionMoved { call, planned, current }) });
         }
+
         self.run(call, Duration::ZERO, work)
     }
 }
 
-/// Runs `work` on the client's runtime, and times out `after` that long.
+/// Runs `work` on the client's runtime, for up to `limit`.
 fn run_on<T: Send + 'static>(
-    live: &Live,
+    live: &LiveSession,
     call: ZkCall,
-    after: Duration,
+    limit: Duration,
     work: BoxFuture<'static, Result<T, ZkError>>,
 ) -> ResponseFuture<Result<T, ZkError>> {
     let (reply, answer) = oneshot::channel();
-    let timed_out = ZkError::Timeout { call: call.clone(), after };
+    let timed_out = ZkError::Timeout { call: call.clone(), after: limit };
     let request = live.meter.begin_request();
+
     live.client.spawn(Box::pin(async move {
         let _request = request;
-        let _ = reply.send(timeout(after, work).await.unwrap_or(Err(timed_out)));
+        let result = timeout(limit, work).await.unwrap_or(Err(timed_out));
+        let _ = reply.send(result);
     }));
-    // the task is dropped only when the client, and thus the session, ends
+
+    // The task is dropped only when the client, and thus the session, ends.
     Box::pin(async move { answer.await.unwrap_or(Err(ZkError::SessionExpired(call))) })
 }
 
 /// Tries briefly to close an abandoned session, which may still hold our nodes on the server.
-fn close_in_background(live: Arc<Live>) {
+fn close_in_background(live: Arc<LiveSession>) {
     let client = live.client.clone();
     live.client.spawn(Box::pin(async move {
         let _ = timeout(CLOSE_TIMEOUT, client.close()).await;
@@ -330,13 +364,15 @@ impl Actor for ZkSession {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.holder.attach(Address::of(ctx).downgrade());
+
         if let Some(live) = self.holder.live() {
+            // This actor was restarted, and takes over the session of its predecessor.
             self.state = if live.is_verified() { SessionState::Connected } else { SessionState::Suspended };
-            if live.over.load(Ordering::Acquire) {
-                self.renew(live.session, "it ended while no actor ran", ctx);
+            if live.has_ended.load(Ordering::Acquire) {
+                self.replace_session(live.session, "it ended while no actor ran", ctx);
             }
         } else if let Err(error) = self.config.check() {
-            self.failed(error, ctx);
+            self.connect_failed(error, ctx);
         } else {
             self.open(ctx);
         }
@@ -361,7 +397,8 @@ impl Handler<ConnectAgain> for ZkSession {
 
     fn handle(&mut self, _: ConnectAgain, ctx: &mut Self::Context) {
         if self.state == SessionState::Failed {
-            (self.state, self.failure) = (SessionState::Connecting, None);
+            self.state = SessionState::Connecting;
+            self.failure = None;
             ctx.run_later(RECONNECT_PAUSE, Self::open);
         }
     }
@@ -370,12 +407,12 @@ impl Handler<ConnectAgain> for ZkSession {
 impl Handler<Opened> for ZkSession {
     type Result = ();
 
-    fn handle(&mut self, Opened { session, at, result }: Opened, ctx: &mut Self::Context) {
+    fn handle(&mut self, Opened { session, began, result }: Opened, ctx: &mut Self::Context) {
         match result {
             Ok(client) if self.state == SessionState::Closed => client.end(),
-            Ok(client) => self.holder.install(session, at, client),
+            Ok(client) => self.holder.install(session, began, client),
             Err(_) if self.state == SessionState::Closed => {}
-            Err(why) => self.failed(why, ctx),
+            Err(why) => self.connect_failed(why, ctx),
         }
     }
 }
@@ -385,12 +422,13 @@ impl Handler<SessionNews> for ZkSession {
 
     fn handle(&mut self, SessionNews { session, news }: SessionNews, ctx: &mut Self::Context) {
         let Some(live) = self.holder.live().filter(|live| live.session == session) else { return };
+
         match news {
             News::Client(event) => self.client_event(session, event, ctx),
-            News::Verified => self.verified(session, live),
+            News::Verified => self.connection_verified(session, live),
             News::RegistrationMissing => self.publish(&SessionEvent::RegistrationMissing),
             News::Warning(what) => tracing::warn!(session = session.0, "{what}"),
-            News::Lost { why } => self.renew(session, &why, ctx),
+            News::Lost { why } => self.replace_session(session, &why, ctx),
             News::Changed(key) => self.publish_change(key),
         }
     }

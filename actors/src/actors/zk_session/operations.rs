@@ -4,36 +4,56 @@ use std::time::Duration;
 use kafka_troupe_proto::zk::paths::parents;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::holder::Live;
+use super::holder::{LiveSession, NO_OWNER};
 use super::watches::{WatchKey, WatchKind, Watches};
 use super::{Claim, Registered};
 use crate::clients::zookeeper::port::{NodeMode, Stat, ZkFuture};
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
 /// The delay before a retry after a lost reply.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Longest pause before a refused step is retried; the next refusal fails the operation.
 const LAST_BACKOFF: Duration = Duration::from_millis(400);
 /// The number of attempts when a node is created or deleted between two operations.
 const ATTEMPTS: usize = 8;
 
 /// Lists a node's children. With `watch`, a missing node is watched for creation.
-pub(super) async fn read_children(live: &Live, path: &str, watch: bool) -> Result<Vec<String>, ZkError> {
+pub(super) async fn read_children(
+    live: &LiveSession,
+    path: &str,
+    watch: bool,
+) -> Result<Vec<String>, ZkError> {
     for _ in 0..ATTEMPTS {
-        match live.client.children(path, watch).await {
-            Err(ZkError::NoNode(_)) if watch && live.client.exists(path, true).await?.is_some() => {}
-            read => return read,
+        let read = live.client.children(path, watch).await;
+        if !watch || !matches!(read, Err(ZkError::NoNode(_))) {
+            return read;
+        }
+
+        // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is read again.
+        let stat = live.client.exists(path, true).await?;
+        if stat.is_none() {
+            return read;
         }
     }
     Err(ZkError::NoNode(ZkCall::new("get children of", path)))
 }
 
 /// Reads a node's data and stat. With `watch`, a missing node is watched for creation.
-pub(super) async fn read_data(live: &Live, path: &str, watch: bool) -> Result<(Vec<u8>, Stat), ZkError> {
+pub(super) async fn read_data(
+    live: &LiveSession,
+    path: &str,
+    watch: bool,
+) -> Result<(Vec<u8>, Stat), ZkError> {
     for _ in 0..ATTEMPTS {
-        match live.client.data(path, watch).await {
-            Err(ZkError::NoNode(_)) if watch && live.client.exists(path, true).await?.is_some() => {}
-            read => return read,
+        let read = live.client.data(path, watch).await;
+        if !watch || !matches!(read, Err(ZkError::NoNode(_))) {
+            return read;
+        }
+
+        // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is read again.
+        let stat = live.client.exists(path, true).await?;
+        if stat.is_none() {
+            return read;
         }
     }
     Err(ZkError::NoNode(ZkCall::new("get data of", path)))
@@ -44,25 +64,35 @@ pub(super) async fn read_data(live: &Live, path: &str, watch: bool) -> Result<(V
 /// After a lost reply the create is repeated. The leader orders the retry after the first attempt, so either it finds
 /// the node or the first attempt can no longer run. An existing node with our data and session counts as created.
 pub(super) async fn create_ephemeral(
-    live: &Live,
+    live: &LiveSession,
     path: &str,
     data: &[u8],
     watches: Option<&Watches>,
 ) -> Result<Claim, ZkError> {
-    let claim = claim(live, path, data, watches).await;
-    // a refusal may have hit the read after a successful create
-    if !claim.as_ref().is_err_and(|error| error.is_in_doubt() || matches!(error, ZkError::Refused(_))) {
-        live.settle(path);
+    let claim = create_or_read_holder(live, path, data, watches).await;
+
+    // A refusal leaves the outcome open too, because it may have hit the read after a successful create.
+    let is_in_doubt =
+        claim.as_ref().is_err_and(|error| error.is_in_doubt() || matches!(error, ZkError::Refused(_)));
+    if !is_in_doubt {
+        live.clear_doubt(path);
     }
+
     claim
 }
 
-async fn claim(live: &Live, path: &str, data: &[u8], watches: Option<&Watches>) -> Result<Claim, ZkError> {
+/// Creates the node or reads who holds it, and starts over if the node disappears in between.
+async fn create_or_read_holder(
+    live: &LiveSession,
+    path: &str,
+    data: &[u8],
+    watches: Option<&Watches>,
+) -> Result<Claim, ZkError> {
     for _ in 0..ATTEMPTS {
-        match create_again(live, path, data).await {
+        match create_until_answered(live, path, data).await {
             Ok(()) => {
-                // if the read fails, the next attempt must still recognise the node as ours
-                live.doubt(path);
+                // If the read fails, the next attempt must still recognise the node as ours.
+                live.mark_in_doubt(path);
                 if let Some(owner) = own_id(live, path, data).await? {
                     return Ok(Claim::Created { owner });
                 }
@@ -79,12 +109,13 @@ async fn claim(live: &Live, path: &str, data: &[u8], watches: Option<&Watches>) 
 }
 
 /// Returns our session id, reading it from the newly created node if necessary. `None` if that node has disappeared.
-async fn own_id(live: &Live, path: &str, data: &[u8]) -> Result<Option<i64>, ZkError> {
+async fn own_id(live: &LiveSession, path: &str, data: &[u8]) -> Result<Option<i64>, ZkError> {
     if let Some(id) = live.id() {
         return Ok(Some(id));
     }
-    match settled(|| live.client.data(path, false)).await {
-        Ok((held, stat)) if held == data => {
+
+    match retry_until_answered(|| live.client.data(path, false)).await {
+        Ok((stored, stat)) if stored == data => {
             live.learn_id(stat.ephemeral_owner);
             Ok(Some(stat.ephemeral_owner))
         }
@@ -95,58 +126,61 @@ async fn own_id(live: &Live, path: &str, data: &[u8]) -> Result<Option<i64>, ZkE
 
 /// Reads who owns the node at `path`. Returns `None` if it has disappeared.
 async fn read_holder(
-    live: &Live,
+    live: &LiveSession,
     path: &str,
     data: &[u8],
     watches: Option<&Watches>,
 ) -> Result<Option<Claim>, ZkError> {
     if let Some(watches) = watches {
-        // register first, because the watch can fire before the reply is handled
-        watches.want(WatchKey::new(path, WatchKind::Data));
+        // The watch is recorded first, because it can fire before the reply is handled.
+        watches.add(WatchKey::new(path, WatchKind::Data));
     }
-    let (held, stat) = match settled(|| live.client.data(path, watches.is_some())).await {
+    let (stored, stat) = match retry_until_answered(|| live.client.data(path, watches.is_some())).await {
         Ok(read) => read,
         Err(ZkError::NoNode(_)) => return Ok(None),
         Err(error) => return Err(error),
     };
+
     let owner = stat.ephemeral_owner;
-    let ours = match live.id() {
+    let is_ours = match live.id() {
         Some(id) => id == owner,
-        None => held == data && live.may_be_ours(path, owner),
+        None => stored == data && live.may_be_ours(path, owner),
     };
-    if ours && held == data {
+    if is_ours && stored == data {
         live.learn_id(owner);
         return Ok(Some(Claim::Created { owner }));
     }
-    Ok(Some(Claim::Exists { data: held, stat }))
+
+    Ok(Some(Claim::Exists { data: stored, stat }))
 }
 
 /// Retries an idempotent operation until it gets a reply. Refusals are retried a few times.
-async fn settled<T>(ask: impl Fn() -> ZkFuture<T>) -> Result<T, ZkError> {
-    let mut backoff = RETRY;
+async fn retry_until_answered<T>(operation: impl Fn() -> ZkFuture<T>) -> Result<T, ZkError> {
+    let mut backoff = RETRY_DELAY;
     loop {
-        match ask().await {
+        match operation().await {
             Err(ZkError::Refused(_)) if backoff <= LAST_BACKOFF => {
                 sleep(backoff).await;
                 backoff *= 2;
             }
-            Err(error) if error.is_in_doubt() => sleep(RETRY).await,
+            Err(error) if error.is_in_doubt() => sleep(RETRY_DELAY).await,
             answer => return answer,
         }
     }
 }
 
 /// Creates an ephemeral node and its parents. Retries after a lost reply, so `NodeExists` may refer to our own node.
-async fn create_again(live: &Live, path: &str, data: &[u8]) -> Result<(), ZkError> {
-    let mut orphaned = 0;
+async fn create_until_answered(live: &LiveSession, path: &str, data: &[u8]) -> Result<(), ZkError> {
+    let mut parent_attempts = 0;
     loop {
-        let mut doubt = Doubt { live, path, answered: false };
+        let mut create = CreateGuard { live, path, answered: false };
         let answer = live.client.create(path, data.to_vec(), NodeMode::Ephemeral).await;
-        doubt.answered = !answer.as_ref().is_err_and(ZkError::is_in_doubt);
+        create.answered = !answer.as_ref().is_err_and(ZkError::is_in_doubt);
+
         match answer {
-            Err(error) if error.is_in_doubt() => sleep(RETRY).await,
-            Err(ZkError::NoNode(_)) if orphaned < ATTEMPTS => {
-                orphaned += 1;
+            Err(error) if error.is_in_doubt() => sleep(RETRY_DELAY).await,
+            Err(ZkError::NoNode(_)) if parent_attempts < ATTEMPTS => {
+                parent_attempts += 1;
                 make_parents(live, path).await?;
             }
             answer => return answer,
@@ -155,33 +189,34 @@ async fn create_again(live: &Live, path: &str, data: &[u8]) -> Result<(), ZkErro
 }
 
 /// On drop, records the outcome of a create as unknown if its reply was lost or the wait was cancelled.
-struct Doubt<'a> {
-    live: &'a Live,
+struct CreateGuard<'a> {
+    live: &'a LiveSession,
     path: &'a str,
     answered: bool,
 }
 
-impl Drop for Doubt<'_> {
+impl Drop for CreateGuard<'_> {
     fn drop(&mut self) {
         if !self.answered {
-            self.live.doubt(self.path);
+            self.live.mark_in_doubt(self.path);
         }
     }
 }
 
 /// Creates the missing parents of `path` as empty persistent nodes. Never creates the chroot.
-async fn make_parents(live: &Live, path: &str) -> Result<(), ZkError> {
+async fn make_parents(live: &LiveSession, path: &str) -> Result<(), ZkError> {
     let mut missing = Vec::new();
     for parent in parents(path).into_iter().rev() {
-        match settled(|| live.client.exists(parent, false)).await {
-            // recent servers apply the ACL of an existing node to `exists`
+        match retry_until_answered(|| live.client.exists(parent, false)).await {
+            // Recent servers apply the ACL of an existing node to `exists`.
             Ok(Some(_)) | Err(ZkError::NoAuth(_)) => break,
             Ok(None) => missing.push(parent),
             Err(error) => return Err(error),
         }
     }
+
     for parent in missing.into_iter().rev() {
-        match settled(|| live.client.create(parent, Vec::new(), NodeMode::Persistent)).await {
+        match retry_until_answered(|| live.client.create(parent, Vec::new(), NodeMode::Persistent)).await {
             Ok(()) | Err(ZkError::NodeExists(_)) => {}
             Err(error) => return Err(error),
         }
@@ -190,7 +225,7 @@ async fn make_parents(live: &Live, path: &str) -> Result<(), ZkError> {
 }
 
 /// Creates a persistent node and its parents. A caller that retries after a lost reply may get `NodeExists`.
-pub(super) async fn create_persistent(live: &Live, path: &str, data: &[u8]) -> Result<(), ZkError> {
+pub(super) async fn create_persistent(live: &LiveSession, path: &str, data: &[u8]) -> Result<(), ZkError> {
     for _ in 0..ATTEMPTS {
         match live.client.create(path, data.to_vec(), NodeMode::Persistent).await {
             Err(ZkError::NoNode(_)) => make_parents(live, path).await?,
@@ -202,27 +237,33 @@ pub(super) async fn create_persistent(live: &Live, path: &str, data: &[u8]) -> R
 
 /// Deletes a node, succeeding if it is missing. After a lost reply, retries only if the node still belongs to this
 /// session, because another session may have recreated it.
-pub(super) async fn delete(live: &Live, path: &str, version: Option<i32>) -> Result<(), ZkError> {
-    // forget it first, or the heartbeat would report our own deletion as a missing registration
-    let registered = live.forget_registered(path);
-    let deleted = delete_settled(live, path, version).await;
-    if registered && deleted.is_err() {
+pub(super) async fn delete(live: &LiveSession, path: &str, version: Option<i32>) -> Result<(), ZkError> {
+    // The registration is forgotten first, or the heartbeat would report our own deletion as a missing registration.
+    let was_registration = live.forget_registered(path);
+
+    let deleted = delete_until_answered(live, path, version).await;
+    if was_registration && deleted.is_err() {
         live.set_registered(path);
     }
     deleted
 }
 
-async fn delete_settled(live: &Live, path: &str, version: Option<i32>) -> Result<(), ZkError> {
+async fn delete_until_answered(live: &LiveSession, path: &str, version: Option<i32>) -> Result<(), ZkError> {
     loop {
         let error = match live.client.delete(path, version).await {
             Ok(()) | Err(ZkError::NoNode(_)) => return Ok(()),
             Err(error) if error.is_in_doubt() => error,
             Err(error) => return Err(error),
         };
-        match (stat_at_leader(live, path).await?, live.id()) {
-            (None, _) => return Ok(()),
-            (Some(stat), Some(id)) if stat.ephemeral_owner == id => {}
-            (Some(stat), Some(_)) if stat.ephemeral_owner != 0 => return Ok(()),
+
+        // The reply was lost, so the node shows whether the delete has run.
+        let Some(stat) = stat_at_leader(live, path).await? else { return Ok(()) };
+        match live.id() {
+            // The node is still ours, so the delete is repeated.
+            Some(id) if stat.ephemeral_owner == id => {}
+            // Another session has created the node anew.
+            Some(_) if stat.ephemeral_owner != NO_OWNER => return Ok(()),
+            // A persistent node, or one whose session may be ours, does not show it.
             _ => return Err(error),
         }
     }
@@ -230,31 +271,41 @@ async fn delete_settled(live: &Live, path: &str, version: Option<i32>) -> Result
 
 /// Reads a node's stat after synchronizing with the leader. A plain read on a lagging follower could miss a write that
 /// we sent over an earlier connection.
-async fn stat_at_leader(live: &Live, path: &str) -> Result<Option<Stat>, ZkError> {
-    match settled(|| live.client.beat(path)).await {
+async fn stat_at_leader(live: &LiveSession, path: &str) -> Result<Option<Stat>, ZkError> {
+    // A heartbeat is a write, so it passes through the leader.
+    match retry_until_answered(|| live.client.beat(path)).await {
         Err(ZkError::NoNode(_)) => return Ok(None),
         Err(ZkError::BadVersion(_) | ZkError::NoAuth(_)) | Ok(_) => {}
         Err(error) => return Err(error),
     }
-    settled(|| live.client.exists(path, false)).await
+
+    retry_until_answered(|| live.client.exists(path, false)).await
 }
 
-/// Creates this member's node under `ids`. After a crash with a fixed `consumer.id`, the old session may still hold it
-/// (KAFKA-1387), so this waits up to 3/2 of the session timeout: a server rounds an expiry up to its next tick, which
-/// is at most half of the shortest timeout that it grants.
-pub(super) async fn register(live: &Live, path: &str, data: &[u8]) -> Result<Registered, ZkError> {
+/// Creates this member's node under `ids`.
+///
+/// After a crash with a fixed `consumer.id`, the old session may still hold the node (KAFKA-1387), so this waits up to 3/2
+/// of the session timeout: a server rounds an expiry up to its next tick, which is at most half of the shortest timeout
+/// that it grants.
+pub(super) async fn register(live: &LiveSession, path: &str, data: &[u8]) -> Result<Registered, ZkError> {
     let deadline = Instant::now() + register_wait(live.client.session_timeout());
     loop {
         let holder = match create_ephemeral(live, path, data, None).await? {
-            Claim::Created { owner } => return registered(live, path, owner).await,
+            Claim::Created { owner } => return confirm_registration(live, path, owner).await,
             Claim::Exists { stat, .. } if live.id() == Some(stat.ephemeral_owner) => {
                 live.client.set_data(path, data.to_vec(), Some(stat.version)).await?;
-                return registered(live, path, stat.ephemeral_owner).await;
+                return confirm_registration(live, path, stat.ephemeral_owner).await;
             }
             Claim::Exists { stat, .. } => stat.ephemeral_owner,
         };
-        let gone = settled(|| live.client.exists(path, true)).await?.is_none();
-        if !gone && timeout_at(deadline, live.retry_registration.notified()).await.is_err() {
+
+        let stat = retry_until_answered(|| live.client.exists(path, true)).await?;
+        if stat.is_none() {
+            continue;
+        }
+
+        let woken = timeout_at(deadline, live.retry_registration.notified()).await;
+        if woken.is_err() {
             return Err(ZkError::Held { call: ZkCall::new("register", path), holder });
         }
     }
@@ -265,20 +316,36 @@ pub(super) fn register_wait(session_timeout: Duration) -> Duration {
     session_timeout * 3 / 2
 }
 
-async fn registered(live: &Live, path: &str, id: i64) -> Result<Registered, ZkError> {
+/// Makes the heartbeat monitor a new registration, and watches the node.
+async fn confirm_registration(live: &LiveSession, path: &str, id: i64) -> Result<Registered, ZkError> {
     live.set_registered(path);
     live.wake.notify_one();
-    if !still_registered(live).await? {
-        return Err(ZkError::NoNode(ZkCall::new("register", path)));
+
+    match check_registration(live).await? {
+        RegistrationCheck::Unchanged => Ok(Registered { session: live.session, id }),
+        RegistrationCheck::Lost => Err(ZkError::NoNode(ZkCall::new("register", path))),
     }
-    Ok(Registered { session: live.session, id })
 }
 
-/// Watches our registration, if any, and returns `false` if it was deleted or replaced. The heartbeat alone cannot
-/// detect that another session's node has replaced it.
-pub(super) async fn still_registered(live: &Live) -> Result<bool, ZkError> {
-    let Some(path) = live.registered() else { return Ok(true) };
-    let stat = settled(|| live.client.exists(&path, true)).await?;
-    let ours = stat.is_some_and(|stat| Some(stat.ephemeral_owner) == live.id());
-    Ok(ours || !live.forget_registered(&path))
+/// The result of [`check_registration`].
+pub(super) enum RegistrationCheck {
+    /// The node is still ours, the member is not registered, or the loss of the node has already been noticed elsewhere.
+    Unchanged,
+    /// This check is the first to find that the node was deleted or replaced.
+    Lost,
+}
+
+/// Watches our registration, if any, and checks that it is still ours. The heartbeat alone cannot detect that another
+/// session's node has replaced it.
+pub(super) async fn check_registration(live: &LiveSession) -> Result<RegistrationCheck, ZkError> {
+    let Some(path) = live.registered() else { return Ok(RegistrationCheck::Unchanged) };
+
+    let stat = retry_until_answered(|| live.client.exists(&path, true)).await?;
+    let is_ours = stat.is_some_and(|stat| Some(stat.ephemeral_owner) == live.id());
+    if is_ours {
+        return Ok(RegistrationCheck::Unchanged);
+    }
+
+    let was_registered = live.forget_registered(&path);
+    Ok(if was_registered { RegistrationCheck::Lost } else { RegistrationCheck::Unchanged })
 }

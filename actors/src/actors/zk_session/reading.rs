@@ -8,19 +8,19 @@ use crate::services::admin::group::nodes::ReadNodes;
 
 impl ReadNodes for Slot<ZkSession> {
     fn children(&self, path: &str) -> ZkFuture<Vec<String>> {
-        let asked = self.send(ReadChildren { path: path.to_owned(), watch: false });
-        let gone = gone("read children of", path);
-        Box::pin(async move { asked.await.unwrap_or(Err(gone)) })
+        let reply = self.send(ReadChildren { path: path.to_owned(), watch: false });
+        let error = session_gone("read children of", path);
+        Box::pin(async move { reply.await.unwrap_or(Err(error)) })
     }
 
     fn data(&self, path: &str) -> ZkFuture<(Vec<u8>, Stat)> {
-        let asked = self.send(ReadData { path: path.to_owned(), watch: false });
-        let gone = gone("read", path);
-        Box::pin(async move { asked.await.unwrap_or(Err(gone)) })
+        let reply = self.send(ReadData { path: path.to_owned(), watch: false });
+        let error = session_gone("read", path);
+        Box::pin(async move { reply.await.unwrap_or(Err(error)) })
     }
 }
 
-/// The session actor is being restarted, or has ended.
-fn gone(operation: &'static str, path: &str) -> ZkError {
+/// The error for a request that failed because the session actor is being restarted, or has ended.
+fn session_gone(operation: &'static str, path: &str) -> ZkError {
     ZkError::ConnectionLoss(ZkCall::new(operation, path))
 }

@@ -9,15 +9,14 @@ use actix::prelude::*;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::holder::Live;
+use super::holder::LiveSession;
 use super::messages::{
     Claim, CreateEphemeral, CreatePersistent, Delete, Describe, ReadChildren, ReadData, ReadStat, Register,
-    Registered, SessionEvent, SessionState, SessionStatus, SetData, Shutdown, Subscribe, Unwatch,
-    WaitConnected,
+    Registered, SessionEvent, SessionState, SessionStatus, SetData, Shutdown, Subscribe, SubscribeOutlet,
+    Unwatch, WaitConnected,
 };
-use super::watches::{Seen, WatchKey, WatchKind};
-use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations, watches};
-use crate::actors::zk_session::SubscribeOutlet;
+use super::watches::{NodeState, WatchKey, WatchKind};
+use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::port::Stat;
@@ -30,15 +29,19 @@ impl Handler<ReadChildren> for ZkSession {
     fn handle(&mut self, ReadChildren { path, watch }: ReadChildren, _: &mut Self::Context) -> Self::Result {
         let key = WatchKey::new(&path, WatchKind::Children);
         if watch {
-            self.holder.watches.want(key.clone());
+            self.holder.watches.add(key.clone());
         }
+
         let holder = self.holder.clone();
         let read = self.run(ZkCall::new("get children of", &path), Duration::ZERO, move |live| async move {
             operations::read_children(&live, &path, watch).await
         });
+
         Box::pin(async move {
             let read = read.await;
-            Seen::children(&read).ok().filter(|_| watch).map(|seen| holder.watches.saw(&key, seen));
+            if watch && let Ok(state) = NodeState::children(&read) {
+                holder.watches.record(&key, state);
+            }
             read
         })
     }
@@ -50,15 +53,19 @@ impl Handler<ReadData> for ZkSession {
     fn handle(&mut self, ReadData { path, watch }: ReadData, _: &mut Self::Context) -> Self::Result {
         let key = WatchKey::new(&path, WatchKind::Data);
         if watch {
-            self.holder.watches.want(key.clone());
+            self.holder.watches.add(key.clone());
         }
+
         let holder = self.holder.clone();
         let read = self.run(ZkCall::new("get data of", &path), Duration::ZERO, move |live| async move {
             operations::read_data(&live, &path, watch).await
         });
+
         Box::pin(async move {
             let read = read.await;
-            Seen::data(&read).ok().filter(|_| watch).map(|seen| holder.watches.saw(&key, seen));
+            if watch && let Ok(state) = NodeState::data(&read) {
+                holder.watches.record(&key, state);
+            }
             read
         })
     }
@@ -77,21 +84,26 @@ impl Handler<ReadStat> for ZkSession {
 impl Handler<CreateEphemeral> for ZkSession {
     type Result = ResponseFuture<Result<Claim, ZkError>>;
 
-    fn handle(&mut self, msg: CreateEphemeral, _: &mut Self::Context) -> Self::Result {
-        let call = ZkCall::new("create", &msg.path);
-        let (holder, key) = (self.holder.clone(), WatchKey::new(&msg.path, WatchKind::Data));
-        let watched = holder.clone();
-        let claim = self.run_in(msg.session, call, move |live| {
-            let claiming = live.claiming();
+    fn handle(&mut self, request: CreateEphemeral, _: &mut Self::Context) -> Self::Result {
+        let CreateEphemeral { session, path, data } = request;
+        let call = ZkCall::new("create", &path);
+        let key = WatchKey::new(&path, WatchKind::Data);
+        let holder = self.holder.clone();
+        let task_holder = holder.clone();
+
+        let claim = self.run_in(session, call, move |live| {
+            // The claim counts as in flight from here, and not only once its task runs.
+            let guard = live.begin_claim();
             async move {
-                let _claiming = claiming;
-                operations::create_ephemeral(&live, &msg.path, &msg.data, Some(&watched.watches)).await
+                let _guard = guard;
+                operations::create_ephemeral(&live, &path, &data, Some(&task_holder.watches)).await
             }
         });
+
         Box::pin(async move {
             let claim = claim.await;
             if let Ok(Claim::Exists { stat, .. }) = &claim {
-                holder.watches.saw(&key, Seen::of(stat));
+                holder.watches.record(&key, NodeState::of(stat));
             }
             claim
         })
@@ -115,8 +127,8 @@ impl Handler<CreatePersistent> for ZkSession {
 impl Handler<SetData> for ZkSession {
     type Result = ResponseFuture<Result<Stat, ZkError>>;
 
-    fn handle(&mut self, msg: SetData, _: &mut Self::Context) -> Self::Result {
-        let SetData { session, path, data, version } = msg;
+    fn handle(&mut self, request: SetData, _: &mut Self::Context) -> Self::Result {
+        let SetData { session, path, data, version } = request;
         self.run_in(session, ZkCall::new("set data of", &path), |live| async move {
             live.client.set_data(&path, data, Some(version)).await
         })
@@ -128,9 +140,9 @@ impl Handler<Delete> for ZkSession {
 
     fn handle(&mut self, Delete { session, path, version }: Delete, _: &mut Self::Context) -> Self::Result {
         self.run_in(session, ZkCall::new("delete", &path), |live| {
-            let claiming = live.claiming();
+            let guard = live.begin_claim();
             async move {
-                let _claiming = claiming;
+                let _guard = guard;
                 operations::delete(&live, &path, version).await
             }
         })
@@ -141,8 +153,8 @@ impl Handler<Register> for ZkSession {
     type Result = ResponseFuture<Result<Registered, ZkError>>;
 
     fn handle(&mut self, Register { path, data }: Register, _: &mut Self::Context) -> Self::Result {
-        let patience = operations::register_wait(self.config.session_timeout);
-        self.run(ZkCall::new("register", &path), patience, |live| async move {
+        let extra_time = operations::register_wait(self.config.session_timeout);
+        self.run(ZkCall::new("register", &path), extra_time, |live| async move {
             operations::register(&live, &path, &data).await
         })
     }
@@ -168,17 +180,19 @@ impl Handler<SubscribeOutlet> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, SubscribeOutlet(subscriber): SubscribeOutlet, _: &mut Self::Context) {
-        // the new subscriber missed earlier events, so report every watch as changed
-        self.holder.watches.forget_seen();
+        // The new subscriber has missed earlier events, so every watch is reported as changed.
+        self.holder.watches.forget_states();
+
         match (&self.failure, self.holder.live()) {
             (Some(why), _) => subscriber.do_send(SessionEvent::Failed { why: why.clone() }),
             (None, Some(live)) if self.state == SessionState::Connected => {
                 subscriber.do_send(SessionEvent::Connected { session: live.session });
-                // watches may have fired while no actor ran, or nobody had subscribed
-                live.client.clone().spawn(Box::pin(watches::reread(live, self.holder.clone())));
+                // Watches may have fired while no actor ran, or while nobody had subscribed.
+                self.restore_watches(live);
             }
             (None, _) => {}
         }
+
         self.subscribers.retain(|known| *known != subscriber);
         self.subscribers.push(subscriber);
     }
@@ -190,12 +204,15 @@ impl Handler<WaitConnected> for ZkSession {
     fn handle(&mut self, _: WaitConnected, _: &mut Self::Context) -> Self::Result {
         let (sender, receiver) = oneshot::channel();
         match (&self.failure, self.holder.live()) {
-            (Some(why), _) => drop(sender.send(Err(why.clone()))),
-            (None, Some(live)) if self.state == SessionState::Connected => {
-                drop(sender.send(Ok(live.session)));
+            (Some(why), _) => {
+                let _ = sender.send(Err(why.clone()));
             }
-            (None, _) => self.waiting.push(sender),
+            (None, Some(live)) if self.state == SessionState::Connected => {
+                let _ = sender.send(Ok(live.session));
+            }
+            (None, _) => self.connect_waiters.push(sender),
         }
+
         let stopped = ZkError::ConnectionLoss(ZkCall::new("connect", "/"));
         Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
@@ -205,40 +222,68 @@ impl Handler<Shutdown> for ZkSession {
     type Result = ResponseFuture<bool>;
 
     fn handle(&mut self, _: Shutdown, ctx: &mut Self::Context) -> Self::Result {
-        let was_connected =
-            std::mem::replace(&mut self.state, SessionState::Closed) == SessionState::Connected;
-        let live = self.holder.live().and_then(|live| self.holder.retire(live.session));
+        let was_connected = self.state == SessionState::Connected;
+        self.state = SessionState::Closed;
+
+        let live = match self.holder.live() {
+            Some(live) => self.holder.retire(live.session),
+            None => None,
+        };
         let actor = Address::of(ctx);
-        // without a current client, an abandoned session may still be alive on the server
         let ever_connected = self.holder.ever_connected.load(Ordering::Relaxed);
+
         Box::pin(async move {
-            let mut is_closed = !ever_connected;
-            if let Some(live) = live {
-                // a disconnected library reports a successful close without reaching the server
-                let reached_server = unregister(&live).await.unwrap_or(was_connected);
-                let closed = timeout(CLOSE_TIMEOUT, live.client.close()).await;
-                is_closed = reached_server && matches!(closed, Ok(Ok(())));
-                if !is_closed {
-                    tracing::warn!("zookeeper session not closed: its nodes stay until it expires");
-                }
-                live.client.end();
-            }
+            let is_closed = match live {
+                Some(live) => close(&live, was_connected).await,
+                // Without a current client, an abandoned session may still be alive on the server.
+                None => !ever_connected,
+            };
+
             actor.do_send(Closed);
             is_closed
         })
     }
 }
 
-/// Deletes the registration before the session is closed. If the close is lost, other members would otherwise assign us
-/// partitions until the session expires. Returns whether the node is gone, or `None` if not registered.
-async fn unregister(live: &Live) -> Option<bool> {
-    let path = live.registered()?;
-    let deleted = timeout(CLOSE_TIMEOUT, live.client.delete(&path, None)).await;
-    let is_gone = matches!(deleted, Ok(Ok(()) | Err(ZkError::NoNode(_))));
-    if !is_gone {
-        tracing::warn!(path, "registration not deleted: it stays until the session ends");
+/// Closes the session and ends its client. Returns whether the server is known to have received the close.
+async fn close(live: &LiveSession, was_connected: bool) -> bool {
+    // A disconnected library reports a successful close without reaching the server, so other evidence is needed too.
+    let reached_server = match unregister(live).await {
+        Unregistration::Deleted => true,
+        Unregistration::Failed => false,
+        Unregistration::NotRegistered => was_connected,
+    };
+
+    let closed = timeout(CLOSE_TIMEOUT, live.client.close()).await;
+    let is_closed = reached_server && matches!(closed, Ok(Ok(())));
+    if !is_closed {
+        tracing::warn!("zookeeper session not closed: its nodes stay until it expires");
     }
-    Some(is_gone)
+
+    live.client.end();
+    is_closed
+}
+
+/// The result of [`unregister`].
+enum Unregistration {
+    NotRegistered,
+    /// The server has confirmed that the node is gone.
+    Deleted,
+    Failed,
+}
+
+/// Deletes the registration before the session is closed. If the close is lost, other members would otherwise assign us
+/// partitions until the session expires.
+async fn unregister(live: &LiveSession) -> Unregistration {
+    let Some(path) = live.registered() else { return Unregistration::NotRegistered };
+
+    match timeout(CLOSE_TIMEOUT, live.client.delete(&path, None)).await {
+        Ok(Ok(()) | Err(ZkError::NoNode(_))) => Unregistration::Deleted,
+        _ => {
+            tracing::warn!(path, "registration not deleted: it stays until the session ends");
+            Unregistration::Failed
+        }
+    }
 }
 
 impl Handler<Describe> for ZkSession {

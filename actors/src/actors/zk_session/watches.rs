@@ -1,5 +1,5 @@
 //! Tracks the requested watches. The client library loses them on reconnect, so each node is reread and watched again,
-//! and any difference is reported as if the watch had fired (INV-8).
+//! and any difference is reported as if the watch had fired. No change of the group is missed in between (INV-8).
 //!
 //! Only `Unwatch` removes a watch. An operation that removed its own on completion could cancel a newer read's watch.
 use std::collections::BTreeMap;
@@ -9,14 +9,14 @@ use futures_util::StreamExt as _;
 use futures_util::stream;
 
 use super::News;
-use super::holder::{ClientHolder, Live};
-use super::operations;
+use super::holder::{ClientHolder, LiveSession};
+use super::operations::{self, RegistrationCheck};
 use crate::base::sync::lock;
 use crate::clients::zookeeper::ZkError;
 use crate::clients::zookeeper::port::{NodeChange, Stat};
 
 /// The limit on concurrent rereads, which leaves slots for other operations.
-const REREADS: usize = 16;
+const MAX_CONCURRENT_REREADS: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WatchKind {
@@ -39,7 +39,7 @@ impl WatchKey {
 
 /// A node's state at its last read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Seen {
+pub(super) enum NodeState {
     Missing,
     Children(Vec<String>),
     /// The transactions that created and last changed the node.
@@ -49,9 +49,12 @@ pub(super) enum Seen {
     },
 }
 
-impl Seen {
+impl NodeState {
     pub(super) fn children(read: &Result<Vec<String>, ZkError>) -> Result<Self, ZkError> {
-        read.as_ref().map(|names| Self::Children(names.clone())).or_else(Self::missing)
+        match read {
+            Ok(names) => Ok(Self::Children(names.clone())),
+            Err(error) => Self::missing(error),
+        }
     }
 
     pub(super) fn of(stat: &Stat) -> Self {
@@ -59,7 +62,10 @@ impl Seen {
     }
 
     pub(super) fn data(read: &Result<(Vec<u8>, Stat), ZkError>) -> Result<Self, ZkError> {
-        read.as_ref().map(|(_, stat)| Self::of(stat)).or_else(Self::missing)
+        match read {
+            Ok((_, stat)) => Ok(Self::of(stat)),
+            Err(error) => Self::missing(error),
+        }
     }
 
     /// `NoNode` is the only error that shows a node's state.
@@ -70,14 +76,15 @@ impl Seen {
 
 /// The requested watches, each with the last state seen, or `None` before the first reply.
 #[derive(Debug, Default)]
-pub(super) struct Watches(Mutex<BTreeMap<WatchKey, Option<Seen>>>);
+pub(super) struct Watches(Mutex<BTreeMap<WatchKey, Option<NodeState>>>);
 
 impl Watches {
-    fn map(&self) -> MutexGuard<'_, BTreeMap<WatchKey, Option<Seen>>> {
+    fn map(&self) -> MutexGuard<'_, BTreeMap<WatchKey, Option<NodeState>>> {
         lock(&self.0)
     }
 
-    pub(super) fn want(&self, key: WatchKey) {
+    /// Requests a watch. One that is already requested keeps its last state.
+    pub(super) fn add(&self, key: WatchKey) {
         self.map().entry(key).or_default();
     }
 
@@ -89,29 +96,34 @@ impl Watches {
     }
 
     /// Makes the next reread report every watch as changed.
-    pub(super) fn forget_seen(&self) {
-        self.map().values_mut().for_each(|seen| *seen = None);
-    }
-
-    /// Records a read and returns whether it differs from the previous one. Ignores nodes that are not watched.
-    pub(super) fn saw(&self, key: &WatchKey, seen: Seen) -> bool {
-        match self.map().get_mut(key) {
-            Some(last) => last.replace(seen.clone()) != Some(seen),
-            None => false,
+    pub(super) fn forget_states(&self) {
+        for state in self.map().values_mut() {
+            *state = None;
         }
     }
 
+    /// Records a read and returns whether it differs from the previous one. Ignores nodes that are not watched.
+    pub(super) fn record(&self, key: &WatchKey, state: NodeState) -> bool {
+        let mut map = self.map();
+        let Some(last) = map.get_mut(key) else { return false };
+
+        let has_changed = last.as_ref() != Some(&state);
+        *last = Some(state);
+        has_changed
+    }
+
     /// Returns the watches that `change` of `path` triggers.
-    pub(super) fn concerned(&self, path: &str, change: NodeChange) -> Vec<WatchKey> {
-        let concerns = |kind| match change {
+    pub(super) fn triggered_by(&self, path: &str, change: NodeChange) -> Vec<WatchKey> {
+        let is_triggered = |kind| match change {
             NodeChange::Created | NodeChange::Deleted => true,
             NodeChange::Data => kind == WatchKind::Data,
             NodeChange::Children => kind == WatchKind::Children,
         };
+
         let map = self.map();
         [WatchKind::Children, WatchKind::Data]
             .into_iter()
-            .filter(|kind| concerns(*kind))
+            .filter(|kind| is_triggered(*kind))
             .map(|kind| WatchKey::new(path, kind))
             .filter(|key| map.contains_key(key))
             .collect()
@@ -123,33 +135,38 @@ impl Watches {
 }
 
 /// Rereads all watched nodes, restores their watches and reports changes.
-pub(super) async fn reread(live: Arc<Live>, holder: Arc<ClientHolder>) {
+pub(super) async fn reread(live: Arc<LiveSession>, holder: Arc<ClientHolder>) {
     loop {
-        match operations::still_registered(&live).await {
-            // retry: `still_registered` has already backed off, and nothing else would set this watch
+        match operations::check_registration(&live).await {
+            // Retry, because nothing else would set this watch. `check_registration` has already backed off.
             Err(ZkError::Refused(_)) => {}
-            Ok(false) => break holder.notify(live.session, News::RegistrationMissing),
-            _ => break,
+            Ok(RegistrationCheck::Lost) => {
+                holder.notify(live.session, News::RegistrationMissing);
+                break;
+            }
+            Ok(RegistrationCheck::Unchanged) | Err(_) => break,
         }
     }
+
     stream::iter(holder.watches.keys())
-        .for_each_concurrent(REREADS, |key| reread_one(&live, &holder, key))
+        .for_each_concurrent(MAX_CONCURRENT_REREADS, |key| reread_one(&live, &holder, key))
         .await;
 }
 
-async fn reread_one(live: &Live, holder: &ClientHolder, key: WatchKey) {
-    let seen = match key.kind {
-        WatchKind::Children => Seen::children(&operations::read_children(live, &key.path, true).await),
-        WatchKind::Data => Seen::data(&operations::read_data(live, &key.path, true).await),
+async fn reread_one(live: &LiveSession, holder: &ClientHolder, key: WatchKey) {
+    let state = match key.kind {
+        WatchKind::Children => NodeState::children(&operations::read_children(live, &key.path, true).await),
+        WatchKind::Data => NodeState::data(&operations::read_data(live, &key.path, true).await),
     };
-    let changed = match seen {
-        Ok(seen) => holder.watches.saw(&key, seen),
-        // the next connection or session rereads the node
+
+    let has_changed = match state {
+        Ok(state) => holder.watches.record(&key, state),
+        // The next connection or session rereads the node.
         Err(ZkError::ConnectionLoss(_) | ZkError::SessionExpired(_)) => false,
-        // the watch is not set, so report a change to make the subscriber read the node again
+        // The watch is not set. Reporting a change makes the subscriber read the node again, which sets it.
         Err(_) => true,
     };
-    if changed {
+    if has_changed {
         holder.notify(live.session, News::Changed(key));
     }
 }
@@ -162,16 +179,16 @@ mod tests {
     fn a_change_is_what_differs_from_the_last_read() {
         let watches = Watches::default();
         let key = WatchKey::new("/a", WatchKind::Children);
-        let names = |names: &[&str]| Seen::Children(names.iter().map(ToString::to_string).collect());
-        assert!(!watches.saw(&key, Seen::Missing), "not wanted");
-        watches.want(key.clone());
-        assert!(watches.saw(&key, Seen::Missing), "never read before");
-        assert!(!watches.saw(&key, Seen::Missing));
-        assert!(watches.saw(&key, names(&["x"])));
-        watches.want(key.clone());
-        assert!(!watches.saw(&key, names(&["x"])), "wanting again forgets nothing");
+        let names = |names: &[&str]| NodeState::Children(names.iter().map(ToString::to_string).collect());
+        assert!(!watches.record(&key, NodeState::Missing), "not wanted");
+        watches.add(key.clone());
+        assert!(watches.record(&key, NodeState::Missing), "never read before");
+        assert!(!watches.record(&key, NodeState::Missing));
+        assert!(watches.record(&key, names(&["x"])));
+        watches.add(key.clone());
+        assert!(!watches.record(&key, names(&["x"])), "wanting again forgets nothing");
         watches.unwatch("/a");
-        assert!(!watches.saw(&key, names(&[])));
+        assert!(!watches.record(&key, names(&[])));
     }
 
     #[test]
@@ -179,13 +196,13 @@ mod tests {
         let watches = Watches::default();
         let (children, data) =
             (WatchKey::new("/a", WatchKind::Children), WatchKey::new("/a", WatchKind::Data));
-        watches.want(children.clone());
-        assert_eq!(watches.concerned("/a", NodeChange::Data), []);
-        assert_eq!(watches.concerned("/a", NodeChange::Created), std::slice::from_ref(&children));
-        watches.want(data.clone());
-        assert_eq!(watches.concerned("/a", NodeChange::Deleted), [children.clone(), data.clone()]);
-        assert_eq!(watches.concerned("/a", NodeChange::Children), [children]);
-        assert_eq!(watches.concerned("/a", NodeChange::Data), [data]);
-        assert_eq!(watches.concerned("/b", NodeChange::Deleted), []);
+        watches.add(children.clone());
+        assert_eq!(watches.triggered_by("/a", NodeChange::Data), []);
+        assert_eq!(watches.triggered_by("/a", NodeChange::Created), std::slice::from_ref(&children));
+        watches.add(data.clone());
+        assert_eq!(watches.triggered_by("/a", NodeChange::Deleted), [children.clone(), data.clone()]);
+        assert_eq!(watches.triggered_by("/a", NodeChange::Children), [children]);
+        assert_eq!(watches.triggered_by("/a", NodeChange::Data), [data]);
+        assert_eq!(watches.triggered_by("/b", NodeChange::Deleted), []);
     }
 }
