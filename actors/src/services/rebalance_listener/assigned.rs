@@ -17,7 +17,7 @@ pub struct AssignedPartitions {
     pub consumer_id: String,
     /// The partitions, including those of retry topics. Each has the group's committed offset, if there is one.
     pub partitions: BTreeMap<TopicPartition, Option<i64>>,
-    /// Tells each partition's claim from that of a later assignment.
+    /// Identifies each partition's claim, so that the claim of a later assignment is not mistaken for it.
     pub(super) starts: OrderedMap<TopicPartition, Arc<ListenerStart>>,
     registry: Arc<TopicRegistry>,
 }

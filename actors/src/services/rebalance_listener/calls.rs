@@ -33,7 +33,7 @@ pub(crate) struct RebalanceListener {
     /// The actor's type, for logs.
     name: &'static str,
     releasing: Recipient<BeforeReleasingPartitions>,
-    kind: Kind,
+    kind: ListenerKind,
     lost: Recipient<OwnershipLost>,
     /// How long a start waits for the listener.
     start_limit: Duration,
@@ -41,14 +41,14 @@ pub(crate) struct RebalanceListener {
     pub(crate) pending: Arc<PendingStarts>,
 }
 
-enum Kind {
+enum ListenerKind {
     /// An actor of the application.
     Actor(Recipient<BeforeStartingPartitions>),
     Closures {
         listener: Addr<ClosureListener>,
         reports: Arc<Reports>,
         /// The application has set `on_revoked`.
-        flushes: bool,
+        has_on_revoked: bool,
     },
 }
 
@@ -85,7 +85,7 @@ impl RebalanceListener {
         Self {
             name: std::any::type_name::<A>(),
             releasing: listener.clone().recipient(),
-            kind: Kind::Actor(listener.clone().recipient()),
+            kind: ListenerKind::Actor(listener.clone().recipient()),
             lost: listener.clone().recipient(),
             start_limit: Self::START_LIMIT,
             history: Mutex::default(),
@@ -99,7 +99,7 @@ impl RebalanceListener {
         arbiter: &ArbiterHandle,
         loss_limit: Duration,
     ) -> Self {
-        let flushes = closures.revoked.is_some();
+        let has_on_revoked = closures.revoked.is_some();
         let pending = Arc::default();
         let reports = Arc::default();
 
@@ -110,7 +110,7 @@ impl RebalanceListener {
             loss_limit,
         };
         let listener = ClosureListener::start_in_arbiter(arbiter, |ctx| {
-            // a release that waited for room could be overtaken by the partition's next assignment
+            // In a bounded mailbox, a release that waits for room could be overtaken by the partition's next assignment.
             ctx.set_mailbox_capacity(UNBOUNDED);
             ClosureListener::new(parts)
         });
@@ -119,7 +119,7 @@ impl RebalanceListener {
             name: "(closures)",
             releasing: listener.clone().recipient(),
             lost: listener.clone().recipient(),
-            kind: Kind::Closures { listener, reports, flushes },
+            kind: ListenerKind::Closures { listener, reports, has_on_revoked },
             start_limit: Self::START_LIMIT,
             history: Mutex::default(),
             pending,
@@ -128,7 +128,7 @@ impl RebalanceListener {
 
     /// Whether partitions are claimed before the listener is called, and stay halted until it has succeeded.
     pub(crate) fn halts_partitions(&self) -> bool {
-        matches!(self.kind, Kind::Closures { .. })
+        matches!(self.kind, ListenerKind::Closures { .. })
     }
 
     /// Sets the start timeout.
@@ -152,7 +152,7 @@ impl RebalanceListener {
 
     /// Calls `on_assigned` until it succeeds, for partitions that are claimed and halted.
     pub(crate) fn assign(&self, assigned: AssignedPartitions) {
-        if let Kind::Closures { listener, .. } = &self.kind {
+        if let ListenerKind::Closures { listener, .. } = &self.kind {
             listener.do_send(Assign(assigned));
         }
     }
@@ -165,7 +165,8 @@ impl RebalanceListener {
         assignment: Arc<Plan>,
     ) -> impl Future<Output = ()> + use<> {
         let CallContext { consumer_id, generation } = call_context;
-        let (names, limit) = (partitions.keys().cloned().collect::<Vec<_>>(), self.start_limit);
+        let names: Vec<_> = partitions.keys().cloned().collect();
+        let limit = self.start_limit;
         let call = self.begin_start(generation, &partitions);
         let message = BeforeStartingPartitions {
             consumer_id,
@@ -177,7 +178,9 @@ impl RebalanceListener {
             call,
         };
 
-        let Kind::Actor(actor) = &self.kind else { unreachable!("closures are called through `assign`") };
+        let ListenerKind::Actor(actor) = &self.kind else {
+            unreachable!("closures are called through `assign`")
+        };
         let request = actor.send(message);
         let pending = Arc::clone(&self.pending);
         let answer = async move {
@@ -191,39 +194,52 @@ impl RebalanceListener {
 
         let this = Arc::clone(self);
         async move {
-            this.wait("start", &names, limit, answer).await;
+            this.wait_for_reply("start", &names, limit, answer).await;
         }
     }
 
     /// Sends [`OwnershipLost`] for those of `partitions` that were started.
     pub(crate) fn lost(&self, call_context: CallContext, partitions: &BTreeSet<TopicPartition>, why: &str) {
-        let partitions: BTreeSet<_> =
-            self.end(self.stopping(|tp| partitions.contains(tp))).into_iter().collect_tree();
-        if !partitions.is_empty() {
-            let CallContext { consumer_id, generation } = call_context;
-            self.lost.do_send(OwnershipLost { consumer_id, generation, partitions, why: why.to_owned() });
+        let started = self.begin_stop(|partition| partitions.contains(partition));
+        let partitions: BTreeSet<_> = self.finish_stop(started).into_iter().collect_tree();
+        if partitions.is_empty() {
+            return;
         }
+
+        let CallContext { consumer_id, generation } = call_context;
+        self.lost.do_send(OwnershipLost { consumer_id, generation, partitions, why: why.to_owned() });
     }
 
-    /// Removes and returns the partitions of `started` that have not ended or started again since.
-    fn end(&self, started: Started) -> Vec<TopicPartition> {
+    /// Records the end of the starts in `started`, and returns their partitions for the listener's message.
+    ///
+    /// It omits a partition that has ended or started again since [`begin_stop`](Self::begin_stop), so that each start is
+    /// followed by exactly one release or loss.
+    fn finish_stop(&self, started: Started) -> Vec<TopicPartition> {
         let mut history = self.history();
-        let is_same = |(tp, since): &(TopicPartition, Generation)| history.started.get(tp) == Some(since);
-        let same: Vec<_> = started.into_iter().filter(is_same).map(|(tp, _)| tp).collect();
-        history.started.retain(|tp, _| !same.contains(tp));
-        same
+        let ended: Vec<_> = started
+            .into_iter()
+            .filter(|(partition, generation)| history.started.get(partition) == Some(generation))
+            .map(|(partition, _)| partition)
+            .collect();
+
+        history.started.retain(|partition, _| !ended.contains(partition));
+        ended
     }
 
-    /// Returns the started partitions that `which` selects. Those that still wait for the listener accept no more seeks.
-    fn stopping(&self, which: impl Fn(&TopicPartition) -> bool) -> Started {
+    /// Returns the started partitions that `is_stopping` selects. Those that still wait for the listener accept no more
+    /// seeks.
+    fn begin_stop(&self, is_stopping: impl Fn(&TopicPartition) -> bool) -> Started {
         let mut started = self.history().started.clone();
-        started.retain(|tp, _| which(tp));
-        started.keys().for_each(|tp| self.pending.end(tp));
+        started.retain(|partition, _| is_stopping(partition));
+
+        for partition in started.keys() {
+            self.pending.end(partition);
+        }
         started
     }
 
-    /// Returns whether the listener has replied in time.
-    async fn wait(
+    /// Waits up to `limit` for the listener's reply, and records the call. Returns whether the listener has replied in time.
+    async fn wait_for_reply(
         self: &Arc<Self>,
         step: &'static str,
         partitions: &[TopicPartition],
@@ -231,11 +247,13 @@ impl RebalanceListener {
         answer: impl Future<Output = Result<(), MailboxError>> + 'static,
     ) -> bool {
         let mut answer = Box::pin(answer);
-        let in_time = timeout(limit, answer.as_mut()).await;
+        let outcome = timeout(limit, answer.as_mut()).await;
+        let is_late = outcome.is_err();
+
         let mut history = self.history();
         let calls = &mut history.calls;
         calls.asked += 1;
-        let why = match in_time {
+        let why = match outcome {
             Ok(Ok(())) => {
                 calls.failing.clear();
                 return true;
@@ -249,13 +267,16 @@ impl RebalanceListener {
                 FAILED.to_owned()
             }
         };
+
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
         let partitions = partitions.join(", ");
         let error = format!("before the {step} of {partitions}: {why}");
         calls.last_error = error.clone();
-        calls.failing = if in_time.is_ok() { format!("{error}; {RESTART}") } else { error.clone() };
+        // A late listener may still reply, so a restart is advised only for one that has failed.
+        calls.failing = if is_late { error.clone() } else { format!("{error}; {RESTART}") };
         drop(history);
-        if in_time.is_err() {
+
+        if is_late {
             tasks::spawn_local(Arc::clone(self).await_late_reply(error, answer));
         }
         tracing::warn!(
@@ -267,7 +288,7 @@ impl RebalanceListener {
         false
     }
 
-    /// Updates the failure when a late call ends, unless a later call has ended too.
+    /// Waits for the end of a call that has timed out, and updates its failure unless another call has ended since.
     async fn await_late_reply(
         self: Arc<Self>,
         error: String,
@@ -285,11 +306,27 @@ impl RebalanceListener {
     pub(crate) fn describe(&self) -> status::RebalanceListener {
         let mut listener =
             status::RebalanceListener { name: self.name.to_owned(), ..self.history().calls.clone() };
-        if let Kind::Closures { reports, .. } = &self.kind {
+        if let ListenerKind::Closures { reports, .. } = &self.kind {
             reports.add_to(&mut listener, self.start_limit);
         }
         listener
     }
+}
+
+/// The next offset to consume in each of `partitions`, if its claim is in `stopped` and has a position.
+fn release_positions(
+    partitions: &[TopicPartition],
+    stopped: &[Arc<OwnedPartition>],
+) -> BTreeMap<TopicPartition, Option<i64>> {
+    // Until a claim has moved to the offset from `on_assigned`, its position says nothing about the application's store.
+    let offsets: BTreeMap<_, _> = stopped
+        .iter()
+        .filter(|claim| !claim.is_starting())
+        .map(|claim| (&claim.topic_partition, claim.committable()))
+        .collect_tree();
+
+    let position = |partition| offsets.get(partition).copied().filter(|offset| *offset != NO_OFFSET);
+    partitions.iter().map(|partition| (partition.clone(), position(partition))).collect_tree()
 }
 
 /// A pending [`BeforeReleasingPartitions`] call for the starts that were current at revocation. While handlers drain,
@@ -307,52 +344,56 @@ impl ReleaseCall {
         call_context: CallContext,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Self {
-        let started =
-            listener.as_ref().map(|it| it.stopping(|tp| partitions.contains(tp))).unwrap_or_default();
+        let started = match &listener {
+            Some(listener) => listener.begin_stop(|partition| partitions.contains(partition)),
+            None => Started::default(),
+        };
         Self { listener, call_context, started }
     }
 
     /// Prepares a call for all started partitions.
     pub(crate) fn about_all(listener: Option<Arc<RebalanceListener>>, call_context: CallContext) -> Self {
-        let started = listener.as_ref().map(|it| it.stopping(|_| true)).unwrap_or_default();
+        let started = match &listener {
+            Some(listener) => listener.begin_stop(|_| true),
+            None => Started::default(),
+        };
         Self { listener, call_context, started }
     }
 
-    /// The handlers' share of the drain time (rule 6). A quarter is reserved if the listener will be called.
+    /// The handlers' share of `limit`, which bounds the whole revocation (rule 6). A quarter is reserved if the listener will
+    /// be called.
     pub(crate) fn share_of_handlers(&self, limit: Duration) -> Duration {
         if self.started.is_empty() { limit } else { limit * 3 / 4 }
     }
 
     /// Calls the listener if any partitions remain, and waits up to `limit`. `stopped` supplies their positions.
     pub(crate) async fn ask(self, stopped: &[Arc<OwnedPartition>], why: ReleaseReason, limit: Duration) {
-        let Self { listener, call_context: CallContext { consumer_id, generation }, started } = self;
+        let Self { listener, call_context, started } = self;
         let Some(listener) = listener else { return };
-        let names = listener.end(started);
+        let names = listener.finish_stop(started);
         if names.is_empty() {
             return;
         }
-        // until a claim has moved to the offset from `on_assigned`, its position says nothing about the application's store
-        let positioned = stopped.iter().filter(|claim| !claim.is_starting());
-        let positions: BTreeMap<_, _> =
-            positioned.map(|it| (&it.topic_partition, it.committable())).collect_tree();
-        let position = |tp| positions.get(tp).copied().filter(|acked| *acked != NO_OFFSET);
-        let partitions: BTreeMap<_, _> = names.iter().map(|tp| (tp.clone(), position(tp))).collect_tree();
-        let flush = Flush::of(stopped.iter().filter(|it| partitions.contains_key(&it.topic_partition)));
+
+        let partitions = release_positions(&names, stopped);
+        let flush = Flush::of(stopped.iter().filter(|claim| partitions.contains_key(&claim.topic_partition)));
         let message = BeforeReleasingPartitions {
-            consumer_id,
-            generation,
+            consumer_id: call_context.consumer_id,
+            generation: call_context.generation,
             partitions,
             why,
             answer_within: limit,
             flush: Arc::clone(&flush),
         };
-        let has_replied = listener.wait("release", &names, limit, listener.releasing.send(message)).await;
-        if !has_replied && matches!(listener.kind, Kind::Closures { flushes: true, .. }) {
-            lock(&flush)
-                .fail(|_| true, "on_revoked has not finished in time (troupe.drain.timeout.ms)".to_owned());
+
+        let answer = listener.releasing.send(message);
+        let has_replied = listener.wait_for_reply("release", &names, limit, answer).await;
+        if !has_replied && matches!(listener.kind, ListenerKind::Closures { has_on_revoked: true, .. }) {
+            let why = "on_revoked has not finished in time (troupe.drain.timeout.ms)".to_owned();
+            lock(&flush).fail(|_| true, why);
         }
 
-        // not `failing`: the records are redelivered, and no later call may come that would clear it
+        // This failure does not set `failing`: the records are redelivered, and no later call may come that would clear it.
         if let Some(why) = lock(&flush).failure.take() {
             let calls = &mut listener.history().calls;
             calls.failed += 1;

@@ -24,9 +24,10 @@
 //! automatic. That wait ends with the listener's late seek or reply, or with a seek through the member's handle. After a
 //! panic no reply can come, so restart the process.
 //!
-//! The failure is logged and counted in the [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the old consumer, an exception
-//! failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a stopped listener. A
-//! listener must not wait for the member to finish a rebalance or to shut down, because both wait for the listener.
+//! The failure is logged and counted in the [status](kafka_troupe_proto::schemas::status::v1::RebalanceListener). (In the
+//! old consumer, an exception failed the rebalance attempt after ownership was taken.) An actix `Supervisor` can restart a
+//! stopped listener. A listener must not wait for the member to finish a rebalance or to shut down, because both wait for
+//! the listener.
 //!
 //! ```
 //! use actix::prelude::*;
@@ -151,7 +152,7 @@ impl BeforeReleasingPartitions {
     /// Like [`fail`](Self::fail), for one partition of this message. The others are committed as usual.
     pub fn fail_partition(&self, partition: &TopicPartition, why: impl Display) {
         let why = format!("{why:#}");
-        lock(&self.flush).fail(|it| it == partition, why);
+        lock(&self.flush).fail(|released| released == partition, why);
     }
 }
 
@@ -170,8 +171,8 @@ pub enum ReleaseReason {
 }
 
 /// Announces claimed partitions and their positions. Delivery begins once the listener replies. After
-/// [`answer_within`](Self::answer_within), it also begins where no offset reset could skip records. Partitions start independently, so one rebalance may send several of
-/// these messages concurrently.
+/// [`answer_within`](Self::answer_within), it also begins where no offset reset could skip records. Partitions start
+/// independently, so one rebalance may send several of these messages concurrently.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -190,6 +191,7 @@ pub struct BeforeStartingPartitions {
     /// How long the member waits for the listener's reply.
     pub answer_within: Duration,
     pub(crate) pending: Arc<PendingStarts>,
+    /// The number by which `pending` knows this call.
     pub(crate) call: u64,
 }
 

@@ -13,8 +13,8 @@ use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
 use crate::data::registry::{ListenerAnswer, ListenerStart, OwnedPartition};
 
-/// The listener has sought in a partition that has started without its reply, or `on_assigned` has succeeded. `start` has the
-/// offset, if there is one.
+/// The listener has sought in a partition that has started without its reply, or `on_assigned` has succeeded. `start` has
+/// the offset, if there is one.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct LateSeek {
@@ -32,11 +32,14 @@ pub(crate) struct ListeningMember {
 #[derive(Default)]
 pub(crate) struct PendingStarts {
     starts: Mutex<OrderedMap<TopicPartition, PendingStart>>,
-    calls: AtomicU64,
+    /// The number of the next call.
+    next_call: AtomicU64,
     /// Empty if the listener belongs to no member.
     member: OnceLock<ListeningMember>,
 }
 
+/// A partition that a call has announced. It is kept until the listener has replied and the partition has started, in
+/// either order, or until the partition is released or lost.
 struct PendingStart {
     /// The number of the call that has announced the partition.
     call: u64,
@@ -71,7 +74,7 @@ impl PendingStarts {
         listener: &'static str,
         positions: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> u64 {
-        let call = self.calls.fetch_add(1, Relaxed);
+        let call = self.next_call.fetch_add(1, Relaxed);
         let has_manual_commits = self.member.get().is_some_and(|member| member.has_manual_commits);
 
         let mut starts = lock(&self.starts);
@@ -168,19 +171,25 @@ impl PendingStarts {
 /// The claims of one release, and the last failure that the listener reported for them.
 #[derive(Debug, Default)]
 pub(super) struct Flush {
-    /// Weak, because the registry counts a claim as unflushed while it exists.
+    /// The references are weak, because the registry counts a claim as unflushed for as long as it exists, and the
+    /// listener may keep its message.
     pub(super) claims: Vec<Weak<OwnedPartition>>,
     pub(super) failure: Option<String>,
 }
 
 impl Flush {
-    /// Ends the commits of the claims that `which` selects, including a commit that is already queued.
-    pub(super) fn fail(&mut self, which: impl Fn(&TopicPartition) -> bool, why: String) {
+    /// Ends the commits of the claims that `has_failed` selects, including a commit that is already queued.
+    pub(super) fn fail(&mut self, has_failed: impl Fn(&TopicPartition) -> bool, why: String) {
         let claims = self.claims.iter().filter_map(Weak::upgrade);
-        for claim in claims.filter(|claim| which(&claim.topic_partition)) {
+        for claim in claims.filter(|claim| has_failed(&claim.topic_partition)) {
             claim.commits.supersede();
-            tracing::error!(partition = %claim.topic_partition, why, "the rebalance listener's flush failed; the partition is released without a commit");
+            tracing::error!(
+                partition = %claim.topic_partition,
+                why,
+                "the rebalance listener's flush failed; the partition is released without a commit"
+            );
         }
+
         self.failure = Some(why);
     }
 

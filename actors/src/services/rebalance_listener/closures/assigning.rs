@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::{sleep, timeout};
 
-use super::reports::Wait;
-use super::{Calls, Closure};
+use super::reports::WaitReport;
+use super::{Closure, SharedState};
 use crate::base::retry::backoff;
 use crate::services::rebalance_listener::{AssignedPartitions, StartOffsets};
 
@@ -18,15 +18,15 @@ const OWNERSHIP_CHECK: Duration = Duration::from_secs(1);
 
 /// Partitions that wait for one call of `on_assigned`.
 pub(super) struct Assignment {
-    calls: Rc<Calls>,
+    shared: Rc<SharedState>,
     assigned: AssignedPartitions,
-    wait: Wait,
+    report: WaitReport,
 }
 
 impl Assignment {
-    pub(super) fn new(calls: Rc<Calls>, assigned: AssignedPartitions) -> Self {
-        let wait = calls.parts.reports.begin_wait(assigned.partitions.keys());
-        Self { calls, assigned, wait }
+    pub(super) fn new(shared: Rc<SharedState>, assigned: AssignedPartitions) -> Self {
+        let report = shared.parts.reports.begin_wait(assigned.partitions.keys());
+        Self { shared, assigned, report }
     }
 
     pub(super) async fn run(mut self, earlier_calls: LocalBoxFuture<'static, ()>) {
@@ -40,14 +40,14 @@ impl Assignment {
 
             match self.attempt().await {
                 Ok(offsets) => return self.start_partitions(&offsets),
-                Err(why) => self.wait.failed(why),
+                Err(why) => self.report.failed(why),
             }
             sleep(backoff(FIRST_BACKOFF, failures, MAX_BACKOFF)).await;
         }
     }
 
-    /// The closure may write to its store, for example to fence the former owner. So it runs only while no other member can own
-    /// its partitions.
+    /// Waits until the lease covers all partitions that are still owned. The closure may write to its store, for example to
+    /// fence the former owner, so it runs only while no other member can own its partitions.
     async fn wait_for_lease(&mut self) {
         loop {
             self.assigned.retain_owned();
@@ -58,8 +58,8 @@ impl Assignment {
     }
 
     async fn attempt(&self) -> Result<StartOffsets, String> {
-        self.wait.attempt_begins();
-        let closure = self.calls.parts.closures.assigned.as_ref();
+        self.report.attempt_begins();
+        let closure = self.shared.parts.closures.assigned.as_ref();
         let offsets = Closure::call(closure, self.assigned.clone()).await?;
 
         for partition in self.assigned.partitions.keys() {
@@ -74,15 +74,16 @@ impl Assignment {
 
     fn start_partitions(self, offsets: &StartOffsets) {
         self.warn_of_other_topics(offsets);
-        self.calls.assigned.borrow_mut().extend(self.assigned.partitions.into_keys());
+        self.shared.assigned.borrow_mut().extend(self.assigned.partitions.into_keys());
 
         for (partition, start) in self.assigned.starts {
             let offset = offsets.0.get(&partition).copied();
-            self.calls.parts.pending.choose(partition, start, offset);
+            self.shared.parts.pending.choose(partition, start, offset);
         }
     }
 
-    /// A misspelt topic would leave its partitions to `auto.offset.reset`.
+    /// Warns if no offset is for a topic that the member reads. A misspelt topic would leave its partitions to
+    /// `auto.offset.reset`.
     fn warn_of_other_topics(&self, offsets: &StartOffsets) {
         let Some(first) = offsets.0.keys().next() else { return };
 

@@ -35,10 +35,10 @@ use crate::data::record::HandlerError;
 use assigning::Assignment;
 pub(super) use reports::Reports;
 
-type Call<T> = LocalBoxFuture<'static, Result<T, HandlerError>>;
+type CallFuture<T> = LocalBoxFuture<'static, Result<T, HandlerError>>;
 
 /// One of the application's closures, without its type.
-pub(crate) struct Closure<M, T>(Arc<dyn Fn(M) -> Call<T> + Send + Sync>);
+pub(crate) struct Closure<M, T>(Arc<dyn Fn(M) -> CallFuture<T> + Send + Sync>);
 
 impl<M: 'static, T: Default + 'static> Closure<M, T> {
     pub(crate) fn new<O: Into<T>, E: Into<HandlerError>>(
@@ -92,14 +92,14 @@ pub(super) struct ListenerParts {
 }
 
 /// What the tasks of all calls share.
-struct Calls {
+struct SharedState {
     parts: ListenerParts,
     /// The partitions for which `on_assigned` has succeeded. The other closures hear only of these, so that they never store
     /// state that was not loaded.
     assigned: RefCell<BTreeSet<TopicPartition>>,
 }
 
-impl Calls {
+impl SharedState {
     /// Notes that a partition's assignment ends. Returns whether `on_assigned` had succeeded for it.
     fn end_assignment(&self, partition: &TopicPartition) -> bool {
         self.assigned.borrow_mut().remove(partition)
@@ -107,28 +107,28 @@ impl Calls {
 }
 
 /// The task of one call, with its retries.
-struct Task {
+struct CallTask {
     partitions: BTreeSet<TopicPartition>,
     /// Set for a call of `on_assigned`, unless that is cancelled.
     assignment: Option<AssignedPartitions>,
     abort: AbortHandle,
-    ended: Ended,
+    ended: TaskEnded,
 }
 
 /// Completes when a task has ended, and its call is dropped.
-type Ended = Shared<LocalBoxFuture<'static, ()>>;
+type TaskEnded = Shared<LocalBoxFuture<'static, ()>>;
 
 pub(super) struct ClosureListener {
-    calls: Rc<Calls>,
-    tasks: Vec<Task>,
+    shared: Rc<SharedState>,
+    tasks: Vec<CallTask>,
 }
 
 impl ClosureListener {
     pub(super) fn new(parts: ListenerParts) -> Self {
-        Self { calls: Rc::new(Calls { parts, assigned: RefCell::default() }), tasks: Vec::new() }
+        Self { shared: Rc::new(SharedState { parts, assigned: RefCell::default() }), tasks: Vec::new() }
     }
 
-    /// Completes when all calls that concern one of `partitions` now have ended.
+    /// Completes when all calls for any of `partitions` that exist at this moment have ended.
     fn earlier_calls(&mut self, partitions: &BTreeSet<TopicPartition>) -> LocalBoxFuture<'static, ()> {
         self.tasks.retain(|task| !task.abort.is_finished());
 
@@ -145,12 +145,12 @@ impl ClosureListener {
         &mut self,
         partitions: BTreeSet<TopicPartition>,
         call: impl Future<Output = ()> + 'static,
-    ) -> &mut Task {
+    ) -> &mut CallTask {
         let handle = tasks::spawn_local(call);
         let abort = handle.abort_handle();
         let ended = handle.map(drop).boxed_local().shared();
 
-        self.tasks.push(Task { partitions, assignment: None, abort, ended });
+        self.tasks.push(CallTask { partitions, assignment: None, abort, ended });
         self.tasks.last_mut().expect("a task was just added")
     }
 
@@ -161,18 +161,17 @@ impl ClosureListener {
         }
 
         let earlier_calls = self.earlier_calls(&partitions);
-        let assignment = Assignment::new(Rc::clone(&self.calls), assigned.clone());
-        self.spawn(partitions, assignment.run(earlier_calls)).assignment = Some(assigned);
+        let assignment = Assignment::new(Rc::clone(&self.shared), assigned.clone());
+        let task = self.spawn(partitions, assignment.run(earlier_calls));
+        task.assignment = Some(assigned);
     }
 
     /// Cancels each call of `on_assigned` that concerns one of the `ending` partitions, and repeats it for its others.
     fn cancel_assignments(&mut self, ending: &BTreeSet<TopicPartition>) {
         let mut cancelled = Vec::new();
         for task in &mut self.tasks {
-            if !task.abort.is_finished()
-                && !task.partitions.is_disjoint(ending)
-                && let Some(assigned) = task.assignment.take()
-            {
+            let is_affected = !task.abort.is_finished() && !task.partitions.is_disjoint(ending);
+            if is_affected && let Some(assigned) = task.assignment.take() {
                 task.abort.abort();
                 cancelled.push(assigned);
             }
@@ -211,23 +210,24 @@ impl Handler<BeforeReleasingPartitions> for ClosureListener {
     fn handle(&mut self, mut revoked: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
         let partitions: BTreeSet<_> = revoked.partitions.keys().cloned().collect_tree();
         self.cancel_assignments(&partitions);
-        revoked.partitions.retain(|partition, _| self.calls.end_assignment(partition));
+        revoked.partitions.retain(|partition, _| self.shared.end_assignment(partition));
 
-        let calls = Rc::clone(&self.calls);
+        let shared = Rc::clone(&self.shared);
         let earlier_calls = self.earlier_calls(&partitions);
         let call = async move {
             if revoked.partitions.is_empty() {
                 return;
             }
 
-            let closure = calls.parts.closures.revoked.as_ref();
+            let closure = shared.parts.closures.revoked.as_ref();
             let call = Closure::call(closure, revoked.clone());
             if let Err(why) = call_within(revoked.answer_within, earlier_calls, call).await {
                 revoked.fail(format!("on_revoked: {why}"));
             }
         };
 
-        Box::pin(self.spawn(partitions, call).ended.clone())
+        let task = self.spawn(partitions, call);
+        Box::pin(task.ended.clone())
     }
 }
 
@@ -237,15 +237,15 @@ impl Handler<OwnershipLost> for ClosureListener {
     fn handle(&mut self, mut lost: OwnershipLost, _: &mut Context<Self>) {
         let partitions = lost.partitions.clone();
         self.cancel_assignments(&partitions);
-        lost.partitions.retain(|partition| self.calls.end_assignment(partition));
+        lost.partitions.retain(|partition| self.shared.end_assignment(partition));
         if lost.partitions.is_empty() {
             return;
         }
 
-        let calls = Rc::clone(&self.calls);
+        let shared = Rc::clone(&self.shared);
         let earlier_calls = self.earlier_calls(&partitions);
         self.spawn(partitions, async move {
-            let ListenerParts { closures, reports, loss_limit, .. } = &calls.parts;
+            let ListenerParts { closures, reports, loss_limit, .. } = &shared.parts;
             let call = Closure::call(closures.lost.as_ref(), lost);
 
             if let Err(why) = call_within(*loss_limit, earlier_calls, call).await {
@@ -262,12 +262,15 @@ async fn call_within(
     earlier_calls: LocalBoxFuture<'static, ()>,
     call: impl Future<Output = Result<(), String>>,
 ) -> Result<(), String> {
-    let in_turn = async {
+    let in_order = async {
         earlier_calls.await;
         call.await
     };
 
-    let late =
-        |_| Err(format!("it has not finished within {} ms (troupe.drain.timeout.ms)", limit.as_millis()));
-    timeout(limit, in_turn).await.unwrap_or_else(late)
+    match timeout(limit, in_order).await {
+        Ok(result) => result,
+        Err(_) => {
+            Err(format!("it has not finished within {} ms (troupe.drain.timeout.ms)", limit.as_millis()))
+        }
+    }
 }

@@ -15,26 +15,27 @@ use crate::base::sync::lock;
 /// The calls of `on_assigned` that have not succeeded yet, and the counts of all calls.
 #[derive(Default)]
 pub(in crate::services::rebalance_listener) struct Reports {
-    state: Mutex<State>,
+    state: Mutex<ReportState>,
     log: FailureLog,
 }
 
 #[derive(Default)]
-struct State {
-    waits: Slab<Waiting>,
+struct ReportState {
+    waits: Slab<WaitingCall>,
     attempts: u64,
     failures: u64,
     last_error: String,
 }
 
-struct Waiting {
+/// A call of `on_assigned` that has not succeeded yet, over all its attempts.
+struct WaitingCall {
     partitions: String,
     since: Instant,
     failures: u32,
     last_error: Option<String>,
 }
 
-impl Waiting {
+impl WaitingCall {
     /// Why the member is failing, if the call has failed or has lasted for `limit`.
     fn fault(&self, limit: Duration) -> Option<String> {
         let Self { partitions, since, failures, last_error } = self;
@@ -57,13 +58,17 @@ impl Reports {
     pub(super) fn begin_wait<'a>(
         self: &Arc<Self>,
         partitions: impl Iterator<Item = &'a TopicPartition>,
-    ) -> Wait {
+    ) -> WaitReport {
         let names: Vec<_> = partitions.map(ToString::to_string).collect();
-        let waiting =
-            Waiting { partitions: names.join(", "), since: Instant::now(), failures: 0, last_error: None };
+        let waiting = WaitingCall {
+            partitions: names.join(", "),
+            since: Instant::now(),
+            failures: 0,
+            last_error: None,
+        };
 
         let key = lock(&self.state).waits.insert(waiting);
-        Wait { reports: Arc::clone(self), key }
+        WaitReport { reports: Arc::clone(self), key }
     }
 
     pub(super) fn count_failure(&self, error: String) {
@@ -72,7 +77,8 @@ impl Reports {
         state.last_error = error;
     }
 
-    /// Completes a status that has the releases. A call that has lasted for `limit` makes the member fail.
+    /// Adds the closures' calls to a status that so far counts only the releases. A call of `on_assigned` that has lasted for
+    /// `limit` makes the member fail.
     pub(in crate::services::rebalance_listener) fn add_to(
         &self,
         listener: &mut status::RebalanceListener,
@@ -93,12 +99,12 @@ impl Reports {
 }
 
 /// Shows in the status that partitions wait for `on_assigned`, until this is dropped.
-pub(super) struct Wait {
+pub(super) struct WaitReport {
     reports: Arc<Reports>,
     key: usize,
 }
 
-impl Wait {
+impl WaitReport {
     pub(super) fn attempt_begins(&self) {
         lock(&self.reports.state).attempts += 1;
     }
@@ -116,7 +122,7 @@ impl Wait {
     }
 }
 
-impl Drop for Wait {
+impl Drop for WaitReport {
     fn drop(&mut self) {
         lock(&self.reports.state).waits.remove(self.key);
     }
