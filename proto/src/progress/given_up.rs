@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// How many records are remembered after they have finished, for actors that start at an earlier offset.
 const MOST_FINISHED: usize = 1 << 10;
 /// The limit for delivered records. One that is forgotten is delivered again, and meets the failure policy again.
-const MOST: usize = 1 << 16;
+const MOST_DELIVERED: usize = 1 << 16;
 
 /// A record that is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -33,31 +33,59 @@ impl GivenUp {
         self.0.contains_key(&offset)
     }
 
-    pub(super) fn insert(&mut self, offset: i64, omission: Omission, finished: i64, is_delivered: bool) {
-        while self.0.len() >= MOST_FINISHED && self.first_from(i64::MIN) < Some(finished) {
-            self.0.pop_first();
-        }
-        if !is_delivered || self.0.len() < MOST || self.first_from(i64::MIN) > Some(offset) {
+    /// Remembers a record that a handler has failed on, unless the limit is reached and earlier records are remembered.
+    pub(super) fn insert_delivered(&mut self, offset: i64, omission: Omission, finished: i64) {
+        self.forget_finished(finished);
+
+        let has_room = self.0.len() < MOST_DELIVERED;
+        if has_room || self.first().is_some_and(|first| offset < first) {
             self.0.entry(offset).or_insert(omission);
         }
     }
 
-    pub(super) fn letter_stored(&mut self, offset: i64) {
-        self.0.entry(offset).and_modify(|it| it.has_staged_letter = false);
+    /// Remembers a record that no handler may get. There is no limit, because forgetting it would deliver it.
+    pub(super) fn insert_excluded(&mut self, offset: i64, omission: Omission, finished: i64) {
+        self.forget_finished(finished);
+        self.0.entry(offset).or_insert(omission);
     }
 
+    fn forget_finished(&mut self, finished: i64) {
+        while self.0.len() >= MOST_FINISHED && self.first().is_some_and(|first| first < finished) {
+            self.0.pop_first();
+        }
+    }
+
+    fn first(&self) -> Option<i64> {
+        self.0.keys().next().copied()
+    }
+
+    pub(super) fn letter_stored(&mut self, offset: i64) {
+        if let Some(omission) = self.0.get_mut(&offset) {
+            omission.has_staged_letter = false;
+        }
+    }
+
+    /// The offset at which delivery continues, if the record at `offset` is the one that was given up.
     pub(super) fn confirm(&mut self, offset: i64, epoch: Option<i32>) -> Option<i64> {
         let omission = *self.0.get(&offset)?;
-        if omission.epoch.zip(epoch).is_some_and(|(then, now)| then != now) {
+
+        // Record 8 of epoch 3 was skipped, the log was truncated, and epoch 4 has written a new record 8.
+        if let Some(given_up_epoch) = omission.epoch
+            && let Some(fetched_epoch) = epoch
+            && given_up_epoch != fetched_epoch
+        {
             self.0.remove(&offset);
             return None;
         }
+
         Some(omission.next)
     }
 
+    /// A copy without the records from `position` on whose letters may be lost.
     pub(super) fn without_letters_from(&self, position: i64) -> Self {
         let mut kept = self.clone();
-        kept.0.retain(|offset, it| *offset < position || !it.has_staged_letter);
+        kept.0.retain(|offset, omission| *offset < position || !omission.has_staged_letter);
+
         kept
     }
 }

@@ -5,41 +5,54 @@
 //!          settled               finished                acked
 //! ```
 //!
-//! - All that an *attempt* has emitted, deferred and acknowledged stands or falls with it. An attempt that has failed can
-//!   add nothing.
+//! Suppose that records 0 to 9 are handled, the handler has deferred 7 to 9, and the brokers have not yet stored what
+//! record 4 emitted. Then `acked` is 10, `finished` is 7 and `settled` is 4. A commit stores 4, because after a crash
+//! only a redelivery can bring back the output of 4 and the results of 7 to 9.
+//!
+//! - An *attempt* is one call with a record. What it emits, defers and acknowledges counts only if it succeeds, because
+//!   its retry will do the same again.
 //! - Output is *staged* until it may be written, and then *released*. Without transactions that is when its attempt
 //!   succeeds. With transactions, all inputs up to its own must have finished too.
-//! - A released record holds commits at the position that was finished before its release. That may be before its
-//!   input, because one record can summarise a batch or all deferred inputs.
-//! - A *cut* hands the released records to a transaction, with the position before which they are exactly the output.
-//! - A *replay* delivers finished records again, and drops their output.
-//! - A record that is *given up* is not delivered again. Its dead letter or retry is its output.
+//! - Until it is stored, a released record holds commits at the position that was finished before its release. That may
+//!   be before its input: the total of records 0 to 6 is filed under 6, but holds commits at 0.
 //! - A *total* is output that may be the result of several inputs, so that none of them is at fault if it is rejected.
+//! - A *cut* hands released records to a transaction, with the position that it commits. A cut at 7 has all the output
+//!   of the inputs before 7, and none of later ones.
+//! - A *replay* delivers finished records again, to rebuild an actor's state, and drops their output.
+//! - A record that is *given up* is not delivered again. Its dead letter or retry is its output.
 //!
 //! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A handler that
 //! neither emits nor defers therefore never needs the machine.
 
 mod attempts;
+mod cuts;
 mod given_up;
 #[cfg(test)]
 mod model;
+mod postponed;
 mod released;
 mod staging;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
-use std::mem::take;
 use std::ops::Range;
 
 pub use attempts::Attempt;
 use attempts::EndedAttempts;
+use cuts::{CommitBarrier, Cuts};
 pub use given_up::{GivenUp, Omission};
+use postponed::{Action, Postponed};
 pub use released::Released;
 use staging::{Role, Staging};
 
 /// The bytes that the machine and the writer need to track one output record.
 const OVERHEAD: usize = 64;
+
+const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
+
+/// The end of the replay in a claim without transactions, which no offset precedes.
+const NO_REPLAY: i64 = i64::MIN;
 
 /// Why output is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,53 +81,39 @@ pub struct Taken {
     pub blocks: Vec<Vec<u8>>,
 }
 
-/// What the running call of a partition's actor has done for other records than its own, and anything after that.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Action {
-    /// A record, and its input if it has one.
-    Emit(Option<i64>, Role, Vec<u8>),
-    Receipt(i64),
-}
-
-/// The positions of a claim with transactions.
+/// The offsets of the first and the last record that wait for a receipt or a flush.
+///
+/// Those in between need no list, because a receipt acknowledges every record up to its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Cuts {
-    /// The inputs before this position have released their output.
-    released: i64,
-    /// The position of the last cut.
-    cut: i64,
-    /// A cut has taken output since the last commit.
-    has_output: bool,
-    /// The inputs before this position are replayed.
-    replayed: i64,
-    /// A position that holds until an input has finished. That input had staged a record when a receipt arrived, and the
-    /// record may be its own result or that of the acknowledged inputs.
-    tie: Option<(i64, i64)>,
+struct Deferred {
+    first: i64,
+    last: i64,
 }
 
 /// The progress of one claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Progress {
+    /// Every record before this position has succeeded, is given up, or is open.
     acked: i64,
     ended: EndedAttempts,
     given_up: GivenUp,
-    /// The first and the last deferred offset before `acked`.
-    deferred: Option<(i64, i64)>,
-    /// The record of the running call, if the call has deferred it.
+    /// The deferred records whose calls have succeeded. They all lie before `acked`.
+    deferred: Option<Deferred>,
+    /// The record of the running call, if the call has deferred it. It joins `deferred` when the call succeeds.
     deferring: Option<i64>,
     /// Pulled records that wait for their acknowledgement.
     open: BTreeSet<i64>,
-    /// With transactions: where the acknowledgements end that wait for an earlier one. A cut may fall at each.
-    closed: BTreeSet<i64>,
-    actions: Vec<Action>,
+    /// With transactions: the ends of the acknowledged ranges that wait for an earlier open record.
+    ///
+    /// If `10..20` and `20..30` are acknowledged while 0 is open, this holds 20 and 30. Once 0 is acknowledged, each
+    /// range releases its output separately, so that a cut may fall between them.
+    closed_ends: BTreeSet<i64>,
+    postponed: Postponed,
     /// The inputs whose output counts as a total, although it was emitted for them alone. See [`Self::is_total`].
     summarising: BTreeSet<i64>,
-    /// With transactions: output without an input, which waits for the next receipt.
-    unbound: Vec<Vec<u8>>,
-    /// The memory of the records in `actions` and `unbound`.
-    waiting_bytes: usize,
     staging: Staging,
     released: Released,
+    /// `None` without transactions.
     cuts: Option<Cuts>,
 }
 
@@ -127,21 +126,27 @@ impl Progress {
 
     /// Makes the claim commit in transactions, from its acknowledged position on.
     pub fn transact(&mut self) {
-        let at = self.acked;
-        self.cuts = Some(Cuts { released: at, cut: at, has_output: false, replayed: at, tie: None });
+        self.cuts = Some(Cuts::at(self.acked));
     }
 
     /// A new claim at the settled position, or with transactions at the `committed` one.
+    ///
+    /// An abort discards stored output too. So a claim that has settled 9 and committed 5 must deliver 5 to 8 again.
     pub fn renewed(&self, committed: i64) -> Self {
-        let mut renewed = Self::at(if self.cuts.is_some() { committed } else { self.settled() });
-        if self.cuts.is_some() {
+        let position = if self.is_transactional() { committed } else { self.settled() };
+
+        let mut renewed = Self::at(position);
+        if self.is_transactional() {
             renewed.transact();
         }
         renewed.inherit(&self.given_up);
+
         renewed
     }
 
     /// Takes over what an earlier claim has given up, except for the dead letters that are lost with it.
+    ///
+    /// If the letter of record 8 was not stored, omitting 8 would lose it. It is delivered again instead.
     pub fn inherit(&mut self, earlier: &GivenUp) {
         self.given_up = earlier.without_letters_from(self.acked);
     }
@@ -151,8 +156,11 @@ impl Progress {
         self.given_up = GivenUp::default();
         self.summarising.clear();
         self.restart(position);
+
+        // Unstored output is still written, but the positions at which it held commits belong to the old log.
         self.released.hold_at(position);
-        if self.cuts.is_some() {
+
+        if self.is_transactional() {
             self.transact();
         }
         self.release(position);
@@ -160,25 +168,34 @@ impl Progress {
 
     /// Drops all that a partition's actor has not finished. Its successor starts at the new acknowledged position.
     pub fn actor_ended(&mut self) {
-        self.take_unbound();
-        self.restart(self.finished().max(self.replayed()));
+        self.postponed.take_unbound();
+
+        let first_unfinished = self.finished().max(self.replayed());
+        self.restart(first_unfinished);
     }
 
     /// With transactions: delivers from `offset` on, but skips nothing that is not finished.
+    ///
+    /// An actor restores a snapshot of offset 3 while 7 is finished. It gets 3 to 6 again, and what it emits for them is
+    /// dropped, because a transaction already has their output.
     pub fn replay(&mut self, offset: i64) {
-        let end = self.finished().max(self.replayed());
+        let first_unfinished = self.finished().max(self.replayed());
+
         if let Some(cuts) = &mut self.cuts {
             cuts.replayed = cuts.released;
-            self.restart(offset.min(end));
+            self.restart(offset.min(first_unfinished));
         }
     }
 
+    /// Ends every attempt, and expects deliveries from `position` on.
     fn restart(&mut self, position: i64) {
-        self.drop_attempts(i64::MIN..i64::MAX);
-        (self.acked, self.deferred) = (position, None);
+        self.drop_attempts(ALL_OFFSETS);
+
+        self.acked = position;
+        self.deferred = None;
         self.open.clear();
-        self.closed.clear();
-        self.cuts.iter_mut().for_each(|it| it.tie = None);
+        self.closed_ends.clear();
+        self.lift_barrier();
     }
 }
 
@@ -222,10 +239,18 @@ impl Progress {
         caller: impl FnOnce() -> Caller,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), Refusal> {
-        let is_deferred = input < self.acked && !self.open.contains(&input);
-        if self.is_cut_after(input) || (is_deferred && (input < self.finished() || !self.open.is_empty())) {
+        if self.is_cut_after(input) {
             return Err(Refusal::Acknowledged);
         }
+
+        // An acknowledged record may only emit while a deferral keeps commits before it, and pulled records are never
+        // deferred. Otherwise record 5 could emit after the commit of offset 6, and a crash would lose that output.
+        let is_acknowledged = input < self.acked && !self.open.contains(&input);
+        if is_acknowledged && (input < self.finished() || !self.open.is_empty()) {
+            return Err(Refusal::Acknowledged);
+        }
+        let is_deferred = is_acknowledged;
+
         if self.ended.contains(input, attempt) {
             return Err(Refusal::AttemptEnded);
         }
@@ -233,29 +258,37 @@ impl Progress {
             return Ok(());
         }
 
-        if is_deferred && self.deferred.is_some_and(|(first, last)| first < last) {
+        // With 0 to 8 deferred, what is emitted later for record 8 may be the sum of all nine.
+        if is_deferred && self.deferred.is_some_and(|deferred| deferred.first < deferred.last) {
             role = Role::Total;
         }
 
-        let must_wait = if is_deferred { caller() == Caller::Call } else { !self.actions.is_empty() };
+        // What the call of record 9 emits for 8 must vanish if that call fails. Once one action of a call is postponed,
+        // its further output queues behind that action, to keep their order.
+        let must_wait = if is_deferred { caller() == Caller::Call } else { self.postponed.has_actions() };
         if must_wait {
-            self.postpone(Some(input), role, encode);
-        } else {
-            self.staging.stage(input, role, encode);
-            if is_deferred {
-                self.release(self.finished());
-            }
+            self.postponed.push_emit(Some(input), role, encode);
+            return Ok(());
         }
+
+        self.staging.stage(input, role, encode);
+        if is_deferred {
+            self.release(self.finished());
+        }
+
         Ok(())
     }
 
     /// Stages output of a partition's actor that has no input. It belongs to the records of the next receipt or flush.
     pub fn emit_unbound(&mut self, caller: Caller, encode: impl FnOnce(&mut Vec<u8>)) {
         if caller == Caller::Call {
-            return self.postpone(None, Role::Total, encode);
+            self.postponed.push_emit(None, Role::Total, encode);
+            return;
         }
+
         let mut record = Vec::new();
         encode(&mut record);
+
         self.stage_unbound(self.acked - 1, record);
         self.release(self.finished());
     }
@@ -263,10 +296,15 @@ impl Progress {
     /// Keeps the record at `offset` unfinished until a receipt or a flush.
     #[inline]
     pub fn defer(&mut self, offset: i64, attempt: Attempt) {
-        match () {
-            () if self.ended.contains(offset, attempt) => {}
-            () if offset >= self.acked => self.deferring = Some(offset),
-            () => self.extend_deferral(offset),
+        if self.ended.contains(offset, attempt) {
+            return;
+        }
+
+        let is_call_running = offset >= self.acked;
+        if is_call_running {
+            self.deferring = Some(offset);
+        } else {
+            self.extend_deferral(offset);
         }
     }
 
@@ -275,66 +313,89 @@ impl Progress {
         if self.ended.contains(offset, attempt) {
             return;
         }
+
+        // A receipt that the running call acknowledges, or that is for its record, counts only if that call succeeds.
         if caller == Caller::Call || offset >= self.acked {
-            return self.actions.push(Action::Receipt(offset));
+            self.postponed.push_receipt(offset);
+            return;
         }
-        let held = self.finished();
+
+        let finished_before = self.finished();
         self.end_deferral(offset);
-        self.release(held);
+        self.release(finished_before);
     }
 
     /// Applies a successful flush, which finishes all deferred records unless it `keeps_open`.
     pub fn flushed(&mut self, keeps_open: bool) {
-        let held = self.finished();
+        let finished_before = self.finished();
         self.apply_actions(self.acked - 1);
-        if !keeps_open && let Some((_, last)) = self.deferred {
-            self.end_deferral(last);
+
+        if !keeps_open {
+            if let Some(deferred) = self.deferred {
+                self.end_deferral(deferred.last);
+            }
+            self.lift_barrier();
         }
-        if !keeps_open && let Some(cuts) = &mut self.cuts {
-            cuts.tie = None;
-        }
-        self.release(held);
+
+        self.release(finished_before);
     }
 
-    /// Keeps pulled records unfinished until they are [closed](Self::close). Call this before they are passed.
+    /// Keeps pulled records unfinished until they are [closed](Self::close). Call this before
+    /// [`advance`](Self::advance) passes them.
     pub fn open(&mut self, offsets: impl IntoIterator<Item = i64>) {
         self.open.extend(offsets);
     }
 
     /// Finishes the open records among these, which `attempt` has received. Returns their number.
     pub fn close(&mut self, offsets: Range<i64>, attempt: Attempt) -> usize {
-        let (held, before) = (self.finished(), self.open.len());
-        if !self.ended.contains(offsets.start, attempt) {
-            self.succeed(offsets.clone());
-            while let Some(&offset) = self.open.range(offsets.clone()).next() {
-                self.open.remove(&offset);
-            }
-            // more ends than staged records would divide nothing
-            if self.cuts.is_some()
-                && offsets.end <= self.acked
-                && self.closed.len() < self.staging.memory() / OVERHEAD
-            {
-                self.closed.insert(offsets.end);
-            }
-            while let Some(&end) = self.closed.first().filter(|end| **end <= self.finished()) {
-                self.closed.remove(&end);
-                self.release_before(end, held);
-            }
-            self.release(held);
+        if self.ended.contains(offsets.start, attempt) {
+            return 0;
         }
-        before - self.open.len()
+
+        let finished_before = self.finished();
+        let open_before = self.open.len();
+
+        self.succeed(offsets.clone());
+        while let Some(&offset) = self.open.range(offsets.clone()).next() {
+            self.open.remove(&offset);
+        }
+
+        if self.is_transactional() && offsets.end <= self.acked {
+            // More ends than staged records would divide no output, and only cost memory.
+            let most_staged_records = self.staging.memory() / OVERHEAD;
+            if self.closed_ends.len() < most_staged_records {
+                self.closed_ends.insert(offsets.end);
+            }
+        }
+
+        while let Some(&end) = self.closed_ends.first()
+            && end <= self.finished()
+        {
+            self.closed_ends.remove(&end);
+            self.release_before(end, finished_before);
+        }
+        self.release(finished_before);
+
+        open_before - self.open.len()
     }
 
     /// Releases the output of all inputs before `offset`, even of unfinished ones, because a commit names that offset.
+    ///
+    /// The handler of record 5 emits, and then waits for its own commit of offset 6. That commit waits until the output
+    /// is stored. If the output waited for the handler's success as usual, neither would ever end.
     pub fn declare_finished(&mut self, offset: i64) {
-        let held = self.finished();
-        if held < offset {
-            self.apply_actions(offset - 1);
-            self.bind(offset - 1, offset <= self.replayed());
-            self.open = self.open.split_off(&offset);
-            self.release_before(offset, held);
-            self.release(held);
+        let finished_before = self.finished();
+        if offset <= finished_before {
+            return;
         }
+
+        let last_input = offset - 1;
+        self.apply_actions(last_input);
+        self.bind_unbound(last_input, offset <= self.replayed());
+        self.open = self.open.split_off(&offset);
+
+        self.release_before(offset, finished_before);
+        self.release(finished_before);
     }
 }
 
@@ -346,35 +407,48 @@ impl Progress {
         if next <= self.acked {
             return;
         }
-        let is_quiet = self.actions.is_empty() && self.staging.is_empty();
-        match &mut self.deferred {
-            // behind a deferred record, such a call finishes and releases nothing
-            Some((_, last)) if is_quiet => {
-                (*last, self.acked) = (self.deferring.take().unwrap_or(*last), next);
+
+        // The fast path of an actor that buffers: behind a deferred record, a call without output or receipts finishes
+        // nothing and releases nothing.
+        let has_only_deferred = !self.postponed.has_actions() && self.staging.is_empty();
+        if has_only_deferred && let Some(deferred) = &mut self.deferred {
+            if let Some(offset) = self.deferring.take() {
+                deferred.last = offset;
             }
-            _ => self.advance_to(next),
+            self.acked = next;
+            return;
         }
+
+        self.advance_and_release(next);
     }
 
-    fn advance_to(&mut self, next: i64) {
-        let held = self.finished();
-        if !self.actions.is_empty() {
-            self.apply_actions(next - 1);
+    fn advance_and_release(&mut self, next: i64) {
+        let finished_before = self.finished();
+        let last_input = next - 1;
+
+        if self.postponed.has_actions() {
+            self.apply_actions(last_input);
         }
         if let Some(offset) = self.deferring.take() {
             self.extend_deferral(offset);
         }
         self.acked = next;
-        if !self.unbound.is_empty() && self.deferred.is_none() {
-            self.bind(next - 1, next <= self.replayed());
+
+        // Without deferred records, no receipt will come that the output could belong to.
+        if self.postponed.has_unbound() && self.deferred.is_none() {
+            self.bind_unbound(last_input, next <= self.replayed());
         }
-        self.release(held);
+
+        self.release(finished_before);
     }
 
     /// The attempts at these inputs have succeeded, perhaps before earlier ones.
+    ///
+    /// Record 6 succeeds while 5 is still running. Without transactions, its output is written at once. With them it
+    /// waits for 5: a transaction with that output could only commit offset 5, so a crash would write it twice.
     #[inline]
     pub fn succeed(&mut self, inputs: Range<i64>) {
-        if self.cuts.is_none() {
+        if !self.is_transactional() {
             self.release_inputs(inputs, self.finished());
         } else if self.finished() < inputs.start {
             self.staging.sort();
@@ -383,22 +457,24 @@ impl Progress {
 
     /// The attempts at these unacknowledged inputs have failed, or the inputs will be delivered again.
     pub fn fail(&mut self, inputs: Range<i64>) {
-        if !inputs.is_empty() {
-            self.drop_attempts(inputs);
-            self.ended.forget_before(self.finished());
-            self.release(self.finished());
+        if inputs.is_empty() {
+            return;
         }
+
+        self.drop_attempts(inputs);
+        self.ended.forget_before(self.finished());
+        self.release(self.finished());
     }
 
     /// Keeps the record at `offset` from being delivered again.
     pub fn give_up(&mut self, offset: i64, omission: Omission) {
-        self.given_up.insert(offset, omission, self.finished(), true);
+        self.given_up.insert_delivered(offset, omission, self.finished());
     }
 
     /// Keeps a fetched record from being delivered at all.
     pub fn exclude(&mut self, offset: i64, epoch: Option<i32>) {
         let omission = Omission { next: offset + 1, epoch, has_staged_letter: false };
-        self.given_up.insert(offset, omission, self.finished(), false);
+        self.given_up.insert_excluded(offset, omission, self.finished());
     }
 
     /// Gives up the unacknowledged record at `input`, whose output is this dead letter or retry.
@@ -409,23 +485,31 @@ impl Progress {
         if self.is_cut_after(input) {
             return Err(Refusal::Acknowledged);
         }
+
         if input >= self.replayed() {
             self.staging.stage_letter(input, letter);
             self.succeed(input..input + 1);
         }
         self.give_up(input, Omission { next: input + 1, epoch, has_staged_letter: true });
+
         Ok(())
     }
 
-    /// The offset after the record at `offset`, if that is given up. A record of another leader epoch has replaced it.
+    /// The offset after the record at `offset`, if that record is given up.
+    ///
+    /// A record of another leader epoch has replaced the one that was given up, and is not omitted.
     pub fn omits(&mut self, offset: i64, epoch: Option<i32>) -> Option<i64> {
         self.given_up.confirm(offset, epoch)
     }
 
+    /// Undoes what the attempts at these inputs have done, and refuses whatever they do later.
     fn drop_attempts(&mut self, inputs: Range<i64>) {
-        self.take_actions();
+        self.postponed.take_actions();
         self.deferring = None;
+
+        // A record that is given up is not delivered again, so nothing would stage its dead letter a second time.
         self.staging.discard(inputs.clone(), |input| self.given_up.contains(input));
+
         self.ended.insert(inputs);
     }
 }
@@ -435,26 +519,37 @@ impl Progress {
     /// Hands over the released records before the number `end`, or all. With transactions this is a cut, and `end` must come
     /// from [`Released::group_of`] or [`Released::group_after`].
     pub fn take(&mut self, end: Option<u64>) -> Taken {
-        let (numbers, bytes) = self.released.take(end);
+        let taken = self.released.take(end);
+
         if let Some(cuts) = &mut self.cuts {
-            cuts.cut = self.released.position_of(numbers.end).unwrap_or(cuts.released);
-            cuts.has_output |= !numbers.is_empty();
+            // The first record that stays behind decides how far the transaction may commit.
+            cuts.last_cut = self.released.position_of(taken.numbers.end).unwrap_or(cuts.released);
+            cuts.has_uncommitted_output |= !taken.numbers.is_empty();
         }
-        Taken { numbers, blocks: self.staging.take(bytes) }
+
+        let blocks = self.staging.take(taken.bytes);
+        Taken { numbers: taken.numbers, blocks }
     }
 
     /// The brokers have stored the records with these numbers. Returns the inputs of the letters among them.
     pub fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<i64> {
-        let letters = self.released.stored(numbers);
-        if self.cuts.is_none() {
-            letters.iter().for_each(|input| self.given_up.letter_stored(*input));
+        let letter_inputs = self.released.stored(numbers);
+
+        // In a transaction, an abort can still take a stored letter back.
+        if !self.is_transactional() {
+            for input in &letter_inputs {
+                self.given_up.letter_stored(*input);
+            }
         }
-        letters
+
+        letter_inputs
     }
 
     /// The transaction with the last cut has committed.
     pub fn committed(&mut self) {
-        self.cuts.iter_mut().for_each(|it| it.has_output = false);
+        if let Some(cuts) = &mut self.cuts {
+            cuts.has_uncommitted_output = false;
+        }
     }
 }
 
@@ -466,61 +561,76 @@ impl Progress {
         self.acked
     }
 
-    /// The first offset that is not handled, or is deferred or open.
+    /// The first offset that is not handled, or is deferred or open, or waits behind a commit barrier.
     #[inline]
     pub fn finished(&self) -> i64 {
-        let finished = self.first_unfinished();
+        let first_unfinished = self.first_unfinished();
+
         match &self.cuts {
-            Some(Cuts { tie: Some((position, input)), .. }) if finished <= *input => *position,
-            _ => finished,
+            Some(Cuts { barrier: Some(barrier), .. }) if first_unfinished <= barrier.until_input => {
+                barrier.position
+            }
+            _ => first_unfinished,
         }
     }
 
+    /// Like [`finished`](Self::finished), but ignores a commit barrier.
     #[inline]
     fn first_unfinished(&self) -> i64 {
-        let first = self.deferred.map(|(first, _)| first).or_else(|| self.open.first().copied());
-        first.map_or(self.acked, |first| first.min(self.acked))
+        let first_waiting = match self.deferred {
+            Some(deferred) => Some(deferred.first),
+            None => self.open.first().copied(),
+        };
+
+        first_waiting.map_or(self.acked, |first| first.min(self.acked))
     }
 
     /// The first offset that is not finished or whose output is not stored. Without transactions, a commit stores it.
     pub fn settled(&self) -> i64 {
-        self.released.holds().map_or(self.finished(), |held| held.min(self.finished()))
+        match self.released.holds() {
+            Some(held_at) => held_at.min(self.finished()),
+            None => self.finished(),
+        }
     }
 
     /// With transactions, the offset that a commit stores.
     pub fn last_cut(&self) -> Option<i64> {
-        self.cuts.map(|it| it.cut)
+        self.cuts.map(|cuts| cuts.last_cut)
     }
 
     /// Whether a cut has gone to a transaction since the commit at `committed`. Unless that transaction commits, the claim
     /// must be [renewed](Self::renewed).
     pub fn is_cut_since(&self, committed: i64) -> bool {
-        self.cuts.is_some_and(|it| it.cut != committed || it.has_output)
+        self.cuts.is_some_and(|cuts| cuts.last_cut != committed || cuts.has_uncommitted_output)
     }
 
     /// Whether finished records or their output wait for a transaction.
     pub fn is_ahead_of(&self, committed: i64) -> bool {
-        self.cuts
-            .is_some_and(|it| it.released > committed || it.has_output || self.released.holds().is_some())
+        let Some(cuts) = self.cuts else { return false };
+
+        cuts.released > committed || cuts.has_uncommitted_output || self.released.holds().is_some()
     }
 
     /// Whether a transaction may already have the offset after `input`, so that further output would miss it.
     #[inline]
     pub fn is_cut_after(&self, input: i64) -> bool {
-        self.cuts.as_ref().is_some_and(|it| (it.replayed..it.released).contains(&input))
+        self.cuts.as_ref().is_some_and(|cuts| (cuts.replayed..cuts.released).contains(&input))
     }
 
     /// The position before which delivered records are replayed.
     #[inline]
     pub fn replayed(&self) -> i64 {
-        self.cuts.as_ref().map_or(i64::MIN, |it| it.replayed)
+        self.cuts.as_ref().map_or(NO_REPLAY, |cuts| cuts.replayed)
     }
 
     /// Whether a commit of the offset after these would pass no other unsettled record, and take no later one's output.
     pub fn is_next(&self, offsets: &Range<i64>) -> bool {
         let settled = self.settled();
-        offsets.contains(&settled)
-            && self.cuts.is_none_or(|it| it.released == settled && self.released.holds().is_none())
+        if !offsets.contains(&settled) {
+            return false;
+        }
+
+        self.cuts.is_none_or(|cuts| cuts.released == settled && self.released.holds().is_none())
     }
 
     /// Whether records wait for a receipt or a flush.
@@ -529,7 +639,8 @@ impl Progress {
         self.deferred.is_some() || self.deferring.is_some() || self.is_tied()
     }
 
-    /// Whether receipts have no effect until a later record has finished.
+    /// Whether a commit barrier is in force: receipts have no effect until a later record has finished, because its
+    /// output may be their total.
     #[inline]
     pub fn is_tied(&self) -> bool {
         self.finished() < self.first_unfinished()
@@ -538,15 +649,17 @@ impl Progress {
     /// Whether the next acknowledgement should be reported at once, because output or a receipt may wait for it.
     #[inline]
     pub fn awaits_ack(&self) -> bool {
-        self.staged_memory() > 0 || !self.actions.is_empty()
+        self.staged_memory() > 0 || self.postponed.has_actions()
     }
 
-    /// Whether the running call has settled what a partition's actor holds in memory: it has acknowledged a receipt, or has
-    /// emitted the result of deferred records. If the call fails, that is undone here, but not in the actor.
+    /// Whether the running call has acknowledged a receipt, or has emitted the result of deferred records.
+    ///
+    /// The call of record 9 emits the sum of 0 to 8, clears the sum in its actor, and then fails. The machine drops the
+    /// output, but cannot restore the actor's sum, so a retry of record 9 alone would lose it.
     pub fn call_has_closed_window(&self) -> bool {
-        self.actions.iter().any(|action| match action {
+        self.postponed.actions().iter().any(|action| match action {
             Action::Receipt(_) => true,
-            Action::Emit(..) => self.deferred.is_some() && self.is_for_deferred_records(action),
+            Action::Emit { .. } => self.deferred.is_some() && self.is_for_deferred_records(action),
         })
     }
 
@@ -595,45 +708,31 @@ impl Progress {
     /// The memory of the output that is not released.
     #[inline]
     pub fn staged_memory(&self) -> usize {
-        self.staging.memory() + self.waiting_bytes
+        self.staging.memory() + self.postponed.memory()
+    }
+
+    #[inline]
+    fn is_transactional(&self) -> bool {
+        self.cuts.is_some()
     }
 }
 
+/// Deferred records, and the output that may belong to them.
 impl Progress {
-    fn postpone(&mut self, input: Option<i64>, role: Role, encode: impl FnOnce(&mut Vec<u8>)) {
-        let mut record = Vec::new();
-        encode(&mut record);
-        self.waiting_bytes += record.len() + OVERHEAD;
-        self.actions.push(Action::Emit(input, role, record));
-    }
-
-    fn take_actions(&mut self) -> Vec<Action> {
-        for action in &self.actions {
-            if let Action::Emit(.., record) = action {
-                self.waiting_bytes -= record.len() + OVERHEAD;
-            }
-        }
-        take(&mut self.actions)
-    }
-
-    fn take_unbound(&mut self) -> Vec<Vec<u8>> {
-        self.waiting_bytes -= self.unbound.iter().map(|record| record.len() + OVERHEAD).sum::<usize>();
-        take(&mut self.unbound)
-    }
-
-    /// Lets the actions of the running call stand. `last` is the last record that the actor has handled.
-    fn apply_actions(&mut self, last: i64) {
-        if last >= self.acked && self.call_may_have_emitted_total_as_its_own() {
+    /// Lets the actions of the running call take effect. `last_input` is the last record that the actor has handled.
+    fn apply_actions(&mut self, last_input: i64) {
+        if last_input >= self.acked && self.call_may_have_emitted_total_as_its_own() {
+            // The output of settled inputs is stored, so it can no longer be rejected.
             self.summarising = self.summarising.split_off(&self.settled());
-            self.summarising.insert(last);
+            self.summarising.insert(last_input);
         }
 
-        for action in self.take_actions() {
+        for action in self.postponed.take_actions() {
             match action {
-                Action::Emit(Some(input), role, record) => {
-                    self.staging.stage(input, role, |out| out.extend(record));
+                Action::Emit { input: Some(input), role, record } => {
+                    self.staging.stage(input, role, |buffer| buffer.extend(record));
                 }
-                Action::Emit(None, _, record) => self.stage_unbound(last, record),
+                Action::Emit { input: None, record, .. } => self.stage_unbound(last_input, record),
                 Action::Receipt(offset) => self.end_deferral(offset),
             }
         }
@@ -641,73 +740,117 @@ impl Progress {
 
     /// Whether the running call acknowledges deferred records, and has emitted nothing for them.
     fn call_may_have_emitted_total_as_its_own(&self) -> bool {
-        let Some((first_deferred, _)) = self.deferred else { return false };
+        let Some(deferred) = self.deferred else { return false };
 
+        let actions = self.postponed.actions();
         let is_their_receipt =
-            |action: &Action| matches!(action, Action::Receipt(last) if *last >= first_deferred);
-        self.actions.iter().any(is_their_receipt)
-            && !self.actions.iter().any(|action| self.is_for_deferred_records(action))
+            |action: &Action| matches!(action, Action::Receipt(offset) if *offset >= deferred.first);
+
+        actions.iter().any(is_their_receipt)
+            && !actions.iter().any(|action| self.is_for_deferred_records(action))
     }
 
     fn is_for_deferred_records(&self, action: &Action) -> bool {
-        matches!(action, Action::Emit(input, ..) if input.is_none_or(|input| input < self.acked))
+        matches!(action, Action::Emit { input, .. } if input.is_none_or(|input| input < self.acked))
     }
 
-    fn stage_unbound(&mut self, last: i64, record: Vec<u8>) {
-        if self.cuts.is_some() {
-            self.waiting_bytes += record.len() + OVERHEAD;
-            self.unbound.push(record);
+    /// Stages output without an input. With transactions it waits for the next receipt, so that the sum of 0 to 6 is in
+    /// the transaction that commits offset 7.
+    fn stage_unbound(&mut self, last_input: i64, record: Vec<u8>) {
+        if self.is_transactional() {
+            self.postponed.push_unbound(record);
         } else {
-            self.staging.stage(last, Role::Total, |out| out.extend(record));
+            self.staging.stage(last_input, Role::Total, |buffer| buffer.extend(record));
         }
     }
 
-    /// Makes the output without an input that of `input`.
-    fn bind(&mut self, input: i64, is_replayed: bool) {
-        for record in self.take_unbound().into_iter().filter(|_| !is_replayed) {
-            self.staging.stage(input, Role::Total, |out| out.extend(record));
+    /// Files the output without an input under `input`, or drops it if that record `is_replayed`.
+    fn bind_unbound(&mut self, input: i64, is_replayed: bool) {
+        let records = self.postponed.take_unbound();
+        if is_replayed {
+            return;
+        }
+
+        for record in records {
+            self.staging.stage(input, Role::Total, |buffer| buffer.extend(record));
         }
     }
 
     fn extend_deferral(&mut self, offset: i64) {
-        let (first, last) = self.deferred.unwrap_or((offset, offset));
-        self.deferred = Some((first.min(offset), last.max(offset)));
+        let deferred = self.deferred.get_or_insert(Deferred { first: offset, last: offset });
+
+        deferred.first = deferred.first.min(offset);
+        deferred.last = deferred.last.max(offset);
     }
 
+    /// Finishes the deferred records up to and including `offset`.
     fn end_deferral(&mut self, offset: i64) {
-        if self.deferred.map(|(first, _)| first).or(self.deferring).is_none_or(|first| offset < first) {
+        let first_deferred = self.deferred.map(|deferred| deferred.first).or(self.deferring);
+        if first_deferred.is_none_or(|first| offset < first) {
             return;
         }
-        let held = self.finished();
-        if !self.unbound.is_empty() {
-            self.bind(offset, offset < self.replayed());
+
+        // Output without an input is the result of these records. If there is none, the result may be among the output
+        // of a later record, and their offsets must not be committed without that.
+        let finished_before = self.finished();
+        if self.postponed.has_unbound() {
+            self.bind_unbound(offset, offset < self.replayed());
         } else if let Some(cuts) = &mut self.cuts {
-            cuts.tie = self.staging.last_input(|it| !self.given_up.contains(it)).map(|input| (held, input));
+            let last_with_output = self.staging.last_input(|input| !self.given_up.contains(input));
+            cuts.barrier =
+                last_with_output.map(|until_input| CommitBarrier { position: finished_before, until_input });
         }
-        self.deferring.take_if(|running| *running <= offset);
-        self.deferred = self.deferred.filter(|(_, last)| offset < *last).map(|(_, last)| (offset + 1, last));
+
+        if self.deferring.is_some_and(|running| running <= offset) {
+            self.deferring = None;
+        }
+        self.deferred = match self.deferred {
+            Some(Deferred { last, .. }) if offset < last => Some(Deferred { first: offset + 1, last }),
+            _ => None,
+        };
     }
 
-    /// Releases all output that may be written now. `held` was the finished position before the last change.
-    #[inline]
-    fn release(&mut self, held: i64) {
-        if !self.unbound.is_empty() && !self.is_deferring() && self.acked >= 0 {
-            self.bind(self.acked - 1, self.acked < self.replayed());
-        }
-        let is_in_order = self.cuts.is_some() || !self.open.is_empty();
-        self.release_before(if is_in_order { self.finished() } else { self.acked }, held);
-    }
-
-    #[inline]
-    fn release_before(&mut self, position: i64, mut held: i64) {
+    fn lift_barrier(&mut self) {
         if let Some(cuts) = &mut self.cuts {
-            (held, cuts.released) = (cuts.released, cuts.released.max(position));
+            cuts.barrier = None;
         }
-        self.release_inputs(i64::MIN..position, held);
+    }
+}
+
+/// Releasing output.
+impl Progress {
+    /// Releases all output that may be written now. Until it is stored, it holds commits at `finished_before`, the
+    /// finished position before the change that has released it.
+    #[inline]
+    fn release(&mut self, finished_before: i64) {
+        // Without deferred records, no receipt will come that the output could belong to.
+        let has_position = self.acked >= 0;
+        if self.postponed.has_unbound() && !self.is_deferring() && has_position {
+            self.bind_unbound(self.acked - 1, self.acked < self.replayed());
+        }
+
+        // Without transactions, a deferred record's output need not wait for its receipt. That of an open record must
+        // wait, because its attempt can still fail.
+        let waits_for_finish = self.is_transactional() || !self.open.is_empty();
+        let position = if waits_for_finish { self.finished() } else { self.acked };
+
+        self.release_before(position, finished_before);
+    }
+
+    /// Releases the output of the inputs before `position`, as one group that no cut divides.
+    #[inline]
+    fn release_before(&mut self, position: i64, finished_before: i64) {
+        let mut held_at = finished_before;
+        if let Some(cuts) = &mut self.cuts {
+            held_at = cuts.released;
+            cuts.released = cuts.released.max(position);
+        }
+
+        self.release_inputs(ALL_OFFSETS.start..position, held_at);
     }
 
     #[inline]
-    fn release_inputs(&mut self, inputs: Range<i64>, held: i64) {
-        self.staging.release(inputs, |record| self.released.push(record, held));
+    fn release_inputs(&mut self, inputs: Range<i64>, held_at: i64) {
+        self.staging.release(inputs, |record| self.released.push(record, held_at));
     }
 }

@@ -1,6 +1,7 @@
 //! The output that is released and not stored yet.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem::replace;
 use std::ops::Range;
 
 use super::OVERHEAD;
@@ -9,16 +10,23 @@ use super::staging::{Role, Staged};
 /// The capacity that an idle claim keeps, in records.
 const IDLE_CAPACITY: usize = 64;
 
+/// The size of a record that is stored. No encoded record is empty.
+const STORED: u32 = 0;
+
 /// The released records of a claim, numbered in the order of their release, from the first that is not stored.
+///
+/// Records that were released together form a *group*, and hold commits at the same position. A cut never divides a
+/// group, because no offset lies between its records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Released {
     records: VecDeque<Entry>,
-    /// The size of each record, or 0 once it is stored. Every stored batch scans these, so they are kept dense.
+    /// The size of each record, or [`STORED`] once it is stored. Every stored batch scans these, so they are kept dense.
     sizes: VecDeque<u32>,
     /// The inputs of the unstored dead letters and retries, by their numbers.
     letters: BTreeMap<u64, i64>,
     /// The numbers of the unstored records that were emitted as totals.
     totals: BTreeSet<u64>,
+    /// The number of the front of `records` and `sizes`. That record is never stored, but later ones may be.
     first: u64,
     /// The number of the first record that the writer has not taken.
     taken: u64,
@@ -29,7 +37,15 @@ pub struct Released {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Entry {
     input: i64,
-    holds: i64,
+    /// The position that no commit may pass until the record is stored.
+    held_at: i64,
+}
+
+/// Consecutive records that the writer takes.
+pub(super) struct TakenRecords {
+    pub(super) numbers: Range<u64>,
+    /// Their encoded size.
+    pub(super) bytes: usize,
 }
 
 impl Released {
@@ -46,18 +62,26 @@ impl Released {
 
     /// The input of the record with this number.
     pub fn input_of(&self, number: u64) -> Option<i64> {
-        Some(self.records.get(number.checked_sub(self.first)? as usize)?.input)
+        self.entry(number).map(|entry| entry.input)
     }
 
     /// The position that no commit may pass, if any record is not stored.
     pub fn holds(&self) -> Option<i64> {
-        Some(self.records.front()?.holds)
+        self.records.front().map(|entry| entry.held_at)
     }
 
     /// An input before `offset` whose output is not stored.
     pub fn unstored_before(&self, offset: i64) -> Option<i64> {
-        let mut candidates = self.records.iter().take_while(|it| it.holds < offset).zip(&self.sizes);
-        Some(candidates.find(|(it, size)| **size > 0 && it.input < offset)?.0.input)
+        for (entry, size) in self.records.iter().zip(&self.sizes) {
+            if entry.held_at >= offset {
+                break;
+            }
+            if *size != STORED && entry.input < offset {
+                return Some(entry.input);
+            }
+        }
+
+        None
     }
 
     /// The inputs of the unstored dead letters and retries, by their numbers.
@@ -68,7 +92,8 @@ impl Released {
 
     /// Whether every unstored record is a dead letter or a retry.
     pub fn has_only_letters(&self) -> bool {
-        self.sizes.iter().filter(|size| **size > 0).count() == self.letters.len()
+        let unstored = self.sizes.iter().filter(|size| **size != STORED).count();
+        unstored == self.letters.len()
     }
 
     /// The number of the first untaken record that is a letter, or that is no letter.
@@ -85,18 +110,23 @@ impl Released {
     /// The memory of the records that the writer has not taken.
     #[inline]
     pub fn untaken_memory(&self) -> usize {
-        self.untaken_bytes + (self.numbers().end - self.taken) as usize * OVERHEAD
+        let untaken_records = (self.numbers().end - self.taken) as usize;
+        self.untaken_bytes + untaken_records * OVERHEAD
     }
 
     #[inline]
-    pub(super) fn push(&mut self, Staged { input, size, role }: Staged, holds: i64) {
+    pub(super) fn push(&mut self, Staged { input, size, role }: Staged, held_at: i64) {
         match role {
             Role::Result => {}
-            Role::Letter => _ = self.letters.insert(self.numbers().end, input),
-            Role::Total => _ = self.totals.insert(self.numbers().end),
+            Role::Letter => {
+                self.letters.insert(self.numbers().end, input);
+            }
+            Role::Total => {
+                self.totals.insert(self.numbers().end);
+            }
         }
 
-        self.records.push_back(Entry { input, holds });
+        self.records.push_back(Entry { input, held_at });
         self.sizes.push_back(size);
         self.untaken_bytes += size as usize;
         self.memory += size as usize + OVERHEAD;
@@ -107,14 +137,19 @@ impl Released {
     }
 
     pub(super) fn hold_at(&mut self, position: i64) {
-        self.records.iter_mut().for_each(|it| it.holds = position);
+        for entry in &mut self.records {
+            entry.held_at = position;
+        }
     }
 
     /// The number of the first untaken record that was released together with the output of `input`.
     pub fn group_of(&self, input: i64) -> Option<u64> {
-        let mut untaken = self.records.range(self.index(self.taken)..).zip(self.taken..);
-        let holds = untaken.clone().find(|(it, _)| it.input >= input)?.0.holds;
-        Some(untaken.find(|(it, _)| it.holds == holds)?.1)
+        let mut untaken = self.records.range(self.index(self.taken)..);
+
+        let output = untaken.clone().find(|entry| entry.input >= input)?;
+        let group_start = untaken.position(|entry| entry.held_at == output.held_at)?;
+
+        Some(self.taken + group_start as u64)
     }
 
     /// The number of the first record after at least `bytes` of the untaken ones, before which a cut may end.
@@ -122,58 +157,90 @@ impl Released {
         if self.untaken_bytes <= bytes {
             return None;
         }
-        let (start, mut group) = (self.index(self.taken), None);
-        for ((record, size), number) in
-            self.records.range(start..).zip(self.sizes.range(start..)).zip(self.taken..)
-        {
-            if group.replace(record.holds) != Some(record.holds) && bytes == 0 {
+
+        let start = self.index(self.taken);
+        let untaken = self.records.range(start..).zip(self.sizes.range(start..));
+
+        let mut previous_group = None;
+        for (number, (entry, size)) in (self.taken..).zip(untaken) {
+            let starts_group = previous_group != Some(entry.held_at);
+            if starts_group && bytes == 0 {
                 return Some(number);
             }
+
+            previous_group = Some(entry.held_at);
             bytes = bytes.saturating_sub(*size as usize);
         }
+
         None
     }
 
     /// The position before the records that were released together with this one.
     pub fn position_of(&self, number: u64) -> Option<i64> {
-        Some(self.records.get(number.checked_sub(self.first)? as usize)?.holds)
+        self.entry(number).map(|entry| entry.held_at)
+    }
+
+    fn entry(&self, number: u64) -> Option<&Entry> {
+        let index = number.checked_sub(self.first)?;
+        self.records.get(index as usize)
     }
 
     fn index(&self, number: u64) -> usize {
         (number - self.first) as usize
     }
 
-    /// Hands over the records before the number `end`, or all. Returns their numbers and their size.
-    pub(super) fn take(&mut self, end: Option<u64>) -> (Range<u64>, usize) {
+    /// Hands over the records before the number `end`, or all.
+    pub(super) fn take(&mut self, end: Option<u64>) -> TakenRecords {
         let numbers = self.taken..end.unwrap_or(self.numbers().end);
-        let sizes = self.sizes.range(self.index(numbers.start)..self.index(numbers.end));
-        let bytes = end.map_or(self.untaken_bytes, |_| sizes.map(|size| *size as usize).sum());
+        let bytes = match end {
+            Some(end) => {
+                let sizes = self.sizes.range(self.index(self.taken)..self.index(end));
+                sizes.map(|size| *size as usize).sum()
+            }
+            None => self.untaken_bytes,
+        };
+
         self.taken = numbers.end;
         self.untaken_bytes -= bytes;
-        (numbers, bytes)
+
+        TakenRecords { numbers, bytes }
     }
 
-    /// Returns the inputs of the letters among these records.
+    /// Marks these records as stored. Returns the inputs of the letters among them.
     pub(super) fn stored(&mut self, numbers: impl Iterator<Item = u64>) -> Vec<i64> {
-        let mut letters = Vec::new();
+        let mut letter_inputs = Vec::new();
         for number in numbers {
-            self.memory -= std::mem::take(&mut self.sizes[(number - self.first) as usize]) as usize;
-            if !self.letters.is_empty() {
-                letters.extend(self.letters.remove(&number));
+            let index = self.index(number);
+            let size = replace(&mut self.sizes[index], STORED);
+            self.memory -= size as usize;
+
+            if !self.letters.is_empty()
+                && let Some(input) = self.letters.remove(&number)
+            {
+                letter_inputs.push(input);
             }
             if !self.totals.is_empty() {
                 self.totals.remove(&number);
             }
         }
-        let done = self.sizes.iter().take_while(|size| **size == 0).count();
-        self.sizes.drain(..done);
-        self.records.drain(..done);
+
+        self.forget_stored_prefix();
+
+        letter_inputs
+    }
+
+    /// Brokers answer in any order. If records 1 and 2 are stored before 0, all three stay, and commits wait for 0.
+    fn forget_stored_prefix(&mut self) {
+        let stored = self.sizes.iter().take_while(|size| **size == STORED).count();
+
+        self.sizes.drain(..stored);
+        self.records.drain(..stored);
+        self.first += stored as u64;
+        self.memory -= stored * OVERHEAD;
+
         if self.records.is_empty() {
             self.records.shrink_to(IDLE_CAPACITY);
             self.sizes.shrink_to(IDLE_CAPACITY);
         }
-        self.first += done as u64;
-        self.memory -= done * OVERHEAD;
-        letters
     }
 }
