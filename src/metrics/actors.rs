@@ -2,25 +2,26 @@
 
 use std::time::UNIX_EPOCH;
 
+use super::catalog;
 use super::emitter::Emitter;
 use crate::{ActorMetrics, RebalanceEvents};
 
 pub(super) fn emit(actor: &ActorMetrics, to: &Emitter) {
     let labels = [("actor", &*actor.name)];
 
-    to.counter("troupe_actor_received_total", &labels, actor.messages);
-    to.gauge("troupe_actor_waiting_messages", &labels, actor.waiting as f64);
-    to.gauge("troupe_actor_mailbox_spent_seconds", &labels, actor.mailbox_time.as_secs_f64());
-    to.gauge("troupe_actor_busy_spent_seconds", &labels, actor.busy_time.as_secs_f64());
-    to.counter("troupe_actor_panics_total", &labels, actor.panics);
+    to.counter(catalog::ACTOR_RECEIVED_TOTAL, &labels, actor.messages);
+    to.gauge(catalog::ACTOR_WAITING_MESSAGES, &labels, actor.waiting as f64);
+    to.gauge(catalog::ACTOR_MAILBOX_SPENT_SECONDS, &labels, actor.mailbox_time.as_secs_f64());
+    to.gauge(catalog::ACTOR_BUSY_SPENT_SECONDS, &labels, actor.busy_time.as_secs_f64());
+    to.counter(catalog::ACTOR_PANICS_TOTAL, &labels, actor.panics);
 
     if actor.server_requests > 0 {
-        to.counter("troupe_actor_server_requests_total", &labels, actor.server_requests);
-        to.gauge("troupe_actor_server_spent_seconds", &labels, actor.server_time.as_secs_f64());
+        to.counter(catalog::ACTOR_SERVER_REQUESTS_TOTAL, &labels, actor.server_requests);
+        to.gauge(catalog::ACTOR_SERVER_SPENT_SECONDS, &labels, actor.server_time.as_secs_f64());
     }
     if let Some(panic) = &actor.last_panic {
         let at = panic.at.duration_since(UNIX_EPOCH).unwrap_or_default();
-        to.gauge("troupe_actor_last_panic_timestamp_seconds", &labels, at.as_secs_f64());
+        to.gauge(catalog::ACTOR_LAST_PANIC_TIMESTAMP_SECONDS, &labels, at.as_secs_f64());
     }
 }
 
@@ -32,6 +33,6 @@ pub(super) fn emit_events(events: &RebalanceEvents, to: &Emitter) {
         ("topics_changed", events.topics_changed),
         ("brokers_changed", events.brokers_changed),
     ] {
-        to.counter("troupe_rebalance_events_total", &[("cause", cause)], count);
+        to.counter(catalog::REBALANCE_EVENTS_TOTAL, &[("cause", cause)], count);
     }
 }

@@ -2,6 +2,8 @@
 
 use ::metrics::Label;
 
+use super::catalog::{Counter, Gauge};
+
 /// Passes the values of one member or producer to the current recorder.
 pub(super) struct Emitter {
     /// Whether to double the backslashes in label values. The Prometheus exporter escapes quotes and newlines, but treats
@@ -20,15 +22,16 @@ impl Emitter {
         Self { common: emitter.labels(labels), ..emitter }
     }
 
-    pub(super) fn gauge(&self, name: &'static str, labels: &[(&'static str, &str)], value: f64) {
-        ::metrics::gauge!(name, self.labels(labels)).set(value);
+    pub(super) fn gauge(&self, gauge: Gauge, labels: &[(&'static str, &str)], value: f64) {
+        ::metrics::gauge!(gauge.0.name, self.labels(labels)).set(value);
     }
 
-    pub(super) fn counter(&self, name: &'static str, labels: &[(&'static str, &str)], value: u64) {
-        ::metrics::counter!(name, self.labels(labels)).absolute(value);
+    pub(super) fn counter(&self, counter: Counter, labels: &[(&'static str, &str)], value: u64) {
+        ::metrics::counter!(counter.0.name, self.labels(labels)).absolute(value);
     }
 
-    fn labels(&self, labels: &[(&'static str, &str)]) -> Vec<Label> {
+    /// The common labels, followed by these.
+    pub(super) fn labels(&self, labels: &[(&'static str, &str)]) -> Vec<Label> {
         let escaped = |value: &str| if self.escapes { value.replace('\\', "\\\\") } else { value.to_owned() };
         let own = labels.iter().map(|(name, value)| Label::new(*name, escaped(value)));
         self.common.iter().cloned().chain(own).collect()

@@ -1,12 +1,15 @@
 //! The histogram of handler durations. A recorder of the `metrics` crate takes single samples and no bucket counts, so
 //! the text is written here, and an application's recorder gets the series as counters and a gauge.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use super::catalog::HANDLER_DURATION_SECONDS;
 use super::emitter::Emitter;
-use crate::{HandlerStatus, Status};
+use crate::status::{HandlerStatus, Status};
 
-const NAME: &str = "troupe_handler_duration_seconds";
+const NAME: &str = HANDLER_DURATION_SECONDS.0.name;
+const HELP: &str = HANDLER_DURATION_SECONDS.0.help;
 
 /// The `le` label and the count of each bucket.
 fn buckets(handler: &HandlerStatus) -> impl Iterator<Item = (String, u64)> {
@@ -17,29 +20,37 @@ fn buckets(handler: &HandlerStatus) -> impl Iterator<Item = (String, u64)> {
 /// Passes the series to the current recorder.
 pub(super) fn emit(member: &Status) {
     let to = Emitter::new(&member.group, &member.consumer_id, false);
+
     for handler in &member.handlers {
         let stream = ("stream", &*handler.stream);
         for (bound, calls) in buckets(handler) {
-            to.counter("troupe_handler_duration_seconds_bucket", &[stream, ("le", &bound)], calls);
+            let labels = to.labels(&[stream, ("le", &bound)]);
+            ::metrics::counter!(format!("{NAME}_bucket"), labels).absolute(calls);
         }
-        to.gauge("troupe_handler_duration_seconds_sum", &[stream], handler.duration.as_secs_f64());
-        to.counter("troupe_handler_duration_seconds_count", &[stream], handler.calls);
+
+        ::metrics::gauge!(format!("{NAME}_sum"), to.labels(&[stream])).set(handler.duration.as_secs_f64());
+        ::metrics::counter!(format!("{NAME}_count"), to.labels(&[stream])).absolute(handler.calls);
     }
 }
 
 /// Renders the histogram of all members, including added ones.
 pub(super) fn render(members: &[Status]) -> String {
-    let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    let (mut text, mut seen) = (String::new(), std::collections::BTreeSet::new());
+    let mut text = String::new();
+    let mut seen = BTreeSet::new();
+
     for member in members.iter().flat_map(Status::members) {
+        let group = escaped(&member.group);
+        let id = escaped(&member.consumer_id);
+
         for handler in &member.handlers {
-            let [group, id, stream] =
-                [&member.group, &member.consumer_id, &handler.stream].map(|it| escaped(it));
+            let stream = escaped(&handler.stream);
             let labels = format!(r#"group="{group}",consumer_id="{id}",stream="{stream}""#);
+
             // Prometheus rejects a series that comes twice
             if !seen.insert(labels.clone()) {
                 continue;
             }
+
             // writing to a string cannot fail
             for (bound, calls) in buckets(handler) {
                 let _ = writeln!(text, r#"{NAME}_bucket{{{labels},le="{bound}"}} {calls}"#);
@@ -48,6 +59,10 @@ pub(super) fn render(members: &[Status]) -> String {
             let _ = writeln!(text, "{NAME}_count{{{labels}}} {}", handler.calls);
         }
     }
-    let help = super::documented().find(|(name, ..)| *name == NAME).map_or("", |(.., help)| help);
-    if text.is_empty() { text } else { format!("# HELP {NAME} {help}\n# TYPE {NAME} histogram\n{text}") }
+
+    if text.is_empty() { text } else { format!("# HELP {NAME} {HELP}\n# TYPE {NAME} histogram\n{text}") }
+}
+
+fn escaped(label_value: &str) -> String {
+    label_value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

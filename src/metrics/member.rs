@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::actors;
+use super::catalog;
 use super::emitter::Emitter;
 use super::share::is_share_member;
 use crate::proto::config::Coordination;
@@ -20,10 +21,10 @@ const SESSION: [SessionState; 4] =
 /// Emits the series of one member, but not of its added members.
 pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
     let info = [("client_id", &*member.client_id), ("version", env!("CARGO_PKG_VERSION"))];
-    to.gauge("troupe_member_info", &info, 1.0);
-    to.counter("troupe_records_total", &[], member.records);
-    to.counter("troupe_record_bytes_total", &[], member.bytes);
-    to.gauge("troupe_waiting_partitions", &[], member.waiting.len() as f64);
+    to.gauge(catalog::MEMBER_INFO, &info, 1.0);
+    to.counter(catalog::RECORDS_TOTAL, &[], member.records);
+    to.counter(catalog::RECORD_BYTES_TOTAL, &[], member.bytes);
+    to.gauge(catalog::WAITING_PARTITIONS, &[], member.waiting.len() as f64);
     health(member, to);
     member.session.iter().for_each(|session| emit_session(session, member, to));
     member.rebalances.iter().for_each(|rebalances| emit_rebalances(rebalances, to));
@@ -41,76 +42,76 @@ pub(super) fn emit(member: &StatusSnapshot, to: &Emitter) {
     member.topic_metadata.iter().for_each(|topics| emit_topic_metadata(topics, to));
     for peer in &member.peers {
         let labels = [("member", &*peer.member), ("problem", &peer.problem)];
-        to.gauge("troupe_peer_fault_partitions", &labels, peer.partitions.len() as f64);
+        to.gauge(catalog::PEER_FAULT_PARTITIONS, &labels, peer.partitions.len() as f64);
     }
 }
 
 pub(super) fn emit_details(details: &Status, to: &Emitter) {
-    to.counter("troupe_skipping_resets_total", &[], details.skipping_resets);
-    to.counter("troupe_reset_skipped_records_total", &[], details.records_skipped_by_reset);
-    for (name, ages) in [
-        ("troupe_partition_lag_seconds", &details.time_lags),
-        ("troupe_partition_lag_age_seconds", &details.lag_ages),
-        ("troupe_partition_retry_due_seconds", &details.delayed),
-        ("troupe_partition_unpulled_seconds", &details.unpulled),
+    to.counter(catalog::SKIPPING_RESETS_TOTAL, &[], details.skipping_resets);
+    to.counter(catalog::RESET_SKIPPED_RECORDS_TOTAL, &[], details.records_skipped_by_reset);
+    for (series, ages) in [
+        (catalog::PARTITION_LAG_SECONDS, &details.time_lags),
+        (catalog::PARTITION_LAG_AGE_SECONDS, &details.lag_ages),
+        (catalog::PARTITION_RETRY_DUE_SECONDS, &details.delayed),
+        (catalog::PARTITION_UNPULLED_SECONDS, &details.unpulled),
     ] {
         for (partition, age) in ages {
             let number = partition.partition.to_string();
-            to.gauge(name, &[("topic", &partition.topic), ("partition", &number)], age.as_secs_f64());
+            to.gauge(series, &[("topic", &partition.topic), ("partition", &number)], age.as_secs_f64());
         }
     }
     for handler in &details.handlers {
-        to.counter("troupe_handler_errors_total", &[("stream", &handler.stream)], handler.errors);
-        to.counter("troupe_handler_retries_total", &[("stream", &handler.stream)], handler.retries);
+        to.counter(catalog::HANDLER_ERRORS_TOTAL, &[("stream", &handler.stream)], handler.errors);
+        to.counter(catalog::HANDLER_RETRIES_TOTAL, &[("stream", &handler.stream)], handler.retries);
     }
     details.actor_metrics.iter().for_each(|actor| actors::emit(actor, to));
     details.rebalance_events.iter().for_each(|events| actors::emit_events(events, to));
     if let Some(lost) = details.lost_zookeeper_sessions {
-        to.counter("troupe_zookeeper_lost_sessions_total", &[], lost);
+        to.counter(catalog::ZOOKEEPER_LOST_SESSIONS_TOTAL, &[], lost);
     }
     // like the states of health, every kind has a series before it first occurs
     for kind in FaultKind::ALL {
         let faults = details.faults.iter().filter(|fault| fault.kind == *kind);
-        to.gauge("troupe_faults", &[("kind", kind.as_str())], faults.count() as f64);
+        to.gauge(catalog::FAULTS, &[("kind", kind.as_str())], faults.count() as f64);
     }
     for topic in &details.missing_topics {
-        to.gauge("troupe_topic_missing", &[("topic", topic)], 1.0);
+        to.gauge(catalog::TOPIC_MISSING, &[("topic", topic)], 1.0);
     }
     for ((action, outcome), count) in &details.actions {
-        to.counter("troupe_operator_actions_total", &[("action", action), ("outcome", outcome)], *count);
+        to.counter(catalog::OPERATOR_ACTIONS_TOTAL, &[("action", action), ("outcome", outcome)], *count);
     }
     details.table.iter().for_each(|table| emit_table(table, to));
     if let Some(output) = &details.output {
         emit_output(output, to);
-        to.counter("troupe_output_discarded_records_total", &[], output.discarded_records);
+        to.counter(catalog::OUTPUT_DISCARDED_RECORDS_TOTAL, &[], output.discarded_records);
     }
     details.membership.iter().for_each(|membership| emit_membership(membership, to));
 }
 
 fn emit_table(table: &TableStatus, to: &Emitter) {
     let labels = [("topic", &*table.topic)];
-    to.gauge("troupe_table_keys", &labels, table.keys as f64);
-    to.gauge("troupe_table_bytes", &labels, table.bytes as f64);
-    to.gauge("troupe_table_max_bytes", &labels, table.max_bytes as f64);
-    to.counter("troupe_table_loads_total", &labels, table.loads);
+    to.gauge(catalog::TABLE_KEYS, &labels, table.keys as f64);
+    to.gauge(catalog::TABLE_BYTES, &labels, table.bytes as f64);
+    to.gauge(catalog::TABLE_MAX_BYTES, &labels, table.max_bytes as f64);
+    to.counter(catalog::TABLE_LOADS_TOTAL, &labels, table.loads);
     if let Some(staleness) = table.staleness {
-        to.gauge("troupe_table_staleness_seconds", &labels, staleness.as_secs_f64());
+        to.gauge(catalog::TABLE_STALENESS_SECONDS, &labels, staleness.as_secs_f64());
     }
 }
 
 pub(super) fn emit_output(output: &OutputStatus, to: &Emitter) {
-    to.counter("troupe_output_records_total", &[], output.records);
-    to.counter("troupe_output_bytes_total", &[], output.bytes);
-    to.counter("troupe_output_retry_records_total", &[], output.retry_records);
-    to.counter("troupe_output_failures_total", &[], output.failures);
-    to.gauge("troupe_output_unstored_records", &[], output.unstored_records as f64);
-    to.gauge("troupe_output_unstored_bytes", &[], output.unstored_bytes as f64);
+    to.counter(catalog::OUTPUT_RECORDS_TOTAL, &[], output.records);
+    to.counter(catalog::OUTPUT_BYTES_TOTAL, &[], output.bytes);
+    to.counter(catalog::OUTPUT_RETRY_RECORDS_TOTAL, &[], output.retry_records);
+    to.counter(catalog::OUTPUT_FAILURES_TOTAL, &[], output.failures);
+    to.gauge(catalog::OUTPUT_UNSTORED_RECORDS, &[], output.unstored_records as f64);
+    to.gauge(catalog::OUTPUT_UNSTORED_BYTES, &[], output.unstored_bytes as f64);
     if let Some(is_idempotent) = output.is_idempotent {
-        to.gauge("troupe_output_idempotent", &[], one_if(is_idempotent));
+        to.gauge(catalog::OUTPUT_IDEMPOTENT, &[], one_if(is_idempotent));
     }
     if let Some(transactions) = &output.transactions {
-        to.counter("troupe_transactions_committed_total", &[], transactions.committed);
-        to.counter("troupe_transactions_aborted_total", &[], transactions.aborted);
+        to.counter(catalog::TRANSACTIONS_COMMITTED_TOTAL, &[], transactions.committed);
+        to.counter(catalog::TRANSACTIONS_ABORTED_TOTAL, &[], transactions.aborted);
     }
 }
 
@@ -126,15 +127,15 @@ fn emit_membership(member: &GroupMembership, to: &Emitter) {
         ("instance_id", member.instance_id.as_deref().unwrap_or_default()),
         ("coordinator", member.coordinator.as_deref().unwrap_or_default()),
     ];
-    to.gauge("troupe_group_member_info", &info, 1.0);
+    to.gauge(catalog::GROUP_MEMBER_INFO, &info, 1.0);
     if let Some(generation) = member.generation {
-        to.gauge("troupe_group_generation", &[], generation.into());
+        to.gauge(catalog::GROUP_GENERATION, &[], generation.into());
     }
-    to.counter("troupe_group_sessions_total", &[], member.sessions);
+    to.counter(catalog::GROUP_SESSIONS_TOTAL, &[], member.sessions);
     // a share group has no leader, and its locks outlast a session
     if !is_share {
-        to.gauge("troupe_group_leader", &[], one_if(member.is_leader));
-        to.counter("troupe_group_lost_sessions_total", &[], member.lost_sessions);
+        to.gauge(catalog::GROUP_LEADER, &[], one_if(member.is_leader));
+        to.counter(catalog::GROUP_LOST_SESSIONS_TOTAL, &[], member.lost_sessions);
     }
 }
 
@@ -142,29 +143,29 @@ fn emit_membership(member: &GroupMembership, to: &Emitter) {
 fn health(member: &StatusSnapshot, to: &Emitter) {
     let Some(health) = &member.health else { return };
     for state in HEALTH {
-        to.gauge("troupe_health", &[("state", state.word())], one_if(health.state() == state));
+        to.gauge(catalog::HEALTH, &[("state", state.word())], one_if(health.state() == state));
     }
 }
 
 fn emit_session(session: &Session, member: &StatusSnapshot, to: &Emitter) {
     for state in SESSION {
-        to.gauge("troupe_session_state", &[("state", state.word())], one_if(session.state() == state));
+        to.gauge(catalog::SESSION_STATE, &[("state", state.word())], one_if(session.state() == state));
     }
     // a member of a share group does not learn its timeout
     if !is_share_member(member) {
-        to.gauge("troupe_session_timeout_seconds", &[], f64::from(session.negotiated_timeout_ms) / 1000.0);
+        to.gauge(catalog::SESSION_TIMEOUT_SECONDS, &[], f64::from(session.negotiated_timeout_ms) / 1000.0);
     }
     if member.needs_lease() {
-        to.gauge("troupe_session_lease_seconds", &[], seconds(session.lease_remaining_ms));
+        to.gauge(catalog::SESSION_LEASE_SECONDS, &[], seconds(session.lease_remaining_ms));
     }
 }
 
 fn emit_rebalances(rebalances: &Rebalances, to: &Emitter) {
-    to.counter("troupe_rebalances_total", &[], rebalances.count);
-    to.gauge("troupe_rebalance_spent_seconds", &[], seconds(rebalances.total_ms));
+    to.counter(catalog::REBALANCES_TOTAL, &[], rebalances.count);
+    to.gauge(catalog::REBALANCE_SPENT_SECONDS, &[], seconds(rebalances.total_ms));
     if let Some(last) = rebalances.last.first() {
-        to.gauge("troupe_last_rebalance_seconds", &[], seconds(last.duration_ms));
-        to.gauge("troupe_last_rebalance_timestamp_seconds", &[], timestamp(last.started_ms));
+        to.gauge(catalog::LAST_REBALANCE_SECONDS, &[], seconds(last.duration_ms));
+        to.gauge(catalog::LAST_REBALANCE_TIMESTAMP_SECONDS, &[], timestamp(last.started_ms));
     }
 }
 
@@ -174,43 +175,43 @@ fn owned(member: &StatusSnapshot, to: &Emitter) {
         *topics.entry(&*partition.topic).or_default() += 1;
     }
     for (topic, partitions) in topics {
-        to.gauge("troupe_owned_partitions", &[("topic", topic)], partitions.into());
+        to.gauge(catalog::OWNED_PARTITIONS, &[("topic", topic)], partitions.into());
     }
 }
 
 fn emit_partition(partition: &OwnedPartition, member: &StatusSnapshot, to: &Emitter) {
     let number = partition.partition.to_string();
     let labels = [("topic", &*partition.topic), ("partition", &number)];
-    let gauge = |name, value: Option<f64>| {
+    let gauge = |series, value: Option<f64>| {
         if let Some(value) = value {
-            to.gauge(name, &labels, value);
+            to.gauge(series, &labels, value);
         }
     };
     let end = partition.high_watermark;
     let fetch_lag = end.map(|end| (end - partition.fetched).max(0)).filter(|_| partition.fetched >= 0);
-    gauge("troupe_partition_lag_records", partition.lag.map(number_of));
-    gauge("troupe_partition_fetch_lag_records", fetch_lag.map(number_of));
-    gauge("troupe_partition_fetched_offset", offset(partition.fetched));
-    gauge("troupe_partition_delivered_offset", offset(partition.delivered));
-    gauge("troupe_partition_acked_offset", offset(partition.acked));
-    gauge("troupe_partition_committed_offset", partition.committed.and_then(offset));
-    gauge("troupe_partition_end_offset", end.and_then(offset));
-    gauge("troupe_partition_owned_timestamp_seconds", Some(timestamp(partition.owned_since_ms)));
-    gauge("troupe_partition_commit_timestamp_seconds", partition.committed_ms.map(timestamp));
+    gauge(catalog::PARTITION_LAG_RECORDS, partition.lag.map(number_of));
+    gauge(catalog::PARTITION_FETCH_LAG_RECORDS, fetch_lag.map(number_of));
+    gauge(catalog::PARTITION_FETCHED_OFFSET, offset(partition.fetched));
+    gauge(catalog::PARTITION_DELIVERED_OFFSET, offset(partition.delivered));
+    gauge(catalog::PARTITION_ACKED_OFFSET, offset(partition.acked));
+    gauge(catalog::PARTITION_COMMITTED_OFFSET, partition.committed.and_then(offset));
+    gauge(catalog::PARTITION_END_OFFSET, end.and_then(offset));
+    gauge(catalog::PARTITION_OWNED_TIMESTAMP_SECONDS, Some(timestamp(partition.owned_since_ms)));
+    gauge(catalog::PARTITION_COMMIT_TIMESTAMP_SECONDS, partition.committed_ms.map(timestamp));
     let since = |since_ms: i64| seconds(u64::try_from(member.taken_ms - since_ms).unwrap_or(0));
     let is_unfetched = !partition.unfetched.is_empty();
     let unfetched = if is_unfetched { since(partition.unfetched_since_ms) } else { 0.0 };
-    gauge("troupe_partition_unfetched_seconds", Some(unfetched));
+    gauge(catalog::PARTITION_UNFETCHED_SECONDS, Some(unfetched));
     let mut failing = member.commits.iter().flat_map(|commits| &commits.failing);
     let failing = failing.find(|it| it.topic == partition.topic && it.partition == partition.partition);
     let uncommitted = failing.map_or(0.0, |failing| since(failing.since_ms));
-    gauge("troupe_partition_commit_failing_seconds", Some(uncommitted));
+    gauge(catalog::PARTITION_COMMIT_FAILING_SECONDS, Some(uncommitted));
     gauge(
-        "troupe_partition_stuck_seconds",
+        catalog::PARTITION_STUCK_SECONDS,
         Some(stuck_seconds(member, &partition.topic, partition.partition)),
     );
-    to.counter("troupe_partition_records_total", &labels, partition.records);
-    to.counter("troupe_partition_record_bytes_total", &labels, partition.bytes);
+    to.counter(catalog::PARTITION_RECORDS_TOTAL, &labels, partition.records);
+    to.counter(catalog::PARTITION_RECORD_BYTES_TOTAL, &labels, partition.bytes);
 }
 
 /// The longest time for which a handler has been stuck on a record of the partition, or 0.
@@ -224,7 +225,7 @@ fn halted(member: &StatusSnapshot, to: &Emitter) {
     for halted in &member.halted {
         let number = halted.partition.to_string();
         let labels = [("topic", &*halted.topic), ("partition", &number), ("reason", &halted.reason)];
-        to.gauge("troupe_partition_halted", &labels, 1.0);
+        to.gauge(catalog::PARTITION_HALTED, &labels, 1.0);
     }
 }
 
@@ -232,62 +233,62 @@ fn emit_stream(stream: &Stream, member: &StatusSnapshot, to: &Emitter) {
     let labels = [("stream", &*stream.name)];
     // the streams of a share member have no queues of their own
     if !is_share_member(member) {
-        to.gauge("troupe_stream_queued_chunks", &labels, stream.queued_chunks.into());
-        to.gauge("troupe_stream_queued_bytes", &labels, stream.queued_bytes as f64);
-        to.counter("troupe_stream_chunks_total", &labels, stream.chunks);
+        to.gauge(catalog::STREAM_QUEUED_CHUNKS, &labels, stream.queued_chunks.into());
+        to.gauge(catalog::STREAM_QUEUED_BYTES, &labels, stream.queued_bytes as f64);
+        to.counter(catalog::STREAM_CHUNKS_TOTAL, &labels, stream.chunks);
     }
-    to.gauge("troupe_stream_in_flight", &labels, stream.in_flight.into());
-    to.counter("troupe_stream_handler_restarts_total", &labels, stream.handler_restarts);
-    to.counter("troupe_stream_skipped_total", &labels, stream.skipped);
-    to.counter("troupe_stream_dead_letters_total", &labels, stream.dead_letters);
-    to.gauge("troupe_stream_stopped", &labels, one_if(!stream.stopped.is_empty()));
+    to.gauge(catalog::STREAM_IN_FLIGHT, &labels, stream.in_flight.into());
+    to.counter(catalog::STREAM_HANDLER_RESTARTS_TOTAL, &labels, stream.handler_restarts);
+    to.counter(catalog::STREAM_SKIPPED_TOTAL, &labels, stream.skipped);
+    to.counter(catalog::STREAM_DEAD_LETTERS_TOTAL, &labels, stream.dead_letters);
+    to.gauge(catalog::STREAM_STOPPED, &labels, one_if(!stream.stopped.is_empty()));
 }
 
 fn emit_dead_letters(letters: &DeadLetters, to: &Emitter) {
-    to.counter("troupe_dead_letters_written_total", &[], letters.written);
-    to.counter("troupe_dead_letter_failures_total", &[], letters.failures);
+    to.counter(catalog::DEAD_LETTERS_WRITTEN_TOTAL, &[], letters.written);
+    to.counter(catalog::DEAD_LETTER_FAILURES_TOTAL, &[], letters.failures);
 }
 
 fn emit_commits(commits: &Commits, member: &StatusSnapshot, to: &Emitter) {
     if member.uses_zookeeper() {
-        to.counter("troupe_commits_total", &[("store", "zookeeper")], commits.to_zookeeper);
+        to.counter(catalog::COMMITS_TOTAL, &[("store", "zookeeper")], commits.to_zookeeper);
     }
     if member.has_group() {
-        to.counter("troupe_commits_total", &[("store", "kafka")], commits.to_kafka);
+        to.counter(catalog::COMMITS_TOTAL, &[("store", "kafka")], commits.to_kafka);
     }
-    to.counter("troupe_commit_failures_total", &[], commits.failures);
+    to.counter(catalog::COMMIT_FAILURES_TOTAL, &[], commits.failures);
 }
 
 fn emit_broker(broker: &Broker, to: &Emitter) {
     let (id, fetcher) = (broker.id.to_string(), broker.fetcher.to_string());
     let labels = [("broker", &*id), ("fetcher", &fetcher), ("address", &broker.address)];
-    to.counter("troupe_fetch_requests_total", &labels, broker.requests);
-    to.counter("troupe_fetch_errors_total", &labels, broker.errors);
-    to.counter("troupe_fetch_bytes_total", &labels, broker.bytes);
-    to.gauge("troupe_fetch_spent_seconds", &labels, seconds(broker.waited_ms));
-    to.gauge("troupe_fetch_connected", &labels, one_if(broker.connected));
-    to.gauge("troupe_fetch_partitions", &labels, broker.partitions.into());
+    to.counter(catalog::FETCH_REQUESTS_TOTAL, &labels, broker.requests);
+    to.counter(catalog::FETCH_ERRORS_TOTAL, &labels, broker.errors);
+    to.counter(catalog::FETCH_BYTES_TOTAL, &labels, broker.bytes);
+    to.gauge(catalog::FETCH_SPENT_SECONDS, &labels, seconds(broker.waited_ms));
+    to.gauge(catalog::FETCH_CONNECTED, &labels, one_if(broker.connected));
+    to.gauge(catalog::FETCH_PARTITIONS, &labels, broker.partitions.into());
 }
 
 fn emit_actor(actor: &ActorStatus, to: &Emitter) {
     let labels = [("actor", &*actor.name)];
-    to.counter("troupe_actor_messages_total", &labels, actor.handled);
-    to.counter("troupe_actor_restarts_total", &labels, actor.restarts);
+    to.counter(catalog::ACTOR_MESSAGES_TOTAL, &labels, actor.handled);
+    to.counter(catalog::ACTOR_RESTARTS_TOTAL, &labels, actor.restarts);
     if let Some(answered_in_ms) = actor.answered_in_ms {
-        to.gauge("troupe_actor_answer_seconds", &labels, seconds(answered_in_ms));
+        to.gauge(catalog::ACTOR_ANSWER_SECONDS, &labels, seconds(answered_in_ms));
     }
 }
 
 fn emit_listener(listener: &RebalanceListener, to: &Emitter) {
-    to.counter("troupe_listener_asked_total", &[], listener.asked);
-    to.counter("troupe_listener_late_total", &[], listener.late);
-    to.counter("troupe_listener_failed_total", &[], listener.failed);
+    to.counter(catalog::LISTENER_ASKED_TOTAL, &[], listener.asked);
+    to.counter(catalog::LISTENER_LATE_TOTAL, &[], listener.late);
+    to.counter(catalog::LISTENER_FAILED_TOTAL, &[], listener.failed);
 }
 
 fn emit_topic_metadata(topics: &TopicMetadata, to: &Emitter) {
-    to.counter("troupe_topic_metadata_polls_total", &[], topics.polls);
+    to.counter(catalog::TOPIC_METADATA_POLLS_TOTAL, &[], topics.polls);
     if let Some(age_ms) = topics.age_ms {
-        to.gauge("troupe_topic_metadata_age_seconds", &[], seconds(age_ms));
+        to.gauge(catalog::TOPIC_METADATA_AGE_SECONDS, &[], seconds(age_ms));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Metrics as Prometheus text, or for a recorder of the [`metrics`](::metrics) crate (feature `metrics`).
+//! Metrics as Prometheus text, or for a recorder of the [`metrics`](::metrics) crate.
 //!
 //! ```no_run
 //! # async fn route(system: kafka_troupe::ConsumerHandle) -> String {
@@ -9,15 +9,17 @@
 //!
 //! [`scrape`] renders the [`Status`] of each system, keeping no state between calls. [`emit_status`] passes a status
 //! to the application's recorder instead. A recorder keeps stale series, so give it an idle timeout
-//! (`PrometheusBuilder::idle_timeout`) and emit more often than that. See also the recommended
-//! [alerts](crate::observing#alerts).
+//! (`PrometheusBuilder::idle_timeout`) and emit more often than that.
 //!
-#![doc = include_str!("../../docs/metrics.md")]
+//! The guides list [every series](crate::guide::metrics) and the recommended [alerts](crate::guide::operations#alerts).
 
 mod actors;
+mod catalog;
 mod emitter;
 mod histogram;
 mod member;
+#[cfg(test)]
+mod page_tests;
 mod producer;
 pub(crate) mod share;
 
@@ -27,6 +29,7 @@ use futures_util::future::join_all;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::{ConsumerHandle, Producer, Status, StatusSnapshot};
+use catalog::Kind;
 use emitter::Emitter;
 
 /// The `Content-Type` of [`scrape`]'s text.
@@ -120,22 +123,14 @@ fn snapshot_of<'a>(status: &Status, snapshots: &'a [StatusSnapshot]) -> Option<&
     own.or_else(|| snapshots.iter().find_map(|it| snapshot_of(status, &it.added)))
 }
 
-/// The name, type and help text of each metric, which are kept in the tables of the metrics page.
-fn documented() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    include_str!("../../docs/metrics.md").lines().filter_map(|row| {
-        let cells: Vec<_> = row.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect();
-        let [_, name, kind, _, help, _] = cells[..] else { return None };
-        Some((name, kind, help))
-    })
-}
-
 /// Registers the help texts.
 fn describe() {
-    for (name, kind, help) in documented() {
-        match kind {
-            "counter" => ::metrics::describe_counter!(name, help),
-            "gauge" => ::metrics::describe_gauge!(name, help),
-            _ => {}
+    for series in catalog::all() {
+        match series.kind {
+            Kind::Counter => ::metrics::describe_counter!(series.name, series.help),
+            Kind::Gauge => ::metrics::describe_gauge!(series.name, series.help),
+            // a recorder gets its parts under other names
+            Kind::Histogram => {}
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Maps the status of a producer to series.
 
+use super::catalog;
 use super::emitter::Emitter;
 use super::member::{emit_output, one_if};
 use crate::Producer;
@@ -14,13 +15,13 @@ pub(super) fn emit(producers: &[Producer], escapes: bool) {
         let to =
             Emitter::of(&[("client_id", &status.client_id), ("producer", &position.to_string())], escapes);
         for state in ["healthy", "suspended", "failing"] {
-            to.gauge("troupe_health", &[("state", state)], one_if(health.as_str() == state));
+            to.gauge(catalog::HEALTH, &[("state", state)], one_if(health.as_str() == state));
         }
         emit_output(&status.output, &to);
         for (outcome, count) in [("not_stored", status.not_stored), ("in_doubt", status.in_doubt)] {
-            to.counter("troupe_producer_failed_records_total", &[("outcome", outcome)], count);
+            to.counter(catalog::PRODUCER_FAILED_RECORDS_TOTAL, &[("outcome", outcome)], count);
         }
-        to.gauge("troupe_producer_buffered_bytes", &[], status.buffered_bytes as f64);
-        to.counter("troupe_producer_restarts_total", &[], status.restarts);
+        to.gauge(catalog::PRODUCER_BUFFERED_BYTES, &[], status.buffered_bytes as f64);
+        to.counter(catalog::PRODUCER_RESTARTS_TOTAL, &[], status.restarts);
     }
 }
