@@ -8,8 +8,9 @@
 //! configuration reads those variables and files, unless `config.providers` is set and omits the provider.
 //!
 //! ```
+//! # extern crate kafka_troupe_proto as kafka_troupe;
 //! use std::time::Duration;
-//! use kafka_troupe_proto::config::{ConsumerConfig, OffsetReset};
+//! use kafka_troupe::config::{ConsumerConfig, OffsetReset};
 //!
 //! let config = ConsumerConfig::builder()
 //!     .zookeeper_connect("zk1:2181,zk2:2181/kafka")
@@ -59,9 +60,9 @@ pub use lists::{GroupIds, TopicPartitioners};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use nearest::nearest;
 pub use offset_reset::OffsetReset;
-pub use producer::ProducerConfig;
 #[doc(hidden)]
 pub use producer::keys::producer_properties;
+pub use producer::{ProducerConfig, ProducerConfigBuilder};
 pub use property::{Effect, Property, RENAMED, properties};
 pub use security::{
     Credentials, KerberosConfig, OAuthConfig, OAuthToken, SaslConfig, Secret, SecurityConfig, Store,

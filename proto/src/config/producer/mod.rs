@@ -3,11 +3,13 @@
 //! The builder reads every key as a member does, and keeps its text. A producer drops the group's keys, and reads its
 //! own again.
 
+mod builder;
 pub(super) mod keys;
 mod values;
 
 use std::time::Duration;
 
+pub use self::builder::ProducerConfigBuilder;
 use self::keys::{ANSWERS, APPLIED, DELIVERY_TIMEOUT, LINGER, Otherwise};
 use super::coordination::keys::BROKER_LIST;
 use super::coordination::name_aliases;
@@ -22,15 +24,16 @@ const DEFAULT_DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 const DEFAULT_MAX_BLOCK: Duration = Duration::from_secs(60);
 const EXACTLY_ONCE: &str = "troupe.exactly.once";
 
-/// A validated configuration of a `Producer`, from [`ConsumerConfigBuilder::build_producer`].
+/// A validated configuration of a `Producer`, from a [`ProducerConfigBuilder`].
 ///
 /// ```
-/// use kafka_troupe_proto::config::ProducerConfig;
+/// # extern crate kafka_troupe_proto as kafka_troupe;
+/// use kafka_troupe::config::ProducerConfigBuilder;
 ///
-/// let config = ProducerConfig::builder()
+/// let config = ProducerConfigBuilder::new()
 ///     .bootstrap_servers("kafka1:9092,kafka2:9092")
 ///     .property("delivery.timeout.ms", "30000")
-///     .build_producer()?;
+///     .build()?;
 /// # Ok::<(), kafka_troupe_proto::config::ConfigErrors>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -42,8 +45,9 @@ pub struct ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Starts a configuration, with the builder that members also use. It needs only `bootstrap_servers` or
-    /// `zookeeper_connect`.
+    /// Returns the builder of members, which must end with `build_producer`: its `build` makes a member's configuration.
+    /// Prefer [`ProducerConfigBuilder`].
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn builder() -> ConsumerConfigBuilder {
         ConsumerConfigBuilder::default()
     }
