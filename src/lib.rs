@@ -1,66 +1,64 @@
-//! An actor-model Kafka consumer framework, with retries, dead letters, ordered concurrency, probes and tests without a
-//! broker. Its groups are coordinated by brokers, beside Java and librdkafka members, or through ZooKeeper, beside
-//! members of Kafka's old Scala consumer (0.8.2 to 1.1).
+//! An actor-model Kafka consumer framework. You write a handler, as an async closure or an actix actor, and Troupe runs
+//! the consumer group around it: retries, commits, rebalances and monitoring. Its groups are coordinated by brokers,
+//! beside Java and librdkafka members, or through ZooKeeper, beside members of Kafka's old Scala consumer (0.8.2 to 1.1).
 //!
 //! ```no_run
-//! use actix::prelude::*;
-//! use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record};
+//! use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 //!
-//! struct Orders;
-//!
-//! impl Actor for Orders {
-//!     type Context = Context<Self>;
-//! }
-//!
-//! impl Handler<Record> for Orders {
-//!     type Result = HandlerResult;
-//!
-//!     fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-//!         println!("{}-{}@{}: {}", record.topic(), record.partition(), record.offset(), record.text());
-//!         Ok(()) // on Err the record is retried, and its partition waits
-//!     }
-//! }
-//!
-//! #[actix::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! #[tokio::main]
+//! async fn main() -> anyhow::Result<()> {
 //!     tracing_subscriber::fmt().with_env_filter("warn").init(); // problems are reported through tracing
+//!
 //!     let config = ConsumerConfig::builder()
 //!         .bootstrap_servers("localhost:9092") // or, for a ZooKeeper group: .zookeeper_connect("localhost:2181")
 //!         .group_id("billing")
 //!         .property("auto.offset.reset", "earliest") // by default, a new group starts at the end
 //!         .build()?;
-//!     // four streams share the partitions; each has its own thread and handler
-//!     let system = ConsumerSystem::builder(config).handle("orders", 4, || Orders).spawn().await?;
-//!     system.run_until_terminated().await?.into_result()?;
+//!
+//!     // four streams share the partitions, each on its own thread
+//!     let orders = Subscription::topic("orders").streams(4).handle_async(async |record| {
+//!         println!("{}-{}@{}: {}", record.topic(), record.partition(), record.offset(), record.text());
+//!         anyhow::Ok(()) // on Err the record is retried, and its partition waits
+//!     });
+//!
+//!     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
+//!     member.run_until_terminated().await?.into_result()?; // Ctrl-C or SIGTERM: commit and leave the group
 //!     Ok(())
 //! }
 //! ```
 //!
-//! In a consumer group, every record is delivered at least once, and each partition has one reader at a time. [`committing`] states the
-//! guarantees and their limits.
+//! Five types make up every program:
+//!
+//! 1. A [`ConsumerConfig`] names the cluster and the group.
+//! 2. A [`Subscription`] names the topics and their handler. To make the handler an actor, end it with
+//!    [`handle`](Subscription::handle).
+//! 3. The handler gets each [`Record`]. Its success acknowledges the record.
+//! 4. [`ConsumerSystem::builder`] starts a member of the group with those subscriptions.
+//! 5. Its [`ConsumerHandle`] watches, controls and stops the member.
+//!
+//! In a consumer group, every record is delivered at least once, and each partition has one reader at a time. The
+//! [guarantees](guide::guarantees) say what a failure repeats.
 //!
 //! # Where to look
 //!
-//! | To | See |
-//! |---|---|
-//! | Build a first service, and deploy it | `docs/tutorial.md` and `docs/deployment.md` in the package |
-//! | Configure and start a member | [`ConsumerConfig`], [`Builder`], [`Builder::spawn`] |
-//! | Use TLS, SASL or ZooKeeper credentials | [`SecurityConfig`], and `docs/security.md` in the package |
-//! | Consume with a closure, an actor or a stream | [`Subscription`], and `docs/handlers.md` in the package |
-//! | Write to a database from a tokio service | [`StreamRuntime`], [`Builder::on_assigned`], and `docs/database.md` in the package |
-//! | Use actors in an actix-web application, supervise them, and find the slow one | [`ActorMetrics`], and `docs/actors.md` in the package |
-//! | Keep state per partition, and query it | [`Subscription::handle_partitions`], and `docs/state.md` in the package |
-//! | Produce records, also exactly once | [`Producer`], [`Output`], and `docs/producing.md` and `docs/exactly-once.md` in the package |
-//! | Read and write Avro with a schema registry | The module `avro`, and `docs/avro.md` in the package |
-//! | Run a group through ZooKeeper, or replace the Scala consumer | `docs/zookeeper-groups.md` in the package |
-//! | Run without ZooKeeper | [`broker_groups`] |
-//! | Use a topic as a queue, in a share group | `docs/share-groups.md` in the package |
-//! | Read without a group, look up keys in a topic, or run a job | [`Table`], [`ConsumerHandle::run_to_end`], and `docs/tables.md` in the package |
-//! | Retry, skip or dead-letter records | [`FailurePolicy`], and `docs/failures.md` in the package |
-//! | Commit, seek, skip, pause or shut down | [`ConsumerHandle`], [`Offsets`] |
-//! | Monitor health, metrics and traces | [`observing`] |
-//! | Manage topics, or inspect or reset a group without joining it | [`admin`] |
-//! | Run beside Scala members, or move a group | [`migration`] |
+//! The module [`guide`] is the manual. Begin with its [tutorial](guide::tutorial).
+//!
+//! | To | Read | Use |
+//! |---|---|---|
+//! | Consume with a closure, an actor or a stream | [Handlers](guide::handlers), [Actors](guide::actors) | [`Subscription`], [`decoder`], [`pull`] |
+//! | Retry, skip or dead-letter records | [Failures](guide::failures) | [`FailurePolicy`], [`HandlerError`] |
+//! | Write to a database | [Databases](guide::database) | [`StreamRuntime`], [`Gather`] |
+//! | Keep state per partition, and query it | [State](guide::state) | [`Subscription::handle_partitions`] |
+//! | Produce records, also exactly once | [Producing](guide::producing), [Exactly once](guide::exactly_once) | [`producer`] |
+//! | Commit, seek, skip, pause or shut down | [Guarantees](guide::guarantees) | [`ConsumerHandle`], [`Offsets`], [`messages`] |
+//! | Read without a group, look up keys, or run a job | [Tables](guide::tables) | [`Table`], [`Job`] |
+//! | Use a topic as a queue | [Share groups](guide::share_groups) | The feature `share` |
+//! | Read and write Avro with a schema registry | [Avro](guide::avro) | The module `avro` |
+//! | Set properties, TLS and SASL | [Configuration](guide::configuration), [Security](guide::security) | [`config`] |
+//! | Deploy and monitor | [Deployment](guide::deployment), [Operations](guide::operations) | [`status`], and the modules `web` and `metrics` |
+//! | Test without a broker | [Testing](guide::testing) | The module `testkit` |
+//! | Run beside Scala members, or move a group | [ZooKeeper groups](guide::zookeeper_groups), [Migration](guide::migration) | [`config::Coordination`] |
+//! | Manage topics and groups | [Tools](guide::tools) | [`admin`] |
 //!
 //! # Features
 //!
@@ -93,80 +91,91 @@
 //! documentation. An item that is hidden from its first release on is public only for Troupe's own crates, and may
 //! change at any time.
 #![deny(missing_docs)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
-pub mod broker_groups;
-pub mod committing;
+pub mod config;
+pub mod error;
 pub mod files;
+// Only rustdoc reads the manual, so an edit of a page rebuilds nothing.
+#[cfg(any(doc, doctest))]
+pub mod guide;
+pub mod messages;
 #[cfg(feature = "metrics")]
 pub mod metrics;
-pub mod migration;
-pub mod observing;
+pub mod producer;
+pub mod pull;
+pub mod status;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 #[cfg(any(feature = "web", feature = "axum"))]
 pub mod web;
 
-/// Makes the code in these pages of the manual doctests.
-macro_rules! test_pages {
-    ($($page:ident)*) => {$(
-        #[cfg(doctest)]
-        #[doc = include_str!(concat!("../docs/", stringify!($page), ".md"))]
-        mod $page {}
-    )*};
-}
-
-mod manual {
-    test_pages!(actors avro configuration deployment failures handlers producing rdkafka security state tables tutorial);
-
-    #[cfg(doctest)]
-    #[doc = include_str!("../README.md")]
-    mod readme {}
-
-    #[cfg(doctest)]
-    #[doc = include_str!("../docs/share-groups.md")]
-    mod share_groups {}
-}
-
 pub use kafka_troupe_actors as actors;
 pub use kafka_troupe_proto as proto;
 
-pub use kafka_troupe_actors::admin;
 #[cfg(feature = "avro")]
 pub use kafka_troupe_actors::avro;
-pub use kafka_troupe_actors::consumer_system::{
-    ActorMetrics, ActorPanic, Ask, AskError, Builder, CatchUpError, Commit, DiscardError, Group,
-    GroupMembership, HandlerStatus, Job, Offsets, Pause, PauseError, PauseTopic, PendingHandle,
-    RebalanceEvents, ReplaceError, Resume, ResumeTopic, Seek, SeekError, SharePartitionStatus, ShareStatus,
-    Shutdown, ShutdownError, SkipError, Status, Subscribed, TableStatus,
-};
-#[cfg_attr(not(semver_checks), doc(hidden))]
-pub use kafka_troupe_actors::consumer_system::{Metrics, StatusDetails};
-#[cfg(feature = "json")]
-pub use kafka_troupe_actors::decoder::Json;
-pub use kafka_troupe_actors::decoder::{self, Decoder, Protobuf, Utf8};
-pub use kafka_troupe_actors::rebalance_listener::{
-    AssignedPartitions, BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
-    StartOffsets,
-};
+pub use kafka_troupe_actors::{admin, decoder};
+
+// The root has what a handler and its subscription need. Everything else belongs in a module.
+pub use kafka_troupe_actors::consumer_system::{Builder, Job, PendingHandle, Subscribed};
+pub use kafka_troupe_actors::rebalance_listener::AssignedPartitions;
 pub use kafka_troupe_actors::{
-    AckToken, AckTokenError, Attach, BlockingStream, CommitError, CommitOutcome, CommittedOffset,
-    ConsumeError, ConsumerHandle, ConsumerSystem, DeadLetterError, DeadLetterProblem, DecodeError,
-    DecodedStream, Delivery, Flush, Gathered, GroupViewError, HandlerError, HandlerResult, Header,
-    KafkaStream, MarkError, MarkedError, Output, OutputError, OutputStatus, PartitionClaim, Producer,
-    ProducerStatus, PullError, Receipt, Record, RecordBatch, Reply, ReplyStream, ShutdownOutcome, StartError,
-    StreamRuntime, Subscription, Table, TableBuilder, TableError, TableProblem, TimestampType, ToCommit,
-    TransactionStatus, Undelivered, Written, on_runtime, on_runtime_cloned,
+    Attach, ConsumerHandle, ConsumerSystem, Flush, Gathered, HandlerError, HandlerResult, Header, MarkError,
+    Offsets, PartitionClaim, Receipt, Record, RecordBatch, ShutdownOutcome, StreamRuntime, Subscription,
+    Table, TableBuilder, TimestampType, on_runtime, on_runtime_cloned,
 };
-pub use kafka_troupe_proto::config::{
-    Assignor, ConsumerConfig, ConsumerConfigBuilder, Coordination, GroupIds, GroupProtocol, KerberosConfig,
-    OAuthConfig, OAuthToken, OffsetReset, ProducerConfig, SaslConfig, Secret, SecurityConfig, Store,
-    TlsConfig, TlsVersion, TokenEndpoint, TopicPartitioners, ZooKeeperSasl, ZooKeeperSecurity,
-};
-pub use kafka_troupe_proto::health::{Fault, FaultKind, Health};
+pub use kafka_troupe_proto::config::ConsumerConfig;
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
-pub use kafka_troupe_proto::schemas::group::v1::GroupView;
-pub use kafka_troupe_proto::schemas::status::v1::StatusSnapshot;
 pub use kafka_troupe_proto::{
-    FailurePolicy, Gather, InFlight, IntoField, LetterFormat, Origin, Outgoing, OutputProblem, Partitioner,
-    Then, TopicFilter, TopicFilterError, TopicPartition,
+    FailurePolicy, Gather, InFlight, LetterFormat, Origin, Then, TopicFilter, TopicPartition,
 };
+
+// Released paths, which keep working. They are not deprecated, because that would break a program with `deny(warnings)`.
+#[cfg(feature = "json")]
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub use decoder::Json;
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub use {
+    config::{
+        Assignor, ConsumerConfigBuilder, Coordination, GroupIds, GroupProtocol, KerberosConfig, OAuthConfig,
+        OAuthToken, OffsetReset, ProducerConfig, SaslConfig, Secret, SecurityConfig, Store, TlsConfig,
+        TlsVersion, TokenEndpoint, TopicPartitioners, ZooKeeperSasl, ZooKeeperSecurity,
+    },
+    decoder::{Decoder, Protobuf, Utf8},
+    error::{
+        AckTokenError, AskError, CatchUpError, CommitError, ConsumeError, DeadLetterError, DeadLetterProblem,
+        DecodeError, DiscardError, GroupViewError, MarkedError, OutputError, OutputProblem, PauseError,
+        PullError, ReplaceError, SeekError, ShutdownError, SkipError, StartError, TableError, TableProblem,
+        TopicFilterError, Undelivered,
+    },
+    kafka_troupe_actors::consumer_system::{Metrics, StatusDetails},
+    messages::{
+        Ask, BeforeReleasingPartitions, BeforeStartingPartitions, Commit, CommitOutcome, CommittedOffset,
+        Group, OwnershipLost, Pause, PauseTopic, ReleaseReason, Resume, ResumeTopic, Seek, Shutdown,
+        StartOffsets, ToCommit,
+    },
+    producer::{Delivery, IntoField, Outgoing, Output, Partitioner, Producer, Written},
+    pull::{AckToken, BlockingStream, DecodedStream, KafkaStream, Reply, ReplyStream},
+    status::{
+        ActorMetrics, ActorPanic, Fault, FaultKind, GroupMembership, GroupView, HandlerStatus, Health,
+        OutputStatus, ProducerStatus, RebalanceEvents, SharePartitionStatus, ShareStatus, Status,
+        StatusSnapshot, TableStatus, TransactionStatus,
+    },
+};
+
+/// See [`guide::broker_groups`].
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub mod broker_groups {}
+
+/// See [`guide::guarantees`].
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub mod committing {}
+
+/// See [`guide::migration`].
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub mod migration {}
+
+/// See [`guide::operations`].
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub mod observing {}

@@ -1,6 +1,7 @@
 //! Tests your application without a broker.
 //!
-#![doc = include_str!("../../docs/testing.md")]
+//! [`run`] runs a test on a paused clock, a [`TestCluster`] holds its brokers and ZooKeeper in memory, and a
+//! [`TestRecord`] tests a handler alone. The guide to [testing](crate::guide::testing) has a whole test.
 
 mod cluster;
 mod group;

@@ -54,7 +54,8 @@ impl TestRecord {
     /// no cluster and no runtime. No member has delivered it, so it is never fenced, and `Output::emit` refuses it.
     ///
     /// ```
-    /// use kafka_troupe::{Utf8, testkit::TestRecord};
+    /// use kafka_troupe::decoder::Utf8;
+    /// use kafka_troupe::testkit::TestRecord;
     ///
     /// let record = TestRecord::value("250").key("alice").into_record("invoices", 7);
     /// assert_eq!(record.decode_with(&Utf8).unwrap().decoded(), "250");

@@ -40,7 +40,7 @@ impl Dashboard {
 
     /// Lets an operator who has `token` see the key and the value of a record that holds up its partition, and retry, skip
     /// or dead-letter it. The operator can also pause and resume partitions. The page and the
-    /// [routes below `actions`](crate::observing#actions) offer this for the systems that are a `ConsumerHandle`.
+    /// [routes below `actions`](crate::guide::operations#actions) offer this for the systems that are a `ConsumerHandle`.
     ///
     /// Without this call those routes do not exist. Call it before the routes are mounted.
     ///

@@ -26,8 +26,8 @@
 //!
 //! The routes are open to everyone unless you use [`Dashboard::with_token`] or [`Dashboard::with_allowed_hosts`].
 //! They change nothing unless you use [`Dashboard::with_actions`]. Behind a load balancer, use [`Dashboard::with_peers`].
-//! The operations guide describes the [routes](crate::observing#routes) and the
-//! [dashboard](crate::observing#dashboard).
+//! The operations guide describes the [routes](crate::guide::operations#routes) and the
+//! [dashboard](crate::guide::operations#dashboard).
 
 mod access;
 mod actions;

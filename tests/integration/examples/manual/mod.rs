@@ -3,6 +3,7 @@
 mod chart;
 mod configuration;
 mod database;
+mod guides;
 mod links;
 mod ways;
 

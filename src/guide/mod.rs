@@ -1,0 +1,100 @@
+//! The manual. These modules hold no code.
+//!
+//! | Subject | Guides |
+//! |---|---|
+//! | A first path | [Tutorial](self::tutorial), [Actors](self::actors), [ZooKeeper groups](self::zookeeper_groups), [For users of rdkafka](self::rdkafka), [Examples](self::examples), [Glossary](self::glossary) |
+//! | Consuming and producing | [Handlers](self::handlers), [Failures, retries and dead letters](self::failures), [Writing to a database](self::database), [State per partition](self::state), [Reading without a group, tables and jobs](self::tables), [Share groups](self::share_groups), [Avro and the schema registry](self::avro), [Producing](self::producing), [Exactly once](self::exactly_once), [Testing](self::testing) |
+//! | Guarantees | [Delivery guarantees](self::guarantees), [Groups without ZooKeeper](self::broker_groups) |
+//! | Running | [Configuration](self::configuration), [Security](self::security), [Input files](self::input_files), [Deployment](self::deployment), [Operations](self::operations), [Metrics](self::metrics), [Tools](self::tools), [Migration](self::migration), [Replacing Kafka's scripts](self::old_scripts) |
+//!
+//! # Only in the repository
+//!
+//! Some links in the guides lead here, because their targets are files of Troupe's repository:
+//!
+//! | Path | Contains |
+//! |---|---|
+//! | `README.md` | The first programs, with their dependencies |
+//! | `examples/` | Whole programs, and in `postgres` a service with a database |
+//! | `benches/RESULTS.md` | The measured speed and memory, with their methods |
+//! | `proto/schemas/` | The Protobuf schemas of dead letters and of the status |
+//! | `docs/architecture.md` | How Troupe works inside |
+//! | `docs/contributing.md` | How to run a local cluster and the tests |
+
+/// Makes each page of `docs` a module, and its code a doctest.
+///
+/// A page links to another as `[text][page.md#heading]`, and ends with definitions that lead to the files. The first
+/// definition of a link wins, so those of `links.md` replace them here. `docs/contributing.md` says how both are generated.
+macro_rules! guides {
+    ($($(#[$attribute:meta])* $module:ident: $file:literal,)*) => {$(
+        $(#[$attribute])*
+        #[doc = ""]
+        #[doc = include_str!("links.md")]
+        #[doc = include_str!(concat!("../../docs/", $file))]
+        pub mod $module {}
+    )*};
+}
+
+guides! {
+    /// Handlers as actix actors: supervision, actix-web, and finding the slow one.
+    ///
+    #[doc = include_str!("images.md")]
+    actors: "actors.md",
+    /// Avro keys and values, with a schema registry.
+    avro: "avro.md",
+    /// Groups that brokers coordinate: the protocols, the lease and the limits of the guarantees.
+    broker_groups: "broker-groups.md",
+    /// Every property, with its default.
+    configuration: "configuration.md",
+    /// Writing records to PostgreSQL, so that a repeat is harmless.
+    // Its code needs sqlx. A test compares it with that of the example `postgres` instead.
+    #[cfg(not(doctest))]
+    database: "database.md",
+    /// Running a service in containers, and on macOS and Windows.
+    deployment: "deployment.md",
+    /// Output and offsets in one transaction.
+    exactly_once: "exactly-once.md",
+    /// The programs that you can copy.
+    examples: "examples.md",
+    /// What happens to a record whose handler fails: retries, skips and dead letters.
+    failures: "failures.md",
+    /// The terms of this manual.
+    glossary: "glossary.md",
+    /// When offsets are committed, and which records a failure repeats.
+    guarantees: "guarantees.md",
+    /// The ways to consume: closures, actors, batches, concurrency and pulled streams.
+    handlers: "handlers.md",
+    /// The formats and limits of the files that you supply.
+    input_files: "input-files.md",
+    /// Every Prometheus series.
+    metrics: "metrics.md",
+    /// Moving a group between consumers, offset stores and clusters.
+    migration: "migration.md",
+    /// The commands that replace Kafka's scripts.
+    old_scripts: "old-scripts.md",
+    /// Health, status, routes, logs, alerts and troubleshooting.
+    operations: "operations.md",
+    /// Writing records, from a handler or with a producer.
+    producing: "producing.md",
+    /// What replaces each call of the crate rdkafka.
+    rdkafka: "rdkafka.md",
+    /// TLS, SASL and ACLs, for brokers and ZooKeeper.
+    security: "security.md",
+    /// A topic as a queue.
+    share_groups: "share-groups.md",
+    /// An actor with state for each partition.
+    state: "state.md",
+    /// Reading without a group, looking up keys in a topic, and jobs that end.
+    tables: "tables.md",
+    /// Testing an application without a broker.
+    testing: "testing.md",
+    /// The program `troupe`.
+    tools: "tools.md",
+    /// Builds a whole service, step by step.
+    tutorial: "tutorial.md",
+    /// Groups that ZooKeeper coordinates, beside or instead of Kafka's Scala consumer.
+    zookeeper_groups: "zookeeper-groups.md",
+}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+mod readme {}
