@@ -14,9 +14,10 @@ use actix::prelude::*;
 use actix_web::error::ErrorServiceUnavailable;
 use actix_web::{App, HttpServer, web};
 use anyhow::Context as _;
+use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::web::Dashboard;
 use kafka_troupe::{
-    Attach, ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, HandlerResult, Protobuf, Record,
+    Attach, ConsumerConfig, ConsumerHandle, ConsumerSystem, FailurePolicy, HandlerResult, Record,
     Subscription, Then,
 };
 use tokio::sync::watch;

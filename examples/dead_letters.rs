@@ -6,9 +6,9 @@
 
 use actix::prelude::*;
 use anyhow::Context as _;
+use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, DeadLetter, FailurePolicy, HandlerResult, Protobuf, Record, Subscription,
-    Then,
+    ConsumerConfig, ConsumerSystem, DeadLetter, FailurePolicy, HandlerResult, Record, Subscription, Then,
 };
 
 fn welcome(address: &str) -> HandlerResult {

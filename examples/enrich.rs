@@ -6,7 +6,9 @@
 //! Run: `BROKERS=host:9092 cargo run --example enrich`
 //! Dependencies: kafka-troupe, anyhow, tokio, tracing-subscriber (feature `env-filter`).
 
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, Json, Outgoing, Subscription, Table, Utf8};
+use kafka_troupe::decoder::{Json, Utf8};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription, Table};
 
 /// Returns an article's price in cents. If the table cannot answer, its error makes the purchase wait and be retried.
 async fn price_of(prices: &Table<String, u32>, article: &str) -> anyhow::Result<Option<u32>> {

@@ -9,9 +9,8 @@
 
 use std::time::Duration;
 
-use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, Coordination, FailurePolicy, InFlight, Record, Subscription, Then,
-};
+use kafka_troupe::config::Coordination;
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, FailurePolicy, InFlight, Record, Subscription, Then};
 
 const LONGEST_JOB: Duration = Duration::from_secs(900);
 

@@ -1,5 +1,5 @@
 //! Moves a group's offsets from ZooKeeper to Kafka while it consumes the topic `jobs`, following
-//! `kafka_troupe::migration`. Each step restarts the members one at a time with new properties, and then checks the
+//! `kafka_troupe::guide::migration`. Each step restarts the members one at a time with new properties, and then checks the
 //! committed offsets.
 //!
 //! Run: `ZOOKEEPER=host:2181 cargo run --example migration`. Dependencies: kafka-troupe, actix, anyhow, tracing-subscriber.
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use anyhow::Context as _;
-use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record};
+use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription};
 
 const TOPIC: &str = "jobs";
 const MEMBERS: [&str; 2] = ["a", "b"];
@@ -111,7 +111,8 @@ async fn start(
         .build()?;
 
     let handled = Arc::clone(handled);
-    let builder = ConsumerSystem::builder(config).handle(TOPIC, 1, move || Jobs(Arc::clone(&handled)));
+    let jobs = Subscription::topic(TOPIC).streams(1).handle(move || Jobs(Arc::clone(&handled)));
+    let builder = ConsumerSystem::builder(config).subscription(jobs);
     Ok(builder.start().await?)
 }
 

@@ -6,7 +6,7 @@
 
 use actix::prelude::*;
 use anyhow::Context as _;
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record, Subscription};
 
 struct Printer;
 
@@ -37,7 +37,8 @@ async fn main() -> anyhow::Result<()> {
         .property("auto.offset.reset", "smallest")
         .build()?;
 
-    let member = ConsumerSystem::builder(config).handle("orders", 2, || Printer).spawn().await?;
+    let orders = Subscription::topic("orders").streams(2).handle(|| Printer);
+    let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
     member.run_until_terminated().await?.into_result()?;
     Ok(())
 }

@@ -15,7 +15,7 @@ use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use kafka_troupe::proto::config::{OAuthConfig, OAuthToken, TlsConfig};
+use kafka_troupe::config::{OAuthConfig, OAuthToken, TlsConfig};
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 use url::Url;
 

@@ -6,7 +6,8 @@
 //! Run: `BROKERS=host:9092 cargo run --example pipeline`
 //! Dependencies: kafka-troupe, anyhow, tokio, tracing-subscriber (feature `env-filter`).
 
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, Outgoing, Subscription};
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {

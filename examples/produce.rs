@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use kafka_troupe::{ConsumerConfig, Outgoing, Producer};
+use kafka_troupe::ConsumerConfig;
+use kafka_troupe::producer::{Outgoing, Producer};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {

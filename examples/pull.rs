@@ -6,7 +6,7 @@
 
 use anyhow::Context as _;
 use futures_util::{StreamExt, TryStreamExt};
-use kafka_troupe::{ConsumerConfig, ConsumerSystem};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, Subscription};
 
 #[actix::main]
 async fn main() -> anyhow::Result<()> {
@@ -22,7 +22,8 @@ async fn main() -> anyhow::Result<()> {
         .property("auto.offset.reset", "smallest")
         .build()?;
 
-    let member = ConsumerSystem::builder(config).pull("numbers", 1).start().await?;
+    let numbers = Subscription::topic("numbers").streams(1).pull();
+    let member = ConsumerSystem::builder(config).subscription(numbers).start().await?;
     let stream = member.streams("numbers").remove(0);
 
     let sum: u64 = stream

@@ -20,10 +20,11 @@ use anyhow::Context as _;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Router, routing};
+use kafka_troupe::error::AskError;
 use kafka_troupe::web::{self, Dashboard};
 use kafka_troupe::{
-    AskError, ConsumerConfig, ConsumerHandle, ConsumerSystem, Flush, HandlerError, HandlerResult,
-    PartitionClaim, Record, Subscription,
+    ConsumerConfig, ConsumerHandle, ConsumerSystem, Flush, HandlerError, HandlerResult, PartitionClaim,
+    Record, Subscription,
 };
 use serde::{Deserialize, Serialize};
 

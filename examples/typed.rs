@@ -5,8 +5,9 @@
 
 use actix::prelude::*;
 use anyhow::Context as _;
+use kafka_troupe::decoder::Protobuf;
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerResult, Protobuf, Record, Subscription, Then,
+    ConsumerConfig, ConsumerSystem, FailurePolicy, HandlerResult, Record, Subscription, Then,
 };
 
 /// An application would generate this type from its schema with `prost-build`.

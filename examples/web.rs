@@ -12,7 +12,7 @@ use actix::prelude::*;
 use actix_web::{App, HttpServer, web};
 use anyhow::Context as _;
 use kafka_troupe::web::Dashboard;
-use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record};
+use kafka_troupe::{ConsumerConfig, ConsumerSystem, HandlerResult, Record, Subscription};
 
 #[derive(Clone, Default)]
 struct Clicks(Arc<AtomicU64>);
@@ -51,7 +51,8 @@ async fn main() -> anyhow::Result<()> {
     // the clones share one counter
     let clicks = Clicks::default();
     let handler = clicks.clone();
-    let member = ConsumerSystem::builder(config).handle("clicks", 2, move || handler.clone()).spawn().await?;
+    let subscription = Subscription::topic("clicks").streams(2).handle(move || handler.clone());
+    let member = ConsumerSystem::builder(config).subscription(subscription).spawn().await?;
 
     let mut dashboard = Dashboard::new([member.clone()]).with_allowed_hosts(["127.0.0.1", "localhost"])?;
     if let Ok(token) = std::env::var("ACTION_TOKEN") {

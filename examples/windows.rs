@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe::producer::{Outgoing, Output};
 use kafka_troupe::{
-    ConsumerConfig, ConsumerSystem, Flush, HandlerResult, Outgoing, Output, PartitionClaim, Receipt, Record,
-    Subscription,
+    ConsumerConfig, ConsumerSystem, Flush, HandlerResult, PartitionClaim, Receipt, Record, Subscription,
 };
 
 const WINDOW_LENGTH: Duration = Duration::from_secs(2);

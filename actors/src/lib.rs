@@ -4,6 +4,7 @@
 //! These pages show only what an application needs: the items that `kafka-troupe` re-exports, and the types in their
 //! signatures. To read about the actors themselves, pass `--document-private-items` to `cargo doc`.
 #![deny(missing_docs)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The layers, from the bottom. Each imports only those before it, which `layer_tests` checks.
 mod base;

@@ -8,10 +8,11 @@
 //!
 //! - `kafka`: codecs for requests, responses and record batches.
 //! - `zk`: znode paths and formats, and topic filters.
-//! - `group`: partition assignment, the three step functions and failure policies.
+//! - `group`: partition assignment, the state machines of groups, and failure policies.
 //! - `input`, `offset_lines`: size limits, encodings and errors of the files that users supply.
 //! - `java`: the Java hash arithmetic that Kafka uses.
 #![deny(missing_docs)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "avro")]
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Services for the five actors and the tools: metadata, producing, dead letters, listener calls, administration and
+//! Services for the actors and the tools: metadata, producing, dead letters, listener calls, administration and
 //! schemas.
 
 pub mod admin;

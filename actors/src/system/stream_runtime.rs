@@ -15,8 +15,8 @@ use crate::base::sync::lock;
 /// [`ConsumerHandle`](crate::ConsumerHandle) that uses it are dropped.
 ///
 /// ```
-/// # use kafka_troupe_actors::{ConsumerSystem, StreamRuntime, Subscription};
-/// # async fn run(config: kafka_troupe_proto::config::ConsumerConfig) -> anyhow::Result<()> {
+/// use kafka_troupe::{ConsumerSystem, StreamRuntime, Subscription};
+/// # async fn run(config: kafka_troupe::ConsumerConfig) -> anyhow::Result<()> {
 /// let runtime = StreamRuntime::new(); // keep it in `main`, beside the pool
 ///
 /// let orders = Subscription::topic("orders").handle_async(async |_| anyhow::Ok(()));

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::actors::zookeeper::ZOOKEEPER_LOG_FILTER;
+use kafka_troupe::status::StatusSnapshot;
 use kafka_troupe::{
-    Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, StatusSnapshot,
+    Builder, ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription,
 };
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
@@ -88,7 +89,8 @@ pub async fn join(
     let log = Arc::new(HandledLog::create(&args.folder, &args.name)?);
     let new_handler = move || Recorder(Arc::clone(&log));
 
-    let member = builder(config).handle(TOPIC, STREAMS, new_handler).start().await?;
+    let subscription = Subscription::topic(TOPIC).streams(STREAMS).handle(new_handler);
+    let member = builder(config).subscription(subscription).start().await?;
     Ok(member)
 }
 

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::avro::Avro;
+use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::MemoryRegistry;
-use kafka_troupe::{
-    FailurePolicy, Flush, HandlerError, HandlerResult, InFlight, Outgoing, Record, Subscription, Then,
-};
+use kafka_troupe::{FailurePolicy, Flush, HandlerError, HandlerResult, InFlight, Record, Subscription, Then};
 use tokio::time::{sleep, timeout};
 
 use crate::Result;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use kafka_troupe::{
-    ConsumerConfig, ConsumerConfigBuilder, FailurePolicy, HandlerError, Record, Subscription, Then,
-};
+use kafka_troupe::config::ConsumerConfigBuilder;
+use kafka_troupe::{ConsumerConfig, FailurePolicy, HandlerError, Record, Subscription, Then};
 use sqlx::PgPool;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 

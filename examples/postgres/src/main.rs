@@ -17,8 +17,9 @@ mod sink;
 
 use std::time::Duration;
 
+use kafka_troupe::producer::Producer;
 use kafka_troupe::web::{self, Dashboard};
-use kafka_troupe::{ConsumerSystem, Gather, Producer, StreamRuntime};
+use kafka_troupe::{ConsumerSystem, Gather, StreamRuntime};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};

@@ -4,7 +4,7 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
-use kafka_troupe::{Outgoing, Producer};
+use kafka_troupe::producer::{Outgoing, Producer};
 use sqlx::PgPool;
 use troupe_postgres_example::TOPIC;
 

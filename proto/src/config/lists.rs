@@ -9,7 +9,8 @@ use crate::Partitioner;
 /// The names of consumer groups, as in `troupe.former.group.ids=billing,billing-v2`.
 ///
 /// ```
-/// # use kafka_troupe_proto::config::ConsumerConfig;
+/// # extern crate kafka_troupe_proto as kafka_troupe;
+/// use kafka_troupe::config::ConsumerConfig;
 /// let builder = ConsumerConfig::builder().group_id("invoicing").former_group_ids(["billing", "billing-v2"]);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +51,9 @@ impl PropertyValue for GroupIds {
 /// `troupe.input.partitioners=orders:murmur2_random,clicks:consistent_random`.
 ///
 /// ```
-/// # use kafka_troupe_proto::{Partitioner, config::ConsumerConfig};
+/// # mod kafka_troupe { pub use kafka_troupe_proto::{self as producer, config}; }
+/// use kafka_troupe::config::ConsumerConfig;
+/// use kafka_troupe::producer::Partitioner;
 /// let builder = ConsumerConfig::builder()
 ///     .input_partitioners([("orders", Partitioner::Murmur2), ("clicks", Partitioner::Crc32)]);
 /// ```

@@ -1,6 +1,6 @@
 //! A member's [`Health`], and the [`Fault`]s that make it fail.
 //!
-//! The operations guide (`docs/operations.md`, also the module `kafka_troupe::observing`) lists the states, the faults
+//! The operations guide (`kafka_troupe::guide::operations`) lists the states, the faults
 //! that make a member fail, and their effect on liveness and readiness probes.
 
 mod fault;

@@ -92,7 +92,8 @@ pub(super) enum Target {
 /// tombstone.
 ///
 /// ```
-/// # use kafka_troupe_proto::Outgoing;
+/// # extern crate kafka_troupe_proto as kafka_troupe;
+/// use kafka_troupe::producer::Outgoing;
 /// let invoice = Outgoing::to("invoices").key("customer-7").value(format!("{} EUR", 12)).header("source", "billing");
 /// ```
 #[derive(Clone, Debug)]

@@ -28,7 +28,7 @@ use crate::data::registry::OwnedPartition;
 ///
 /// ```
 /// use actix::prelude::*;
-/// use kafka_troupe_actors::{HandlerResult, RecordBatch};
+/// use kafka_troupe::{HandlerResult, RecordBatch};
 ///
 /// #[derive(Default)]
 /// struct Sums {
@@ -197,7 +197,7 @@ impl<T: 'static> RecordBatch<T> {
     /// are acknowledged without being stored. Use [`iter`](Self::iter) for such a handler.
     ///
     /// ```
-    /// # use kafka_troupe_actors::{HandlerResult, RecordBatch};
+    /// use kafka_troupe::{HandlerResult, RecordBatch};
     /// # fn parse(_: &str) -> Result<u64, std::num::ParseIntError> { Ok(0) }
     /// fn sum(batch: RecordBatch<String>, sum: &mut u64) -> HandlerResult {
     ///     batch.try_for_each(|record| {

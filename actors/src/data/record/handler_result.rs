@@ -57,7 +57,7 @@ impl HandlerError {
     /// In a handler that returns another error type, use [`MarkedError::at`].
     ///
     /// ```
-    /// # use kafka_troupe_actors::{HandlerError, HandlerResult, RecordBatch};
+    /// use kafka_troupe::{HandlerError, HandlerResult, RecordBatch};
     /// # fn insert(_: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
     /// fn insert_all(batch: RecordBatch) -> HandlerResult {
     ///     for record in batch.records() {
@@ -125,7 +125,7 @@ impl HandlerError {
     /// such as tower's `BoxError`. The mark and the named record still apply if a handler returns the result.
     ///
     /// ```
-    /// # use kafka_troupe_actors::{HandlerError, HandlerResult};
+    /// use kafka_troupe::{HandlerError, HandlerResult};
     /// fn store() -> HandlerResult {
     ///     Err(HandlerError::transient("the database is down"))
     /// }

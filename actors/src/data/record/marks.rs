@@ -102,7 +102,7 @@ impl Error for Mark {
 /// Marks the error of a `Result` as permanent or transient, in a form that `?` converts to any handler's error type.
 ///
 /// ```
-/// # use kafka_troupe_actors::{MarkError as _, Record};
+/// use kafka_troupe::{MarkError as _, Record};
 /// # async fn insert(_: u64) -> std::io::Result<()> { Ok(()) }
 /// use anyhow::Context as _;
 ///

@@ -127,7 +127,9 @@ impl Record {
     /// Returns a [`DecodeError`] that names the record if the decoder fails.
     ///
     /// ```
-    /// # use kafka_troupe_actors::{DecodeError, Record, decoder::Utf8};
+    /// use kafka_troupe::Record;
+    /// use kafka_troupe::decoder::Utf8;
+    /// use kafka_troupe::error::DecodeError;
     /// fn print(record: Record) -> Result<(), DecodeError> {
     ///     let record = record.decode_with(&Utf8)?;
     ///     println!("{}: {}", record.offset(), record.decoded());

@@ -106,7 +106,7 @@ impl KafkaAdmin {
     /// changes nothing, if the topic exists already.
     ///
     /// ```no_run
-    /// # use kafka_troupe_actors::admin::{AdminError, KafkaAdmin, NewTopic};
+    /// use kafka_troupe::admin::{AdminError, KafkaAdmin, NewTopic};
     /// # async fn run(admin: KafkaAdmin) -> Result<(), AdminError> {
     /// admin.create_topic(&NewTopic::new("prices").partitions(6).config("cleanup.policy", "compact")).await?;
     /// # Ok(()) }

@@ -1,5 +1,6 @@
-//! Avro keys and values whose schemas are in a schema registry. Requires the `avro` feature. `docs/avro.md` in the package
-//! of `kafka-troupe` is the manual.
+//! Avro keys and values whose schemas are in a schema registry.
+//!
+//! Requires the `avro` feature. [The guide](../../kafka_troupe/guide/avro/index.html) has the recipes, and the mapping of types.
 //!
 //! | To | Use |
 //! |---|---|
@@ -8,15 +9,15 @@
 //! | Write records | [`Registry::subject`], which gives an [`Encoder`] |
 //!
 //! ```no_run
-//! # use kafka_troupe_actors::Subscription;
-//! use kafka_troupe_actors::avro::{Avro, Registry};
+//! use kafka_troupe::Subscription;
+//! use kafka_troupe::avro::{Avro, Registry};
 //!
 //! #[derive(serde::Deserialize)]
 //! struct Order {
 //!     id: i64,
 //! }
 //!
-//! # fn subscribe(config: &kafka_troupe_proto::config::ConsumerConfig) -> anyhow::Result<()> {
+//! # fn subscribe(config: &kafka_troupe::ConsumerConfig) -> anyhow::Result<()> {
 //! let registry = Registry::from_config(config)?; // schema.registry.url
 //! let orders = Subscription::topic("orders").decoder(Avro::<Order>::new(&registry)).handle_async(async |order| {
 //!     println!("order {}", order.decoded().id);

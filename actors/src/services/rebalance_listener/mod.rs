@@ -31,11 +31,9 @@
 //!
 //! ```
 //! use actix::prelude::*;
-//! use kafka_troupe_actors::rebalance_listener::{
-//!     BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost,
-//! };
-//! use kafka_troupe_actors::{ConsumerHandle, ConsumerSystem, HandlerResult, Record, StartError};
-//! use kafka_troupe_proto::config::ConsumerConfig;
+//! use kafka_troupe::error::StartError;
+//! use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+//! use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, HandlerResult, Record, Subscription};
 //!
 //! /// Keeps sums beside the offsets, and writes them where the next owner finds them.
 //! struct Sums;
@@ -82,7 +80,8 @@
 //! # }
 //! async fn start(config: ConsumerConfig) -> Result<ConsumerHandle, StartError> {
 //!     let sums = Sums.start();
-//!     ConsumerSystem::builder(config).handle("orders", 4, || Orders).rebalance_listener(sums).start().await
+//!     let orders = Subscription::topic("orders").streams(4).handle(|| Orders);
+//!     ConsumerSystem::builder(config).subscription(orders).rebalance_listener(sums).spawn().await
 //! }
 //! ```
 //!

@@ -277,7 +277,7 @@ pub struct ConsumerSystem {
 }
 
 impl ConsumerSystem {
-    /// Returns a builder for one member of a group. Add subscriptions, then call [`start`](Builder::start).
+    /// Returns a builder for one member of a group. Add subscriptions, then call [`spawn`](Builder::spawn).
     pub fn builder(config: ConsumerConfig) -> Builder {
         Builder::new(config)
     }

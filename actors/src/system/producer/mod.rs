@@ -43,11 +43,11 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 /// waits up to `troupe.shutdown.timeout.ms` for the enqueued records, and any that remain are logged as an error.
 ///
 /// ```no_run
-/// # use std::time::Duration;
-/// # use kafka_troupe_actors::Producer;
-/// # use kafka_troupe_proto::{Outgoing, config::ProducerConfig};
+/// use std::time::Duration;
+/// use kafka_troupe::config::ProducerConfigBuilder;
+/// use kafka_troupe::producer::{Outgoing, Producer};
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-/// let producer = Producer::start(ProducerConfig::builder().bootstrap_servers("localhost:9092")).await?;
+/// let producer = Producer::start(ProducerConfigBuilder::new().bootstrap_servers("localhost:9092")).await?;
 /// producer.send(Outgoing::to("orders").key("7").value("paid")).await?; // waits until it is stored
 /// producer.enqueue(Outgoing::to("clicks").value("/cart")).await?; // waits only for room
 /// producer.close(Duration::from_secs(10)).await?;

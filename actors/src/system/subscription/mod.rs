@@ -9,8 +9,8 @@
 //!
 //! ```
 //! use actix::prelude::*;
-//! use kafka_troupe_actors::consumer_system::Builder;
-//! use kafka_troupe_actors::{HandlerResult, Record, Subscription, decoder::Utf8};
+//! use kafka_troupe::decoder::Utf8;
+//! use kafka_troupe::{Builder, HandlerResult, Record, Subscription};
 //!
 //! struct Words(u64);
 //!
@@ -223,7 +223,7 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// ```
     /// use std::sync::atomic::{AtomicU64, Ordering};
-    /// # use kafka_troupe_actors::Subscription;
+    /// use kafka_troupe::Subscription;
     ///
     /// let total = AtomicU64::new(0);
     /// let orders = Subscription::topic("orders").streams(4).handle_async(async move |record| {
@@ -280,9 +280,9 @@ impl<D: Decoder> Subscription<D> {
     /// which all streams share. [`handle_gathered`](Self::handle_gathered) describes the batches and their failures.
     ///
     /// ```
-    /// # use std::time::Duration;
-    /// # use kafka_troupe_actors::{Subscription, decoder::Utf8};
-    /// # use kafka_troupe_proto::Gather;
+    /// use std::time::Duration;
+    /// use kafka_troupe::decoder::Utf8;
+    /// use kafka_troupe::{Gather, Subscription};
     /// # async fn insert(_: &[&String]) -> std::io::Result<()> { Ok(()) }
     /// let gather = Gather::records(500).wait(Duration::from_millis(200));
     /// let orders = Subscription::topic("orders").decoder(Utf8).handle_gathered_async(gather, async |batch| {
@@ -308,7 +308,7 @@ impl<D: Decoder> Subscription<D> {
     ///
     /// ```
     /// use actix::prelude::*;
-    /// use kafka_troupe_actors::{Attach, HandlerResult, Record, Subscription};
+    /// use kafka_troupe::{Attach, HandlerResult, Record, Subscription};
     ///
     /// struct Counter(u64);
     ///

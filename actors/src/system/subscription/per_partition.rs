@@ -10,7 +10,7 @@ use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, Record};
 
 impl<D: Decoder> Subscription<D> {
-    /// Handles each partition with its own actor, which keeps the partition's state. `docs/state.md` in the package has an
+    /// Handles each partition with its own actor, which keeps the partition's state. `kafka_troupe::guide::state` has an
     /// example.
     ///
     /// - `load` creates the actor after the partition is claimed, and may choose the [start

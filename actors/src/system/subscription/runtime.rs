@@ -27,7 +27,7 @@ use crate::data::record::{HandlerError, HandlerResult};
 /// [transient](HandlerError::transient) error, so no record is skipped or dead-lettered.
 ///
 /// ```
-/// # use kafka_troupe_actors::{Record, Subscription, on_runtime};
+/// use kafka_troupe::{Record, Subscription, on_runtime};
 /// # actix::System::new().block_on(async {
 /// let store = on_runtime(tokio::runtime::Handle::current(), |record: Record| async move {
 ///     println!("{}", record.text());
@@ -71,8 +71,8 @@ where
 /// closure, so capture handles such as a pool or an `Arc`: a change to any other captured value is lost after the call.
 ///
 /// ```
-/// # use std::sync::{Arc, Mutex};
-/// # use kafka_troupe_actors::{Record, Subscription, on_runtime_cloned};
+/// use std::sync::{Arc, Mutex};
+/// use kafka_troupe::{Record, Subscription, on_runtime_cloned};
 /// # actix::System::new().block_on(async {
 /// let offsets = Arc::new(Mutex::new(Vec::new()));
 /// let store = on_runtime_cloned(tokio::runtime::Handle::current(), async move |record: Record| {

@@ -39,8 +39,9 @@ use served::Served;
 /// thread. Clones share the table, which stops when the last of them is dropped.
 ///
 /// ```no_run
-/// # use kafka_troupe_actors::{Table, decoder::Utf8};
-/// # async fn run(config: kafka_troupe_proto::config::ConsumerConfig) -> anyhow::Result<()> {
+/// use kafka_troupe::Table;
+/// use kafka_troupe::decoder::Utf8;
+/// # async fn run(config: kafka_troupe::ConsumerConfig) -> anyhow::Result<()> {
 /// let prices = Table::follow(config, "prices", (Utf8, Utf8)).await?;
 /// println!("{:?}", prices.get("apple")?);
 /// # Ok(())

@@ -32,7 +32,8 @@ use crate::zk::broker::SecurityProtocol;
 /// The security settings for brokers and ZooKeeper. The default is plain TCP without authentication.
 ///
 /// ```
-/// use kafka_troupe_proto::config::{SaslConfig, SecurityConfig, Store, TlsConfig};
+/// # extern crate kafka_troupe_proto as kafka_troupe;
+/// use kafka_troupe::config::{SaslConfig, SecurityConfig, Store, TlsConfig};
 ///
 /// let security = SecurityConfig::default()
 ///     .tls(TlsConfig::default().truststore(Store::file("ca.pem")))

@@ -6,8 +6,9 @@ use std::time::Duration;
 /// whichever comes first.
 ///
 /// ```
-/// # use std::time::Duration;
-/// # use kafka_troupe_proto::Gather;
+/// # extern crate kafka_troupe_proto as kafka_troupe;
+/// use std::time::Duration;
+/// use kafka_troupe::Gather;
 /// let gather = Gather::records(500).bytes(1 << 20).wait(Duration::from_millis(200));
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

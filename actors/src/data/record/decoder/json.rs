@@ -12,7 +12,8 @@ use crate::data::record::Record;
 /// deserialized like any other value.
 ///
 /// ```
-/// use kafka_troupe_actors::{Subscription, decoder::Json};
+/// use kafka_troupe::Subscription;
+/// use kafka_troupe::decoder::Json;
 ///
 /// #[derive(serde::Deserialize)]
 /// struct Order {

@@ -13,7 +13,8 @@
 //! | [`decoder.as_value()`](Decoder::as_value) | a `Result`, so that the handler sees each [`DecodeError`] |
 //!
 //! ```
-//! use kafka_troupe_actors::{Decoder, Record};
+//! use kafka_troupe::Record;
+//! use kafka_troupe::decoder::Decoder;
 //!
 //! /// Parses a temperature in the unit that the first header names.
 //! struct Celsius;

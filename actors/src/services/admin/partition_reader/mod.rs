@@ -54,11 +54,10 @@ use walk::{Chunk, Walk};
 /// records of each partition arrive in order; different partitions are interleaved.
 ///
 /// ```no_run
-/// # use kafka_troupe_actors::admin::{PartitionReadOptions, PartitionReader, ReadUntil, StartAt};
-/// # use kafka_troupe_actors::broker_connection::ConnectOptions;
-/// # use kafka_troupe_actors::fetcher_manager::BrokerAddress;
-/// # use kafka_troupe_proto::TopicPartition;
-/// # use std::time::Duration;
+/// use std::time::Duration;
+/// use kafka_troupe::TopicPartition;
+/// use kafka_troupe::actors::{BrokerAddress, ConnectOptions};
+/// use kafka_troupe::admin::{PartitionReadOptions, PartitionReader, ReadUntil, StartAt};
 /// # async fn read() -> Result<(), Box<dyn std::error::Error>> {
 /// let broker = BrokerAddress { id: -1, host: "localhost".to_owned(), port: 9092 };
 /// let connect = ConnectOptions::new("reader", Duration::from_secs(30));

@@ -19,8 +19,8 @@ use crate::data::registry::OwnedPartition;
 /// [`Builder::output`](crate::consumer_system::Builder::output); clones are cheap and share one producer.
 ///
 /// ```
-/// # use kafka_troupe_actors::{Subscription, consumer_system::Builder};
-/// # use kafka_troupe_proto::Outgoing;
+/// use kafka_troupe::producer::Outgoing;
+/// use kafka_troupe::{Builder, Subscription};
 /// fn subscribe(builder: Builder) -> Builder {
 ///     let out = builder.output();
 ///     builder.subscription(Subscription::topic("orders").handle_async(async move |order| {

@@ -52,7 +52,7 @@ impl ConsumerHandle {
 /// Runs a member until its group has finished the records that exist now. Created by [`ConsumerHandle::job`].
 ///
 /// ```no_run
-/// # async fn run(member: kafka_troupe_actors::ConsumerHandle) -> anyhow::Result<()> {
+/// # async fn run(member: kafka_troupe::ConsumerHandle) -> anyhow::Result<()> {
 /// member.job().within(std::time::Duration::from_secs(3600)).run().await?;
 /// # Ok(())
 /// # }

@@ -109,14 +109,14 @@ impl ConsumerHandle {
         &self.config
     }
 
-    /// Returns the streams of a topic subscribed to with [`Builder::pull`]. Call this once per topic: each stream
-    /// supports one consumer, and a second copy would compete with the first for its records.
+    /// Returns the streams of a topic whose subscription ends with [`pull`](crate::Subscription::pull). Call this once
+    /// per topic: each stream supports one consumer, and a second copy would compete with the first for its records.
     pub fn streams(&self, topic: &str) -> Vec<KafkaStream> {
         self.pulled_streams(Some(topic))
     }
 
-    /// Returns the streams of the [`Builder::pull_matching`] subscription. Like [`streams`](Self::streams), call this
-    /// only once.
+    /// Returns the pulled streams of the [`matching`](crate::Subscription::matching) subscription. Like
+    /// [`streams`](Self::streams), call this only once.
     pub fn matching_streams(&self) -> Vec<KafkaStream> {
         self.pulled_streams(None)
     }

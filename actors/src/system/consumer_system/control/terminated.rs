@@ -27,7 +27,7 @@ impl ConsumerHandle {
     /// until this method returns. After the last two, Windows ends the process within about 5 s.
     ///
     /// ```no_run
-    /// # use kafka_troupe_actors::consumer_system::Builder;
+    /// use kafka_troupe::Builder;
     /// async fn run(builder: Builder) -> Result<(), Box<dyn std::error::Error>> {
     ///     let member = builder.spawn().await?;
     ///     member.run_until_terminated().await?.into_result()?;

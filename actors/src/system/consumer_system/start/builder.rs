@@ -151,6 +151,7 @@ impl Builder {
     ///
     /// Records are delivered one at a time, in order per partition, and acknowledged when the handler succeeds. A
     /// failed record is retried until it succeeds, and its partition waits; see [`Subscription::on_failure`] to change that.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn handle<H>(
         self,
         topic: impl Into<String>,
@@ -167,6 +168,7 @@ impl Builder {
     /// Subscribes `streams` handler actors to every current and future topic that matches `filter`, like
     /// `createMessageStreamsByFilter`. All matching topics share these streams. A topic created while the member runs
     /// is read from its beginning. Internal topics are excluded unless `exclude.internal.topics` is false.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn handle_matching<H>(
         self,
         filter: TopicFilter,
@@ -181,12 +183,14 @@ impl Builder {
     }
 
     /// Subscribes to a topic with streams that the application pulls. Get them from [`ConsumerHandle::streams`].
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn pull(self, topic: impl Into<String>, streams: u32) -> Self {
         self.subscription(Subscription::topic(topic).streams(streams).pull())
     }
 
     /// Subscribes to the topics that match `filter`, like [`handle_matching`](Self::handle_matching), with streams that
     /// the application pulls. Get them from [`ConsumerHandle::matching_streams`].
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn pull_matching(self, filter: TopicFilter, streams: u32) -> Self {
         self.subscription(Subscription::matching(filter).streams(streams).pull())
     }

@@ -11,9 +11,8 @@ impl Builder {
     /// [start offsets](StartOffsets), for example from the application's database, or `()`.
     ///
     /// ```
-    /// # use std::collections::BTreeMap;
-    /// # use kafka_troupe_actors::consumer_system::Builder;
-    /// # use kafka_troupe_proto::TopicPartition;
+    /// use std::collections::BTreeMap;
+    /// use kafka_troupe::{Builder, TopicPartition};
     /// # async fn stored_offset(_: &TopicPartition) -> anyhow::Result<Option<i64>> { Ok(None) }
     /// fn start_at_stored_offsets(builder: Builder) -> Builder {
     ///     builder.on_assigned(async |assigned| {

@@ -35,8 +35,8 @@ pub struct Status {
     /// Why this member is failing; empty if it is not. An added member has its own: see [`members`](Self::members).
     ///
     /// ```
-    /// # use kafka_troupe_actors::ConsumerHandle;
-    /// # use kafka_troupe_proto::health::FaultKind;
+    /// use kafka_troupe::ConsumerHandle;
+    /// use kafka_troupe::status::FaultKind;
     /// # async fn check(member: ConsumerHandle) -> anyhow::Result<()> {
     /// for fault in &member.status().await?.faults {
     ///     if let (FaultKind::RecordFailed, Some(partition)) = (fault.kind, &fault.partition) {

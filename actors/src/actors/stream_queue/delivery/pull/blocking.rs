@@ -36,11 +36,12 @@ pub enum PullError {
 /// [`pull_with_acks`](crate::Subscription::pull_with_acks), `next` acknowledges nothing.
 ///
 /// ```no_run
-/// use kafka_troupe_actors::{ConsumerHandle, PullError};
+/// use kafka_troupe::ConsumerHandle;
+/// use kafka_troupe::error::PullError;
 ///
 /// fn print_from_a_thread(member: &ConsumerHandle) -> Vec<std::thread::JoinHandle<()>> {
 ///     let streams = member.streams("orders").into_iter();
-///     let print = |stream: kafka_troupe_actors::KafkaStream| {
+///     let print = |stream: kafka_troupe::pull::KafkaStream| {
 ///         std::thread::spawn(|| {
 ///             for record in stream.blocking() {
 ///                 match record {

@@ -53,9 +53,9 @@ impl KafkaStream {
     /// delivers the record again. So a retry can ignore the error.
     ///
     /// ```no_run
-    /// # use futures_util::StreamExt as _;
-    /// # async fn store(_: &kafka_troupe_actors::Record) -> std::io::Result<()> { Ok(()) }
-    /// # async fn run(mut stream: kafka_troupe_actors::KafkaStream) -> anyhow::Result<()> {
+    /// use futures_util::StreamExt as _;
+    /// # async fn store(_: &kafka_troupe::Record) -> std::io::Result<()> { Ok(()) }
+    /// # async fn run(mut stream: kafka_troupe::pull::KafkaStream) -> anyhow::Result<()> {
     /// while let Some(record) = stream.next().await.transpose()? {
     ///     if store(&record).await.is_err() {
     ///         let _ = stream.seek(record.topic(), record.partition(), record.offset()).await;
