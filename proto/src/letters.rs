@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::kafka::records::Header;
-use crate::producer::letter_fields::{CLASS, MESSAGE, is_of_failure};
+use crate::producer::letter_fields::{CLASS_HEADER, CLASS_NAME, MESSAGE, is_of_failure};
 pub use crate::producer::letter_fields::{RETRY_TOPIC, shortened};
 use crate::producer::{Outgoing, is_topic_name};
 use crate::schemas::dead_letter::v1::{self, DeadLetter};
@@ -190,7 +190,7 @@ pub fn with_origin<'a>(letter: &'a DeadLetter, topic: &'a str) -> Outgoing<'a> {
         .header(GROUP, &letter.group)
         .header(MESSAGE, &letter.reason)
         // a Spring listener fails if a header that it names is missing
-        .header(CLASS.0, CLASS.1)
+        .header(CLASS_HEADER, CLASS_NAME)
         .header("kafka_dlt-exception-stacktrace", "")
         .header(ATTEMPTS, letter.attempts.saturating_add(1).to_be_bytes())
 }

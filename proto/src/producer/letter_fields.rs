@@ -11,8 +11,10 @@ use crate::schemas::dead_letter::v1::DeadLetter;
 pub const RETRY_TOPIC: &str = "troupe_retry-topic";
 /// The header with the text of the error.
 pub const MESSAGE: &str = "kafka_dlt-exception-message";
-/// The header with the error's class, and the value that Troupe gives it.
-pub const CLASS: (&str, &str) = ("kafka_dlt-exception-fqcn", "kafka_troupe::HandlerError");
+/// The header with the error's class.
+pub const CLASS_HEADER: &str = "kafka_dlt-exception-fqcn";
+/// The value that Troupe gives [`CLASS_HEADER`].
+pub const CLASS_NAME: &str = "kafka_troupe::HandlerError";
 /// The beginnings of the headers that describe a failure.
 const PREFIXES: [&str; 6] = [
     "kafka_dlt-",
@@ -32,8 +34,7 @@ pub fn is_of_failure(name: &[u8]) -> bool {
 
 /// Whether this header shows that Troupe has written the record's failure headers.
 pub(super) fn is_by_troupe(name: &[u8], value: Option<&[u8]>) -> bool {
-    let (class_header, class) = CLASS;
-    name == class_header.as_bytes() && value == Some(class.as_bytes())
+    name == CLASS_HEADER.as_bytes() && value == Some(CLASS_NAME.as_bytes())
 }
 
 /// Cuts an error's text to about `bytes`.

@@ -223,7 +223,7 @@ impl Partition {
         match outcome {
             Outcome::Stored(offset) => self.batch_stored(index, offset, shared),
             Outcome::Stale(problem) | Outcome::Failed(problem) => {
-                self.batch_failed(index, problem, is_stale, shared)
+                self.batch_failed(index, problem, is_stale, shared);
             }
         }
 

@@ -89,7 +89,9 @@ impl Reason {
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
+        if let Some(topic) = &self.topic
+            && let Some(partition) = self.partition
+        {
             write!(f, "{topic}-{partition}: ")?;
         }
         write!(f, "{} ({})", self.why, self.path)
