@@ -125,13 +125,13 @@ impl Handler<CrashFetchers> for FetcherManager {
 impl ConsumerSystem {
     fn crash(&self, child: &str) {
         #[cfg(feature = "share")]
-        for share in self.parts.sharing.iter().flat_map(|it| &it.0) {
+        for share in self.parts.sharing.iter().flat_map(|sharing| &sharing.shares) {
             if child == share.session_name() {
                 share.session.do_send(Crash);
             }
             let streams = share.streams.iter().filter(|it| child.strip_prefix(STREAM) == Some(&it.name));
             streams.for_each(|it| it.actor.do_send(Crash));
-            for (broker, fetcher) in &share.member.standing().fetchers {
+            for (broker, fetcher) in &share.member.state().fetchers {
                 let is_meant = child == "broker-fetchers" || child == share.member.fetcher_name(*broker);
                 fetcher.actor.iter().filter(|_| is_meant).for_each(|it| it.do_send(Crash));
             }

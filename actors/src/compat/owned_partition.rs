@@ -58,7 +58,6 @@ forward! {
     fetched() -> i64 => positions.fetched;
     has_unhandled() -> bool => positions.has_unhandled;
     rewind() -> i64 => positions.rewind;
-    unfetched() -> Option<(SystemTime, String)> => problems.fetch_failure;
     stop_commits() => topic_recreated;
     topic_remade() => topic_recreated;
 }
@@ -68,5 +67,12 @@ impl OwnedPartition {
     #[cfg_attr(test, deprecated = "call the partition's part")]
     pub async fn drained(&self, limit: Duration) -> bool {
         self.gate.drained(limit).await
+    }
+
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    #[cfg_attr(test, deprecated = "call the partition's part")]
+    #[inline]
+    pub fn unfetched(&self) -> Option<(SystemTime, String)> {
+        self.problems.fetch_failure().map(|failure| (failure.since, failure.why))
     }
 }

@@ -198,7 +198,7 @@ impl CoordinatorParts {
 async fn drain(claim: &OwnedPartition, limit: Duration) {
     let partition = &claim.topic_partition;
 
-    let has_finished = claim.wound_up(limit).await;
+    let has_finished = claim.drained_with_output(limit).await;
     if !has_finished {
         tracing::warn!(
             %partition,

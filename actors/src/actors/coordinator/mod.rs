@@ -20,7 +20,7 @@
 //!
 //! A further kind of group is one more module that implements `Backend`, and one more arm in `backend::choose`.
 //!
-//! - *Mailbox*: requests [`DescribeGroup`], `DescribeShare`, [`WaitRegistered`], [`Shutdown`]; events
+//! - *Mailbox*: requests [`DescribeGroup`], `DescribeAssignment`, [`WaitRegistered`], [`Shutdown`]; events
 //!   [`SessionEvent`](crate::zk_session::SessionEvent) (session state and watches), `MembershipEvent` (grants and
 //!   losses), [`Changes`](crate::topic_metadata::Changes) of topics and brokers,
 //!   [`PartitionsLost`](crate::offset_committer::PartitionsLost), [`ActorRestarted`]. Internal: `AskListener`,
@@ -105,11 +105,11 @@ pub struct DescribeGroup;
 
 /// Requests what this member reads. The reply is `None` until the member has read its topics.
 #[derive(Message)]
-#[rtype(result = "Option<Share>")]
-pub(crate) struct DescribeShare;
+#[rtype(result = "Option<Assignment>")]
+pub(crate) struct DescribeAssignment;
 
-/// The reply to [`DescribeShare`].
-pub(crate) struct Share {
+/// The reply to [`DescribeAssignment`].
+pub(crate) struct Assignment {
     /// The subscribed topics, with those that a filter matches.
     pub(crate) topics: BTreeSet<Arc<str>>,
     /// The assigned partitions; `None` during a rebalance.
@@ -410,10 +410,10 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
     }
 }
 
-impl Handler<DescribeShare> for RebalanceCoordinator {
-    type Result = Option<Share>;
+impl Handler<DescribeAssignment> for RebalanceCoordinator {
+    type Result = Option<Assignment>;
 
-    fn handle(&mut self, _: DescribeShare, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, _: DescribeAssignment, _: &mut Self::Context) -> Self::Result {
         let machine = &self.core.machine;
         let partitions = if machine.phase() != Phase::Stable {
             None
@@ -425,7 +425,7 @@ impl Handler<DescribeShare> for RebalanceCoordinator {
         };
 
         let topics = self.core.subscribed.clone()?;
-        Some(Share { topics, partitions })
+        Some(Assignment { topics, partitions })
     }
 }
 

@@ -114,9 +114,8 @@ impl CommitQueue {
 
     /// Rewrites the offsets that Kafka holds for the owned partitions. It commits no progress.
     pub(super) async fn refresh(&self, registry: &TopicRegistry) {
-        let (Some(kafka), Some(_guard)) = (&self.stores.kafka, self.commit_lock().exclusive().await) else {
-            return;
-        };
+        let Some(_guard) = self.commit_lock().exclusive().await else { return };
+        let Some(kafka) = &self.stores.kafka else { return };
 
         let results = tasks::join_all(registry.all().iter().map(|claim| kafka.refresh(claim))).await;
         if let Some(error) = results.into_iter().find_map(Result::err) {
@@ -290,7 +289,7 @@ fn validate_explicit(
     // If the output of record 5 is not stored, a commit of 8 and then a crash would lose that output.
     if let Some(input) = claim.positions.progress(|progress| progress.released().unstored_before(offset)) {
         let cause = match claim.positions.with(|outbox| outbox.report()) {
-            Some((retried, _)) => retried.why,
+            Some(report) => report.wait.why,
             None => "its output is not stored".to_owned(),
         };
         let why = format!("not committed past the record at offset {input}: {cause}");

@@ -69,7 +69,7 @@ pub(crate) use rewriting::{ProveMembership, TagOffsets};
 pub use seek_error::SeekError;
 pub use seeking::CommitSeek;
 pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
-pub(crate) use transactor::{Rewind, Transacting, TransactorSetup};
+pub(crate) use transactor::{Acceptance, Rewind, Transacting, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
 use crate::base::actor_meter::ActorMeter;
@@ -308,7 +308,9 @@ impl Actor for OffsetCommitter {
             ctx.spawn(task.into_actor(self));
         }
 
-        if let (Some(member), Some(kafka)) = (&self.setup.member, &self.setup.kafka) {
+        if let Some(member) = &self.setup.member
+            && let Some(kafka) = &self.setup.kafka
+        {
             if self.setup.automatic {
                 let membership = Arc::clone(&member.membership);
                 let proving = Arc::clone(&self.rewriter).keep_proving(membership, kafka.backoff);

@@ -678,7 +678,7 @@ impl Backlog {
 
     /// Delivers the stopped records of a partition again. Unreadable ones must be released for that.
     pub(crate) fn retry(&self, key: &TopicPartition) {
-        self.registry.give_up_counts.renew(key);
+        self.registry.give_up_counts.restart_count(key);
 
         self.retain_stalled(key, |stalled| {
             let is_unreadable = stalled.is_unreadable();

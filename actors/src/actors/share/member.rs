@@ -70,7 +70,7 @@ pub(crate) struct Member {
     pub(super) misplaced: Notify,
     pub(super) log: FailureLog,
     phase: Arc<SharedPhase>,
-    standing: Mutex<Standing>,
+    state: Mutex<MemberState>,
 }
 
 /// A [`Phase`] that tasks can wait for. It is not a `watch`, which wakes its waiters in random order.
@@ -81,7 +81,7 @@ struct SharedPhase {
 
 /// What the brokers have told a member.
 #[derive(Default)]
-pub(crate) struct Standing {
+pub(crate) struct MemberState {
     /// 0 while the member is not in the group.
     pub(crate) epoch: i32,
     pub(crate) joins: u64,
@@ -169,7 +169,7 @@ impl Member {
             misplaced: Notify::new(),
             log: FailureLog::default(),
             phase: Arc::new(SharedPhase { current: Mutex::new(Phase::Running), changed: Notify::new() }),
-            standing: Mutex::default(),
+            state: Mutex::default(),
         })
     }
 
@@ -181,8 +181,8 @@ impl Member {
         self.parts.session_meter.child(&self.fetcher_name(broker))
     }
 
-    pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {
-        lock(&self.standing)
+    pub(crate) fn state(&self) -> MutexGuard<'_, MemberState> {
+        lock(&self.state)
     }
 
     /// Advances to `phase`. The member never returns to an earlier one.
@@ -209,16 +209,16 @@ impl Member {
 
     /// Changes the figures of a partition, and adds it to the status if it is new.
     pub(super) fn count(&self, partition: &TopicPartition, count: impl FnOnce(&mut SharePartitionStatus)) {
-        count(self.standing().partitions.entry(partition.clone()).or_default());
+        count(self.state().partitions.entry(partition.clone()).or_default());
     }
 
     /// Notes the latest outcome of `subject`, and logs a failure that is new.
     pub(super) fn note(&self, subject: Subject, failure: Option<String>) {
         let Some(why) = failure else {
-            self.standing().failing.remove(&subject);
+            self.state().failing.remove(&subject);
             return;
         };
-        let since = self.standing().failing.get(&subject).map_or_else(Instant::now, |problem| problem.since);
+        let since = self.state().failing.get(&subject).map_or_else(Instant::now, |problem| problem.since);
 
         // A new cluster, a new group and a leader election each cause a short failure, which is not worth a warning.
         let tolerated = if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
@@ -226,15 +226,15 @@ impl Member {
             tracing::warn!(group = self.parts.config.group_id, why, "{subject}; retrying");
         }
 
-        self.standing().failing.insert(subject, Problem { since, why });
+        self.state().failing.insert(subject, Problem { since, why });
     }
 
     pub(super) fn forget_problems(&self, is_over: impl Fn(&Subject) -> bool) {
-        self.standing().failing.retain(|subject, _| !is_over(subject));
+        self.state().failing.retain(|subject, _| !is_over(subject));
     }
 }
 
-impl Standing {
+impl MemberState {
     /// The problems that have lasted for too long.
     pub(crate) fn faults(&self, taken_ms: i64) -> impl Iterator<Item = Fault> {
         let overdue = self.failing.iter().filter(|(_, problem)| problem.since.elapsed() >= GRACE);

@@ -13,7 +13,7 @@ use super::delivery::target::AnyTarget;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::data::record::{ErrorKind, HandlerError, Record};
-use crate::data::registry::{GiveUpCounts, OwnedPartition};
+use crate::data::registry::{GiveUpCounts, GiveUpLimit, OwnedPartition};
 
 /// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
@@ -69,7 +69,7 @@ impl Handling {
         partition: &TopicPartition,
         records: &[Record],
     ) -> Result<(), String> {
-        let Some(limit @ (most, of)) = self.on_failure.limit() else { return Ok(()) };
+        let Some((most, span)) = self.on_failure.limit() else { return Ok(()) };
 
         // A record of a retry topic counts as the record that it retries.
         let origin = |record: &Record| match self.stage {
@@ -81,13 +81,13 @@ impl Handling {
         };
         let origins = Vec::from_iter(records.iter().map(origin));
 
-        let is_within_limit = give_up_counts.take(partition, &origins, limit);
+        let is_within_limit = give_up_counts.take(partition, &origins, GiveUpLimit { most, span });
         if is_within_limit {
             return Ok(());
         }
 
         Err(format!(
-            "the failure policy gives up at most {most} of {of} records (give_up_at_most), and a retry of the \
+            "the failure policy gives up at most {most} of {span} records (give_up_at_most), and a retry of the \
              partition begins that count again"
         ))
     }

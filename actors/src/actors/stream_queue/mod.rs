@@ -57,7 +57,7 @@ pub use delivery::factory::HandlerFactory;
 pub(crate) use delivery::handler::{Actors, Host, RecordHost, SharedClosure};
 pub(crate) use delivery::mode::Mode;
 pub(crate) use delivery::partition_actors::Claimed;
-use delivery::partition_actors::Place;
+use delivery::partition_actors::PartitionActorEntry;
 pub use delivery::partition_actors::{Flush, PartitionClaim, Receipt};
 pub use delivery::pull::KafkaStream;
 pub(crate) use delivery::pull::acknowledging::OpenRecords;
@@ -85,7 +85,7 @@ pub use telemetry::report::StreamStatus;
 #[cfg(feature = "share")]
 pub(crate) use {
     delivery::handler::{RecordCallee, RecordDriver},
-    delivery::in_flight::{Outcome, Part, Pending},
+    delivery::in_flight::{Blame, Cancelled, Pending, PendingOutcome},
     failure::{
         advice::Advice,
         ended_actor::why_stopped,
@@ -139,7 +139,7 @@ pub struct ChunkFailed {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct HandlerGone {
-    life: u64,
+    instance: u64,
     /// The record or batch that ended the handler, and any other unresolved failures.
     failed: Vec<FailedWith>,
     ending: Ending,
@@ -147,13 +147,13 @@ pub struct HandlerGone {
 
 impl HandlerGone {
     /// The end of the handler with this number, whose driver is being dropped.
-    fn new(life: u64, mut failed: Vec<FailedWith>) -> Self {
+    fn new(instance: u64, mut failed: Vec<FailedWith>) -> Self {
         let ending = Ending::current();
         for failure in failed.iter_mut().filter(|failure| failure.is_unexplained()) {
             failure.ending = ending.clone();
         }
 
-        Self { life, failed, ending }
+        Self { instance, failed, ending }
     }
 }
 
@@ -192,7 +192,7 @@ pub struct StreamQueue {
     /// The consumer's request, while no chunk is ready.
     waiting: Option<queue::scheduling::Request>,
     /// The consumers, if each partition has its own actor.
-    places: OrderedMap<TopicPartition, Place>,
+    partition_actors: OrderedMap<TopicPartition, PartitionActorEntry>,
     decompressor: delivery::sequential::SharedDecompressor,
     committer: Slot<OffsetCommitter>,
     /// The partitions to refetch after a handler restart.
@@ -206,7 +206,7 @@ pub struct StreamQueue {
     /// Why the last instance of the handler has ended.
     last_ending: Ending,
     /// The number of the current handler instance.
-    life: u64,
+    instance: u64,
     budget: RestartBudget,
     stopped: bool,
     report: StreamReport,
@@ -233,7 +233,7 @@ impl StreamQueue {
             next_eviction: Instant::now(),
             will_make_room: false,
             waiting: None,
-            places: OrderedMap::new(),
+            partition_actors: OrderedMap::new(),
             decompressor: Arc::default(),
             committer,
             partitions: OrderedMap::new(),
@@ -241,7 +241,7 @@ impl StreamQueue {
             known: KnownFailures::default(),
             failed: None,
             last_ending: Ending::Unknown,
-            life: 0,
+            instance: 0,
             budget: RestartBudget::default(),
             stopped: false,
             report,
@@ -256,7 +256,7 @@ impl StreamQueue {
 
         self.known.clean();
         let delivered = self.delivered();
-        let parts = factory.parts(Address::of(ctx), &self.parts, self.life, self.known.clone());
+        let parts = factory.parts(Address::of(ctx), &self.parts, self.instance, self.known.clone());
         self.report.lock().running = Arc::clone(&parts.running);
 
         let panic = panic_of(|| factory.launch(parts));
@@ -382,7 +382,7 @@ impl Handler<Clear> for StreamQueue {
         self.drop_stale();
 
         for partition in partitions {
-            self.place_actor(&partition, ctx);
+            self.ensure_partition_actor(&partition, ctx);
             if self.partitions.get(&partition).is_some_and(|claim| claim.gate.is_closed()) {
                 self.partitions.remove(&partition);
                 self.gaps.remove(&partition);
@@ -414,7 +414,7 @@ impl Handler<ChunkFailed> for StreamQueue {
         let known = self.report.lock().unreadable.failed(&claim, error, &self.parts.name, self.group());
         let Unreadable { error, since, attempts } = known;
         let input = claim.blocking_input(error.offset..error.resume_at, &error.why, attempts);
-        claim.name(input);
+        claim.remember_named(input);
 
         let halt = Halt { offset: Some(error.offset), since, attempts, ..Halt::now(&error.to_string()) };
         claim.gate.halt(HaltReason::Unreadable, halt);
@@ -445,7 +445,7 @@ impl Handler<Stop> for StreamQueue {
         self.parts.guard.dismiss();
         self.stopped = true;
         self.queues = Queues::default();
-        self.places.clear();
+        self.partition_actors.clear();
 
         if let Some(waiting) = self.waiting.take() {
             // The consumer may already be gone.

@@ -11,7 +11,7 @@ use kafka_troupe_proto::kafka::records::{RawRecord, RecordCursor, RecordsError};
 use kafka_troupe_proto::progress::Attempt;
 
 use crate::data::record::decoder::{DecodeError, Decoder};
-use crate::data::record::findings::{End, Findings};
+use crate::data::record::findings::{BatchEnd, BatchFindings};
 use crate::data::record::{HandlerResult, Record, SharedBatch};
 use crate::data::registry::OwnedPartition;
 
@@ -66,7 +66,7 @@ pub(crate) struct BatchContents {
     pub(crate) next: i64,
     /// The number of records, unless `findings` ends the batch earlier.
     pub(crate) records: u32,
-    pub(crate) findings: Arc<Findings>,
+    pub(crate) findings: Arc<BatchFindings>,
     /// The subscription has no decoder.
     pub(crate) is_undecoded: bool,
 }
@@ -147,7 +147,7 @@ impl<T: 'static> RecordBatch<T> {
     }
 
     /// Where the batch ends. If nobody has decided that yet, this decodes the records up to the first error.
-    fn end(&self) -> End {
+    fn end(&self) -> BatchEnd {
         let BatchContents { next, records, findings, .. } = &self.contents;
 
         if !findings.is_settled() {
@@ -160,7 +160,7 @@ impl<T: 'static> RecordBatch<T> {
         }
 
         let early_end = findings.settle();
-        early_end.unwrap_or(End { next: *next, records: *records })
+        early_end.unwrap_or(BatchEnd { next: *next, records: *records })
     }
 
     fn reader(&self) -> SegmentReader<Cloned<slice::Iter<'_, Segment>>> {
@@ -342,7 +342,7 @@ impl<T: 'static> Iterator for IntoIter<T> {
 struct SegmentReader<I> {
     segments: I,
     current: Option<Segment>,
-    findings: Arc<Findings>,
+    findings: Arc<BatchFindings>,
     /// The number of records decoded so far.
     decoded: u32,
     /// Whether the last item was a decode error.
@@ -350,7 +350,7 @@ struct SegmentReader<I> {
 }
 
 impl<I: Iterator<Item = Segment>> SegmentReader<I> {
-    fn new(mut segments: I, findings: &Arc<Findings>) -> Self {
+    fn new(mut segments: I, findings: &Arc<BatchFindings>) -> Self {
         let current = segments.next();
         Self { segments, current, findings: Arc::clone(findings), decoded: 0, is_at_error: false }
     }

@@ -16,11 +16,11 @@ use crate::data::record::decoder::DecodeError;
 
 /// The state that one batch shares with its iterators and its stream.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub(crate) struct BatchFindings {
     /// The error of the first unreadable record.
     pub(crate) fault: OnceLock<RecordsError>,
     /// Set once, by whoever decides where the batch ends. Holds `None` if the batch keeps all its records.
-    early_end: OnceLock<Option<End>>,
+    early_end: OnceLock<Option<BatchEnd>>,
     /// The error that an iterator has last yielded, until the handler advances that iterator.
     stopped_at: Mutex<Option<DecodeError>>,
     /// The error of a decoder that was not ready, if the handler has received one. No result acknowledges that record.
@@ -29,33 +29,33 @@ pub(crate) struct Findings {
 
 /// Where a batch ends.
 #[derive(Clone, Copy)]
-pub(crate) struct End {
+pub(crate) struct BatchEnd {
     /// The offset after the batch.
     pub(crate) next: i64,
     /// The number of records in the batch.
     pub(crate) records: u32,
 }
 
-impl Findings {
+impl BatchFindings {
     pub(super) fn is_settled(&self) -> bool {
         self.early_end.get().is_some()
     }
 
     /// Returns the early end of the batch, if one was found. Otherwise the batch keeps all its records from now on.
-    pub(crate) fn settle(&self) -> Option<End> {
+    pub(crate) fn settle(&self) -> Option<BatchEnd> {
         *self.early_end.get_or_init(|| None)
     }
 
     /// Ends the batch after its first record, which is at `offset`.
     pub(super) fn keep_one(&self, offset: i64) {
-        self.early_end.get_or_init(|| Some(End { next: offset + 1, records: 1 }));
+        self.early_end.get_or_init(|| Some(BatchEnd { next: offset + 1, records: 1 }));
     }
 
     /// Ends the batch before an undecodable record, unless that is its first or the end is already decided. Returns
     /// whether the record lies after the batch's end.
     #[cold]
     pub(super) fn ends_before(&self, error: &DecodeError, decoded_before: u32) -> bool {
-        let before_error = End { next: error.offset, records: decoded_before };
+        let before_error = BatchEnd { next: error.offset, records: decoded_before };
         let proposed = if decoded_before > 0 { Some(before_error) } else { None };
 
         let early_end = self.early_end.get_or_init(|| proposed);

@@ -26,7 +26,11 @@ const ENDED: u64 = 0;
 /// The handlers are done with these offsets of a lock.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
-pub(crate) struct Finished(pub(crate) LockId, pub(crate) Range<i64>, pub(crate) Ack);
+pub(crate) struct Finished {
+    pub(crate) lock: LockId,
+    pub(crate) offsets: Range<i64>,
+    pub(crate) ack: Ack,
+}
 
 /// The streams' view of one acquired range of offsets.
 pub(crate) struct Lock {
@@ -69,7 +73,7 @@ impl Lock {
 
     /// Acknowledges those of `offsets` that have no acknowledgement yet.
     pub(crate) fn finish(&self, offsets: Range<i64>, ack: Ack) {
-        (self.fetcher)(Finished(self.id, offsets, ack));
+        (self.fetcher)(Finished { lock: self.id, offsets, ack });
     }
 }
 

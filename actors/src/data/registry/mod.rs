@@ -34,10 +34,10 @@ use credit::Usage;
 pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
-pub(crate) use partition::GiveUpCounts;
 pub(crate) use partition::{
-    ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, LetterNote, ListenerAnswer,
-    ListenerStart, Outbox, ReadEpoch, Rejection, Retried, Unanswered,
+    ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, GiveUpCounts, GiveUpLimit,
+    KnownEnd, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch, Rejection, Retried,
+    TakenOutput, Unanswered,
 };
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,
@@ -45,7 +45,7 @@ pub use partition::{
 use partition::{NamedInputs, SkippedByReset};
 pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
-pub(crate) use puller::{Habit, Puller};
+pub(crate) use puller::{AckStyle, Puller};
 
 /// The partitions that one member owns.
 #[derive(Default)]

@@ -24,7 +24,7 @@ const AT_LIMIT: &str = "its stream waits for an acknowledgement; acknowledge soo
 
 /// How the application has acknowledged records so far. A later variant overrules an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Habit {
+pub(crate) enum AckStyle {
     /// The application has acknowledged nothing, and has not said that it will.
     #[default]
     Unknown,
@@ -38,7 +38,7 @@ pub(crate) enum Habit {
 
 #[derive(Default)]
 pub(crate) struct PullerState {
-    pub(crate) habit: Habit,
+    pub(crate) ack_style: AckStyle,
     /// When the application got its last record, unless it has asked for the next one or dropped the stream.
     pub(crate) busy_since: Option<Instant>,
     /// Since when the stream has had open records.
@@ -73,20 +73,20 @@ impl Puller {
     }
 
     /// Notes that the application acknowledges in this way.
-    pub(crate) fn shows(&self, habit: Habit) {
+    pub(crate) fn note_ack_style(&self, ack_style: AckStyle) {
         let mut state = self.state();
-        state.habit = state.habit.max(habit);
+        state.ack_style = state.ack_style.max(ack_style);
     }
 
     /// Whether the application has acknowledged a record, or has said that it will.
     pub(crate) fn acknowledges(&self) -> bool {
-        self.state().habit >= Habit::Acks
+        self.state().ack_style >= AckStyle::Acks
     }
 
     /// Warns once if the application has `open` records for long, or many of them, and has never acknowledged one.
     pub(crate) fn warn_if_silent(&self, open: usize) {
         let mut state = self.state();
-        if state.habit != Habit::Unknown || state.has_warned || open == 0 {
+        if state.ack_style != AckStyle::Unknown || state.has_warned || open == 0 {
             return;
         }
         let Some(open_since) = state.open_since else { return };
@@ -119,7 +119,7 @@ impl OwnedPartition {
     pub(super) fn presume_acknowledged(&self) {
         let Some(puller) = self.credit.puller.get() else { return };
         let state = puller.state();
-        if state.habit >= Habit::Acks {
+        if state.ack_style >= AckStyle::Acks {
             return;
         }
 
@@ -143,7 +143,7 @@ impl OwnedPartition {
     /// Whether a record before `offset` is open while the application has tokens that may acknowledge it.
     pub(super) fn expects_token_before(&self, offset: i64) -> bool {
         let first_open = self.positions.with(|outbox| outbox.first_open());
-        self.tokens.load(SeqCst) > 0 && first_open.is_some_and(|(first_open, _)| first_open < offset)
+        self.tokens.load(SeqCst) > 0 && first_open.is_some_and(|first_open| first_open.record < offset)
     }
 
     /// Whether a loop has pulled a record or batch and committed it, but has not pulled again. Nothing waits for that pull.
@@ -158,18 +158,18 @@ impl OwnedPartition {
     /// The first open record, unless it waits for a loop to collect more records.
     pub(crate) fn overdue_acknowledgement(&self) -> Option<Retried> {
         let puller = self.credit.puller.get()?;
-        let (offset, open_since) = self.positions.with(|outbox| outbox.first_open())?;
+        let first_open = self.positions.with(|outbox| outbox.first_open())?;
         let is_at_limit = self.credit.open_records() >= puller.max_open || self.positions.is_full();
-        let PullerState { habit, busy_since, .. } = *puller.state();
+        let PullerState { ack_style, busy_since, .. } = *puller.state();
 
-        if habit == Habit::Tokens {
+        if ack_style == AckStyle::Tokens {
             let why = "the record is pulled, but its token has not acknowledged it";
-            Some(Retried::waiting(offset, open_since, why))
+            Some(Retried::waiting(first_open.record, first_open.since, why))
         } else if let Some(busy_since) = busy_since {
             let why = "the application has neither acknowledged the record nor pulled another";
-            Some(Retried::waiting(offset, busy_since, why))
-        } else if habit == Habit::Acks && is_at_limit {
-            Some(Retried::waiting(offset, open_since, AT_LIMIT))
+            Some(Retried::waiting(first_open.record, busy_since, why))
+        } else if ack_style == AckStyle::Acks && is_at_limit {
+            Some(Retried::waiting(first_open.record, first_open.since, AT_LIMIT))
         } else {
             None
         }

@@ -214,9 +214,11 @@ fn a_partition_knows_since_when_it_cannot_be_fetched_until_it_can() {
     let (partition, _) = claim(Some(0));
     assert_eq!(partition.problems.fetch_failure(), None);
     partition.problems.set_fetch_failure("refused");
-    let (since, _) = partition.problems.fetch_failure().unwrap();
+    let since = partition.problems.fetch_failure().unwrap().since;
     partition.problems.set_fetch_failure("no answer");
-    assert_eq!(partition.problems.fetch_failure(), Some((since, "no answer".to_owned())));
+    let failure = partition.problems.fetch_failure().unwrap();
+    assert_eq!(failure.since, since);
+    assert_eq!(failure.why, "no answer");
     partition.problems.clear_fetch_failure();
     assert_eq!(partition.problems.fetch_failure(), None);
 }

@@ -18,7 +18,7 @@ use crate::data::registry::{LetterNote, ListenerAnswer, OwnedPartition};
 use crate::services::writer::{Collector, Output};
 
 /// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
-pub(crate) const REASON: usize = 8 << 10;
+pub(crate) const MAX_REASON_BYTES: usize = 8 << 10;
 
 /// Whether the later records of a partition wait for a dead letter or a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl DeadLetters {
     ) -> Result<EncodedLetter, DeadLetterError> {
         let original = original(record, route.is_retried);
         let letter = DeadLetter {
-            reason: letters::shortened(reason, REASON),
+            reason: letters::shortened(reason, MAX_REASON_BYTES),
             attempts: attempts.saturating_add(original.attempts),
             group: self.group.to_string(),
             consumer_id: self.consumer_id.to_string(),

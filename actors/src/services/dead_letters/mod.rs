@@ -32,9 +32,9 @@ use kafka_troupe_proto::schemas::status::v1 as status;
 
 pub use crate::services::writer::{Stop, Writer as DeadLetterWriter, Written};
 pub use envelope::DeadLetters;
-pub(crate) use envelope::{LetterWait, REASON};
+pub(crate) use envelope::{LetterWait, MAX_REASON_BYTES};
 pub use error::{DeadLetterError, DeadLetterProblem};
-pub(crate) use writing::{Address, EncodedLetter, Route};
+pub(crate) use writing::{EncodedLetter, LetterAddress, Route};
 
 use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::{ExitGuard, Slot};
@@ -89,7 +89,7 @@ pub struct WriterStatus {
 impl WriterStatus {
     /// Adds the counts of the member's second writer.
     pub(crate) fn add(&mut self, other: &WriterSetup) {
-        let other = lock(&other.ledger);
+        let other = lock(&other.state);
         self.output.add(other.describe());
         self.letters.written += other.letters.written;
         self.letters.failures += other.letters.failures;
@@ -115,7 +115,7 @@ impl DeadLetterWriter {
         let buffer = Buffer::new(Slot::default(), Limits::AWAITED);
         let client = ClusterClient::new(&brokers, settings.connect);
         let setup = WriterSetup::of(&buffer, client, Settings::new(Compression::None, settings.backoff));
-        lock(&setup.ledger).letters.topics = topics;
+        lock(&setup.state).letters.topics = topics;
 
         Self::with(setup, Some(guard))
     }
@@ -138,7 +138,7 @@ impl Handler<Describe> for DeadLetterWriter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        let state = lock(&self.setup.ledger);
+        let state = lock(&self.setup.state);
         MessageResult(WriterStatus {
             letters: state.letters.clone(),
             messages: ActorMeter::current().messages(),

@@ -31,14 +31,14 @@ pub(crate) struct Route {
 
 /// A letter's topic, and where its record was first consumed.
 #[derive(Clone)]
-pub(crate) struct Address {
+pub(crate) struct LetterAddress {
     pub(crate) topic: Arc<str>,
     pub(crate) delay: Option<Duration>,
     partition: TopicPartition,
     offset: i64,
 }
 
-impl Address {
+impl LetterAddress {
     pub(crate) fn error(&self, problem: OutputProblem) -> DeadLetterError {
         let Self { topic, partition, offset, .. } = self.clone();
         let cause = Box::new(problem.clone());
@@ -50,7 +50,7 @@ impl Address {
 #[derive(Clone, Message)]
 #[rtype(result = "Result<Written, DeadLetterError>")]
 pub(crate) struct EncodedLetter {
-    pub(crate) address: Address,
+    pub(crate) address: LetterAddress,
     pub(super) bytes: Vec<u8>,
 }
 
@@ -71,7 +71,8 @@ impl EncodedLetter {
         let record = record.timestamp(letter.given_up_ms.max(0)).letter_from(letter.partition);
 
         let partition = TopicPartition::new(letter.topic.as_str(), letter.partition);
-        let address = Address { topic: Arc::clone(topic), delay: *delay, partition, offset: letter.offset };
+        let address =
+            LetterAddress { topic: Arc::clone(topic), delay: *delay, partition, offset: letter.offset };
         record.check(LARGEST_RECORD).map_err(|problem| address.error(problem))?;
 
         let mut bytes = Vec::new();
@@ -89,10 +90,10 @@ impl Handler<EncodedLetter> for Writer {
         ctx: &mut Self::Context,
     ) -> Self::Result {
         let queued = QueuedLetter::enqueue(self.setup.buffer.as_ref(), &bytes);
-        let earlier_failures = lock(&self.setup.ledger).status.failures;
+        let earlier_failures = lock(&self.setup.state).status.failures;
         self.collect(ctx);
 
-        let state = Arc::clone(&self.setup.ledger);
+        let state = Arc::clone(&self.setup.state);
         Box::pin(await_letter(queued, address, state, earlier_failures))
     }
 }
@@ -117,7 +118,7 @@ impl QueuedLetter {
 /// `seen_failures` is the writer's count of failures when the letter was queued. Those do not concern the letter.
 async fn await_letter(
     queued: Result<QueuedLetter, OutputProblem>,
-    address: Address,
+    address: LetterAddress,
     state: Arc<Mutex<WriterState>>,
     mut seen_failures: u64,
 ) -> Result<Written, DeadLetterError> {

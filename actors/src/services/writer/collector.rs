@@ -14,7 +14,7 @@ use kafka_troupe_proto::{OutputProblem, TopicPartition};
 use super::{Announced, Source, Writer, WriterState};
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
-use crate::data::registry::{Binding, OwnedPartition};
+use crate::data::registry::{Binding, OwnedPartition, TakenOutput};
 
 /// How often claims with unstored output are checked for their end or a renewed lease.
 pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
@@ -184,7 +184,7 @@ impl Source for Collector {
             }
 
             self.drop_rejected(writer, claim);
-            if let Some((sender, taken)) = claim.positions.with(|outbox| outbox.take(self.id)) {
+            if let Some(TakenOutput { sender, taken }) = claim.positions.with(|outbox| outbox.take(self.id)) {
                 self.push(writer, claim, sender, &taken);
             }
         }

@@ -93,7 +93,7 @@ struct Answered {
 pub(crate) struct WriterSetup {
     pub(crate) slot: Slot<Writer>,
     pub(crate) client: ClusterClient,
-    pub(crate) ledger: Arc<Mutex<WriterState>>,
+    pub(crate) state: Arc<Mutex<WriterState>>,
     pub(crate) sources: Vec<Arc<dyn Source>>,
     /// The source that takes single records.
     pub(crate) buffer: Option<Arc<Buffer>>,
@@ -112,7 +112,7 @@ impl WriterSetup {
         Self {
             slot,
             client,
-            ledger: Arc::new(Mutex::new(state)),
+            state: Arc::new(Mutex::new(state)),
             sources: Vec::new(),
             buffer: None,
             transactional_id: None,
@@ -144,7 +144,7 @@ impl WriterSetup {
     pub(crate) fn stop(&self, why: &'static str) {
         if let Some(buffer) = &self.buffer {
             buffer.close(OutputProblem::NotRunning);
-            buffer.give_up(&mut lock(&self.ledger), u64::MAX, why);
+            buffer.give_up(&mut lock(&self.state), u64::MAX, why);
         }
 
         self.slot.do_send(Stop);
@@ -211,7 +211,7 @@ impl Writer {
             ctx.spawn(fut::ready(()).map(|(), this: &mut Self, ctx| this.poll(ctx)));
         }
 
-        let state = &mut *lock(&self.setup.ledger);
+        let state = &mut *lock(&self.setup.state);
         let now_ms = state.now().as_millis() as u64;
         state.producer.set_time(now_ms);
         update(state, &self.setup.sources)
@@ -261,7 +261,7 @@ impl Writer {
 
     fn poll(&mut self, ctx: &mut Context<Self>) {
         self.is_poll_scheduled = false;
-        let state = Arc::clone(&self.setup.ledger);
+        let state = Arc::clone(&self.setup.state);
         let mut state = lock(&state);
 
         // A source that drops a failed record lets those behind it proceed, so the producer is polled again after a
@@ -298,7 +298,7 @@ impl Writer {
         // Advances the clock, and schedules a poll.
         self.update(ctx, |_, _| {});
 
-        let state = Arc::clone(&self.setup.ledger);
+        let state = Arc::clone(&self.setup.state);
         let state = &mut *lock(&state);
         update(state, &self.setup.sources);
 

@@ -49,7 +49,7 @@ impl Exit {
         }
 
         buffer.give_up(
-            &mut lock(&self.shared.writer.ledger),
+            &mut lock(&self.shared.writer.state),
             end,
             "troupe.shutdown.timeout.ms has passed at exit",
         );

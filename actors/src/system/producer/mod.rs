@@ -334,7 +334,7 @@ impl Producer {
     /// Returns the producer's state and counters.
     pub fn status(&self) -> ProducerStatus {
         let Shared { buffer, writer, restarts, contact, .. } = &*self.running.shared;
-        let output = lock(&writer.ledger).describe();
+        let output = lock(&writer.state).describe();
         let contact = if output.records > 0 { Contact::Made } else { contact.borrow().clone() };
         let Undelivered { not_stored, in_doubt, .. } = buffer.failures();
 

@@ -229,7 +229,7 @@ fn offer_skip(claim: &OwnedPartition, offsets: Range<i64>, why: &str) -> String 
         format!("to give up its records, use Skip in the dashboard, or seek to offset {}", offsets.end)
     };
 
-    claim.name(claim.blocking_input(offsets, why, 1));
+    claim.remember_named(claim.blocking_input(offsets, why, 1));
     format!("{why}; {advice}")
 }
 

@@ -39,7 +39,7 @@ use crate::clients::brokers::{ClusterClient, MEMORY};
 use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
 use crate::services::writer::WriterState;
 use offsets::{PendingOffset, TransactionOutcome};
-pub(crate) use open::Transacting;
+pub(crate) use open::{Acceptance, Transacting};
 use open::{OpenTransaction, unstored_bytes};
 use requests::StepError;
 
@@ -201,7 +201,7 @@ impl Transactor {
                 }
                 Err(StepError::Fatal(why)) => {
                     self.abort(why.clone());
-                    shared.verdict.send_replace(Some(Err(why)));
+                    shared.acceptance.send_replace(Acceptance::Refused(why));
                     return;
                 }
                 Err(StepError::Busy) => (Setback::Retriable, None),
@@ -231,7 +231,7 @@ impl Transactor {
         let claims = self.with(|_, open| open.claims.clone());
         self.offsets = claims.values().map(PendingOffset::of_last_cut).collect();
 
-        if self.setup.shared.verdict.borrow().is_some() {
+        if self.setup.shared.acceptance.borrow().is_decided() {
             self.abort("the offset committer was restarted".to_owned());
         }
     }
@@ -302,7 +302,7 @@ impl Transactor {
                 writer.producer.transactional();
                 writer.producer.identified(Ok(Some((self.producer.id, self.producer.epoch))));
                 writer.status.is_idempotent = Some(true);
-                self.setup.shared.verdict.send_replace(Some(Ok(())));
+                self.setup.shared.acceptance.send_replace(Acceptance::Accepted);
 
                 // Otherwise the last transaction is in doubt, and `Resolve` follows.
                 if open.machine.is_open() {

@@ -13,7 +13,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::base::sync::lock;
-use crate::data::registry::OwnedPartition;
+use crate::data::registry::{OwnedPartition, TakenOutput};
 use crate::services::writer::{
     Collector, REVIEW_INTERVAL, Source, TransactionStatus, WriterSetup, WriterState,
 };
@@ -33,8 +33,27 @@ pub(crate) struct Transacting {
     open: Mutex<OpenTransaction>,
     /// Wakes the transactor.
     pub(super) changed: Notify,
-    /// `None` until the transaction coordinator has accepted the member, or has refused it for good.
-    pub(crate) verdict: watch::Sender<Option<Result<(), String>>>,
+    pub(crate) acceptance: watch::Sender<Acceptance>,
+}
+
+/// Whether the transaction coordinator has accepted the member.
+#[derive(Default)]
+pub(crate) enum Acceptance {
+    #[default]
+    Pending,
+    Accepted,
+    /// The member is refused for good, for this reason.
+    Refused(String),
+}
+
+impl Acceptance {
+    pub(crate) fn is_decided(&self) -> bool {
+        !matches!(self, Self::Pending)
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        matches!(self, Self::Refused(_))
+    }
 }
 
 /// The contents of the current transaction, which the writer and the transactor share.
@@ -95,10 +114,10 @@ impl Transacting {
         let this = Arc::new(Self {
             id: Arc::clone(&id),
             collector: Arc::clone(collector),
-            writer_state: Arc::clone(&setup.ledger),
+            writer_state: Arc::clone(&setup.state),
             open: open.into(),
             changed: Notify::new(),
-            verdict: watch::Sender::default(),
+            acceptance: watch::Sender::default(),
         });
 
         this.with(|writer, _| {
@@ -193,14 +212,14 @@ impl OpenTransaction {
             return None;
         }
 
-        let taken = claim.positions.report(|outbox| outbox.cut(limit));
+        let output = claim.positions.report(|outbox| outbox.cut(limit));
         if claim.has_uncommitted_cut() {
             self.claims.entry(partition.clone()).or_insert_with(|| Arc::clone(claim));
             self.began.get_or_insert_with(Instant::now);
             self.is_awaited |= claim.positions.with(|outbox| outbox.awaits_commit());
         }
 
-        let Some((sender, taken)) = taken else { return Some(0) };
+        let Some(TakenOutput { sender, taken }) = output else { return Some(0) };
         self.collector.push(writer, claim, sender, &taken);
 
         let bytes: usize = taken.blocks.iter().map(Vec::len).sum();

@@ -58,7 +58,7 @@ impl Transactor {
 
     /// Gets a new producer epoch, which ends the last transaction and fences its requests.
     async fn fence(&mut self) -> Result<(), StepError> {
-        let is_first = self.setup.shared.verdict.borrow().is_none();
+        let is_first = !self.setup.shared.acceptance.borrow().is_decided();
         if is_first {
             self.check_broker_version().await?;
         } else if self.setup.is_static && self.member.membership.identity().is_none() {

@@ -142,7 +142,7 @@ impl HeldLocks {
 
     /// Where the brokers keep the records that they give up.
     fn brokers_dead_letter_topic(&self) -> Option<String> {
-        self.member.standing().settings.dead_letter_topic.clone()
+        self.member.state().settings.dead_letter_topic.clone()
     }
 
     /// Takes the locks that a response grants in one partition, and returns their records.
@@ -158,7 +158,7 @@ impl HeldLocks {
         let Some((last, _)) = response.acquired.last() else { return Vec::new() };
         let span = first.start..last.end;
 
-        let settings = self.member.standing().settings.clone();
+        let settings = self.member.state().settings.clone();
         let mut acquired = Vec::new();
         for (offsets, delivery) in response.acquired {
             let (id, until) =

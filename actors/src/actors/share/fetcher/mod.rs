@@ -511,7 +511,7 @@ impl ShareFetcher {
 
         if let Request::Fetch(fetch, purpose) = request {
             if !lock_duration.is_zero() {
-                self.member.standing().lock_duration = Some(lock_duration);
+                self.member.state().lock_duration = Some(lock_duration);
             }
             if *purpose == Purpose::Probe {
                 self.probed(&open, &response);
@@ -561,7 +561,7 @@ impl ShareFetcher {
         });
 
         if let Some((id, delivery)) = delivered {
-            let risk = self.member.standing().settings.risk(delivery);
+            let risk = self.member.state().settings.risk(delivery);
             if risk == Risk::Low {
                 self.member.backlog.probed(open.partitions.get(&id));
             }
@@ -581,7 +581,7 @@ impl ShareFetcher {
             return;
         }
 
-        let has_suggested = std::mem::replace(&mut self.member.standing().has_suggested_limit, true);
+        let has_suggested = std::mem::replace(&mut self.member.state().has_suggested_limit, true);
         if !has_suggested {
             tracing::info!(
                 group = config.group_id,
@@ -741,7 +741,7 @@ impl ShareFetcher {
     }
 
     fn update_status(&self, update: impl FnOnce(&mut Broker)) {
-        update(&mut self.member.standing().fetchers.entry(self.id).or_default().status);
+        update(&mut self.member.state().fetchers.entry(self.id).or_default().status);
     }
 }
 
@@ -794,7 +794,7 @@ impl Handler<Assign> for ShareFetcher {
 impl Handler<Finished> for ShareFetcher {
     type Result = ();
 
-    fn handle(&mut self, Finished(id, offsets, ack): Finished, ctx: &mut Self::Context) {
+    fn handle(&mut self, Finished { lock: id, offsets, ack }: Finished, ctx: &mut Self::Context) {
         self.locks.machine.finish(id, offsets, ack);
         self.advance(ctx);
     }

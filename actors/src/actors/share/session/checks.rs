@@ -133,7 +133,7 @@ pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Mem
         settings.complete(&of_broker);
     }
 
-    let previous = std::mem::replace(&mut member.standing().settings, settings.clone());
+    let previous = std::mem::replace(&mut member.state().settings, settings.clone());
     let has_changed = previous != settings;
 
     let conflict = settings.conflict(config);

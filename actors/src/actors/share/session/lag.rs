@@ -45,7 +45,7 @@ impl LagWatch {
         // What the brokers have not reported in time stays unknown.
         let _ = timeout(TIMEOUT, self.read(member, &mut known).erased()).await;
 
-        let keys = Vec::from_iter(member.standing().partitions.keys().cloned());
+        let keys = Vec::from_iter(member.state().partitions.keys().cloned());
         for key in keys {
             let progress = known.get(&key).copied().unwrap_or_default();
             member.count(&key, |figures| figures.lag = progress.lag.map(i64::unsigned_abs));
@@ -61,8 +61,7 @@ impl LagWatch {
         *known =
             reported.into_iter().filter_map(|(key, progress)| Some((key, progress.ok()?))).collect_tree();
 
-        let is_assigned =
-            |key| member.standing().partitions.get(key).is_some_and(|figures| figures.is_assigned);
+        let is_assigned = |key| member.state().partitions.get(key).is_some_and(|figures| figures.is_assigned);
         let unstarted =
             known.iter().filter(|(key, progress)| progress.start_offset.is_none() && is_assigned(*key));
         let unstarted = Vec::from_iter(unstarted.map(|(key, _)| key.clone()));
@@ -71,7 +70,7 @@ impl LagWatch {
             return;
         }
 
-        let starts_at_beginning = member.standing().settings.starts_at_beginning();
+        let starts_at_beginning = member.state().settings.starts_at_beginning();
         let log_starts = if starts_at_beginning {
             self.admin.log_positions(&unstarted, EARLIEST).await
         } else {
@@ -97,7 +96,7 @@ impl LagWatch {
         };
 
         let config = &member.parts.config;
-        let settings = member.standing().settings.clone();
+        let settings = member.state().settings.clone();
         let standstill = self.standstills.entry(key.clone()).or_default();
         let lasted = standstill.observe(observation, settings.lock_limit())?;
 
@@ -108,18 +107,18 @@ impl LagWatch {
 /// Returns `None` unless the member fetches the partition, and holds none of its records.
 fn observe(member: &Member, key: &TopicPartition, progress: ShareProgress) -> Option<Observation> {
     let is_wanted = member.backlog.wants(key);
-    let standing = member.standing();
-    let figures = standing.partitions.get(key)?;
-    if !is_wanted || !figures.is_assigned || figures.locked > 0 || !standing.settings.may_read_committed() {
+    let state = member.state();
+    let figures = state.partitions.get(key)?;
+    if !is_wanted || !figures.is_assigned || figures.locked > 0 || !state.settings.may_read_committed() {
         return None;
     }
 
-    let fetches: u64 = standing.fetchers.values().map(|fetcher| fetcher.status.requests).sum();
+    let fetches: u64 = state.fetchers.values().map(|fetcher| fetcher.status.requests).sum();
     Some(Observation {
         at: now(),
         start_offset: progress.start_offset,
         lag: figures.lag?,
         acquired: figures.acquired,
-        rounds: fetches / standing.assignment.len().max(1) as u64,
+        rounds: fetches / state.assignment.len().max(1) as u64,
     })
 }

@@ -115,7 +115,7 @@ impl Handler<Leave> for ShareSession {
 
         let member = Arc::clone(&self.member);
         let may_be_listed =
-            member.standing().coordinator.is_some() && !matches!(*member.joined.borrow(), Some(Err(_)));
+            member.state().coordinator.is_some() && !matches!(*member.joined.borrow(), Some(Err(_)));
 
         Box::pin(async move {
             if !may_be_listed {
@@ -140,7 +140,7 @@ async fn stay(member: &Member) {
             if is_starting {
                 checks::before_joining(member).await?;
             }
-            let epoch = member.standing().epoch;
+            let epoch = member.state().epoch;
             heartbeat(member, epoch).await
         };
 
@@ -156,7 +156,7 @@ async fn stay(member: &Member) {
             ) => (member.parts.config.offsets_channel_backoff, Some(why)),
         };
 
-        let is_assigned = !member.standing().assignment.is_empty();
+        let is_assigned = !member.state().assignment.is_empty();
         fruitless = if problem.is_none() && is_assigned { 0 } else { fruitless.saturating_add(1) };
         member.note(Subject::Membership, problem);
 
@@ -167,28 +167,28 @@ async fn stay(member: &Member) {
 
 /// Takes the epoch and the assignment of a response, and returns the time until the next heartbeat.
 fn apply(member: &Member, response: ConsumerGroupHeartbeatResponse) -> Duration {
-    let mut standing = member.standing();
+    let mut state = member.state();
     let group = &member.parts.config.group_id;
 
     if !response.error.is_ok() {
         tracing::info!(group, why = %response.error, "joining the share group again");
-        standing.epoch = ShareGroupHeartbeatRequest::JOIN;
+        state.epoch = ShareGroupHeartbeatRequest::JOIN;
         return FIRST_PAUSE;
     }
 
-    let is_join = standing.epoch == ShareGroupHeartbeatRequest::JOIN;
-    standing.epoch = response.epoch;
+    let is_join = state.epoch == ShareGroupHeartbeatRequest::JOIN;
+    state.epoch = response.epoch;
     if is_join {
         tracing::info!(group, member = &*member.id, "joined the share group");
-        standing.joins += 1;
+        state.joins += 1;
         member.joined.send_replace(Some(Ok(())));
     }
 
     if let Some(topics) = response.assignment {
         let partitions =
             topics.iter().flat_map(|(topic, numbers)| numbers.iter().map(|number| (*topic, *number)));
-        let previous = std::mem::replace(&mut standing.assignment, partitions.collect());
-        if previous != standing.assignment {
+        let previous = std::mem::replace(&mut state.assignment, partitions.collect());
+        if previous != state.assignment {
             member.misplaced.notify_one();
         }
     }
@@ -215,7 +215,7 @@ async fn heartbeat(member: &Member, epoch: i32) -> Result<ConsumerGroupHeartbeat
         Some((_, error)) => refused(member, Refusal { error, message: None }),
         None => MembershipFailure::Passing(unanswered.into()),
     })?;
-    member.standing().coordinator = Some(coordinator.clone());
+    member.state().coordinator = Some(coordinator.clone());
 
     let asked =
         client.ask(&coordinator, |mut connection: Connection| async move { connection.call(request).await });

@@ -23,7 +23,7 @@ pub(super) async fn keep_placed(member: &Arc<Member>) {
 
     loop {
         let disconnected = member
-            .standing()
+            .state()
             .fetchers
             .iter()
             .filter(|(_, fetcher)| !fetcher.status.connected)
@@ -48,7 +48,7 @@ pub(super) async fn keep_placed(member: &Arc<Member>) {
 /// Sends each fetcher the partitions that its broker leads. The error describes a partition that has no fetcher.
 fn place(member: &Arc<Member>, leaders: &Leaders) -> Result<(), String> {
     let topics = &member.parts.topics;
-    let assignment = member.standing().assignment.clone();
+    let assignment = member.state().assignment.clone();
     for topic in topics {
         member.parts.registry.partition_counts.insert(Arc::clone(topic), leaders.partitions_of(topic) as u32);
     }
@@ -79,7 +79,7 @@ fn place(member: &Arc<Member>, leaders: &Leaders) -> Result<(), String> {
 
     mark_assigned(member, &assigned);
     assign_fetchers(member, by_broker);
-    member.standing().is_placed = true;
+    member.state().is_placed = true;
     result
 }
 
@@ -96,7 +96,7 @@ fn mark_assigned(member: &Member, assigned: &BTreeSet<TopicPartition>) {
         member.count(key, |_| {});
     }
 
-    for (key, figures) in &mut member.standing().partitions {
+    for (key, figures) in &mut member.state().partitions {
         figures.is_assigned = assigned.contains(key);
     }
 }
@@ -106,7 +106,7 @@ fn assign_fetchers(member: &Arc<Member>, mut by_broker: BTreeMap<i32, Assign>) {
     let outlets = by_broker.keys().map(|id| (*id, ensure_fetcher(member, *id).outlet())).collect();
     member.backlog.set_fetchers(outlets);
 
-    for (id, fetcher) in &member.standing().fetchers {
+    for (id, fetcher) in &member.state().fetchers {
         if let Some(actor) = &fetcher.actor {
             actor.do_send(by_broker.remove(id).unwrap_or_default());
         }
@@ -116,8 +116,8 @@ fn assign_fetchers(member: &Arc<Member>, mut by_broker: BTreeMap<i32, Assign>) {
 /// Returns the fetcher of a broker, after starting or restarting it if necessary.
 fn ensure_fetcher(member: &Arc<Member>, broker: i32) -> Address<ShareFetcher> {
     let meter = member.fetcher_meter(broker);
-    let mut standing = member.standing();
-    let fetcher = standing.fetchers.entry(broker).or_default();
+    let mut state = member.state();
+    let fetcher = state.fetchers.entry(broker).or_default();
 
     if fetcher.actor.as_ref().is_some_and(|actor| !actor.connected()) {
         fetcher.actor = None;

@@ -157,7 +157,7 @@ impl FollowUp {
 
         let history = self.job.history.get_or_insert_default();
         history.failures = history.failures.saturating_add(1);
-        let decided = history.marks.decide(handling, (&partition, offset), history.failures, error);
+        let decided = history.marks.decide(handling, &partition, offset, history.failures, error);
         let has_retry_limit = history.marks.limits_retries(handling, history.failures);
 
         let is_retried = matches!(decided.decision, Decision::RetryAfter(_));

@@ -17,7 +17,7 @@ use super::HandlerInstance;
 use super::aftermath::FollowUp;
 use super::calls::NOT_BUSY;
 use crate::actors::share::backlog::{Backlog, FinishedRange, Job, JobState, RecordRun, Work};
-use crate::actors::stream_queue::{Outcome, Part, Pending, RecordCallee, RecordDriver};
+use crate::actors::stream_queue::{Blame, Cancelled, Pending, PendingOutcome, RecordCallee, RecordDriver};
 use crate::base::clock;
 use crate::data::record::{HandlerResult, Record};
 
@@ -245,7 +245,7 @@ impl Driver {
         // Only one call is polled, so that calls which keep waking themselves cannot keep free places empty.
         let polled = self.pending.poll_next(callee);
         let has_polled = polled.is_some();
-        if let Some(Poll::Ready((job, Outcome::Answer(result)))) = polled {
+        if let Some(Poll::Ready((job, PendingOutcome::Answer(result)))) = polled {
             self.buffer.answered(&mut Some(job), result);
         }
 
@@ -332,7 +332,7 @@ impl Driver {
 
     /// Ends the running calls, and returns their records to the backlog without counting a failure.
     fn cancel_calls(&mut self) {
-        for (job, _) in self.pending.cancel() {
+        for Cancelled { records: job, .. } in self.pending.cancel() {
             drop(FollowUp::new(&self.buffer.handler, job));
         }
     }
@@ -385,14 +385,15 @@ impl RecordDriver for Driver {
 /// because the policy could otherwise skip a good record.
 impl Drop for Driver {
     fn drop(&mut self) {
-        let current = self.current.take().map(|job| (job, Part::Cause));
+        let current = self.current.take().map(|job| Cancelled { records: job, blame: Blame::Cause });
         let calls = Vec::from_iter(current.into_iter().chain(self.pending.cancel()));
 
         let has_stopped_handler = |job: &Job| self.stopped_by == Some(JobId::of(job));
-        let cause = calls.iter().position(|(job, part)| *part == Part::Cause || has_stopped_handler(job));
+        let cause =
+            calls.iter().position(|call| call.blame == Blame::Cause || has_stopped_handler(&call.records));
         self.buffer.handler.is_ended_by_record = cause.is_some();
 
-        for (index, (job, _)) in calls.into_iter().enumerate() {
+        for (index, Cancelled { records: job, .. }) in calls.into_iter().enumerate() {
             let follow_up = FollowUp::new(&self.buffer.handler, job);
             match cause {
                 Some(cause) if cause == index => follow_up.failed(None),

@@ -117,7 +117,7 @@ impl Stream {
     }
 }
 
-/// Ties one handler instance to its supervisor. Each learns of the other's end.
+/// Connects one handler instance to its supervisor. Each learns of the other's end.
 struct HandlerInstance {
     stream: Arc<Stream>,
     /// The stream's own runtime, even if the handler runs elsewhere.

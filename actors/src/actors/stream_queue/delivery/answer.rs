@@ -31,9 +31,15 @@ pub(crate) enum Later {
     /// Any other response, such as `AtomicResponse`.
     Channel(oneshot::Receiver<HandlerResult>),
     /// A pending result with its span. The span is entered for each poll, because other records run between polls.
-    InSpan(Box<(Span, Self)>),
+    InSpan(Box<Traced>),
     /// A pending result with its time limit and the timer for it.
     Limited(Box<TimeLimited>),
+}
+
+/// A pending result, and the span of its call.
+pub(crate) struct Traced {
+    pub(crate) span: Span,
+    pub(crate) later: Later,
 }
 
 /// A pending result that fails when its timer fires.
@@ -62,8 +68,9 @@ impl Later {
         match self {
             // The span records the timeout as the call's error.
             Self::InSpan(traced) => {
-                let (span, later) = *traced;
-                Self::InSpan(Box::new((span, later.limited(limit))))
+                let Traced { span, later } = *traced;
+                let later = later.limited(limit);
+                Self::InSpan(Box::new(Traced { span, later }))
             }
             // The call would keep running beside its retry.
             Self::Channel(_) => self,
@@ -77,10 +84,7 @@ impl Later {
     /// Makes the call wake `waker` as soon as it has answered. Returns `false` unless a channel waits for that answer.
     pub(crate) fn wake_on_answer(&mut self, waker: &Waker) -> bool {
         match self {
-            Self::InSpan(traced) => {
-                let (_, later) = &mut **traced;
-                later.wake_on_answer(waker)
-            }
+            Self::InSpan(traced) => traced.later.wake_on_answer(waker),
             Self::Channel(result) if result.is_empty() => {
                 let mut result = tokio::task::unconstrained(result);
                 Pin::new(&mut result).poll(&mut Task::from_waker(waker)).is_pending()
@@ -112,7 +116,7 @@ impl Later {
             Self::Future(future) => future.as_mut().poll(task),
             Self::Own(call) => callee.poll_own(call, task),
             Self::InSpan(traced) => {
-                let (span, later) = &mut **traced;
+                let Traced { span, later } = &mut **traced;
                 let result = span.in_scope(|| later.poll(callee, task));
                 if let Poll::Ready(result) = &result {
                     note(span, result);

@@ -47,7 +47,7 @@ pub(crate) struct DriverParts {
     pub(crate) options: ReadOptions,
     pub(crate) tally: Tally,
     /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
-    pub(crate) life: u64,
+    pub(crate) instance: u64,
     /// Failures inherited from earlier instances of the handler.
     pub(crate) known: KnownFailures,
     /// Set if a subscription names a dead-letter topic.
@@ -195,14 +195,14 @@ impl HandlerFactory {
         &self,
         queue: Address<StreamQueue>,
         stream: &StreamParts,
-        life: u64,
+        instance: u64,
         known: KnownFailures,
     ) -> DriverParts {
         DriverParts {
             queue,
             options: stream.options,
             tally: Tally::new(stream.commit_after.clone()),
-            life,
+            instance,
             known,
             letters: stream.letters.clone(),
             handling: Arc::clone(&self.handling),

@@ -107,7 +107,7 @@ impl Handler<StandInRelieved> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, _: StandInRelieved, ctx: &mut Self::Context) {
-        self.life += 1;
+        self.instance += 1;
         self.waiting = None;
 
         self.refetch(ctx);

@@ -36,7 +36,7 @@ impl Failure {
     /// Remembers that the log or the status names this record.
     pub(crate) fn name(&self) {
         let input = self.partition.blocking_input(self.offset..self.offset + 1, &self.why, self.attempts);
-        self.partition.name(input);
+        self.partition.remember_named(input);
     }
 
     pub(crate) fn advice<'a>(&'a self, group: &'a str) -> Advice<'a> {
@@ -149,7 +149,7 @@ impl StreamQueue {
         }
 
         let stream = &self.parts.name;
-        let partition = blamed.map(|record| record.partition.topic_partition.to_string());
+        let partition = blamed.map(|record| record.claim.topic_partition.to_string());
         let offset = blamed.map(|record| record.offset);
         let failures = blamed.map(|record| record.failures);
         let message = "restarting the handler";
@@ -310,7 +310,7 @@ impl Handler<HaltsChanged> for StreamQueue {
 
         for claim in &claims {
             // A seek may have replaced the claim.
-            self.place_actor(&claim.topic_partition, ctx);
+            self.ensure_partition_actor(&claim.topic_partition, ctx);
 
             // A resume or a seek of any partition also ends the stop of its stream.
             if claim.gate.may_open() {
@@ -333,20 +333,20 @@ impl Handler<HaltsChanged> for StreamQueue {
 impl Handler<HandlerGone> for StreamQueue {
     type Result = ();
 
-    fn handle(&mut self, HandlerGone { life, failed, ending }: HandlerGone, ctx: &mut Self::Context) {
+    fn handle(&mut self, HandlerGone { instance, failed, ending }: HandlerGone, ctx: &mut Self::Context) {
         if let Some(message) = ending.panic() {
             self.report.meter.actor().count_panic(message.to_owned());
         }
         self.last_ending = ending;
 
         if self.has_partition_actors() {
-            return self.actor_gone(life, failed, ctx);
+            return self.actor_gone(instance, failed, ctx);
         }
-        if self.stopped || life != self.life {
+        if self.stopped || instance != self.instance {
             return;
         }
 
-        self.life += 1;
+        self.instance += 1;
         self.waiting = None;
 
         let delay = restart_delay(&self.known, &failed, &mut self.budget);

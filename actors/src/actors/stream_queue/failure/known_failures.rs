@@ -16,7 +16,7 @@ use crate::data::registry::OwnedPartition;
 /// The failure history of a record or batch.
 #[derive(Clone)]
 pub(crate) struct FailedWith {
-    pub(crate) partition: Arc<OwnedPartition>,
+    pub(crate) claim: Arc<OwnedPartition>,
     /// The partition's count of resets when the record was read.
     pub(crate) resets: u64,
     /// The leader epoch of the record before `next`, which shows whether a truncation has replaced the records.
@@ -39,8 +39,15 @@ pub(crate) struct FailedWith {
     pub(crate) ended_handler: bool,
     /// How the last attempt ended the handler.
     pub(crate) ending: Ending,
-    /// The reason and time of the last failure, once the policy has seen it. A handler restart must change neither.
-    pub(crate) last: Option<(String, Instant)>,
+    /// The last failure, once the policy has seen it. A handler restart must change neither its reason nor its time.
+    pub(crate) last: Option<LastFailure>,
+}
+
+/// Why and when a record has last failed.
+#[derive(Clone)]
+pub(crate) struct LastFailure {
+    pub(crate) why: String,
+    pub(crate) at: Instant,
 }
 
 impl FailedWith {
@@ -50,7 +57,7 @@ impl FailedWith {
         let epoch = claim.evidence.epoch_before(next);
 
         Self {
-            partition: claim,
+            claim,
             resets,
             offset,
             epoch,
@@ -66,7 +73,7 @@ impl FailedWith {
 
     /// Whether the failure belongs to this claim, and its offset still means the same record.
     pub(crate) fn is_of(&self, claim: &Arc<OwnedPartition>) -> bool {
-        if !Arc::ptr_eq(&self.partition, claim) || self.resets != claim.positions.resets() {
+        if !Arc::ptr_eq(&self.claim, claim) || self.resets != claim.positions.resets() {
             return false;
         }
 
@@ -84,7 +91,7 @@ impl FailedWith {
     /// Adds this failure to `before`, if both have the same claim and offset.
     pub(crate) fn after(self, before: Option<&Self>) -> Self {
         let Some(before) = before else { return self };
-        if before.offset != self.offset || !before.is_of(&self.partition) {
+        if before.offset != self.offset || !before.is_of(&self.claim) {
             return self;
         }
 
@@ -101,8 +108,8 @@ impl FailedWith {
 
 impl fmt::Display for FailedWith {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { partition, offset, failures, .. } = self;
-        write!(f, "{}@{offset}, which has failed {}", partition.topic_partition, times(*failures))
+        let Self { claim, offset, failures, .. } = self;
+        write!(f, "{}@{offset}, which has failed {}", claim.topic_partition, times(*failures))
     }
 }
 
@@ -125,14 +132,14 @@ impl RecordKey {
 
 impl KnownFailures {
     pub(crate) fn note(&mut self, failed: FailedWith) {
-        let key = RecordKey::new(&failed.partition, failed.offset);
+        let key = RecordKey::new(&failed.claim, failed.offset);
         self.0.insert(key, failed);
     }
 
     /// Removes the failures of acknowledged records, closed claims and positions that were reset.
     pub(crate) fn clean(&mut self) {
         self.0.retain(|_, failed| {
-            let claim = &failed.partition;
+            let claim = &failed.claim;
             !claim.gate.is_closed() && claim.positions.acked() <= failed.offset && failed.is_of(claim)
         });
     }
@@ -157,7 +164,7 @@ impl KnownFailures {
     pub(crate) fn carry_over(&mut self, old: &Arc<OwnedPartition>, new: &Arc<OwnedPartition>) -> Self {
         let resets = new.positions.resets();
         let is_kept = |failed: &FailedWith| failed.is_of(old) && failed.offset >= new.positions.acked();
-        let moved = |failed: &FailedWith| FailedWith { partition: Arc::clone(new), resets, ..failed.clone() };
+        let moved = |failed: &FailedWith| FailedWith { claim: Arc::clone(new), resets, ..failed.clone() };
         let kept: BTreeMap<_, _> = self
             .0
             .iter()
@@ -180,9 +187,9 @@ impl KnownFailures {
 
     /// Whether at least this many failures of the record are already known, in a batch that was no larger.
     fn has(&self, failed: &FailedWith) -> bool {
-        let Some(known) = self.0.get(&RecordKey::new(&failed.partition, failed.offset)) else { return false };
+        let Some(known) = self.0.get(&RecordKey::new(&failed.claim, failed.offset)) else { return false };
 
-        known.is_of(&failed.partition) && known.failures >= failed.failures && known.records <= failed.records
+        known.is_of(&failed.claim) && known.failures >= failed.failures && known.records <= failed.records
     }
 
     /// Removes and returns the first failure of a claim.

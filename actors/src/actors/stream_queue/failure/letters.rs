@@ -12,11 +12,13 @@ use crate::actors::stream_queue::queue::turn::Wait;
 use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};
-use crate::base::mailbox::{self, WeakAddress};
+use crate::base::mailbox::{Address, WeakAddress};
 use crate::base::tasks;
 use crate::data::record::Record;
 use crate::data::registry::{LetterNote, OwnedPartition};
-use crate::services::dead_letters::{Address, DeadLetterError, DeadLetters, EncodedLetter, REASON, Route};
+use crate::services::dead_letters::{
+    DeadLetterError, DeadLetters, EncodedLetter, LetterAddress, MAX_REASON_BYTES, Route,
+};
 
 /// The time between attempts at a letter that is no output of its record.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,9 +50,9 @@ impl Destination {
         &self,
         record: &Record,
         failure: &Failure,
-        queue: &mailbox::Address<StreamQueue>,
+        queue: &Address<StreamQueue>,
     ) -> Result<Letter, DeadLetterError> {
-        let why = shortened(&failure.why, REASON);
+        let why = shortened(&failure.why, MAX_REASON_BYTES);
         let attempts = failure.attempts;
         let encoded = self.letters.encode(&self.route, record, &failure.why, attempts)?;
 
@@ -72,7 +74,7 @@ impl Destination {
         &self,
         record: &Record,
         failure: &Failure,
-        queue: &mailbox::Address<StreamQueue>,
+        queue: &Address<StreamQueue>,
     ) -> Result<(), Failure> {
         let claim = &failure.partition;
         let offset = record.offset();
@@ -114,7 +116,7 @@ impl Letter {
     /// Writes the letter of a record that a transaction has already committed.
     ///
     /// No commit can wait for this letter any more, so the partition and its drain do.
-    fn write_alone(self, claim: Arc<OwnedPartition>, queue: &mailbox::Address<StreamQueue>) {
+    fn write_alone(self, claim: Arc<OwnedPartition>, queue: &Address<StreamQueue>) {
         let wait = Wait::begin(&claim, queue);
         let mut gate_guard = GateGuard::new(Arc::clone(&claim), claim.gate.round());
         gate_guard.open();
@@ -136,7 +138,7 @@ impl Letter {
 
 /// The [`Failure`] that has caused a letter. It leaves out the claim, because the claim holds the note.
 struct Note {
-    address: Address,
+    address: LetterAddress,
     offset: i64,
     why: String,
     attempts: u32,

@@ -199,9 +199,9 @@ impl Executor {
         let earlier_attempts = failure.attempts.saturating_sub(error.is_some().into());
         marks.excuse(problems.attempts_before_resume(failure.offset, earlier_attempts));
 
-        let place = (&failure.partition.topic_partition, failure.offset);
+        let partition = &failure.partition.topic_partition;
         let MarkedDecision { decision, reports_stop } =
-            marks.decide(&self.handling, place, failure.attempts, error);
+            marks.decide(&self.handling, partition, failure.offset, failure.attempts, error);
 
         let is_retried = matches!(decision, Decision::RetryAfter(_));
         self.handling.meter.failed(cause, is_retried);
@@ -242,7 +242,8 @@ impl Marks {
     pub(crate) fn add(
         &mut self,
         handling: &Handling,
-        (partition, offset): (&TopicPartition, i64),
+        partition: &TopicPartition,
+        offset: i64,
         attempt: u32,
         error: &HandlerError,
     ) {
@@ -263,10 +264,11 @@ impl Marks {
     pub(crate) fn would_retry(
         mut self,
         handling: &Handling,
-        place: (&TopicPartition, i64),
+        partition: &TopicPartition,
+        offset: i64,
         attempts: u32,
     ) -> bool {
-        let decided = self.decide(handling, place, attempts, None);
+        let decided = self.decide(handling, partition, offset, attempts, None);
         matches!(decided.decision, Decision::RetryAfter(_))
     }
 
@@ -276,12 +278,13 @@ impl Marks {
     pub(crate) fn decide(
         &mut self,
         handling: &Handling,
-        place: (&TopicPartition, i64),
+        partition: &TopicPartition,
+        offset: i64,
         attempts: u32,
         error: Option<&HandlerError>,
     ) -> MarkedDecision {
         if let Some(error) = error {
-            self.add(handling, place, attempts, error);
+            self.add(handling, partition, offset, attempts, error);
         }
 
         if is_system_stopped() {

@@ -16,7 +16,7 @@ use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, StreamQueue};
 use crate::base::clock;
 use crate::base::mailbox::Address;
 use crate::base::tasks;
-use crate::data::registry::{Delayed, OwnedPartition};
+use crate::data::registry::{Delayed, KnownEnd, OwnedPartition};
 
 /// Stands for a record that is later than the first unfinished one, whatever that is.
 const ANY_LATER_RECORD: i64 = i64::MAX;
@@ -73,9 +73,9 @@ impl StreamQueue {
 
         // The writer's clock may be ahead, so timestamps do not decide alone. If the log had the offsets up to 99 at
         // noon, they are due at noon plus the delay at the latest.
-        let seen = claim.problems.delayed().map(|delayed| delayed.seen);
-        let due_until = match seen {
-            Some((end, seen_at)) if seen_at + delay <= now => end,
+        let earlier_end = claim.problems.delayed().map(|delayed| delayed.known_end);
+        let due_until = match earlier_end {
+            Some(end) if end.seen_at + delay <= now => end.offset,
             _ => 0,
         };
 
@@ -93,16 +93,16 @@ impl StreamQueue {
 
         // An earlier look at the log stays in force while it covers this chunk.
         let log_end = claim.log.high_watermark().max(chunk.next_offset);
-        let (end, seen_at) = match seen {
-            Some((end, seen_at)) if chunk.fetch_offset < end && now < seen_at + delay => (end, seen_at),
-            _ => (log_end, now),
+        let known_end = match earlier_end {
+            Some(end) if chunk.fetch_offset < end.offset && now < end.seen_at + delay => end,
+            _ => KnownEnd { offset: log_end, seen_at: now },
         };
 
         let wait_by_timestamp = Duration::from_millis(not_due.timestamp.abs_diff(latest_due_timestamp));
-        let longest_wait = seen_at + delay - now;
+        let longest_wait = known_end.seen_at + delay - now;
         let until = now + wait_by_timestamp.min(longest_wait);
 
-        claim.problems.set_delayed(Delayed { until, seen: (end, seen_at) });
+        claim.problems.set_delayed(Delayed { until, known_end });
         self.hold_back(&chunk, sleep_until(until), ctx);
         None
     }

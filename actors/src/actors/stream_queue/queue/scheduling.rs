@@ -9,7 +9,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::turn::TURN;
-use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, NextChunk, Place, Queues, StreamQueue};
+use crate::actors::stream_queue::{
+    FetchedChunk, HandlerFactory, NextChunk, PartitionActorEntry, Queues, StreamQueue,
+};
 use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
@@ -31,26 +33,22 @@ pub(crate) struct NextTurn {
 }
 
 /// Who asks for a turn.
-enum Consumer {
+#[derive(Clone)]
+pub(crate) enum Consumer {
     /// The only consumer of all the stream's partitions.
     OfStream,
-    /// The actor of one partition. `life` is the number of its instance.
-    OfPartition { partition: TopicPartition, life: u64 },
+    /// The actor of one partition. `instance` is its number.
+    OfPartition { partition: TopicPartition, instance: u64 },
 }
 
 impl NextTurn {
-    /// Asks for a turn. The actor of one partition names that partition and its own instance.
+    /// Asks for a turn.
     ///
     /// The message brings its own channel, because a reply that waits would cost a task.
     pub(crate) fn ask(
         queue: &Address<StreamQueue>,
-        of: Option<(TopicPartition, u64)>,
+        consumer: Consumer,
     ) -> oneshot::Receiver<Option<FetchedChunk>> {
-        let consumer = match of {
-            Some((partition, life)) => Consumer::OfPartition { partition, life },
-            None => Consumer::OfStream,
-        };
-
         let (request, chunk) = oneshot::channel();
         queue.do_send(Self { consumer, request });
         chunk
@@ -77,13 +75,16 @@ impl StreamQueue {
 
     /// Grants a turn to the actor of one partition, if there is one and it has asked.
     pub(crate) fn offer_to(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
-        let Some(Place { waiting, claim, .. }) = self.places.get_mut(partition) else { return };
+        let Some(PartitionActorEntry { waiting, claim, .. }) = self.partition_actors.get_mut(partition)
+        else {
+            return;
+        };
         let Some(request) = waiting.take() else { return };
         let claim = Arc::clone(claim);
 
         let waiting = self.grant(request, |queues| queues.next_of(&claim), ctx);
-        if let Some(place) = self.places.get_mut(partition) {
-            place.waiting = waiting;
+        if let Some(entry) = self.partition_actors.get_mut(partition) {
+            entry.waiting = waiting;
         }
     }
 
@@ -236,15 +237,15 @@ impl StreamQueue {
                 self.offer(ctx);
                 self.waiting.is_none()
             }
-            Consumer::OfPartition { partition, life } => {
+            Consumer::OfPartition { partition, instance } => {
                 // The request of an earlier instance is dropped.
-                if let Some(place) = self.places.get_mut(&partition)
-                    && place.life == life
+                if let Some(entry) = self.partition_actors.get_mut(&partition)
+                    && entry.instance == instance
                 {
-                    place.waiting = Some(request);
+                    entry.waiting = Some(request);
                 }
                 self.offer_to(&partition, ctx);
-                self.places.get(&partition).is_some_and(|place| place.waiting.is_none())
+                self.partition_actors.get(&partition).is_some_and(|entry| entry.waiting.is_none())
             }
         };
 

@@ -6,7 +6,7 @@ use tracing::{Span, field};
 
 use super::messaging;
 use crate::actors::stream_queue::Handling;
-use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::answer::{Answer, Later, Traced};
 use crate::actors::stream_queue::delivery::handler::Call;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::{Gathered, HandlerResult, Record};
@@ -107,7 +107,7 @@ fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Ha
             note(&span, &result);
             Answer::Now(result)
         }
-        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new((span, later)))),
+        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new(Traced { span, later }))),
     }
 }
 

@@ -39,7 +39,7 @@ impl BlockingInput {
 
 /// A record whose output a topic has rejected.
 pub(crate) struct Rejection {
-    pub(crate) blocker: BlockingInput,
+    pub(crate) input: BlockingInput,
     pub(crate) topic: Arc<str>,
     pub(crate) problem: OutputProblem,
     /// The output is the record's dead letter or retry.
@@ -110,7 +110,7 @@ impl OwnedPartition {
     }
 
     /// Remembers that the log or the status names a record.
-    pub(crate) fn name(&self, input: BlockingInput) {
+    pub(crate) fn remember_named(&self, input: BlockingInput) {
         if let Some(named) = self.named.get() {
             named.remember(&self.topic_partition, input);
         }
@@ -126,7 +126,7 @@ impl OwnedPartition {
         let letter_error = self.positions.report(|outbox| outbox.failed(number, topic, problem));
 
         if let Some(input) = self.refused_output() {
-            self.name(input);
+            self.remember_named(input);
         }
         letter_error
     }
@@ -280,7 +280,7 @@ impl OwnedPartition {
         }
 
         let is_letter = failure.letter.is_some();
-        Some(Rejection { blocker: input, topic: failure.topic, problem: failure.problem, is_letter })
+        Some(Rejection { input, topic: failure.topic, problem: failure.problem, is_letter })
     }
 
     /// Gives up the record at `offset`, and lets commits pass its rejected output.

@@ -26,6 +26,13 @@ struct Counts {
     limited: OrderedMap<TopicPartition, LimitState>,
 }
 
+/// At most `most` records of any `span` consecutive offsets may be given up.
+#[derive(Clone, Copy)]
+pub(crate) struct GiveUpLimit {
+    pub(crate) most: u32,
+    pub(crate) span: u32,
+}
+
 enum LimitState {
     /// The count of this origin has reached the limit.
     Refused(TopicPartition),
@@ -36,15 +43,14 @@ enum LimitState {
 impl GiveUpCounts {
     /// Counts the records of one delivery in the partition `reader`, each by the partition and offset of its origin.
     ///
-    /// The `limit` is at most so many records of so many consecutive offsets. Returns `false` and counts none of the
-    /// records if they would exceed it.
+    /// Returns `false` and counts none of the records if they would exceed the `limit`.
     pub(crate) fn take(
         &self,
         reader: &TopicPartition,
         origins: &[(TopicPartition, i64)],
-        limit: (u32, u32),
+        limit: GiveUpLimit,
     ) -> bool {
-        let (most, span) = limit;
+        let GiveUpLimit { most, span } = limit;
         let Counts { given_up, limited } = &mut *lock(&self.0);
 
         let earlier_state = limited.remove(reader);
@@ -88,7 +94,7 @@ impl GiveUpCounts {
     }
 
     /// Begins the count again, if it has stopped this partition.
-    pub(crate) fn renew(&self, reader: &TopicPartition) {
+    pub(crate) fn restart_count(&self, reader: &TopicPartition) {
         let Counts { given_up, limited } = &mut *lock(&self.0);
         if let Some(LimitState::Refused(origin)) = limited.get(reader) {
             given_up.remove(origin);
@@ -122,7 +128,8 @@ mod tests {
 
     fn take(give_up_counts: &GiveUpCounts, offsets: &[i64]) -> bool {
         let key = TopicPartition::new("orders", 0);
-        give_up_counts.take(&key, &Vec::from_iter(offsets.iter().map(|it| (key.clone(), *it))), (2, 10))
+        let origins = Vec::from_iter(offsets.iter().map(|offset| (key.clone(), *offset)));
+        give_up_counts.take(&key, &origins, GiveUpLimit { most: 2, span: 10 })
     }
 
     #[test]
@@ -140,9 +147,9 @@ mod tests {
         let (give_up_counts, key) = (GiveUpCounts::default(), TopicPartition::new("orders", 0));
         assert!(!take(&give_up_counts, &[0, 1, 2]));
         assert!(take(&give_up_counts, &[3, 4]));
-        give_up_counts.renew(&key);
+        give_up_counts.restart_count(&key);
         assert!(!take(&give_up_counts, &[5, 6, 7]), "only a refusal is renewed");
-        give_up_counts.renew(&key);
+        give_up_counts.restart_count(&key);
         assert!(take(&give_up_counts, &[5, 6, 7]));
         assert!(!take(&give_up_counts, &[8]));
     }

@@ -56,15 +56,15 @@ pub(crate) use commits::{Commits, Unanswered};
 pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
-pub(crate) use give_up_counts::GiveUpCounts;
+pub(crate) use give_up_counts::{GiveUpCounts, GiveUpLimit};
 pub use halt::{Halt, HaltReason};
 pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
 pub(crate) use log_state::{LogState, ReadEpoch};
-pub(crate) use outbox::{Binding, LetterNote, Outbox};
+pub(crate) use outbox::{Binding, LetterNote, Outbox, OutputReport, TakenOutput};
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
-pub(crate) use problems::{DecoderWait, Delayed, Problems, Retried, SkippedByReset};
+pub(crate) use problems::{DecoderWait, Delayed, KnownEnd, Problems, Retried, SkippedByReset};
 
 use super::{Claim, Credit, QueueLoad, Recalled};
 use crate::base::clock;
@@ -422,7 +422,7 @@ impl OwnedPartition {
     /// Lifts the halts of failures. Send `HaltsChanged` to the stream afterwards.
     pub(crate) fn retry(&self) {
         if let Some(counts) = self.give_up_counts.get() {
-            counts.renew(&self.topic_partition);
+            counts.restart_count(&self.topic_partition);
         }
 
         if let Some(halt) = self.reported_stop() {
@@ -549,19 +549,23 @@ impl OwnedPartition {
     }
 
     /// Waits up to `limit` for the handler, and then for its output. Returns whether the handler has finished.
-    pub(crate) async fn wound_up(&self, limit: Duration) -> bool {
-        self.wind_up(limit, &|| self.expects_acknowledgement()).await
+    pub(crate) async fn drained_with_output(&self, limit: Duration) -> bool {
+        self.drain_with_output(limit, &|| self.expects_acknowledgement()).await
     }
 
-    /// Like [`wound_up`](Self::wound_up), for a seek by the loop that pulls the partition. That loop acknowledges nothing
-    /// meanwhile, so only the tokens of records before `offset` are awaited.
-    pub(crate) async fn wound_up_before(&self, offset: i64, limit: Duration) -> bool {
-        self.wind_up(limit, &|| self.expects_token_before(offset)).await
+    /// Like [`drained_with_output`](Self::drained_with_output), for a seek by the loop that pulls the partition.
+    /// That loop acknowledges nothing meanwhile, so only the tokens of records before `offset` are awaited.
+    pub(crate) async fn drained_with_output_before(&self, offset: i64, limit: Duration) -> bool {
+        self.drain_with_output(limit, &|| self.expects_token_before(offset)).await
     }
 
-    async fn wind_up(&self, limit: Duration, expects_acknowledgement: &(dyn Fn() -> bool + Sync)) -> bool {
+    async fn drain_with_output(
+        &self,
+        limit: Duration,
+        expects_acknowledgement: &(dyn Fn() -> bool + Sync),
+    ) -> bool {
         let began = Instant::now();
-        let is_drained = self.handed_back(limit).await;
+        let is_drained = self.deliveries_finished(limit).await;
 
         while expects_acknowledgement() && self.gate.is_draining() && began.elapsed() < limit {
             tokio::time::sleep(ACKNOWLEDGEMENT_POLL).await;
@@ -572,7 +576,7 @@ impl OwnedPartition {
     }
 
     /// Waits up to `limit` until the application has no unfinished record of this closed claim. Returns whether it has none.
-    pub(crate) async fn handed_back(&self, limit: Duration) -> bool {
+    pub(crate) async fn deliveries_finished(&self, limit: Duration) -> bool {
         if self.credit.has_handler {
             return self.gate.drained(limit).await;
         }

@@ -96,9 +96,23 @@ pub(crate) struct Outbox {
 
 /// The first of some waiting records, and since when it has been the first.
 #[derive(Clone, Copy)]
-struct Oldest<T> {
-    record: T,
-    since: Instant,
+pub(crate) struct Oldest<T> {
+    pub(crate) record: T,
+    pub(crate) since: Instant,
+}
+
+/// Released records that an outbox has handed to a writer.
+pub(crate) struct TakenOutput {
+    /// Identifies the claim to the writer.
+    pub(crate) sender: u64,
+    pub(crate) taken: Taken,
+}
+
+/// Why a claim's output is not stored.
+pub(crate) struct OutputReport {
+    pub(crate) wait: Retried,
+    /// Whether this makes the member fail.
+    pub(crate) is_failing: bool,
 }
 
 /// The earliest output record that has failed and is not stored yet.
@@ -372,13 +386,13 @@ impl Outbox {
     ///
     /// If output and letters have different collectors, each takes the records up to the other's next one, and then
     /// calls the other.
-    pub(crate) fn take(&mut self, collector: u32) -> Option<(u64, Taken)> {
+    pub(crate) fn take(&mut self, collector: u32) -> Option<TakenOutput> {
         let sender = self.binding_to(collector)?.sender;
 
         let other = self.bindings().find(|binding| binding.collector != collector).cloned();
         let Some(other) = other else {
             let taken = self.progress.take(None);
-            return Some((sender, taken));
+            return Some(TakenOutput { sender, taken });
         };
 
         let other_has_letters =
@@ -389,13 +403,13 @@ impl Outbox {
         if next_of_other.is_some() && !taken.numbers.is_empty() {
             (other.announce)(false);
         }
-        Some((sender, taken))
+        Some(TakenOutput { sender, taken })
     }
 
     /// Makes a cut with the fewest records that reach `bytes`. Returns them with their sender, if there is one.
     ///
     /// The cut stops before a record that has lately aborted a transaction.
-    pub(crate) fn cut(&mut self, bytes: usize) -> Option<(u64, Taken)> {
+    pub(crate) fn cut(&mut self, bytes: usize) -> Option<TakenOutput> {
         let released = self.progress.released();
         let abort_cause = self.abort_cause.as_ref().filter(|cause| Instant::now() < cause.withheld_until);
         let first_withheld = abort_cause.and_then(|cause| released.group_of(cause.failure.report.offset));
@@ -416,7 +430,7 @@ impl Outbox {
         // A claim without a writer needs its cut too, because that moves its offset.
         let taken = self.progress.take(end);
         let binding = self.bindings().next()?;
-        Some((binding.sender, taken))
+        Some(TakenOutput { sender: binding.sender, taken })
     }
 
     /// Notes that the records with these numbers are stored, and returns the letters among them.
@@ -616,8 +630,8 @@ impl Outbox {
             return if is_total { None } else { Some(failure.report.clone()) };
         }
 
-        let (report, is_failing) = self.report()?;
-        (is_failing && self.reports_letter()).then_some(report)
+        let OutputReport { wait, is_failing } = self.report()?;
+        (is_failing && self.reports_letter()).then_some(wait)
     }
 
     /// Makes the writer drop the rejected record of this input.
@@ -714,9 +728,9 @@ impl Outbox {
     }
 
     /// Why output is not stored, and whether that makes the member fail.
-    pub(crate) fn report(&self) -> Option<(Retried, bool)> {
+    pub(crate) fn report(&self) -> Option<OutputReport> {
         if let Some(total) = self.rejected_total() {
-            return Some((total, true));
+            return Some(OutputReport { wait: total, is_failing: true });
         }
 
         let Oldest { record: number, since } = self.first_unstored?;
@@ -724,19 +738,20 @@ impl Outbox {
 
         if let Some(failure) = self.failure.as_deref() {
             let needs_operator = failure.problem.is_lasting() && !failure.is_discarded_total();
-            return Some((failure.shown(), needs_operator || is_late));
+            return Some(OutputReport { wait: failure.shown(), is_failing: needs_operator || is_late });
         }
 
         if !is_late {
             return None;
         }
         let input = self.progress.released().input_of(number)?;
-        Some((Retried::waiting(input, since, NO_RESPONSE), true))
+        let wait = Retried::waiting(input, since, NO_RESPONSE);
+        Some(OutputReport { wait, is_failing: true })
     }
 
-    /// The first open record, and since when it has been the first.
-    pub(crate) fn first_open(&self) -> Option<(i64, Instant)> {
-        self.first_open.map(|oldest| (oldest.record, oldest.since))
+    /// The offset of the first open record, and since when it has been the first.
+    pub(crate) fn first_open(&self) -> Option<Oldest<i64>> {
+        self.first_open
     }
 }
 

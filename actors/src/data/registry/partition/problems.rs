@@ -35,12 +35,12 @@ pub(crate) struct Problems {
 }
 
 /// Fetches that have failed in a row.
-#[derive(Clone)]
-struct FetchFailure {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FetchFailure {
     /// When the first of them failed.
-    since: SystemTime,
+    pub(crate) since: SystemTime,
     /// The error of the last.
-    why: String,
+    pub(crate) why: String,
 }
 
 /// A record whose decoder is not ready.
@@ -111,8 +111,14 @@ impl Retried {
 #[derive(Clone, Copy)]
 pub(crate) struct Delayed {
     pub(crate) until: Instant,
-    /// An offset, and a time at which the log already had all records before it.
-    pub(crate) seen: (i64, Instant),
+    pub(crate) known_end: KnownEnd,
+}
+
+/// An offset, and a time at which the log already had all records before it.
+#[derive(Clone, Copy)]
+pub(crate) struct KnownEnd {
+    pub(crate) offset: i64,
+    pub(crate) seen_at: Instant,
 }
 
 /// A dead letter that is not written yet.
@@ -137,9 +143,14 @@ pub(crate) struct SkippedByReset {
 }
 
 impl SkippedByReset {
-    /// The resets and the skipped records since the member started.
-    pub(crate) fn totals(&self) -> (u64, u64) {
-        (self.resets.load(Relaxed), self.records.load(Relaxed))
+    /// The resets since the member started.
+    pub(crate) fn resets(&self) -> u64 {
+        self.resets.load(Relaxed)
+    }
+
+    /// The skipped records since the member started.
+    pub(crate) fn records(&self) -> u64 {
+        self.records.load(Relaxed)
     }
 }
 
@@ -176,9 +187,8 @@ impl Problems {
     }
 
     /// Since when fetches have failed or found no leader, and the last error.
-    pub(crate) fn fetch_failure(&self) -> Option<(SystemTime, String)> {
-        let FetchFailure { since, why } = lock(&self.fetch_failure).clone()?;
-        Some((since, why))
+    pub(crate) fn fetch_failure(&self) -> Option<FetchFailure> {
+        lock(&self.fetch_failure).clone()
     }
 
     pub(crate) fn set_fetch_failure(&self, why: &str) {
@@ -200,7 +210,7 @@ impl Problems {
 
     /// Why fetches fail, if that persists until an operator intervenes.
     pub(crate) fn lasting_fetch_failure(&self) -> Option<String> {
-        let (_, why) = self.fetch_failure()?;
+        let why = self.fetch_failure()?.why;
         self.is_fetch_failure_lasting.load(Relaxed).then_some(why)
     }
 

@@ -324,7 +324,7 @@ impl Goal {
             && position == claim.log.high_watermark();
 
         let wait = match claim.problems.fetch_failure() {
-            Some((_, why)) => Wait::Other(format!("{partition} cannot be fetched: {why}")),
+            Some(failure) => Wait::Other(format!("{partition} cannot be fetched: {}", failure.why)),
             None if is_at_stable_end && self.began.elapsed() > LISTING_INTERVAL => {
                 Wait::Transaction { partition, offset: position }
             }

@@ -10,7 +10,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::group::start::TopicIdentity;
 
-use crate::actors::coordinator::{DescribeShare, Share};
+use crate::actors::coordinator::{Assignment, DescribeAssignment};
 use crate::actors::group_session::{DescribeMembership, MembershipState};
 use crate::clients::brokers::{Acl, BrokerAddress, ClusterClient, LeaderConnection, Leaders, Listed};
 use crate::services::admin::KafkaAdmin;
@@ -69,7 +69,7 @@ struct LeaderRequest<'a> {
 }
 
 async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Listing, String> {
-    let Some(Share { mut topics, partitions }) = assignment(parts).await else {
+    let Some(Assignment { mut topics, partitions }) = assignment(parts).await else {
         return Err("the member has not read its topics yet".to_owned());
     };
     let offset_refusals = parts.brokers.offset_refusals.by_partition();
@@ -128,15 +128,15 @@ async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Li
 }
 
 /// The member's topics and partitions, or `None` if it has not read its topics yet.
-async fn assignment(parts: &Parts) -> Option<Share> {
+async fn assignment(parts: &Parts) -> Option<Assignment> {
     let state = parts.group_session.send(DescribeMembership).await.map(|membership| membership.state);
-    let mut share = parts.coordinator.send(DescribeShare).await.ok().flatten()?;
+    let mut assignment = parts.coordinator.send(DescribeAssignment).await.ok().flatten()?;
 
     // While the member waits for its assignment, the rebalance machine is idle. Only the session knows of that rebalance.
     if matches!(state, Ok(MembershipState::Joining | MembershipState::Rebalancing)) {
-        share.partitions = None;
+        assignment.partitions = None;
     }
-    Some(share)
+    Some(assignment)
 }
 
 /// The stage of a retry topic, or 0 for any other topic.

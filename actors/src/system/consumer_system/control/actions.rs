@@ -346,9 +346,8 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
 
     let topic = parts.operator_letter_topic(&claim);
     let letters = parts.dead_letters(handling);
-    let (Some(topic), Some(letters)) = (topic, letters) else {
-        return Err(no_letter_topic());
-    };
+    let topic = topic.ok_or_else(no_letter_topic)?;
+    let letters = letters.ok_or_else(no_letter_topic)?;
 
     let stream = parts.stream_of(&claim).ok_or_else(shut_down)?;
     let queue = stream.queue.address().ok_or_else(shut_down)?;
@@ -474,7 +473,7 @@ fn is_stopped_at(claim: &OwnedPartition, offset: i64) -> bool {
         return true;
     }
 
-    is_limited && claim.rejection().is_some_and(|rejection| rejection.blocker.offsets.start == offset)
+    is_limited && claim.rejection().is_some_and(|rejection| rejection.input.offsets.start == offset)
 }
 
 impl Parts {

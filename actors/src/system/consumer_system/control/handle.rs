@@ -22,7 +22,7 @@ use crate::base::mailbox::Address;
 use crate::base::tasks::with_runtime;
 use crate::data::record::ReadOptions;
 use crate::data::record::decoder::Decoder;
-use crate::data::registry::{Habit, Puller, TopicRegistry};
+use crate::data::registry::{AckStyle, Puller, TopicRegistry};
 use crate::system::consumer_system::life::Life;
 use crate::system::consumer_system::start::ports::Ports;
 use crate::system::consumer_system::status::collecting::describe_actors;
@@ -186,7 +186,7 @@ impl ConsumerHandle {
         let max_open_records = self.config.pull_max_open_records as usize;
         let puller = Puller::new(stream.name.clone(), max_open_records, count_acknowledged);
         if needs_acks {
-            puller.shows(Habit::Acks);
+            puller.note_ack_style(AckStyle::Acks);
         }
 
         pulled.with_open_records(OpenRecords::new(Arc::clone(&stream.credit), puller))

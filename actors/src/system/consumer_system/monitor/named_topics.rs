@@ -111,7 +111,7 @@ impl NamedTopics {
 
     /// Looks up the retry and dead-letter topics, now and from then on.
     pub(super) fn watch_letter_topics(parts: &Parts, ctx: &mut Ctx) {
-        let for_letters = lock(&parts.writing.setup.ledger).letters.topics.clone();
+        let for_letters = lock(&parts.writing.setup.state).letters.topics.clone();
         let for_retries = parts.writing.delays.keys().cloned();
         let topics: BTreeSet<Arc<str>> =
             for_letters.iter().map(|topic| topic.as_str().into()).chain(for_retries).collect_tree();

@@ -126,8 +126,8 @@ impl FetchWait {
             return None;
         }
 
-        if let Some((_, error)) = self.claim.problems.fetch_failure() {
-            return Some(error);
+        if let Some(failure) = self.claim.problems.fetch_failure() {
+            return Some(failure.why);
         }
 
         let why = if self.is_fetched(limit) {

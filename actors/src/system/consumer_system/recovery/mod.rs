@@ -138,7 +138,7 @@ impl<'a> Recovery<'a> {
             Reason::Abort => {
                 self.clear_queue();
                 // a record must not be delivered again while its handler is still running
-                self.claim.handed_back(limit).await;
+                self.claim.deliveries_finished(limit).await;
             }
             Reason::Seek(_) | Reason::SeekOrSkip(_) | Reason::GiveUp(..) | Reason::Redelivery => {
                 let held_from = self.held_from();
@@ -151,8 +151,8 @@ impl<'a> Recovery<'a> {
                 self.clear_queue();
 
                 let has_finished = match held_from {
-                    Some(offset) => self.claim.wound_up_before(offset, limit).await,
-                    None => self.claim.wound_up(limit).await,
+                    Some(offset) => self.claim.drained_with_output_before(offset, limit).await,
+                    None => self.claim.drained_with_output(limit).await,
                 };
                 self.claim.gate.close();
 
@@ -260,10 +260,10 @@ impl<'a> Recovery<'a> {
 
         // Records 5 to 7 are open, and the loop retries 7. The commit of that seek would lose 5 and 6 in a crash.
         if let Some(held_from) = self.held_from()
-            && let Some((first_open, _)) = positions.with(|outbox| outbox.first_open())
-            && first_open < held_from.min(offset)
+            && let Some(first_open) = positions.with(|outbox| outbox.first_open())
+            && first_open.record < held_from.min(offset)
         {
-            return Err(SeekError::NotAcknowledged { partition, offset: first_open });
+            return Err(SeekError::NotAcknowledged { partition, offset: first_open.record });
         }
 
         if first_deferred < handled.min(offset) {
@@ -298,7 +298,7 @@ impl<'a> Recovery<'a> {
             self.install(copy, Outcome::Done)?;
         }
 
-        claim.name(record.clone());
+        claim.remember_named(record.clone());
         if matches!(fate, Fate::Skipped) {
             self.report_skip(record);
         }

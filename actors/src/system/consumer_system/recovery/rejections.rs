@@ -155,7 +155,7 @@ impl RejectedInput<'_> {
 
         match self.handling.count_given_up(self.claim, std::slice::from_ref(&record)) {
             Ok(()) => Ok(record),
-            Err(limit) => Err(format!("{}; {limit}", self.rejection.blocker.why)),
+            Err(limit) => Err(format!("{}; {limit}", self.rejection.input.why)),
         }
     }
 
@@ -166,7 +166,7 @@ impl RejectedInput<'_> {
             return true;
         }
 
-        let reason = Reason::GiveUp(self.rejection.blocker.clone(), fate);
+        let reason = Reason::GiveUp(self.rejection.input.clone(), fate);
         let outcome = Recovery::new(self.parts, Arc::clone(self.claim), reason).run().await;
         matches!(outcome, Outcome::Done)
     }
@@ -177,11 +177,11 @@ impl RejectedInput<'_> {
     }
 
     fn offset(&self) -> i64 {
-        self.rejection.blocker.offsets.start
+        self.rejection.input.offsets.start
     }
 
     fn failure(&self) -> Failure {
-        let why = self.rejection.blocker.why.clone();
+        let why = self.rejection.input.why.clone();
         Failure { partition: Arc::clone(self.claim), offset: self.offset(), why, attempts: 1 }
     }
 }

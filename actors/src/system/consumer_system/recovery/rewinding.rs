@@ -5,7 +5,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 
 use super::{Reason, Recovery};
-use crate::actors::offset_committer::Rewind;
+use crate::actors::offset_committer::{Acceptance, Rewind};
 use crate::system::consumer_system::{ConsumerSystem, Parts, Shutdown};
 
 impl Handler<Rewind> for ConsumerSystem {
@@ -22,20 +22,23 @@ impl Handler<Rewind> for ConsumerSystem {
 }
 
 impl Parts {
-    /// Waits until the transaction coordinator has accepted or refused the member, and `is_awaited` holds for that verdict.
-    /// Returns `Ok` at once if the member has no transactions.
-    pub(crate) fn transaction_verdict(
+    /// Waits until the transaction coordinator has made a decision for which `is_awaited` holds. Fails if it has refused
+    /// the member. Returns `Ok` at once if the member has no transactions.
+    pub(crate) fn transaction_acceptance(
         &self,
-        is_awaited: fn(&Result<(), String>) -> bool,
+        is_awaited: fn(&Acceptance) -> bool,
     ) -> impl Future<Output = Result<(), String>> + use<> {
         let transactions = self.writing.transactions.as_ref();
-        let verdicts = transactions.map(|transactions| transactions.verdict.subscribe());
+        let acceptance = transactions.map(|transactions| transactions.acceptance.subscribe());
 
         async move {
-            let Some(mut verdicts) = verdicts else { return Ok(()) };
+            let Some(mut acceptance) = acceptance else { return Ok(()) };
 
-            let awaited = verdicts.wait_for(|verdict| verdict.as_ref().is_some_and(is_awaited)).await;
-            awaited.ok().and_then(|verdict| verdict.clone()).unwrap_or(Ok(()))
+            let awaited = acceptance.wait_for(is_awaited).await;
+            match awaited.as_deref() {
+                Ok(Acceptance::Refused(why)) => Err(why.clone()),
+                Ok(Acceptance::Pending | Acceptance::Accepted) | Err(_) => Ok(()),
+            }
         }
     }
 }
@@ -43,10 +46,10 @@ impl Parts {
 impl ConsumerSystem {
     /// Shuts the member down if the transaction coordinator ever refuses it.
     pub(crate) fn stop_if_refused(&self, ctx: &mut Context<Self>) {
-        let refusal = self.parts.transaction_verdict(Result::is_err);
+        let refusal = self.parts.transaction_acceptance(Acceptance::is_refused);
 
-        ctx.spawn(refusal.into_actor(self).map(|verdict, this, ctx| {
-            let Err(why) = verdict else { return };
+        ctx.spawn(refusal.into_actor(self).map(|accepted, this, ctx| {
+            let Err(why) = accepted else { return };
             this.alive.life().cut_off(why);
 
             // nothing can commit any more, so the shutdown must not wait for output

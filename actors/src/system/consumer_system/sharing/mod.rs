@@ -34,7 +34,9 @@ const DRAIN_CHECK: Duration = Duration::from_millis(5);
 const LONGEST_JOIN_WAIT: Duration = Duration::from_secs(30);
 
 /// The subscriptions of a member of a share group.
-pub(crate) struct Sharing(pub(crate) Vec<Share>);
+pub(crate) struct Sharing {
+    pub(crate) shares: Vec<Share>,
+}
 
 /// The actors of one subscription.
 pub(crate) struct Share {
@@ -83,8 +85,8 @@ impl Share {
 
     /// One figure of each partition.
     fn count_by_partition(&self, count: fn(&SharePartitionStatus) -> u64) -> Vec<(TopicPartition, u64)> {
-        let standing = self.member.standing();
-        standing.partitions.iter().map(|(key, figures)| (key.clone(), count(figures))).collect()
+        let state = self.member.state();
+        state.partitions.iter().map(|(key, figures)| (key.clone(), count(figures))).collect()
     }
 
     async fn leave(&self, life: &Life) {
@@ -100,9 +102,8 @@ impl Share {
 
         // `Leave` is sent first, so that the session starts no further fetcher.
         let leaving = life.closed.bound(self.session.send(Leave));
-        let fetchers = Vec::from_iter(
-            self.member.standing().fetchers.values().filter_map(|fetcher| fetcher.actor.clone()),
-        );
+        let fetchers =
+            Vec::from_iter(self.member.state().fetchers.values().filter_map(|fetcher| fetcher.actor.clone()));
         let closed = tasks::join_all(fetchers.iter().map(|fetcher| fetcher.send(Close)));
         let closing = life.released.bound(closed);
         let (left, _) = tokio::join!(leaving, closing);
@@ -182,7 +183,7 @@ async fn first_join(member: &Member, life: &Life) -> Result<(), JoinError> {
             Some(Err(Refused::Security(why))) => return Err(JoinError::Security(why)),
             None if life.awaited.receiver_count() == 0 => {}
             None => {
-                let problem = member.standing().membership_problem().map(str::to_owned);
+                let problem = member.state().membership_problem().map(str::to_owned);
                 let why = problem.unwrap_or_else(|| "no broker in bootstrap.servers responds".to_owned());
                 return Err(JoinError::Group(why));
             }
@@ -203,7 +204,7 @@ impl Parts {
             let share = |(number, subscribed)| Share::new(&self, subscribed, probe_permit.of(number));
             let shares = all.iter().enumerate().filter_map(share).collect();
 
-            self.sharing = Some(Arc::new(Sharing(shares)));
+            self.sharing = Some(Arc::new(Sharing { shares }));
         }
         self
     }
@@ -211,12 +212,12 @@ impl Parts {
 
 impl Sharing {
     pub(crate) fn streams(&self) -> impl Iterator<Item = &Arc<Stream>> {
-        self.0.iter().flat_map(|share| &share.streams)
+        self.shares.iter().flat_map(|share| &share.streams)
     }
 
     /// Waits until all subscriptions have joined. An outage fails the join only if a caller waits for its result.
     pub(super) async fn joined(&self, life: &Life) -> Result<(), JoinError> {
-        let joins = self.0.iter().map(|share| first_join(&share.member, life));
+        let joins = self.shares.iter().map(|share| first_join(&share.member, life));
         futures_util::future::try_join_all(joins).await.map(drop)
     }
 
@@ -224,12 +225,12 @@ impl Sharing {
     /// group.
     pub(super) async fn leave(&self, life: &Life, drained: Instant) {
         life.drained.bring_forward(drained);
-        tasks::join_all(self.0.iter().map(|share| share.leave(life))).await;
+        tasks::join_all(self.shares.iter().map(|share| share.leave(life))).await;
     }
 
     /// Stops all actors at once.
     pub(crate) fn end(&self) {
-        for share in &self.0 {
+        for share in &self.shares {
             share.member.enter(Phase::Ended);
         }
     }
@@ -263,7 +264,7 @@ impl ConsumerSystem {
             }
         }
 
-        for share in sharing.0.iter().filter(|share| wanted(&share.session_name())) {
+        for share in sharing.shares.iter().filter(|share| wanted(&share.session_name())) {
             let actor = ShareSession::new(Arc::clone(&share.member), self.guard(&share.session_name(), ctx));
             let meter = share.member.parts.session_meter.clone();
             share.session.put(Address::start(&self.parts.control, meter, |_| actor));

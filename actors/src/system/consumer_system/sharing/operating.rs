@@ -20,7 +20,7 @@ use crate::system::consumer_system::actions::{
 impl Sharing {
     /// The subscription that the partition is or has been assigned to.
     pub(crate) fn of(&self, key: &TopicPartition) -> Option<&Share> {
-        self.0.iter().find(|share| share.member.standing().partitions.contains_key(key))
+        self.shares.iter().find(|share| share.member.state().partitions.contains_key(key))
     }
 
     /// Pauses or resumes the partitions of subscribed topics, even before they are assigned, and returns the others.
@@ -28,7 +28,7 @@ impl Sharing {
         let mut others = Vec::new();
 
         for key in partitions {
-            let Some(share) = self.0.iter().find(|share| share.member.parts.topics.contains(&key.topic))
+            let Some(share) = self.shares.iter().find(|share| share.member.parts.topics.contains(&key.topic))
             else {
                 others.push(key);
                 continue;
@@ -48,7 +48,7 @@ impl Sharing {
 
     /// Delivers the stopped records of a topic again.
     pub(crate) fn retry_topic(&self, topic: &str) {
-        for share in &self.0 {
+        for share in &self.shares {
             for key in share.partitions() {
                 if *key.topic == *topic {
                     share.member.backlog.retry(&key);
@@ -60,7 +60,7 @@ impl Sharing {
 
 impl Share {
     pub(super) fn partitions(&self) -> Vec<TopicPartition> {
-        self.member.standing().partitions.keys().cloned().collect()
+        self.member.state().partitions.keys().cloned().collect()
     }
 
     /// A record of the partition that has failed, waits or hangs, and that an operator may give up.

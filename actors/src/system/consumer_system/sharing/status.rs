@@ -28,21 +28,22 @@ impl Sharing {
 
     /// Completes a status that has no partitions, session or membership.
     pub(crate) async fn describe(self: Arc<Self>, status: &mut Status) {
-        let answers = tasks::join_all(self.0.iter().map(|share| ask(share.session.probe(Describe)))).await;
-        for (share, answer) in self.0.iter().zip(answers) {
+        let replies =
+            tasks::join_all(self.shares.iter().map(|share| ask(share.session.probe(Describe)))).await;
+        for (share, reply) in self.shares.iter().zip(replies) {
             let actor = status.snapshot.actors.iter_mut().find(|actor| actor.name == share.session_name());
             if let Some(actor) = actor
-                && let Some((_, took)) = answer
+                && let Some(reply) = reply
             {
-                actor.answered_in_ms = Some(took.as_millis() as u64);
+                actor.answered_in_ms = Some(reply.took.as_millis() as u64);
             }
 
-            share.describe_standing(status);
+            share.describe_state(status);
             share.describe_work(status);
         }
 
-        let has_joined = self.0.iter().all(|share| share.member.standing().epoch > 0);
-        let has_problem = self.0.iter().any(|share| share.member.standing().membership_problem().is_some());
+        let has_joined = self.shares.iter().all(|share| share.member.state().epoch > 0);
+        let has_problem = self.shares.iter().any(|share| share.member.state().membership_problem().is_some());
         let state = if !has_joined {
             SessionState::Connecting
         } else if has_problem {
@@ -54,7 +55,7 @@ impl Sharing {
 
         if status.phase.is_empty() {
             let is_placed =
-                has_joined && !self.0.iter().any(|share| share.member.standing().awaits_assignment());
+                has_joined && !self.shares.iter().any(|share| share.member.state().awaits_assignment());
             let phase = if is_placed { "stable" } else { "joining" };
             status.snapshot.phase = phase.to_owned();
         }
@@ -63,36 +64,36 @@ impl Sharing {
 
 impl Share {
     /// Adds what the brokers have told the member, and its fetchers.
-    fn describe_standing(&self, status: &mut Status) {
-        let standing = self.member.standing();
+    fn describe_state(&self, status: &mut Status) {
+        let state = self.member.state();
         let config = &self.member.parts.config;
         let taken_ms = status.taken_ms;
-        status.faults.extend(standing.faults(taken_ms));
+        status.faults.extend(state.faults(taken_ms));
 
         let share = status.share.get_or_insert_default();
         share.member_ids.push(self.member.id.to_string());
-        share.lock_duration = share.lock_duration.or(standing.lock_duration);
-        share.delivery_limit = standing.settings.delivery_limit;
-        share.dead_letter_topic.clone_from(&standing.settings.dead_letter_topic);
-        share.partitions.extend(standing.partitions.clone());
+        share.lock_duration = share.lock_duration.or(state.lock_duration);
+        share.delivery_limit = state.settings.delivery_limit;
+        share.dead_letter_topic.clone_from(&state.settings.dead_letter_topic);
+        share.partitions.extend(state.partitions.clone());
 
-        let has_joined = standing.epoch > 0;
+        let has_joined = state.epoch > 0;
         status.membership.get_or_insert_with(|| GroupMembership {
             coordination: config.coordination,
             protocol: config.group_protocol,
             state: if has_joined { "stable" } else { "joining" },
             member_id: has_joined.then(|| self.member.id.to_string()),
             instance_id: None,
-            generation: has_joined.then_some(standing.epoch),
+            generation: has_joined.then_some(state.epoch),
             assignor: None,
-            coordinator: standing.coordinator.as_ref().map(|broker| broker.address().to_string()),
+            coordinator: state.coordinator.as_ref().map(|broker| broker.address().to_string()),
             is_leader: false,
-            sessions: standing.joins,
-            lost_sessions: standing.joins.saturating_sub(has_joined.into()),
+            sessions: state.joins,
+            lost_sessions: state.joins.saturating_sub(has_joined.into()),
         });
 
         let subscription = share.member_ids.len() as u32 - 1;
-        for (id, fetcher) in &standing.fetchers {
+        for (id, fetcher) in &state.fetchers {
             if fetcher.status.partitions == 0 && !fetcher.status.connected {
                 continue;
             }

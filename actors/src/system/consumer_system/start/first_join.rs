@@ -7,6 +7,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::config::ConsumerConfig;
 
 use crate::actors::coordinator::WaitRegistered;
+use crate::actors::offset_committer::Acceptance;
 use crate::actors::zk_session::{ConnectAgain, WaitConnected};
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::ZkError;
@@ -159,9 +160,9 @@ async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
     registered.map_err(JoinError::Group)?;
 
     // a transaction coordinator that is merely unavailable may come later
-    let verdict =
-        tokio::time::timeout(parts.config.socket_timeout, parts.transaction_verdict(|_| true)).await;
-    verdict.unwrap_or(Ok(())).map_err(JoinError::Output)
+    let decision = parts.transaction_acceptance(Acceptance::is_decided);
+    let accepted = tokio::time::timeout(parts.config.socket_timeout, decision).await;
+    accepted.unwrap_or(Ok(())).map_err(JoinError::Output)
 }
 
 /// Shuts a member down if its start is cancelled. Otherwise a member without a handle would keep claiming partitions.

@@ -85,7 +85,7 @@ impl Writing {
         } else {
             setup = of_buffer.with(Arc::clone(collector) as _);
         }
-        lock(&setup.ledger).letters.topics = letter_topics;
+        lock(&setup.state).letters.topics = letter_topics;
 
         Ok(Self { output, setup, transactions, direct, name, is_needed, has_letters, delays })
     }

@@ -91,8 +91,10 @@ impl Handler<GetStatus> for ConsumerSystem {
         Box::pin(async move {
             let (session, member, topics, group, committer, fetchers, mut letters, reader, added) =
                 join!(session, member, topics, group, committer, fetchers, letters, reader, added);
-            if let (Some((writer, _)), Some(direct)) = (&mut letters, &direct) {
-                writer.add(direct);
+            if let Some(writer) = &mut letters
+                && let Some(direct) = &direct
+            {
+                writer.status.add(direct);
             }
             let replies =
                 Replies { session, member, topics, group, committer, fetchers, letters, reader, streams };
@@ -100,8 +102,8 @@ impl Handler<GetStatus> for ConsumerSystem {
             let snapshot = &mut status.snapshot;
             snapshot.actors = children.into_iter().map(|child| replies.with_response_time(child)).collect();
             replies.fill(snapshot);
-            if let Some((member, _)) = &replies.member {
-                add_membership(snapshot, member, &lease);
+            if let Some(member) = &replies.member {
+                add_membership(snapshot, &member.status, &lease);
             }
 
             let (records, bytes) = registry.counted();
@@ -120,8 +122,8 @@ impl Handler<GetStatus> for ConsumerSystem {
             replies.add_faults_of_streams(&mut status);
             findings.add_to(&mut status, replies.fault_of_group());
 
-            status.membership = replies.member.map(|(member, _)| GroupMembership::new(&config, member));
-            status.output = replies.letters.map(|(writer, _)| writer.output);
+            status.membership = replies.member.map(|member| GroupMembership::new(&config, member.status));
+            status.output = replies.letters.map(|writer| writer.status.output);
             status.added = added;
 
             #[cfg(feature = "share")]
@@ -154,9 +156,8 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
     };
     let mut status = Status { group, consumer_id, snapshot, ..Status::default() };
 
-    let (resets, skipped_records) = parts.registry.skipped.totals();
-    status.skipping_resets = resets;
-    status.records_skipped_by_reset = skipped_records;
+    status.skipping_resets = parts.registry.skipped.resets();
+    status.records_skipped_by_reset = parts.registry.skipped.records();
     status.handlers = parts.streams.describe_handlers();
     status.ended_pauses = parts.registry.ended_pauses();
     status.actor_metrics = describe_actors(&parts.meter, &parts.streams);
@@ -202,43 +203,46 @@ pub(crate) fn describe_actors(system: &ActorMeter, streams: &Streams) -> Vec<Act
 pub(crate) const DESCRIBE: Duration = Duration::from_secs(1);
 
 /// An actor's status and its response time.
-type Answer<T> = Option<(T, Duration)>;
+pub(crate) struct Reply<T> {
+    status: T,
+    pub(crate) took: Duration,
+}
 
 /// Waits for an actor's status; `None` if the actor is gone or times out.
-pub(crate) async fn ask<T>(answer: impl Future<Output = Result<T, MailboxError>>) -> Answer<T> {
+pub(crate) async fn ask<T>(request: impl Future<Output = Result<T, MailboxError>>) -> Option<Reply<T>> {
     let asked = Instant::now();
-    let answer = timeout(DESCRIBE, answer).await.ok()?.ok()?;
-    Some((answer, asked.elapsed()))
+    let status = timeout(DESCRIBE, request).await.ok()?.ok()?;
+    Some(Reply { status, took: asked.elapsed() })
 }
 
 struct Replies {
-    session: Answer<SessionStatus>,
-    member: Answer<MembershipStatus>,
-    topics: Answer<TopicMetadataStatus>,
-    group: Answer<GroupStatus>,
-    committer: Answer<CommitterStatus>,
-    fetchers: Answer<FetchingStatus>,
-    letters: Answer<dead_letters::WriterStatus>,
-    reader: Answer<u64>,
+    session: Option<Reply<SessionStatus>>,
+    member: Option<Reply<MembershipStatus>>,
+    topics: Option<Reply<TopicMetadataStatus>>,
+    group: Option<Reply<GroupStatus>>,
+    committer: Option<Reply<CommitterStatus>>,
+    fetchers: Option<Reply<FetchingStatus>>,
+    letters: Option<Reply<dead_letters::WriterStatus>>,
+    reader: Option<Reply<u64>>,
     streams: Vec<StreamStatus>,
 }
 
 impl Replies {
     /// Adds the time that the child has taken to reply, if it has.
     fn with_response_time(&self, child: status::ActorStatus) -> status::ActorStatus {
-        fn took<T>(answer: &Answer<T>) -> Option<Duration> {
-            answer.as_ref().map(|(_, took)| *took)
+        fn took<T>(reply: Option<&Reply<T>>) -> Option<Duration> {
+            reply.map(|reply| reply.took)
         }
 
         let took = match child.name.as_str() {
-            children::SESSION => took(&self.session),
-            children::GROUP_SESSION => took(&self.member),
-            children::METADATA => took(&self.topics),
-            children::FETCHERS => took(&self.fetchers),
-            children::COORDINATOR => took(&self.group),
-            children::COMMITTER => took(&self.committer),
-            children::WRITER | children::DIRECT_WRITER | children::LETTERS => took(&self.letters),
-            children::GROUP_READER => took(&self.reader),
+            children::SESSION => took(self.session.as_ref()),
+            children::GROUP_SESSION => took(self.member.as_ref()),
+            children::METADATA => took(self.topics.as_ref()),
+            children::FETCHERS => took(self.fetchers.as_ref()),
+            children::COORDINATOR => took(self.group.as_ref()),
+            children::COMMITTER => took(self.committer.as_ref()),
+            children::WRITER | children::DIRECT_WRITER | children::LETTERS => took(self.letters.as_ref()),
+            children::GROUP_READER => took(self.reader.as_ref()),
             queue => {
                 let stream = queue.strip_prefix(children::STREAM);
                 self.streams.iter().any(|alive| stream == Some(&alive.name)).then_some(Duration::ZERO)
@@ -250,8 +254,8 @@ impl Replies {
 
     /// The fault that the rebalance coordinator reports, or else that of the session with the group coordinator.
     fn fault_of_group(&self) -> Option<Fault> {
-        let of_rebalance = self.group.as_ref().and_then(|(group, _)| group.failing.as_ref());
-        let of_session = self.member.as_ref().and_then(|(member, _)| member.failing.as_ref());
+        let of_rebalance = self.group.as_ref().and_then(|group| group.status.failing.as_ref());
+        let of_session = self.member.as_ref().and_then(|member| member.status.failing.as_ref());
 
         match (of_rebalance, of_session) {
             // both report a member that cannot join
@@ -273,19 +277,21 @@ impl Replies {
 
     /// Copies the replies into the snapshot.
     fn fill(&self, snapshot: &mut StatusSnapshot) {
-        snapshot.topic_metadata = self.topics.as_ref().map(|(topics, _)| describe_topics(topics));
-        snapshot.session = self.session.as_ref().map(|(session, _)| describe_session(session));
-        if let Some((group, _)) = &self.group {
+        snapshot.topic_metadata = self.topics.as_ref().map(|topics| describe_topics(&topics.status));
+        snapshot.session = self.session.as_ref().map(|session| describe_session(&session.status));
+        if let Some(Reply { status: group, .. }) = &self.group {
             describe_group(snapshot, group);
         }
-        if let Some((fetching, _)) = &self.fetchers {
+        if let Some(Reply { status: fetching, .. }) = &self.fetchers {
             describe_fetching(snapshot, fetching);
         }
 
-        snapshot.commits =
-            self.committer.as_ref().map(|(committer, _)| describe_commits(committer, &snapshot.partitions));
+        snapshot.commits = self
+            .committer
+            .as_ref()
+            .map(|committer| describe_commits(&committer.status, &snapshot.partitions));
 
-        let letters = self.letters.as_ref().map(|(writer, _)| &writer.letters);
+        let letters = self.letters.as_ref().map(|writer| &writer.status.letters);
         snapshot.dead_letters = letters.filter(|letters| !letters.topics.is_empty()).cloned();
         snapshot.streams = self.streams.iter().map(describe_stream).collect();
     }

@@ -5,7 +5,9 @@ use kafka_troupe_proto::schemas::status::v1 as status;
 
 use super::Status;
 use crate::base::clock::millis;
-use crate::data::registry::{Halt, HaltReason, NO_OFFSET, Outbox, OwnedPartition, Retried, TopicRegistry};
+use crate::data::registry::{
+    Halt, HaltReason, NO_OFFSET, Outbox, OutputReport, OwnedPartition, Retried, TopicRegistry,
+};
 use crate::system::consumer_system::Parts;
 use crate::system::consumer_system::monitor::Monitor;
 
@@ -55,8 +57,8 @@ fn describe(registry: &TopicRegistry, claim: &OwnedPartition) -> status::OwnedPa
         lag: claim.lag(),
         records,
         bytes,
-        unfetched_since_ms: fetch_failure.as_ref().map_or(0, |(since, _)| millis(*since)),
-        unfetched: fetch_failure.map_or_else(String::new, |(_, why)| why),
+        unfetched_since_ms: fetch_failure.as_ref().map_or(0, |failure| millis(failure.since)),
+        unfetched: fetch_failure.map_or_else(String::new, |failure| failure.why),
         committed_ms: claim.commits.committed_ms(),
         halted: claim.halts().iter().map(|(reason, _)| reason.as_str().to_owned()).collect(),
     }
@@ -146,7 +148,7 @@ struct UnstoredOutput {
 }
 
 fn unstored_output(outbox: &Outbox) -> Option<UnstoredOutput> {
-    let (wait, is_failing) = outbox.report()?;
+    let OutputReport { wait, is_failing } = outbox.report()?;
     if outbox.reports_letter() {
         return None;
     }

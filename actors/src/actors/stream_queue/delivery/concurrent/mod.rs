@@ -18,7 +18,7 @@ use super::factory::DriverParts;
 use super::gate_guard::FENCED_RETRY;
 use super::handler::{RecordCallee, RecordDriver};
 use super::in_flight::{
-    Attempts, Awaited, Intake, Memory, OVERHEAD, OnDrain, Outcome, Part, Pending, RecordRun, Size,
+    Attempts, Awaited, Blame, Intake, Memory, OVERHEAD, OnDrain, Pending, PendingOutcome, RecordRun, Size,
 };
 use crate::actors::stream_queue::queue::holding_back::{lacks_room, room_for_output};
 use crate::actors::stream_queue::queue::turn::{OwnTurns, TURN};
@@ -120,9 +120,9 @@ impl ConcurrentDriver {
             self.should_refill = !has_unpolled;
 
             match polled {
-                Poll::Ready((taken, Outcome::Answer(result))) => self.answered(taken, result),
-                Poll::Ready((taken, Outcome::Time)) => self.windows.make_ready(taken),
-                Poll::Ready((taken, Outcome::Letter)) => self.retire(&taken),
+                Poll::Ready((taken, PendingOutcome::Answer(result))) => self.answered(taken, result),
+                Poll::Ready((taken, PendingOutcome::Time)) => self.windows.make_ready(taken),
+                Poll::Ready((taken, PendingOutcome::Letter)) => self.retire(&taken),
                 Poll::Pending => {}
             }
             return Poll::Ready(());
@@ -276,7 +276,7 @@ impl ConcurrentDriver {
                 self.intake.claims.answered(extent);
                 let claim = Arc::clone(taken.claim());
                 let is_safe = async move {
-                    claim.positions.until(|positions| !positions.is_behind_letter(offset)).await
+                    claim.positions.until(|positions| !positions.is_behind_letter(offset)).await;
                 };
                 Awaited::event(is_safe, taken.claim(), round)
             }
@@ -404,8 +404,8 @@ impl Drop for ConcurrentDriver {
             }
         };
 
-        for (taken, part) in self.pending.cancel() {
-            note(taken, part == Part::Cause);
+        for cancelled in self.pending.cancel() {
+            note(cancelled.records, cancelled.blame == Blame::Cause);
         }
         while let Some(taken) = self.windows.next_ready() {
             note(taken, false);

@@ -20,7 +20,7 @@ use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::delivery::in_flight::{
-    Awaited, Intake, Memory, OnDrain, Part, RecordRun, Size,
+    Awaited, Blame, Cancelled, Intake, Memory, OnDrain, RecordRun, Size,
 };
 use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome, Marks};
 use crate::base::failure_log::log_failure;
@@ -394,12 +394,12 @@ impl Batches {
 
     /// Leaves the failures to the next handler instance. A batch that may have ended this one is split, but a single record
     /// is blamed only if no other call can be the cause.
-    pub(super) fn close(&mut self, cancelled: &[(Work, Part)]) {
+    pub(super) fn close(&mut self, cancelled: &[Cancelled<Work>]) {
         let waiting = self.backlog.runs().chain(self.ready.iter().map(Box::as_ref));
         let mut failed: Vec<_> = waiting.flat_map(|queued| queued.for_next_instance(None)).collect();
 
-        let possible_causes = cancelled.iter().filter(|(_, part)| *part == Part::Suspect).count();
-        for (work, part) in cancelled {
+        let possible_causes = cancelled.iter().filter(|call| call.blame == Blame::PossibleCause).count();
+        for Cancelled { records: work, blame } in cancelled {
             let runs = match work {
                 Work::Batch(runs) => &runs[..],
                 Work::Alone(alone) => std::slice::from_ref(&**alone),
@@ -407,10 +407,10 @@ impl Batches {
             let count: usize = runs.iter().map(QueuedRun::len).sum();
 
             let is_only_batch = possible_causes == 1 && matches!(work, Work::Batch(_));
-            let is_fatal = match part {
-                Part::Cause => true,
-                Part::Suspect => count > 1 || is_only_batch,
-                Part::Bystander => false,
+            let is_fatal = match blame {
+                Blame::Cause => true,
+                Blame::PossibleCause => count > 1 || is_only_batch,
+                Blame::NotCause => false,
             };
             let fatal_batch = is_fatal.then_some(count);
             failed.extend(runs.iter().flat_map(|queued| queued.for_next_instance(fatal_batch)));

@@ -14,7 +14,7 @@ use tokio::task::coop::has_budget_remaining;
 
 use super::factory::DriverParts;
 use super::gate_guard::FENCED_RETRY;
-use super::in_flight::{Awaited, OnDrain, Outcome, Pending};
+use super::in_flight::{Awaited, OnDrain, Pending, PendingOutcome};
 use crate::actors::stream_queue::queue::turn::OwnTurns;
 use crate::data::record::HandlerError;
 use crate::data::registry::Gate;
@@ -155,7 +155,7 @@ impl GatheringDriver {
                 };
                 match decoded {
                     Ok(()) => self.call(Work::Alone(alone), callee),
-                    Err(error) => self.ended(Work::Alone(alone), Outcome::Answer(Err(error))),
+                    Err(error) => self.ended(Work::Alone(alone), PendingOutcome::Answer(Err(error))),
                 }
             }
         }
@@ -166,20 +166,20 @@ impl GatheringDriver {
         self.pending.timer.interrupt();
         let answer = self.pending.call(work, callee, |callee, _, traced| Ok(callee.call_with_batch(traced)));
         if let Some((work, result)) = answer {
-            self.ended(work, Outcome::Answer(result));
+            self.ended(work, PendingOutcome::Answer(result));
         }
     }
 
     /// Continues after a call or a wait.
-    fn ended(&mut self, work: Work, outcome: Outcome) {
+    fn ended(&mut self, work: Work, outcome: PendingOutcome) {
         match (work, outcome) {
-            (Work::Batch(batch), Outcome::Answer(result)) => self.batches.answered(batch, result),
-            (Work::Batch(_), Outcome::Time | Outcome::Letter) => {
+            (Work::Batch(batch), PendingOutcome::Answer(result)) => self.batches.answered(batch, result),
+            (Work::Batch(_), PendingOutcome::Time | PendingOutcome::Letter) => {
                 unreachable!("a batch waits only for its call")
             }
-            (Work::Alone(alone), Outcome::Time) => self.batches.ready.push_back(alone),
-            (Work::Alone(alone), Outcome::Letter) => self.batches.retire(&alone),
-            (Work::Alone(mut alone), Outcome::Answer(result)) => {
+            (Work::Alone(alone), PendingOutcome::Time) => self.batches.ready.push_back(alone),
+            (Work::Alone(alone), PendingOutcome::Letter) => self.batches.retire(&alone),
+            (Work::Alone(mut alone), PendingOutcome::Answer(result)) => {
                 self.batches.end_attempt(std::slice::from_mut(&mut alone), result.is_ok());
                 match result {
                     Ok(()) => self.batches.retire(&alone),

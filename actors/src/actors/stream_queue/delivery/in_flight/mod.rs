@@ -37,7 +37,7 @@ use claims::{ChunkStart, Claims, GateCheck};
 pub(super) use claims::{Extent, OnDrain, Origin};
 pub(crate) use failed::{Attempts, decode};
 pub(super) use memory::{HeldBytes, Memory, OVERHEAD};
-pub(crate) use pending::{Awaited, Outcome, Part, Pending};
+pub(crate) use pending::{Awaited, Blame, Cancelled, Pending, PendingOutcome};
 pub(super) use run::{RecordRun, Size};
 
 /// Takes a stream's records from its chunks, one turn at a time, and settles them.
@@ -49,7 +49,7 @@ pub(super) struct Intake {
     pub(super) policy: Executor,
     queue: Address<StreamQueue>,
     /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
-    life: u64,
+    instance: u64,
     options: ReadOptions,
     tally: Tally,
     /// Reuses its buffers for every batch.
@@ -77,7 +77,7 @@ pub(super) struct CurrentTurn<'a> {
 impl Intake {
     pub(super) fn new(parts: DriverParts) -> Self {
         let policy = parts.executor();
-        let DriverParts { queue, options, tally, life, known, handling, running, .. } = parts;
+        let DriverParts { queue, options, tally, instance, known, handling, running, .. } = parts;
 
         Self {
             handling,
@@ -86,7 +86,7 @@ impl Intake {
             policy,
             source: Source::Asking(queue.send(NextChunk)),
             queue,
-            life,
+            instance,
             options,
             tally,
             decompressor: options.decompressor(),
@@ -219,7 +219,7 @@ impl Intake {
     pub(super) fn close(&mut self, failed: Vec<FailedWith>) {
         self.claims.clear();
         if !self.has_ended() {
-            self.queue.do_send(HandlerGone::new(self.life, failed));
+            self.queue.do_send(HandlerGone::new(self.instance, failed));
         }
     }
 }

@@ -111,7 +111,7 @@ impl Drop for HeldKey {
 }
 
 /// How a call or a wait has ended.
-pub(crate) enum Outcome {
+pub(crate) enum PendingOutcome {
     Answer(HandlerResult),
     Time,
     Letter,
@@ -295,7 +295,10 @@ impl<T> Pending<T> {
 
     /// Polls the next call or wait that is new or was woken. Returns `None` if there is none.
     #[inline]
-    pub(crate) fn poll_next(&mut self, callee: &mut (impl Callee + ?Sized)) -> Option<Poll<(T, Outcome)>> {
+    pub(crate) fn poll_next(
+        &mut self,
+        callee: &mut (impl Callee + ?Sized),
+    ) -> Option<Poll<(T, PendingOutcome)>> {
         let slot = self.slots.next_woken()?;
         let (entry, waker) = self.slots.get_mut(slot);
         let task = &mut Task::from_waker(waker);
@@ -307,13 +310,15 @@ impl<T> Pending<T> {
                 Poll::Ready(result) => {
                     self.timer.end(*began);
                     self.calls -= 1;
-                    Poll::Ready(Outcome::Answer(result))
+                    Poll::Ready(PendingOutcome::Answer(result))
                 }
                 Poll::Pending => Poll::Pending,
             },
-            EntryState::Waiting(Awaited::Time(time)) => time.as_mut().poll(task).map(|()| Outcome::Time),
+            EntryState::Waiting(Awaited::Time(time)) => {
+                time.as_mut().poll(task).map(|()| PendingOutcome::Time)
+            }
             EntryState::Waiting(Awaited::Letter(letter)) => {
-                letter.as_mut().poll(task).map(|()| Outcome::Letter)
+                letter.as_mut().poll(task).map(|()| PendingOutcome::Letter)
             }
             EntryState::Calling => Poll::Pending,
         };
@@ -324,8 +329,8 @@ impl<T> Pending<T> {
         Some(Poll::Ready((records, outcome)))
     }
 
-    /// Cancels everything when the handler has ended. Returns the records, with their part in that end.
-    pub(crate) fn cancel(&mut self) -> Vec<(T, Part)> {
+    /// Cancels everything when the handler has ended. Returns the records, with their blame for that end.
+    pub(crate) fn cancel(&mut self) -> Vec<Cancelled<T>> {
         let slots = std::mem::take(&mut self.slots);
         let is_alone = slots.len() == 1;
 
@@ -335,25 +340,31 @@ impl<T> Pending<T> {
                 self.timer.end(began);
             }
 
-            let part = match (self.active, state) {
-                (Some(active), _) if active == slot => Part::Cause,
-                (None, EntryState::Called { .. }) if is_alone => Part::Cause,
-                (None, EntryState::Called { .. }) => Part::Suspect,
-                _ => Part::Bystander,
+            let blame = match (self.active, state) {
+                (Some(active), _) if active == slot => Blame::Cause,
+                (None, EntryState::Called { .. }) if is_alone => Blame::Cause,
+                (None, EntryState::Called { .. }) => Blame::PossibleCause,
+                _ => Blame::NotCause,
             };
-            cancelled.push((records, part));
+            cancelled.push(Cancelled { records, blame });
         }
         cancelled
     }
 }
 
-/// The part that a call or a wait has had in the end of its handler.
+/// The records of a call or a wait that was pending when its handler ended.
+pub(crate) struct Cancelled<T> {
+    pub(crate) records: T,
+    pub(crate) blame: Blame,
+}
+
+/// Whether a call or a wait has caused the end of its handler.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum Blame {
     /// The call was running at that moment, or nothing else was pending.
     Cause,
     /// The call was pending, and no cause is known.
-    Suspect,
+    PossibleCause,
     /// It was a wait, or another call is the cause.
-    Bystander,
+    NotCause,
 }

@@ -37,7 +37,7 @@ struct LoadedActor {
 /// Loads an actor, and runs it with its driver. The end of the claim cancels the load.
 pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
     let Some(claim) = parts.claim.clone() else { return };
-    let life = parts.life;
+    let instance = parts.instance;
 
     let loaded = tokio::select! {
         biased;
@@ -48,13 +48,13 @@ pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
         Ok(loaded) => loaded,
         Err(why) => {
             report(&parts.handling.log, &claim, why);
-            parts.queue.do_send(HandlerGone::new(life, Vec::new()));
+            parts.queue.do_send(HandlerGone::new(instance, Vec::new()));
             return;
         }
     };
 
     // The stream answers with another claim if it has moved the partition to the start offset.
-    let loaded = Loaded { partition: claim.topic_partition.clone(), life, start };
+    let loaded = Loaded { partition: claim.topic_partition.clone(), instance, start };
     let Ok(Some(Admission { claim, known })) = parts.queue.send(loaded).await else { return };
     claim.actor.succeeded(ActorStep::Load);
 

@@ -29,10 +29,10 @@ pub use api::{Flush, PartitionClaim, Receipt};
 pub(crate) use loading::{Load, load_and_run};
 
 /// The stream's record of one partition's actor.
-pub(crate) struct Place {
+pub(crate) struct PartitionActorEntry {
     pub(crate) claim: Arc<OwnedPartition>,
     /// The number of the actor's current instance, which no other actor of the stream has.
-    pub(crate) life: u64,
+    pub(crate) instance: u64,
     /// The actor's request, while no chunk is ready.
     pub(crate) waiting: Option<Request>,
     /// The claim is being replaced by one at the offset that the actor has chosen.
@@ -52,7 +52,7 @@ pub(crate) struct Claimed(pub(crate) TopicPartition);
 #[rtype(result = "Option<Admission>")]
 struct Loaded {
     partition: TopicPartition,
-    life: u64,
+    instance: u64,
     /// The offset at which the actor wants to start.
     start: Option<i64>,
 }
@@ -65,10 +65,10 @@ struct Admission {
     known: KnownFailures,
 }
 
-impl Place {
+impl PartitionActorEntry {
     /// Whether this instance of the actor is the current one, and its claim has not ended.
-    fn is_current(&self, life: u64) -> bool {
-        self.life == life && !self.claim.gate.is_closed()
+    fn is_current(&self, instance: u64) -> bool {
+        self.instance == instance && !self.claim.gate.is_closed()
     }
 }
 
@@ -78,18 +78,18 @@ impl StreamQueue {
     }
 
     /// Starts an actor if the partition's current claim is this stream's and has none.
-    pub(crate) fn place_actor(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
+    pub(crate) fn ensure_partition_actor(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
         if !self.has_partition_actors() {
             return;
         }
 
-        if let Some(place) = self.places.get(partition) {
-            if place.is_seeking || !place.claim.gate.is_closed() {
+        if let Some(entry) = self.partition_actors.get(partition) {
+            if entry.is_seeking || !entry.claim.gate.is_closed() {
                 return;
             }
-            self.known.forget(&place.claim);
+            self.known.forget(&entry.claim);
         }
-        self.places.remove(partition);
+        self.partition_actors.remove(partition);
 
         if let Some(claim) = self.parts.registry.get(partition)
             && Arc::ptr_eq(&claim.credit, &self.parts.credit)
@@ -98,25 +98,26 @@ impl StreamQueue {
         {
             let budget = RestartBudget::default();
             let loading = Some(Wait::begin(&claim, &Address::of(ctx)));
-            let place = Place { claim, life: 0, waiting: None, is_seeking: false, loading, budget };
-            self.places.insert(partition.clone(), place);
+            let entry =
+                PartitionActorEntry { claim, instance: 0, waiting: None, is_seeking: false, loading, budget };
+            self.partition_actors.insert(partition.clone(), entry);
             self.launch_actor(partition, ctx);
         }
 
         // Each partition gets only its share, because an actor that hangs keeps its chunks, which cannot be evicted.
-        self.parts.credit.divide_among(self.places.len());
+        self.parts.credit.divide_among(self.partition_actors.len());
     }
 
     /// Begins to load a new instance of the partition's actor.
     fn launch_actor(&mut self, partition: &TopicPartition, ctx: &mut Context<Self>) {
-        let Some(place) = self.places.get_mut(partition) else { return };
+        let Some(entry) = self.partition_actors.get_mut(partition) else { return };
         let Some(factory) = &self.parts.handler else { return };
 
-        self.life += 1;
-        place.life = self.life;
+        self.instance += 1;
+        entry.instance = self.instance;
 
-        let mut parts = factory.parts(Address::of(ctx), &self.parts, self.life, KnownFailures::default());
-        parts.claim = Some(Arc::clone(&place.claim));
+        let mut parts = factory.parts(Address::of(ctx), &self.parts, self.instance, KnownFailures::default());
+        parts.claim = Some(Arc::clone(&entry.claim));
         parts.decompressor = Arc::clone(&self.decompressor);
         factory.launch(parts);
     }
@@ -157,15 +158,15 @@ impl StreamQueue {
             }
         };
 
-        let place = self.places.get_mut(partition)?;
-        place.is_seeking = false;
+        let entry = self.partition_actors.get_mut(partition)?;
+        entry.is_seeking = false;
         let Some(new) = new.filter(|new| !new.gate.is_closed()) else {
-            self.place_actor(partition, ctx);
+            self.ensure_partition_actor(partition, ctx);
             return None;
         };
-        place.claim = Arc::clone(&new);
-        place.loading = None;
-        let life = place.life;
+        entry.claim = Arc::clone(&new);
+        entry.loading = None;
+        let instance = entry.instance;
 
         let known = self.known.carry_over(old, &new);
         new.problems.inherit_retries(&old.problems);
@@ -185,7 +186,7 @@ impl StreamQueue {
             loading::report(&self.failure_log(), &new, why);
 
             self.last_ending = Ending::Unknown;
-            self.actor_gone(life, Vec::new(), ctx);
+            self.actor_gone(instance, Vec::new(), ctx);
             return None;
         }
 
@@ -194,14 +195,16 @@ impl StreamQueue {
     }
 
     /// Recreates an actor that has ended or has failed to load, after a backoff.
-    pub(crate) fn actor_gone(&mut self, life: u64, failed: Vec<FailedWith>, ctx: &mut Context<Self>) {
-        let Some(place) = self.places.values_mut().find(|place| place.is_current(life)) else { return };
-        let loading = Wait::begin(&place.claim, &Address::of(ctx));
-        place.waiting = None;
-        place.loading = Some(loading);
-        let claim = Arc::clone(&place.claim);
+    pub(crate) fn actor_gone(&mut self, instance: u64, failed: Vec<FailedWith>, ctx: &mut Context<Self>) {
+        let Some(entry) = self.partition_actors.values_mut().find(|entry| entry.is_current(instance)) else {
+            return;
+        };
+        let loading = Wait::begin(&entry.claim, &Address::of(ctx));
+        entry.waiting = None;
+        entry.loading = Some(loading);
+        let claim = Arc::clone(&entry.claim);
 
-        let delay = restart_delay(&self.known, &failed, &mut place.budget);
+        let delay = restart_delay(&self.known, &failed, &mut entry.budget);
         self.note_restart(failed, delay, claim.actor_failure().is_some());
 
         let has_restarted = claim.restart_delivery();
@@ -222,7 +225,7 @@ impl Handler<Claimed> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, Claimed(partition): Claimed, ctx: &mut Self::Context) {
-        self.place_actor(&partition, ctx);
+        self.ensure_partition_actor(&partition, ctx);
 
         // Unlike `HaltsChanged`, this does not resume a stream that the failure policy has stopped.
         if let Some(claim) = self.parts.registry.get(&partition)
@@ -238,18 +241,22 @@ impl Handler<Claimed> for StreamQueue {
 impl Handler<Loaded> for StreamQueue {
     type Result = ResponseActFuture<Self, Option<Admission>>;
 
-    fn handle(&mut self, Loaded { partition, life, start }: Loaded, ctx: &mut Self::Context) -> Self::Result {
-        let place = self.places.get_mut(&partition).filter(|place| place.is_current(life));
-        let Some(place) = place else { return Box::pin(fut::ready(None)) };
+    fn handle(
+        &mut self,
+        Loaded { partition, instance, start }: Loaded,
+        ctx: &mut Self::Context,
+    ) -> Self::Result {
+        let entry = self.partition_actors.get_mut(&partition).filter(|entry| entry.is_current(instance));
+        let Some(entry) = entry else { return Box::pin(fut::ready(None)) };
 
-        let claim = Arc::clone(&place.claim);
+        let claim = Arc::clone(&entry.claim);
         let acked = claim.positions.acked();
         let start = start.map(|offset| first_wanted(&claim, offset, acked)).filter(|offset| *offset != acked);
 
         // With transactions, only a claim without a position commits its start offset.
         let is_seeking = start.is_some() && claim.rewind_position().is_none();
-        place.is_seeking = is_seeking;
-        place.loading = None;
+        entry.is_seeking = is_seeking;
+        entry.loading = None;
 
         let delivered = self.delivered();
         self.report.lock().endings.made(delivered, None);
@@ -264,7 +271,7 @@ impl Handler<Loaded> for StreamQueue {
                 if !is_replaying {
                     // An offset reset has moved the claim, so the actor must load again.
                     self.last_ending = Ending::Unknown;
-                    self.actor_gone(life, Vec::new(), ctx);
+                    self.actor_gone(instance, Vec::new(), ctx);
                     return Box::pin(fut::ready(None));
                 }
 

@@ -15,7 +15,7 @@ use super::seeking::{NOTHING_HELD, TakenBack};
 use crate::actors::stream_queue::delivery::ALL_OFFSETS;
 use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
-use crate::data::registry::{Credit, Habit, OwnedPartition, Puller};
+use crate::data::registry::{AckStyle, Credit, OwnedPartition, Puller};
 
 /// Acknowledges one pulled record or batch, from any task or thread and in any order. Created by [`Record::ack_token`].
 ///
@@ -45,7 +45,7 @@ impl AckToken {
         let (claim, attempt) = source.ok_or(AckTokenError)?;
         let puller = claim.credit.puller.get().ok_or(AckTokenError)?;
 
-        puller.shows(Habit::Tokens);
+        puller.note_ack_style(AckStyle::Tokens);
         claim.tokens.fetch_add(1, SeqCst);
         Ok(Self { claim: Arc::downgrade(claim), offsets, attempt })
     }
@@ -161,8 +161,8 @@ impl OpenRecords {
         let is_full = last_claim
             .as_ref()
             .is_some_and(|claim| claim.is_transactional() && claim.positions.is_out_of_room());
-        if state.habit == Habit::Unknown && (open >= puller.max_open || is_full) {
-            state.habit = Habit::Pulls;
+        if state.ack_style == AckStyle::Unknown && (open >= puller.max_open || is_full) {
+            state.ack_style = AckStyle::Pulls;
             tracing::warn!(
                 stream = puller.stream,
                 open,
@@ -170,13 +170,13 @@ impl OpenRecords {
             );
         }
 
-        let habit = state.habit;
+        let ack_style = state.ack_style;
         drop(state);
 
-        match (habit, last_claim) {
-            (Habit::Pulls, _) => self.close_all(),
+        match (ack_style, last_claim) {
+            (AckStyle::Pulls, _) => self.close_all(),
             // Without tokens, a pull means that the attempt at the previous record has succeeded.
-            (Habit::Unknown | Habit::Acks, Some(claim)) => claim.positions.succeed(ALL_OFFSETS),
+            (AckStyle::Unknown | AckStyle::Acks, Some(claim)) => claim.positions.succeed(ALL_OFFSETS),
             _ => {}
         }
 
@@ -205,7 +205,7 @@ impl OpenRecords {
 
     /// Acknowledges all records pulled so far.
     pub(crate) fn ack(&mut self) {
-        self.puller().shows(Habit::Acks);
+        self.puller().note_ack_style(AckStyle::Acks);
         self.close_all();
     }
 

@@ -260,7 +260,7 @@ impl KafkaStream {
 
             // Name the input here, because the application may seek before the queue has read its mailbox.
             let input = claim.blocking_input(error.offset..error.resume_at, &error.why, 1);
-            claim.name(input);
+            claim.remember_named(input);
 
             self.queue.do_send(ChunkFailed { partition: claim, error: error.clone() });
         }

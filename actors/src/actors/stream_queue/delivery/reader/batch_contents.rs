@@ -11,7 +11,7 @@ use super::{ChunkReader, OpenBatch, ReadStep, next_unusual};
 use crate::data::record::SharedBatch;
 use crate::data::record::batch::{BatchContents, Segment};
 use crate::data::record::decoder::DecodeError;
-use crate::data::record::findings::{End, Findings};
+use crate::data::record::findings::{BatchEnd, BatchFindings};
 use crate::data::registry::{Gate, NO_OFFSET};
 
 /// A batch ends early once it holds this many decompressed bytes.
@@ -21,15 +21,15 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 pub(super) struct HeldBatch {
     pub(super) first: i64,
     /// The end as it was collected. An undecodable record can make the batch [end](Self::end) earlier.
-    whole: End,
+    whole: BatchEnd,
     /// Includes the records' framing.
     bytes: u64,
-    findings: Arc<Findings>,
+    findings: Arc<BatchFindings>,
 }
 
 impl HeldBatch {
     /// Where the batch ends. Must not be called while the handler has it.
-    pub(super) fn end(&self) -> End {
+    pub(super) fn end(&self) -> BatchEnd {
         self.findings.settle().unwrap_or(self.whole)
     }
 }
@@ -87,7 +87,7 @@ impl ChunkReader {
         let findings = Arc::default();
         self.held_batch = Some(HeldBatch {
             first,
-            whole: End { next, records },
+            whole: BatchEnd { next, records },
             bytes: bytes as u64,
             findings: Arc::clone(&findings),
         });
@@ -122,20 +122,20 @@ impl ChunkReader {
 
             // The batch can stay if all its records precede the omitted one. It can also stay if an unreadable record
             // comes first, because no iterator gets past that.
-            let (before, readable_until) = self.records_between(decompressor, self.from, omitted);
-            if before.len() >= collected.records as usize || readable_until < omitted {
+            let before = self.records_between(decompressor, self.from, omitted);
+            if before.records.len() >= collected.records as usize || before.end < omitted {
                 return Some(collected);
             }
 
             // Collect again: a batch that ends before the omitted record, or one that begins after it.
-            if before.is_empty() {
+            if before.records.is_empty() {
                 let is_given_up = self.chunk.omits(omitted, &mut self.next_omitted);
                 if is_given_up {
                     self.from = self.from.max(omitted + 1);
                     self.advance_to(self.from);
                 }
             } else {
-                max_records = before.len() as u32;
+                max_records = before.records.len() as u32;
             }
             self.restart_at(self.from);
 
@@ -241,7 +241,7 @@ impl ChunkReader {
     /// handler's `Ok` then covers only 0 to 4, and the next batch begins at 5.
     pub(crate) fn ack_batch(&mut self) -> u32 {
         let Some(batch) = self.held_batch.take() else { return 0 };
-        let End { next, records } = batch.end();
+        let BatchEnd { next, records } = batch.end();
         let bytes = batch.bytes * u64::from(records) / u64::from(batch.whole.records);
 
         if next < batch.whole.next {

@@ -94,6 +94,13 @@ pub(crate) enum ReadStep<T> {
     End,
 }
 
+/// The result of [`ChunkReader::records_between`].
+pub(crate) struct Reread {
+    pub(crate) records: Vec<Record>,
+    /// The offset to continue at. It is before the requested end if the chunk ends or becomes unreadable earlier.
+    pub(crate) end: i64,
+}
+
 impl ChunkReader {
     pub(crate) fn new(chunk: FetchedChunk, options: &ReadOptions) -> Self {
         // Not the delivered position: if record 5 has failed in an earlier turn, that is 6, but 5 must come again.
@@ -337,15 +344,9 @@ impl ChunkReader {
         }
     }
 
-    /// Rereads the records in `offset..next`. Also returns the offset to continue at, which is before `next` if the
-    /// chunk ends or becomes unreadable earlier.
+    /// Rereads the records in `offset..next`.
     #[cold]
-    pub(crate) fn records_between(
-        &self,
-        decompressor: &mut Decompressor,
-        offset: i64,
-        next: i64,
-    ) -> (Vec<Record>, i64) {
+    pub(crate) fn records_between(&self, decompressor: &mut Decompressor, offset: i64, next: i64) -> Reread {
         // A chunk that was fetched again may end earlier than the one that failed.
         let next = next.min(self.chunk.next_offset);
         let starts_at_held_record = self.held_record.is_some_and(|held| held.offset == offset);
@@ -359,7 +360,7 @@ impl ChunkReader {
             }
             _ => for_each_record(&self.chunk, &self.options, decompressor, offset..next, keep),
         };
-        (records, end)
+        Reread { records, end }
     }
 
     /// Repositions the reader at `offset`.

@@ -161,7 +161,7 @@ impl Unattached {
 impl Drop for Unattached {
     fn drop(&mut self) {
         if let Some(parts) = self.0.take() {
-            parts.queue.do_send(HandlerGone::new(parts.life, Vec::new()));
+            parts.queue.do_send(HandlerGone::new(parts.instance, Vec::new()));
         }
     }
 }

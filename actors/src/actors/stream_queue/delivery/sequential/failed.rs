@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::{Driver, DriverState};
 use crate::actors::stream_queue::Failure;
-use crate::actors::stream_queue::delivery::reader::FailedBatch;
-use crate::actors::stream_queue::failure::known_failures::FailedWith;
+use crate::actors::stream_queue::delivery::reader::{FailedBatch, Reread};
+use crate::actors::stream_queue::failure::known_failures::{FailedWith, LastFailure};
 use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
 use crate::base::failure_log::log_failure;
@@ -66,7 +66,7 @@ impl Driver {
         if let Some(first) = first_delivered
             && first < offset
         {
-            let (acked, _) = reader.records_between(&mut self.decompressor, first, offset);
+            let acked = reader.records_between(&mut self.decompressor, first, offset).records;
             self.tally.add_all(u32::try_from(acked.len()).unwrap_or(u32::MAX));
         }
 
@@ -93,9 +93,8 @@ impl Driver {
     /// fails. The total is dropped with the call, so a retry in the same actor would leave those records in no total.
     fn end_actor(&mut self, failed: FailedWith, error: &HandlerError) {
         let mut failed = failed.after(self.failing.as_ref());
-        let partition = &failed.partition.topic_partition;
-        let place = (partition, failed.offset);
-        failed.marks.add(&self.handling, place, failed.failures, error);
+        let partition = &failed.claim.topic_partition;
+        failed.marks.add(&self.handling, partition, failed.offset, failed.failures, error);
 
         let why = format!("{error:#}");
         let message =
@@ -103,11 +102,12 @@ impl Driver {
         log_failure!(self.handling.log, warn, message, &why, partition = %partition, offset = failed.offset, why);
 
         // The successor counts neither the error nor its retry.
-        let would_retry = failed.marks.would_retry(&self.handling, place, failed.failures);
+        let would_retry = failed.marks.would_retry(&self.handling, partition, failed.offset, failed.failures);
         self.handling.meter.failed(Cause::Error(error), would_retry);
 
         self.resume_at(failed.offset);
-        self.failing = Some(FailedWith { last: Some((why, Instant::now())), ..failed });
+        let last = Some(LastFailure { why, at: Instant::now() });
+        self.failing = Some(FailedWith { last, ..failed });
         self.state = DriverState::ActorInvalid;
     }
 
@@ -124,7 +124,8 @@ impl Driver {
             return false;
         }
 
-        let (before, next) = reader.records_between(&mut self.decompressor, offset, undecodable);
+        let Reread { records: before, end: next } =
+            reader.records_between(&mut self.decompressor, offset, undecodable);
         let records = u32::try_from(before.len()).unwrap_or(u32::MAX);
         if records == 0 {
             return false;
@@ -155,8 +156,8 @@ impl Driver {
         let failed = FailedWith { failures, ..failed.after(known.as_ref()) };
 
         match known {
-            Some(FailedWith { last: Some((why, failed_at)), .. }) => {
-                self.apply_policy(Cause::Inherited, failed, why, failed_at);
+            Some(FailedWith { last: Some(last), .. }) => {
+                self.apply_policy(Cause::Inherited, failed, last.why, last.at);
             }
             known => {
                 let ending = known.map(|known| known.ending).unwrap_or_default();
@@ -172,9 +173,9 @@ impl Driver {
 
     /// Lets the policy decide on a failure, and then retries, continues after the failed records, or ends the turn.
     fn apply_policy(&mut self, cause: Cause<'_>, failed: FailedWith, why: String, failed_at: Instant) {
-        let FailedWith { partition: ref claim, offset, next, failures, .. } = failed;
+        let FailedWith { ref claim, offset, next, failures, .. } = failed;
         let mut failure = Failure { partition: Arc::clone(claim), offset, why, attempts: failures };
-        let last = Some((failure.why.clone(), failed_at));
+        let last = Some(LastFailure { why: failure.why.clone(), at: failed_at });
         let failed = self.failing.insert(FailedWith { last, ..failed });
 
         // The status names only the first record of a batch, which an operator must not take for the cause.
@@ -190,7 +191,7 @@ impl Driver {
         let mut records_read = 0;
         let mut read_until = next;
         let mut read_records = || {
-            let (records, end) = reader.records_between(&mut self.decompressor, offset, read_until);
+            let Reread { records, end } = reader.records_between(&mut self.decompressor, offset, read_until);
             records_read = u32::try_from(records.len()).unwrap_or(u32::MAX);
             read_until = end;
             records

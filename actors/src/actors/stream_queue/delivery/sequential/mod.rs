@@ -25,7 +25,7 @@ use super::handler::{Call, Callee, RecordCallee, RecordDriver};
 use super::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::Executor;
-use crate::actors::stream_queue::queue::scheduling::{NextTurn, TurnEnded};
+use crate::actors::stream_queue::queue::scheduling::{Consumer, NextTurn, TurnEnded};
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::actors::stream_queue::telemetry::meter::Stopwatch;
 use crate::actors::stream_queue::{
@@ -77,9 +77,9 @@ enum Flow {
 pub(crate) struct Driver {
     queue: Address<StreamQueue>,
     /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
-    life: u64,
-    /// The partition and `life`, if the handler is the actor of one partition.
-    partition_actor: Option<(TopicPartition, u64)>,
+    instance: u64,
+    /// Tells the queue whether the driver wants the turns of the whole stream, or of one partition.
+    consumer: Consumer,
     options: ReadOptions,
     handling: Arc<Handling>,
     unit: Unit,
@@ -108,15 +108,18 @@ pub(crate) struct Driver {
 impl Driver {
     pub(super) fn new(parts: DriverParts, unit: Unit) -> Self {
         let policy = parts.executor();
-        let DriverParts { queue, options, tally, life, known, handling, claim, .. } = parts;
+        let DriverParts { queue, options, tally, instance, known, handling, claim, .. } = parts;
 
-        let partition_actor = claim.map(|claim| (claim.topic_partition.clone(), life));
-        let first_turn = NextTurn::ask(&queue, partition_actor.clone());
+        let consumer = match claim {
+            Some(claim) => Consumer::OfPartition { partition: claim.topic_partition.clone(), instance },
+            None => Consumer::OfStream,
+        };
+        let first_turn = NextTurn::ask(&queue, consumer.clone());
 
         Self {
             queue,
-            life,
-            partition_actor,
+            instance,
+            consumer,
             options,
             stopwatch: Stopwatch::new(&handling.meter),
             busy: None,
@@ -149,7 +152,7 @@ impl Driver {
         self.reader = None;
         self.busy = None;
 
-        let next_turn = NextTurn::ask(&self.queue, self.partition_actor.clone());
+        let next_turn = NextTurn::ask(&self.queue, self.consumer.clone());
         self.state = DriverState::Asking(next_turn);
     }
 
@@ -472,7 +475,7 @@ impl Drop for Driver {
         self.backoffs.clear();
 
         if !self.ended {
-            self.queue.do_send(HandlerGone::new(self.life, failed));
+            self.queue.do_send(HandlerGone::new(self.instance, failed));
         }
     }
 }

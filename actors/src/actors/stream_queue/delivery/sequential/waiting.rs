@@ -30,9 +30,9 @@ impl Driver {
         let Some(reader) = &self.reader else { return };
 
         // A closed claim gets no further turn that would remove its failure.
-        self.other_failures.retain(|_, unresolved| !unresolved.failed.partition.gate.is_closed());
+        self.other_failures.retain(|_, unresolved| !unresolved.failed.claim.gate.is_closed());
 
-        let partition = failed.partition.topic_partition.clone();
+        let partition = failed.claim.topic_partition.clone();
         let unresolved = UnresolvedFailure { failed, failed_batch: reader.failed_batch };
         self.other_failures.insert(partition, unresolved);
     }

@@ -164,10 +164,10 @@ fn failure(claim: &OwnedPartition) -> Option<String> {
         return Some(retried.why);
     }
 
-    if let Some((output, _)) = claim.positions.with(|outbox| outbox.report())
-        && output.attempts > 0
+    if let Some(report) = claim.positions.with(|outbox| outbox.report())
+        && report.wait.attempts > 0
     {
-        return Some(output.why);
+        return Some(report.wait.why);
     }
 
     if let Some(of_decoder) = claim.problems.first_wait() {
@@ -179,7 +179,7 @@ fn failure(claim: &OwnedPartition) -> Option<String> {
         return Some(halt.why);
     }
 
-    claim.problems.fetch_failure().map(|(_, why)| why)
+    claim.problems.fetch_failure().map(|failure| failure.why)
 }
 
 impl Parts {
@@ -354,7 +354,7 @@ impl Settling {
 
     /// Reads the writer's failures. Only the first call after an abort returns that.
     fn write_failures(&mut self, parts: &Parts) -> WriteFailures {
-        let status = &lock(&parts.writing.setup.ledger).status;
+        let status = &lock(&parts.writing.setup.state).status;
 
         let mut abort = None;
         if let Some(transactions) = &status.transactions
