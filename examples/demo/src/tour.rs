@@ -74,7 +74,7 @@ pub async fn run(servers: &Servers) -> Result<String> {
             let invoice = Outgoing::to("invoices").key(order.key()).value(cents.to_string());
             output.emit(&order, invoice)?;
 
-            // Only the first attempt fails. The invoice that it has emitted is discarded.
+            // The database is down for the first valid order, once. The invoice of that attempt is discarded.
             let was_down = is_database_down.swap(false, Ordering::Relaxed);
             if was_down {
                 return Err(HandlerError::transient("the database is down"));

@@ -26,7 +26,7 @@ pub struct Released {
     letters: BTreeMap<u64, i64>,
     /// The numbers of the unstored records that were emitted as totals.
     totals: BTreeSet<u64>,
-    /// The number of the front of `records` and `sizes`. That record is never stored, but later ones may be.
+    /// The number of the front of `records` and `sizes`. That record is not stored yet, but later ones may be.
     first: u64,
     /// The number of the first record that the writer has not taken.
     taken: u64,

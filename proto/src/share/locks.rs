@@ -271,7 +271,7 @@ impl Locks {
             }
         }
 
-        // Only a lock that was alone in the request can be blamed for the refusal.
+        // A lock can be blamed for the refusal only if it was the only one of its partition in the request.
         let is_lost = |id, lock: &Lock| ids == [id] && (is_not_held || lock.until <= now);
         self.lose(is_lost, &Loss::Refused(refusal), changes);
     }

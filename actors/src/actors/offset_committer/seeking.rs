@@ -151,7 +151,7 @@ async fn store_seek(
     offset: i64,
 ) -> Result<(), CommitError> {
     // A seek from 40 to 100 may be stored although its response is lost. The caller is told that it failed, so the next
-    // commit must put 40 back. It can do that only if the seek is recorded before the write.
+    // commit must put 40 back. In ZooKeeper it does that only if the seek is recorded before the write.
     claim.commits.set_unanswered(sought.commits.incarnation.number(), Some(Unanswered::Seek(offset)));
 
     if let Err(error) = queue.stores.seek(claim, sought, offset).await {

@@ -457,7 +457,7 @@ impl Backlog {
             return;
         }
 
-        // Such a record suggests that a member has crashed, and that member may have held records of any partition.
+        // A record near its delivery limit suggests a crash of a member, which may have held records of any partition.
         if runs.iter().any(|run| run.lock.risk > Risk::Low) {
             for partition in state.partitions.values_mut() {
                 partition.is_probed = false;

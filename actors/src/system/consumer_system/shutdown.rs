@@ -125,7 +125,8 @@ fn drain_within(total: Duration) -> Duration {
 
 /// Sets the deadlines for a shutdown of length `total`; returns `false` if they were already earlier.
 ///
-/// With 30 s, the handlers have until second 25, the commit and the release until 28, and the session's close until 30.
+/// With 30 s, the handlers have until second 25 at most, the commit and the release until 28, and the session's close
+    /// until 30. `troupe.drain.timeout.ms` can end the handlers' time earlier.
 fn set_deadlines(life: &Life, begun: Instant, total: Duration) -> bool {
     let closed = begun + total;
 

@@ -17,7 +17,8 @@ pub(super) struct Exit {
     shared: Arc<Shared>,
     /// `troupe.shutdown.timeout.ms`.
     limit: Duration,
-    /// The runtime in which the producer was started has ended.
+    /// The runtime in which the producer was started has ended. The producer's own end also sets this, with nothing left
+    /// to flush.
     has_runtime_ended: AtomicBool,
 }
 

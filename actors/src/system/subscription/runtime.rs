@@ -100,7 +100,8 @@ type CallFuture = Pin<Box<dyn Future<Output = HandlerResult> + Send>>;
 ///
 /// A call that has timed out must have ended before the next attempt at its record begins, but aborting a task does not wait
 /// for it. So the task does not own the future: it polls it under a lock, and dropping the `Call` drops the future under the
-/// same lock. If the task is polling it just then, the stream's driver takes over the wait, or else the drop blocks.
+/// same lock. If the task is polling it just then, the driver that cancels the call takes over the wait. Without such a
+/// driver, the drop blocks.
 struct Call<'a> {
     runtime: &'a Handle,
     future: Arc<Mutex<Option<CallFuture>>>,

@@ -79,7 +79,7 @@ impl MembershipMachine {
         self.common.out.push(Effect::FellBack);
     }
 
-    /// Stops the machine for good, because a setting cannot work.
+    /// Stops the machine because a setting cannot work. Only `Input::Leave` ends the refusal.
     pub(super) fn refuse(&mut self, why: String) {
         self.lose(why.clone());
         self.common.out.push(Effect::Refused(why.clone()));

@@ -49,7 +49,7 @@ enum Mode {
     /// It sends `request` until that is answered or the `deadline` passes. `then_join` means that it has subscribed
     /// again meanwhile.
     Leaving { request: Request, deadline: u64, then_join: bool },
-    /// It has stopped for good, for this reason.
+    /// It was refused for this reason, and ignores subscriptions until it has left.
     Refused(String),
 }
 

@@ -18,7 +18,7 @@ use crate::services::writer::{
     Collector, REVIEW_INTERVAL, Source, TransactionStatus, WriterSetup, WriterState,
 };
 
-/// The most bytes that are added between two looks at the producer's queues.
+/// Once this many bytes are added, the producer's queues are looked at again.
 const MAX_STEP_BYTES: usize = 1 << 20;
 /// The fewest bytes that a claim may add at a time, if there is room for them.
 const MIN_SHARE_BYTES: usize = 4 << 10;
@@ -82,7 +82,7 @@ pub(super) struct OpenTransaction {
 /// Output that a cut has taken beyond its limit, because that output cannot be divided.
 struct Overrun {
     partition: TopicPartition,
-    /// The number of the last record in the claim's outbox.
+    /// The number that the claim's outbox has given to the last record of this output.
     number: u64,
     /// How many offsets finish with this output.
     inputs: usize,

@@ -401,7 +401,7 @@ impl FollowUp {
     /// Waits until each output is stored, and repeats failed writes unless the policy gives up the record.
     async fn store_output(&mut self, writes: Vec<OutputWrite>) -> Result<Step, Interruption> {
         // All writes began together. Suppose that an outage has failed 100 of them: once the first is stored, the outage
-        // has passed, so each of the other 99 is repeated at once instead of after a pause of its own.
+        // has usually passed, so the first repeat of each of the other 99 needs no pause of its own.
         let mut repeats_at_once = false;
 
         for OutputWrite { mut write, output } in writes {

@@ -165,7 +165,7 @@ impl Executor {
         destination: &Destination,
         records: &[Record],
     ) -> FailureOutcome {
-        // A record in a retry topic gets further attempts, so it does not count towards the give-up limit.
+        // A record that goes to a retry topic gets further attempts, so it does not count towards the give-up limit.
         if !destination.is_retry_topic()
             && let Err(limit) = self.handling.count_given_up(&failure.partition, records)
         {

@@ -32,7 +32,7 @@ pub(crate) fn lacks_room(claim: &OwnedPartition, offset: i64) -> bool {
 
 /// Waits until the record at `offset` no longer [lacks room](lacks_room).
 pub(crate) async fn room_for_output(claim: Arc<OwnedPartition>, offset: i64) {
-    // Other partitions make room without waking this one, so it looks again after each turn.
+    // Other partitions make room without waking this one, so it also looks again on a timer.
     while timeout(TURN, claim.positions.until(|_| !lacks_room(&claim, offset))).await.is_err() {
         claim.positions.refresh();
     }

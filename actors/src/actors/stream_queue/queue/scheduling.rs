@@ -133,7 +133,7 @@ impl StreamQueue {
         let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
         let is_sequential = handling.is_none_or(|handling| !handling.mode.outlasts_turns());
 
-        // A partition is slow if its consumer has returned a chunk unfinished. Such a chunk at the head also proves that
+        // A partition is slow if its first chunk was returned unfinished or held back. Such a chunk at the head also proves that
         // the consumer is not reading that partition.
         let slow = self
             .queues

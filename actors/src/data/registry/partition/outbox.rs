@@ -78,7 +78,7 @@ pub(crate) struct Outbox {
     discarded_totals: Option<i64>,
     /// The partition's output leaves no room for more, or cannot be stored.
     is_out_of_room: bool,
-    /// The dead letters that replace inputs with rejected output, by input. Unlike a staged letter, these outlive aborts.
+    /// With transactions: the dead letters that replace inputs, by input. Unlike a staged letter, these outlive aborts.
     pub(super) replacements: OrderedMap<i64, Replacement>,
     credit: Arc<Credit>,
     /// What is charged to the stream; `None` once the claim has ended.

@@ -25,7 +25,8 @@ pub(crate) struct Problems {
     oversized_batch: Mutex<Option<i64>>,
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
     skip_counted_to: Mutex<Option<i64>>,
-    /// The failed records, by offset. A success removes nothing, so those before the acknowledged position are stale.
+    /// The failed records, by offset. A success need not remove its entry, so those before the acknowledged position
+    /// are stale.
     retries: Mutex<BTreeMap<i64, Retried>>,
     delayed: Mutex<Option<Delayed>>,
     /// The records whose decoder is not ready, by offset.

@@ -53,7 +53,7 @@ pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
         }
     };
 
-    // The stream answers with another claim if it has moved the partition to the start offset.
+    // The stream may answer with another claim, because committing a start offset replaces the claim.
     let loaded = Loaded { partition: claim.topic_partition.clone(), instance, start };
     let Ok(Some(Admission { claim, known })) = parts.queue.send(loaded).await else { return };
     claim.actor.succeeded(ActorStep::Load);

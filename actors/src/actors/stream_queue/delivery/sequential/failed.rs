@@ -24,7 +24,7 @@ impl Driver {
     /// |---|---|---|
     /// | Names no record | Nothing | The policy decides on 0 to 9 |
     /// | Names record 5 | 0 to 4 | The policy decides on 5 |
-    /// | Comes from decoding record 5 | Nothing | 0 to 4 are [delivered again](Self::redeliver_before) |
+    /// | Comes from the handler's own decoding of record 5 | Nothing | 0 to 4 are [delivered again](Self::redeliver_before) |
     #[cold]
     pub(super) fn failed(&mut self, error: &HandlerError) {
         let Some(reader) = &self.reader else { return };
@@ -114,7 +114,8 @@ impl Driver {
     /// Redelivers the failed batch's records before an undecodable one as a shorter batch. This counts as no attempt.
     /// Returns `false` if there are no such records.
     ///
-    /// For example, a handler collects records 0 to 4, and returns the decode error of record 5 before it has stored
+    /// For example, a handler decodes the records itself.
+    /// It collects 0 to 4, and returns the decode error of record 5 before it has stored
     /// them. Acknowledging 0 to 4 would lose them, so the handler must confirm them in a batch of their own.
     fn redeliver_before(&mut self, undecodable: i64) -> bool {
         let Some(reader) = &mut self.reader else { return false };
