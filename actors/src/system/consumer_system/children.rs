@@ -41,8 +41,10 @@ pub(crate) const FETCHERS: &str = "fetcher-manager";
 pub(crate) const COMMITTER: &str = "offset-committer";
 pub(crate) const WRITER: &str = "writer";
 pub(crate) const DIRECT_WRITER: &str = "direct-writer";
+/// The name that replaces [`WRITER`] in a member with a dead-letter topic.
 pub(crate) const LETTERS: &str = "dead-letter-writer";
 pub(crate) const GROUP_READER: &str = "group-reader";
+/// The prefix before a stream's name.
 pub(crate) const STREAM: &str = "stream-queue/";
 
 impl ConsumerSystem {
@@ -53,7 +55,8 @@ impl ConsumerSystem {
                 self.start_writer(ctx);
             }
             self.start_group_reader(ctx);
-            self.start_shares(|_| true, ctx);
+            let every_child = |_: &str| true;
+            self.start_shares(every_child, ctx);
             return;
         }
 
@@ -111,10 +114,10 @@ impl ConsumerSystem {
 
     /// Counts a new instance of the child, and returns the guard that reports the end of that instance.
     pub(super) fn guard(&mut self, child: &str, ctx: &mut Context<Self>) -> ExitGuard {
-        let life = self.lives.entry(child.to_owned()).or_default();
-        *life += 1;
+        let instance = self.instance_counts.entry(child.to_owned()).or_default();
+        *instance += 1;
 
-        ExitGuard::reporting_to(Address::of(ctx).outlet(), child, *life)
+        ExitGuard::reporting_to(Address::of(ctx).outlet(), child, *instance)
     }
 
     fn start_session(&mut self, ctx: &mut Context<Self>) {
@@ -181,7 +184,8 @@ impl ConsumerSystem {
         let metadata =
             TopicMetadataParts::new(&parts.config, parts.connect.clone(), notify_coordinator, guard);
 
-        let scope = match &parts.subscription {
+        // `None` for a filter, which can match any topic
+        let named_topics = match &parts.subscription {
             Subscription::Static(topics) => {
                 Some(topics.iter().map(|(name, _)| name.as_str().into()).collect_tree())
             }
@@ -191,7 +195,7 @@ impl ConsumerSystem {
         let cluster = Arc::clone(&parts.brokers);
         let max_age = parts.config.filter_max_age;
         let start = move |_: &mut Context<TopicMetadata>| {
-            TopicMetadata::with(metadata, &cluster, scope).listing_within(max_age)
+            TopicMetadata::with(metadata, &cluster, named_topics).listing_within(max_age)
         };
         parts.metadata.put(parts.start_child(METADATA, start));
     }
@@ -334,7 +338,8 @@ impl ConsumerSystem {
 
         let mut options = ReadOptions::from(&*self.parts.config);
         // an earlier member may have written retries in a transaction that was aborted
-        options.read_committed |= handler.is_some_and(|handler| handler.handling().stage > 0);
+        let reads_retry_topic = handler.is_some_and(|handler| handler.handling().stage > 0);
+        options.read_committed |= reads_retry_topic;
 
         let parts = StreamParts {
             name: stream.name.clone(),
@@ -386,7 +391,9 @@ impl ConsumerSystem {
 
         if has_ended {
             tracing::error!(stream, "the handler's arbiter has stopped; shutting down the member");
-            self.alive.life().set_fault(format!("the arbiter of the handler of stream {stream} has stopped"));
+            self.stop_guard
+                .life()
+                .set_fault(format!("the arbiter of the handler of stream {stream} has stopped"));
             ctx.notify(Shutdown { within: None, why: "the arbiter of a handler has ended" });
         }
 

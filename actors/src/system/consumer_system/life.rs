@@ -1,7 +1,7 @@
 //! A member's lifetime: waiting for its shutdown, and leaving the group when the application's runtime ends.
 //!
 //! A runtime that ends drops all its tasks in any order, so the member runs on its own threads and puts only a
-//! [`Guard`] there. The guard's drop blocks the application's thread, so the shutdown must never need that thread.
+//! [`RuntimeGuard`] there. The guard's drop blocks the application's thread, so the shutdown must never need that thread.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Receiver;
@@ -67,12 +67,13 @@ impl ShutdownOutcome {
 pub(crate) struct Life {
     state: Mutex<State>,
     /// The outcome of the shutdown; `None` until the threads have ended.
-    over: watch::Sender<Option<ShutdownOutcome>>,
+    final_outcome: watch::Sender<Option<ShutdownOutcome>>,
     /// The result of the first join; `None` while it lasts, and if a shutdown interrupted it.
     pub(super) joined: watch::Sender<Option<Result<(), JoinError>>>,
     /// What a job or a table adds to the status.
     pub(super) additions: Mutex<Vec<Addition>>,
-    /// Has a receiver for each caller that waits for the first join, and so must learn of an outage.
+    /// Counts, by its receivers, the callers that wait in `ConsumerHandle::joined`. While there is one, an outage fails the
+    /// first join instead of being retried.
     pub(super) awaited: watch::Sender<()>,
     /// The deadline for the handlers of a share group to finish.
     pub(super) drained: Deadline,
@@ -90,22 +91,24 @@ pub(crate) struct Life {
 struct State {
     /// All threads except the control thread, which stops the others.
     threads: Vec<Thread>,
+    /// The outcome so far. [`Life::end`] publishes it.
     outcome: ShutdownOutcome,
 }
 
 /// How long threads are waited for when the shutdown has used up its time.
-const THREADS_END: Duration = Duration::from_millis(50);
+const MIN_THREAD_WAIT: Duration = Duration::from_millis(50);
 /// How much longer than the shutdown timeout the end of the application's `System` waits.
-const MARGIN: Duration = Duration::from_secs(1);
+const EXIT_MARGIN: Duration = Duration::from_secs(1);
 /// How often a member checks for `System::stop`, of which actix sends no notice.
 const STOP_CHECK: Duration = Duration::from_millis(100);
+/// The reason logged when the end of the application's runtime causes the shutdown.
 const SYSTEM_ENDED: &str = "the runtime that it was started in has ended";
 
 impl Life {
     pub(super) fn new(limit: Duration) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::default(),
-            over: watch::Sender::new(None),
+            final_outcome: watch::Sender::new(None),
             joined: watch::Sender::new(None),
             awaited: watch::Sender::new(()),
             additions: Mutex::default(),
@@ -122,7 +125,7 @@ impl Life {
     }
 
     /// Registers a thread to stop with the member.
-    pub(super) fn add(&self, thread: Thread) {
+    pub(super) fn add_thread(&self, thread: Thread) {
         self.state().threads.push(thread);
     }
 
@@ -146,16 +149,17 @@ impl Life {
         *self.state().outcome.open_records.entry(partition).or_default() += count;
     }
 
+    /// The outcome of the shutdown, once that is over.
     pub(super) fn outcome(&self) -> Option<ShutdownOutcome> {
-        self.over.borrow().clone()
+        self.final_outcome.borrow().clone()
     }
 
     /// Waits until the shutdown is over.
     pub(super) async fn over(&self) -> ShutdownOutcome {
-        let mut over = self.over.subscribe();
+        let mut receiver = self.final_outcome.subscribe();
 
         // cannot fail: `self` holds the sender
-        let outcome = over.wait_for(Option::is_some).await;
+        let outcome = receiver.wait_for(Option::is_some).await;
         outcome.ok().and_then(|outcome| outcome.clone()).unwrap_or_default()
     }
 
@@ -167,7 +171,7 @@ impl Life {
         // a closure, because another shutdown request can bring the deadline forward during the wait
         let until = || {
             let stopped = self.stopped.get().map_or(now + self.limit, tokio::time::Instant::into_std);
-            stopped.max(now + THREADS_END)
+            stopped.max(now + MIN_THREAD_WAIT)
         };
 
         for thread in &threads {
@@ -182,21 +186,21 @@ impl Life {
         }
 
         let outcome = std::mem::take(&mut self.state().outcome);
-        self.over.send_replace(Some(outcome));
+        self.final_outcome.send_replace(Some(outcome));
     }
 }
 
 /// Stops the rest of the member when the `ConsumerSystem` actor is dropped, even by a panic.
-pub(super) struct Alive {
+pub(super) struct StopGuard {
     life: Arc<Life>,
     streams: Arc<Streams>,
-    /// `None` if the actors run on the caller's thread.
+    /// The `System` of the control thread. `None` if the actors run on the caller's thread.
     control: Option<System>,
     /// The member has left its group in an orderly way.
     has_left: bool,
 }
 
-impl Alive {
+impl StopGuard {
     pub(super) fn new(life: Arc<Life>, streams: Arc<Streams>, control: Option<System>) -> Self {
         Self { life, streams, control, has_left: false }
     }
@@ -211,7 +215,7 @@ impl Alive {
     }
 }
 
-impl Drop for Alive {
+impl Drop for StopGuard {
     fn drop(&mut self) {
         if !self.has_left {
             self.life.cut_off("the consumer system ended without leaving its group".to_owned());
@@ -232,11 +236,11 @@ impl Drop for Alive {
 
 /// Dropped with the application's runtime. The drop makes the member leave its group, and blocks until it has, because
 /// the process may exit next.
-pub(super) struct Guard {
+pub(super) struct RuntimeGuard {
     pub(super) system: Addr<ConsumerSystem>,
     pub(super) life: Arc<Life>,
     /// Disconnects when the control thread ends.
-    pub(super) alive: Receiver<()>,
+    pub(super) control_alive: Receiver<()>,
     /// `troupe.shutdown.timeout.ms`.
     pub(super) limit: Duration,
     /// The member's own `System`, where the application has none.
@@ -257,7 +261,7 @@ fn guarded() -> MutexGuard<'static, Vec<Guarded>> {
     GUARDED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Guard {
+impl RuntimeGuard {
     /// Makes the member leave its group when the application's `System` stops, or when its runtime drops this guard.
     pub(super) fn watch(self, application: &Application, control: &ArbiterHandle) {
         let system = self.system.clone();
@@ -301,7 +305,7 @@ impl Guard {
     }
 }
 
-impl Drop for Guard {
+impl Drop for RuntimeGuard {
     fn drop(&mut self) {
         // from here on, a handler that fails for lack of the application's runtime skips no record
         if let Some(host) = &self.host {
@@ -314,8 +318,8 @@ impl Drop for Guard {
         }
 
         // the margin lets the threads end after the shutdown
-        let until = Instant::now() + self.limit + MARGIN;
-        if !has_ended(&self.alive, until) {
+        let until = Instant::now() + self.limit + EXIT_MARGIN;
+        if !has_ended(&self.control_alive, until) {
             tracing::error!(limit = ?self.limit, why = "troupe.shutdown.timeout.ms", "shutdown timed out; unreleased partitions stay owned until the session expires");
         }
     }

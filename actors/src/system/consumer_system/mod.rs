@@ -105,7 +105,7 @@ use crate::services::writer::Writer;
 use crate::system::group_view::GroupReader;
 use control::actions::Actions;
 use control::key_sampling::KeySampling;
-use life::Alive;
+use life::StopGuard;
 use monitor::Monitor;
 use start::co_partitioned::CoPartitioned;
 use start::ports::Ports;
@@ -136,7 +136,7 @@ pub(crate) struct Parts {
     consumer_id: ConsumerId,
     subscription: Subscription,
     co_partitioned: Vec<CoPartitioned>,
-    /// Empty in a group.
+    /// The partitions and start offsets that the application has chosen. Empty in a group.
     selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
     lease: Arc<Lease>,
@@ -148,10 +148,13 @@ pub(crate) struct Parts {
     listener: Option<Arc<RebalanceListener>>,
     /// The commit handle that the builder gave out; receives this actor's address at the start.
     offsets: Offsets,
+    /// Counts acknowledged records for [`Builder::commit_after`]. `None` if that is disabled.
     commit_after: Option<Arc<CommitAfter>>,
     /// The meter of the `ConsumerSystem`, which holds those of its children.
     meter: ActorMeter,
+    /// The arbiter of the control thread.
     control: ArbiterHandle,
+    /// The arbiter of the fetch thread.
     fetching: ArbiterHandle,
     ports: Ports,
     /// Keeps the ZooKeeper client alive across restarts of its actor.
@@ -182,6 +185,7 @@ pub(crate) struct Parts {
     connect: ConnectOptions,
     /// The outcome of the rebalance coordinator's security check.
     security_check: Arc<OnceLock<Result<(), String>>>,
+    /// What the subscriptions need of the brokers. The first join fails if they lack it.
     requirements: Arc<Requirements>,
     /// A shutdown has begun.
     stopping: AtomicBool,
@@ -245,7 +249,7 @@ impl Parts {
 
     /// Applies `troupe.dead.letters.wait`.
     fn letter_wait(&self, handling: &Handling) -> LetterWait {
-        // each of these exists so that the application can keep its own position
+        // in each of these cases, the application may store its position itself
         let keeps_own_position = handling.mode.is_per_partition()
             || self.listener.is_some()
             || !self.commits_automatically()
@@ -267,13 +271,13 @@ pub struct ConsumerSystem {
     budgets: OrderedMap<String, RestartBudget>,
     /// How often each child has been started, by name. That is also the number of its current instance, so the
     /// [`ChildExited`] of an earlier instance restarts nothing.
-    lives: OrderedMap<String, u64>,
+    instance_counts: OrderedMap<String, u64>,
     /// Members added by [`ConsumerHandle::subscribe`].
-    added: Vec<ConsumerHandle>,
+    added_members: Vec<ConsumerHandle>,
     monitor: Monitor,
     actions: Actions,
     key_sampling: KeySampling,
-    alive: Alive,
+    stop_guard: StopGuard,
 }
 
 impl ConsumerSystem {
@@ -282,16 +286,16 @@ impl ConsumerSystem {
         Builder::new(config)
     }
 
-    fn new(parts: Parts, alive: Alive) -> Self {
+    fn new(parts: Parts, stop_guard: StopGuard) -> Self {
         Self {
             monitor: Monitor::new(&parts),
             key_sampling: KeySampling::default(),
             parts: Arc::new(parts),
             budgets: OrderedMap::new(),
-            lives: OrderedMap::new(),
-            added: Vec::new(),
+            instance_counts: OrderedMap::new(),
+            added_members: Vec::new(),
             actions: Actions::default(),
-            alive,
+            stop_guard,
         }
     }
 }
@@ -315,8 +319,8 @@ impl Actor for ConsumerSystem {
 impl Handler<ChildExited> for ConsumerSystem {
     type Result = ();
 
-    fn handle(&mut self, ChildExited { child, life }: ChildExited, ctx: &mut Self::Context) {
-        let is_current_instance = self.lives.get(&child) == Some(&life);
+    fn handle(&mut self, ChildExited { child, life: instance }: ChildExited, ctx: &mut Self::Context) {
+        let is_current_instance = self.instance_counts.get(&child) == Some(&instance);
         if self.parts.is_stopping() || !is_current_instance {
             return;
         }

@@ -9,7 +9,7 @@ use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
 use tokio::time::{Instant, timeout};
 
 use super::life::{Life, ShutdownOutcome};
-use super::status::collecting::DESCRIBE;
+use super::status::collecting::DESCRIBE_TIMEOUT;
 use super::{ConsumerHandle, ConsumerSystem, Parts};
 use crate::actors::coordinator;
 use crate::actors::fetcher_manager;
@@ -40,7 +40,7 @@ pub struct Shutdown {
 }
 
 /// The reason logged when the application requests the shutdown.
-const ASKED: &str = "the application";
+const BY_APPLICATION: &str = "the application";
 
 impl Handler<Shutdown> for ConsumerSystem {
     type Result = ();
@@ -65,7 +65,7 @@ impl Handler<coordinator::MemberRefused> for ConsumerSystem {
         coordinator::MemberRefused(why): coordinator::MemberRefused,
         ctx: &mut Self::Context,
     ) {
-        self.alive.life().cut_off(why);
+        self.stop_guard.life().cut_off(why);
         ctx.notify(Shutdown { within: None, why: "the group coordinator refused the member" });
     }
 }
@@ -73,7 +73,7 @@ impl Handler<coordinator::MemberRefused> for ConsumerSystem {
 impl ConsumerSystem {
     /// Brings the deadlines of a running shutdown forward, if `within` is sooner.
     fn hurry(&self, within: Duration, why: &'static str) {
-        let life = self.alive.life();
+        let life = self.stop_guard.life();
         life.stopped.bring_forward(Instant::now() + within);
 
         let is_sooner = set_deadlines(life, Instant::now(), within);
@@ -81,8 +81,8 @@ impl ConsumerSystem {
             return;
         }
 
-        self.parts.coordinator.do_send(coordinator::Shutdown { drain: drain_within(within) });
-        for member in &self.added {
+        self.parts.coordinator.do_send(coordinator::Shutdown { drain: max_drain_time(within) });
+        for member in &self.added_members {
             member.system.do_send(Shutdown { within: Some(within), why });
         }
     }
@@ -92,15 +92,15 @@ impl ConsumerSystem {
         tracing::info!(why, ?within, "leaving the group");
 
         // keep the added members: their draining handlers may still commit through this member's handle
-        let added = self.added.clone();
+        let added = self.added_members.clone();
         let others = async move {
             tasks::join_all(added.iter().map(|member| async move { member.leave(within, why).await })).await
         };
-        let own = leave_group(Arc::clone(&self.parts), within, Arc::clone(self.alive.life()));
+        let own = leave_group(Arc::clone(&self.parts), within, Arc::clone(self.stop_guard.life()));
         let all = async move { tokio::join!(own, others) };
 
         Box::pin(all.into_actor(self).map(|((), others), this, ctx| {
-            let life = this.alive.life();
+            let life = this.stop_guard.life();
             for outcome in others {
                 for what in outcome.cut_off {
                     life.cut_off(what);
@@ -112,25 +112,25 @@ impl ConsumerSystem {
 
             // last, because the added members' handlers may emit through this member
             this.parts.writing.stop();
-            this.alive.mark_left();
+            this.stop_guard.mark_left();
             ctx.stop();
         }))
     }
 }
 
 /// The longest that handlers may take in a shutdown of length `total`. The rest is for committing and leaving.
-fn drain_within(total: Duration) -> Duration {
+fn max_drain_time(total: Duration) -> Duration {
     total - COMMIT_AND_RELEASE.min(total / 2)
 }
 
 /// Sets the deadlines for a shutdown of length `total`; returns `false` if they were already earlier.
 ///
 /// With 30 s, the handlers have until second 25 at most, the commit and the release until 28, and the session's close
-    /// until 30. `troupe.drain.timeout.ms` can end the handlers' time earlier.
+/// until 30. `troupe.drain.timeout.ms` can end the handlers' time earlier.
 fn set_deadlines(life: &Life, begun: Instant, total: Duration) -> bool {
     let closed = begun + total;
 
-    life.drained.bring_forward(begun + drain_within(total));
+    life.drained.bring_forward(begun + max_drain_time(total));
     life.released.bring_forward(closed - SESSION_CLOSE.min(total / 4));
     life.closed.bring_forward(closed)
 }
@@ -157,13 +157,13 @@ async fn leave_group(parts: Arc<Parts>, within: Option<Duration>, life: Arc<Life
     life.stopped.bring_forward(begun + within.unwrap_or(parts.config.shutdown_timeout));
 
     let has_zookeeper = parts.config.zookeeper().is_some();
-    let status = timeout(DESCRIBE, parts.session.send(zk_session::Describe)).await;
+    let status = timeout(DESCRIBE_TIMEOUT, parts.session.send(zk_session::Describe)).await;
     let is_connected = matches!(status, Ok(Ok(status)) if status.state == SessionState::Connected);
 
     let needed = time_needed(&parts.config, is_connected || !has_zookeeper);
     let total = within.map_or(needed, |within| within.min(needed));
     set_deadlines(&life, begun, total);
-    let drain = parts.config.drain_timeout.min(drain_within(total));
+    let drain = parts.config.drain_timeout.min(max_drain_time(total));
 
     #[cfg(feature = "share")]
     if let Some(sharing) = &parts.sharing {
@@ -232,8 +232,8 @@ fn report_unfinished(parts: &Parts, claims: &[Arc<OwnedPartition>], life: &Life)
         // records that are deferred after a successful flush were kept open on purpose
         let acked = if claim.actor.is_unflushed() { handled } else { claim.positions.finished() };
 
-        let is_held = claim.gate.is_held() && !claim.holds_only_committed_records();
-        if is_held || claim.expects_acknowledgement() {
+        let is_with_application = claim.gate.is_held() && !claim.holds_only_committed_records();
+        if is_with_application || claim.expects_acknowledgement() {
             life.cut_off(format!("{partition}: the record at offset {acked} is still being handled"));
         }
 
@@ -276,16 +276,17 @@ impl ConsumerHandle {
     /// threads. Each handler's `Actor::stopped` may run until `troupe.shutdown.timeout.ms` has passed. Further calls
     /// wait for the same shutdown and return its outcome.
     pub async fn shutdown(&self) -> ShutdownOutcome {
-        self.leave(None, ASKED).await
+        self.leave(None, BY_APPLICATION).await
     }
 
     /// Runs [`shutdown`](Self::shutdown) with a time limit. Its last 5 s, or its second half if that is shorter, are
     /// reserved for committing and leaving, so handlers may get less than `troupe.drain.timeout.ms`. The outcome lists
     /// the steps that did not finish. This can shorten a running shutdown, but never extends it.
     pub async fn shutdown_within(&self, deadline: Duration) -> ShutdownOutcome {
-        self.leave(Some(deadline), ASKED).await
+        self.leave(Some(deadline), BY_APPLICATION).await
     }
 
+    /// Requests a shutdown and waits for its outcome. With a time limit, it stops waiting shortly after that limit.
     pub(crate) async fn leave(&self, within: Option<Duration>, why: &'static str) -> ShutdownOutcome {
         self.system.do_send(Shutdown { within, why });
         let Some(deadline) = within else { return self.life.over().await };
@@ -293,8 +294,9 @@ impl ConsumerHandle {
         // the actor may be gone already, while a handler's thread is still waited for
         self.life.stopped.bring_forward(Instant::now() + deadline);
 
-        let over = tasks::with_runtime(async { timeout(deadline + DESCRIBE, self.life.over()).await }).await;
-        over.unwrap_or_else(|_| ShutdownOutcome {
+        let finished =
+            tasks::with_runtime(async { timeout(deadline + DESCRIBE_TIMEOUT, self.life.over()).await }).await;
+        finished.unwrap_or_else(|_| ShutdownOutcome {
             cut_off: vec!["the shutdown is still in progress".to_owned()],
             ..ShutdownOutcome::default()
         })

@@ -14,7 +14,7 @@ use kafka_troupe_proto::health::{ACTOR_ENDED, discard_advice};
 use crate::actors::stream_queue::{Destination, Failure, Handling};
 use crate::data::record::Record;
 use crate::data::registry::{BY_OPERATOR, BlockingInput, HaltReason, OwnedPartition};
-use crate::system::consumer_system::recovery::{Fate, Outcome, Reason, Recovery};
+use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
 /// An operator's request for one partition.
@@ -311,7 +311,7 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
                 return Err(wrong_next(offset, input.offsets.end));
             }
 
-            give_up(&parts, claim, input, Fate::Skipped).await
+            give_up(&parts, claim, input, GiveUpKind::ManualSkip).await
         }
         Action::DeadLetter(offset) => dead_letter(&parts, claim, offset).await,
         Action::DiscardOutput(offset) => {
@@ -364,11 +364,11 @@ async fn dead_letter(parts: &Parts, claim: Arc<OwnedPartition>, offset: i64) -> 
     let letter = letter.map_err(|error| ActionError::Failed(error.to_string()))?;
 
     if claim.is_transactional() && !input.is_replayed() {
-        return give_up(parts, claim, input, Fate::Replaced(Arc::new(letter))).await;
+        return give_up(parts, claim, input, GiveUpKind::LetterInTransaction(Arc::new(letter))).await;
     }
 
     letter.write(&claim).await.map_err(|error| ActionError::Failed(error.to_string()))?;
-    give_up(parts, claim, input, Fate::Settled).await.map_err(|_| {
+    give_up(parts, claim, input, GiveUpKind::ReportedByCaller).await.map_err(|_| {
         ActionError::Failed(format!(
             "the letter is stored in {topic}, but the record has finished or its partition has moved meanwhile"
         ))
@@ -379,18 +379,18 @@ async fn give_up(
     parts: &Parts,
     claim: Arc<OwnedPartition>,
     record: BlockingInput,
-    fate: Fate,
+    kind: GiveUpKind,
 ) -> Result<(), ActionError> {
     let offset = record.offsets.start;
 
-    match Recovery::new(parts, claim, Reason::GiveUp(record, fate)).run().await {
+    match Recovery::new(parts, claim, Reason::GiveUp(record, kind)).run().await {
         Outcome::Done => Ok(()),
         Outcome::NotOwned => Err(ActionError::NotOwned),
         Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking(offset)),
     }
 }
 
-/// Why a skip that does not end at `end` is refused.
+/// The error for an [`Action::Skip`] whose second offset is not `end`, the offset after the record or batch.
 pub(crate) fn wrong_next(offset: i64, end: i64) -> ActionError {
     let why = if end == offset + 1 {
         format!("only offset {offset} can be skipped; remove next")
@@ -434,14 +434,15 @@ fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingReco
     })
 }
 
-/// The record that the status names, or else the first that a handler has not acknowledged.
+/// The input at `offset`, if the status reports it as holding up the partition, or if it is the first record that a handler
+/// has not acknowledged.
 fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInput, ActionError> {
     if claim.credit.has_lost_actor() {
         return Err(ActionError::Refused(ACTOR_ENDED.to_owned()));
     }
 
-    let named = claim.blocking_inputs().find(|input| input.offsets.start == offset);
-    if named.is_none()
+    let reported = claim.blocking_inputs().find(|input| input.offsets.start == offset);
+    if reported.is_none()
         && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
     {
         let TopicPartition { topic, partition, .. } = &claim.topic_partition;
@@ -449,9 +450,9 @@ fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInpu
     }
 
     let is_first = claim.positions.handled() == offset;
-    let input = match named {
+    let input = match reported {
         None if is_first => claim.unacknowledged(offset),
-        named => named,
+        reported => reported,
     };
 
     match input {
@@ -460,7 +461,8 @@ fn blocking_input_at(claim: &OwnedPartition, offset: i64) -> Result<BlockingInpu
     }
 }
 
-/// Whether a failure has stopped the partition at `offset`, or the policy's limit keeps its rejected output.
+/// Whether a failure has stopped the partition at `offset`, or the output of that record is rejected and the give-up limit
+/// has refused a record of the partition.
 fn is_stopped_at(claim: &OwnedPartition, offset: i64) -> bool {
     let give_up_counts = claim.give_up_counts.get();
     let is_limited = give_up_counts.is_some_and(|counts| counts.has_refused(&claim.topic_partition));

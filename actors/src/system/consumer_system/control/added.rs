@@ -1,4 +1,4 @@
-//! Members added at runtime. They share this member's group, [commits](super::offsets) and shutdown.
+//! Members that [`ConsumerHandle::subscribe`] adds at runtime. They share this member's group, [commits](super::offsets) and shutdown.
 
 use std::future::Future;
 
@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::base::tasks;
 use crate::system::consumer_system::start::first_join::has_shut_down;
-use crate::system::consumer_system::status::collecting::DESCRIBE;
+use crate::system::consumer_system::status::collecting::DESCRIBE_TIMEOUT;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, StartError, Status};
 
 /// Attaches a second member before it registers, so before its handlers can request a commit.
@@ -23,11 +23,11 @@ impl Handler<Added> for ConsumerSystem {
             return Err(has_shut_down(&self.parts.config));
         }
 
-        self.forget_ended();
+        self.remove_ended_members();
 
         // inherit the paused topics; the member owns no partition until it has joined
         member.registry.pause_as(&self.parts.registry);
-        self.added.push(member);
+        self.added_members.push(member);
 
         Ok(())
     }
@@ -42,25 +42,25 @@ impl Handler<ListAdded> for ConsumerSystem {
     type Result = Vec<ConsumerHandle>;
 
     fn handle(&mut self, _: ListAdded, _: &mut Self::Context) -> Self::Result {
-        self.forget_ended();
-        self.added.clone()
+        self.remove_ended_members();
+        self.added_members.clone()
     }
 }
 
 impl ConsumerSystem {
     /// Removes added members that were shut down separately.
-    pub(super) fn forget_ended(&mut self) {
-        self.added.retain(|member| member.address().connected());
+    pub(super) fn remove_ended_members(&mut self) {
+        self.added_members.retain(|member| member.address().connected());
     }
 
     /// Collects the status of each added member, omitting any that time out.
     pub(crate) fn describe_added(&mut self) -> impl Future<Output = Vec<Status>> + use<> {
-        self.forget_ended();
-        let added = self.added.clone();
+        self.remove_ended_members();
+        let added = self.added_members.clone();
 
         async move {
             // each member first waits for its own actors
-            let asked = added.iter().map(|member| timeout(2 * DESCRIBE, member.status()));
+            let asked = added.iter().map(|member| timeout(2 * DESCRIBE_TIMEOUT, member.status()));
             let answers = tasks::join_all(asked).await;
 
             answers.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()

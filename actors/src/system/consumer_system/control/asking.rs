@@ -20,9 +20,9 @@ use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem};
 
 /// How often a waiting question looks for changes that its partition's actor does not announce.
-const RECHECK: Duration = Duration::from_millis(20);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The longest wait for the group's view, which only adds the owner's name to an error.
-const OWNER_LOOKUP: Duration = Duration::from_secs(1);
+const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The default of [`Ask::within`].
 const DEFAULT_LIMIT: Duration = Duration::from_secs(10);
 /// A year stands for "no limit", because a deadline after `Duration::MAX` would overflow.
@@ -35,10 +35,11 @@ pub struct Ask<A> {
     member: ConsumerHandle,
     topic: Arc<str>,
     target: Target,
-    /// `None` if the property names a mapping that Troupe lacks.
+    /// `None` if the property `partitioner` names a mapping that Troupe lacks.
     partitioner: Option<Partitioner>,
     after: Option<i64>,
     caught_up: bool,
+    /// Whether the end of the log is requested from the leader, instead of taken from the known high watermark.
     asks_leader: bool,
     within: Duration,
     actor: PhantomData<fn() -> A>,
@@ -235,7 +236,7 @@ impl<A> Ask<A> {
             }
         }
 
-        let view = match timeout_at(deadline, timeout(OWNER_LOOKUP, self.member.group())).await {
+        let view = match timeout_at(deadline, timeout(OWNER_LOOKUP_TIMEOUT, self.member.group())).await {
             Ok(Ok(Ok(view))) => view,
             _ => GroupView::default(),
         };
@@ -315,7 +316,7 @@ impl<A> Ask<A> {
                 return Err(AskError::TimedOut { partition: partition.clone(), why });
             }
 
-            let next_check = deadline.min(Instant::now() + RECHECK);
+            let next_check = deadline.min(Instant::now() + RECHECK_INTERVAL);
             let _ = timeout_at(next_check, changed).await;
         }
     }
@@ -400,7 +401,7 @@ impl Handler<LogEnd> for ConsumerSystem {
     type Result = ResponseFuture<Result<i64, String>>;
 
     fn handle(&mut self, LogEnd { partition, deadline }: LogEnd, _: &mut Self::Context) -> Self::Result {
-        // acknowledged writes can lie beyond the last stable offset
+        // not `read_committed`, because acknowledged writes can lie beyond the last stable offset
         let admin = KafkaAdmin::with(self.parts.client()).with_timeout(deadline - Instant::now());
 
         Box::pin(async move {

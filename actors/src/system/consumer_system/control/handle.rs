@@ -44,6 +44,7 @@ pub struct ConsumerHandle {
     pub(crate) meter: ActorMeter,
     pub(crate) consumer_id: ConsumerId,
     pub(crate) streams: Arc<Streams>,
+    /// The subscriptions without a handler, whose records the application pulls.
     pub(crate) pulled: Arc<[Subscribed]>,
     pub(crate) life: Arc<Life>,
     pub(crate) config: Arc<ConsumerConfig>,
@@ -53,7 +54,7 @@ pub struct ConsumerHandle {
     /// The owned partitions, readable even when no actor responds.
     pub(crate) registry: Arc<TopicRegistry>,
     /// How often [`subscribe`](Self::subscribe) was called.
-    pub(crate) added: Arc<AtomicU32>,
+    pub(crate) subscribe_calls: Arc<AtomicU32>,
     /// Weak, because the actors of a share group end with its last owner.
     #[cfg(feature = "share")]
     pub(crate) sharing: std::sync::Weak<crate::system::consumer_system::sharing::Sharing>,
@@ -170,9 +171,10 @@ impl ConsumerHandle {
 
     /// The application's end of a pulled stream. It tracks open records unless each pull acknowledges the previous record.
     fn open_stream(&self, stream: &StreamHandle, options: ReadOptions, needs_acks: bool) -> KafkaStream {
-        let tally = Tally::new(self.commit_after.clone());
-        let pulled = KafkaStream::new(stream.queue.clone(), options, tally, self.config.consumer_timeout)
-            .seeking_through(self.offsets.system().inbox());
+        let ack_counter = Tally::new(self.commit_after.clone());
+        let pulled =
+            KafkaStream::new(stream.queue.clone(), options, ack_counter, self.config.consumer_timeout)
+                .seeking_through(self.offsets.system().inbox());
         if self.config.auto_offset_store && !needs_acks {
             return pulled;
         }
@@ -203,7 +205,7 @@ impl ConsumerHandle {
     /// If both members subscribe to a topic, they share its partitions like any two members. The new member inherits
     /// [`commit_after`](Builder::commit_after) as a default, and counts its own records.
     pub fn subscribe(&self) -> Builder {
-        let number = self.added.fetch_add(1, Ordering::Relaxed) + 1;
+        let number = self.subscribe_calls.fetch_add(1, Ordering::Relaxed) + 1;
 
         let mut config = ConsumerConfig::clone(&self.config);
         config.consumer_id = config.consumer_id.map(|id| format!("{id}.{number}"));

@@ -120,10 +120,10 @@ impl Handler<Commit> for ConsumerSystem {
             return Box::pin(async { Err(CommitError::ShareGroup) });
         }
 
-        self.forget_ended();
+        self.remove_ended_members();
         let committer = self.parts.committer.clone();
         let registry = Arc::clone(&self.parts.registry);
-        let added = self.added.clone();
+        let added = self.added_members.clone();
 
         Box::pin(async move {
             let own = commit_by(&committer, &what, "asked for");
@@ -261,9 +261,9 @@ fn merged(one: &CommitOutcome, other: &CommitOutcome) -> CommitOutcome {
     let mut all: BTreeMap<&TopicPartition, &Result<CommittedOffset, CommitError>> = one.iter().collect_tree();
 
     for (partition, outcome) in other.iter() {
-        let known = all.entry(partition).or_insert(outcome);
-        if Precedence::of(outcome) > Precedence::of(known) {
-            *known = outcome;
+        let chosen = all.entry(partition).or_insert(outcome);
+        if Precedence::of(outcome) > Precedence::of(chosen) {
+            *chosen = outcome;
         }
     }
 

@@ -119,7 +119,7 @@ impl Parts {
 }
 
 impl ConsumerSystem {
-    /// Applies `change` to the partitions that this member owns, and returns the others.
+    /// Applies `change` to each partition, and returns those for which it found no claim: this member does not own them.
     fn change_owned(
         &self,
         partitions: Vec<TopicPartition>,
@@ -149,8 +149,8 @@ impl ConsumerSystem {
         Self: Handler<M>,
         M: Message<Result = Result<(), PauseError>> + Send + 'static,
     {
-        self.forget_ended();
-        let added = self.added.clone();
+        self.remove_ended_members();
+        let added = self.added_members.clone();
 
         Box::pin(async move {
             for member in added {
@@ -175,9 +175,9 @@ impl ConsumerSystem {
         Self: Handler<M>,
         M: Message<Result = Result<(), PauseError>> + Clone + Send + 'static,
     {
-        self.forget_ended();
+        self.remove_ended_members();
         let replies: Vec<_> =
-            self.added.iter().map(|member| member.address().send(message.clone())).collect();
+            self.added_members.iter().map(|member| member.address().send(message.clone())).collect();
 
         Box::pin(async move {
             tasks::join_all(replies).await;
@@ -196,7 +196,8 @@ impl Handler<Pause> for ConsumerSystem {
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
-            let others = sharing.set_paused(partitions, true);
+            let is_paused = true;
+            let others = sharing.set_paused(partitions, is_paused);
             return self.change_others(others, Pause);
         }
 
@@ -215,7 +216,8 @@ impl Handler<Resume> for ConsumerSystem {
 
         #[cfg(feature = "share")]
         if let Some(sharing) = self.parts.sharing.clone() {
-            let others = sharing.set_paused(partitions, false);
+            let is_paused = false;
+            let others = sharing.set_paused(partitions, is_paused);
             return self.change_others(others, Resume);
         }
 

@@ -27,7 +27,8 @@ pub struct Seek {
 }
 
 impl Parts {
-    /// A client for which the logs of `topic` end where they do for the member's streams.
+    /// An admin client with the isolation level at which the member reads `topic`, so that both see the same end of a log.
+    /// A retry topic is read with `read_committed`.
     pub(super) fn admin_for(&self, topic: &str) -> KafkaAdmin {
         let read_committed = self.config.isolation_level == IsolationLevel::ReadCommitted
             || self.writing.delays.contains_key(topic);
@@ -182,7 +183,7 @@ impl Handler<SeekRequest> for ConsumerSystem {
         if let Some(sharing) = &self.parts.sharing {
             // a share group has no position to move, so only a seek that is a skip can succeed
             if request.may_skip {
-                let added = self.added.iter().filter_map(|member| member.sharing.upgrade());
+                let added = self.added_members.iter().filter_map(|member| member.sharing.upgrade());
 
                 for sharing in std::iter::once(Arc::clone(sharing)).chain(added) {
                     let Some(share) = sharing.of(&partition) else { continue };
@@ -197,11 +198,12 @@ impl Handler<SeekRequest> for ConsumerSystem {
             return Box::pin(fut::ready(Err(SeekError::ShareGroup(partition))));
         }
 
-        self.forget_ended();
+        self.remove_ended_members();
         let parts = Arc::clone(&self.parts);
-        let added = self.added.clone();
+        let added = self.added_members.clone();
         let sought = async move {
-            match seek_own(&parts, request.clone(), None).await {
+            let taken_back = None;
+            match seek_own(&parts, request.clone(), taken_back).await {
                 Err(SeekError::NotOwned(_)) => seek_in_added(&added, request).await,
                 outcome => outcome,
             }
@@ -248,12 +250,13 @@ async fn seek_for_stream(
     };
     let outcome = sought.await;
 
-    // The stream has closed its claim, so a seek that has failed early must still replace that.
+    // The stream closed its claim before it asked for the seek. If the seek failed before it replaced that claim, the
+    // partition needs a new one to deliver again.
     if let Some(taken_back) = taken_back
         && let Some(claim) = parts.registry.get(&partition)
         && Arc::ptr_eq(&claim, &taken_back.claim)
     {
-        Recovery::new(&parts, claim, Reason::Redelivery).after(Some(taken_back)).run().await;
+        Recovery::new(&parts, claim, Reason::Redelivery).with_taken_back(Some(taken_back)).run().await;
     }
 
     outcome
@@ -293,7 +296,7 @@ async fn seek_own(
     let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
 
     let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
-    match Recovery::new(parts, Arc::clone(&claim), reason).after(taken_back).run().await {
+    match Recovery::new(parts, Arc::clone(&claim), reason).with_taken_back(taken_back).run().await {
         Outcome::Done | Outcome::NotBlocking => {
             claim.start.sought_by_application();
             Ok(())

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::data::record::{ReadOptions, Record};
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::{KafkaAdmin, PartitionReadOptions, ReadUntil, StartAt};
-use crate::system::consumer_system::recovery::{Fate, Outcome, Reason, Recovery};
+use crate::system::consumer_system::recovery::{GiveUpKind, Outcome, Reason, Recovery};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
 /// Why [`ConsumerHandle::skip`] has given up no record.
@@ -100,8 +100,9 @@ impl Handler<Skip> for ConsumerSystem {
             return Box::pin(fut::ready(share.skip(partition, offset)));
         }
 
-        self.forget_ended();
-        if let Some(owner) = self.added.iter().find(|member| member.reads(&partition)).cloned() {
+        self.remove_ended_members();
+        // a member that was added at runtime serves its own partitions
+        if let Some(owner) = self.added_members.iter().find(|member| member.reads(&partition)).cloned() {
             return Box::pin(fut::wrap_future(async move {
                 owner.skip(&partition.topic, partition.partition, offset).await
             }));
@@ -124,19 +125,21 @@ async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Resu
         return Err(SkipError::ActorEnded(partition));
     }
 
-    let named = claim.blocking_inputs().find(|input| input.offsets.start == offset);
-    if named.is_none()
+    // a record that the status reports as holding up the partition, or has reported lately
+    let reported = claim.blocking_inputs().find(|input| input.offsets.start == offset);
+    if reported.is_none()
         && let Some(total) = claim.positions.with(|outbox| outbox.rejected_total())
     {
         return Err(SkipError::RejectedTotal { partition, offset: total.offset });
     }
 
-    let input = named.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
+    let input = reported.or_else(|| claim.unacknowledged(offset)).ok_or_else(not_blocking)?;
+    // an input of several offsets is an unreadable batch
     if input.offsets.end != offset + 1 {
         return Err(SkipError::UnreadableBatch { partition, offset, resume_at: input.offsets.end });
     }
 
-    match Recovery::new(&parts, claim, Reason::GiveUp(input, Fate::Skipped)).run().await {
+    match Recovery::new(&parts, claim, Reason::GiveUp(input, GiveUpKind::ManualSkip)).run().await {
         Outcome::Done => Ok(()),
         Outcome::NotOwned => Err(SkipError::NotOwned(partition.clone())),
         Outcome::NotBlocking | Outcome::SeekFailed(_) => Err(not_blocking()),
@@ -144,7 +147,8 @@ async fn skip(parts: Arc<Parts>, partition: TopicPartition, offset: i64) -> Resu
 }
 
 impl Parts {
-    /// Fetches a record that the stream may no longer have.
+    /// Fetches the record at `offset` from its leader, for a dead letter, a give-up count or a preview. The stream may no
+    /// longer have it.
     pub(crate) async fn read_again(&self, claim: &OwnedPartition, offset: i64) -> Result<Record, String> {
         let mut options = PartitionReadOptions {
             backoff: self.config.refresh_leader_backoff,

@@ -10,9 +10,9 @@ use crate::base::tasks::with_runtime;
 use crate::system::consumer_system::{ConsumerHandle, ShutdownOutcome};
 
 /// Signals within this time count as one, because tools such as `timeout` signal both the process and its group.
-const SAME_SIGNAL: Duration = Duration::from_secs(1);
+const SAME_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 /// The time left for the final commit and for closing the session after a second signal.
-const CUT_SHORT: Duration = Duration::from_secs(1);
+const LIMIT_AFTER_SECOND_SIGNAL: Duration = Duration::from_secs(1);
 
 impl ConsumerHandle {
     /// Waits for SIGTERM or SIGINT (Ctrl-C), then [shuts down within](Self::shutdown_within)
@@ -58,7 +58,7 @@ impl ConsumerHandle {
         };
 
         let second = async {
-            let ignored_until = Instant::now() + SAME_SIGNAL;
+            let ignored_until = Instant::now() + SAME_SIGNAL_WINDOW;
             while timeout_at(ignored_until, signals.next()).await.is_ok() {}
 
             signals.next().await
@@ -67,7 +67,7 @@ impl ConsumerHandle {
             outcome = self.leave(Some(self.config.shutdown_timeout), first) => Ok(outcome),
             second = second => {
                 self.life.cut_off(format!("cut short by {second}, after {first}"));
-                Ok(self.leave(Some(CUT_SHORT), second).await)
+                Ok(self.leave(Some(LIMIT_AFTER_SECOND_SIGNAL), second).await)
             }
         }
     }

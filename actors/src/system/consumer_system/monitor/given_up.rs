@@ -31,7 +31,7 @@ pub(super) fn watch(ctx: &mut Ctx) {
         counted.skipped += skipped;
         counted.dead_letters += dead_letters;
 
-        // a single record has its own line
+        // a single record is logged when it is given up
         if skipped + dead_letters <= 1 {
             return;
         }

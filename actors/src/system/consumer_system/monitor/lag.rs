@@ -20,11 +20,11 @@ use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// How often the ages are checked, and so the backoff after a failure.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The age at which an end offset is requested. This leaves time to find a new leader before the offset is 10 s old.
 const REFRESH_AFTER: Duration = Duration::from_secs(4);
 /// The age that shows that a refresh has failed: the leader may have moved.
-const OVERDUE: Duration = REFRESH_AFTER.saturating_add(CHECK);
+const OVERDUE: Duration = REFRESH_AFTER.saturating_add(CHECK_INTERVAL);
 /// How long leaders are trusted without a failure. A deposed leader may still respond, with an outdated end offset.
 const LEADERS_MAX_AGE: Duration = Duration::from_secs(30);
 
@@ -56,7 +56,7 @@ impl LagRefresh {
     }
 
     pub(super) fn watch(ctx: &mut Ctx) {
-        ctx.run_interval(CHECK, |system, ctx| {
+        ctx.run_interval(CHECK_INTERVAL, |system, ctx| {
             if system.parts.is_stopping() || system.parts.registry.matching(is_due).is_empty() {
                 return;
             }
@@ -118,17 +118,18 @@ impl LagRefresh {
         }
     }
 
-    /// Groups the claims whose leader is known, and whose end offset is at least [`CHECK`] old. Those that are not due yet
+    /// Groups the claims whose leader is known, and whose end offset is at least [`CHECK_INTERVAL`] old. Those that are not due yet
     /// share the request, so that they need none of their own.
     fn group_by_leader(&self, parts: &Parts) -> BTreeMap<RequestKey, EndsRequest> {
         let mut requests = BTreeMap::new();
 
         for claim in parts.registry.all() {
-            if claim.log.high_watermark_age() < CHECK {
+            if claim.log.high_watermark_age() < CHECK_INTERVAL {
                 continue;
             }
 
             let partition = &claim.topic_partition;
+            // any leader that is still cached will do, because `refresh_leaders` replaces those in doubt
             let Some(leaders) = self.client.cluster.leaders(&partition.topic, MEMORY) else { continue };
             let Ok((_, leader)) = leaders.broker_of(partition) else { continue };
 

@@ -111,6 +111,7 @@ impl Monitor {
 
 /// What the [`Monitor`] adds to a status.
 pub(super) struct Findings {
+    /// A subscribed topic is missing, or co-partitioned topics are separated.
     of_topics: Option<Fault>,
     missing_topics: Vec<String>,
     stuck: Vec<Fault>,

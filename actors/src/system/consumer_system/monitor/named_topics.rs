@@ -125,7 +125,8 @@ impl NamedTopics {
             return;
         }
 
-        // cached leaders would start the retry topics first, and the other partitions would wait for their empty fetch
+        // This asks for metadata instead of leaders, which would be cached. The retry topics would then be fetched first,
+        // and the other partitions would wait for that empty fetch.
         let client = parts.client().routine();
         let named = topics.clone();
         let lookup = async move { client.metadata(Some(&named)).await };

@@ -31,7 +31,7 @@ use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
 /// The interval between checks.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The partitions that were waiting for records at the last check.
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(super) struct Stalls {
 struct FetchWait {
     claim: Arc<OwnedPartition>,
     position: i64,
-    /// The partition's count of moves towards its turn on the connection.
+    /// How often the partition had moved up in the queue of its fetch connection when the wait began.
     moves: usize,
     /// The end offset when the wait began.
     end: i64,
@@ -53,14 +53,15 @@ struct FetchWait {
     /// Whether the topic's configuration has shown that it is compacted.
     is_compacted: bool,
     /// When to read that configuration next. An outage or a missing ACL may have failed the last read.
-    read_at: Instant,
+    next_config_read: Instant,
     /// When a check last found that all fetches fail.
     outage_at: Option<Instant>,
     /// The report, while the wait counts as a stall.
     stall: Option<String>,
 }
 
-/// A broker may hold a fetch for the whole wait while it has less than `fetch.min.bytes`.
+/// How long a wait may last before it is a stall. This includes a fetch's maximum wait, for which a broker may hold the
+/// request while it has less than `fetch.min.bytes`.
 fn stall_limit(parts: &Parts) -> Duration {
     GRACE + parts.config.fetch_wait_max
 }
@@ -92,7 +93,7 @@ impl FetchWait {
             began,
             since,
             is_compacted: false,
-            read_at: began + GRACE / 2,
+            next_config_read: began + GRACE / 2,
             outage_at: None,
             stall: None,
         })
@@ -116,6 +117,7 @@ impl FetchWait {
         self.claim.log.last_fetch().is_some_and(|at| at.elapsed() < limit)
     }
 
+    /// Whether the cleaner explains the wait: fetches complete, the end has not moved, and the topic is compacted.
     fn is_compacted_tail(&self, limit: Duration) -> bool {
         self.is_fetched(limit) && self.claim.log.high_watermark() == self.end && self.is_compacted
     }
@@ -161,7 +163,7 @@ impl FetchWait {
 
 impl Stalls {
     /// Whether the partition waits for records, and that is no stall so far.
-    pub(super) fn excuses(&self, partition: &TopicPartition) -> bool {
+    pub(super) fn is_waiting_without_stall(&self, partition: &TopicPartition) -> bool {
         self.waiting.get(partition).is_some_and(|waiting| waiting.stall.is_none())
     }
 
@@ -179,7 +181,7 @@ impl Stalls {
     }
 
     pub(super) fn watch(ctx: &mut Ctx) {
-        ctx.run_interval(CHECK, |system, ctx| system.monitor.stalls.check(&system.parts, ctx));
+        ctx.run_interval(CHECK_INTERVAL, |system, ctx| system.monitor.stalls.check(&system.parts, ctx));
     }
 
     /// The offsets at the ends of logs from which the cleaner has removed all batches.
@@ -219,8 +221,8 @@ impl Stalls {
             let is_outage = !waiting.is_fetched(limit) && waiting.claim.problems.fetch_failure().is_some();
             if is_outage {
                 waiting.outage_at = Some(now);
-            } else if !waiting.is_compacted && waiting.read_at <= now {
-                waiting.read_at = now + GRACE;
+            } else if !waiting.is_compacted && waiting.next_config_read <= now {
+                waiting.next_config_read = now + GRACE;
 
                 let is_first_of_topic = asked_topics.insert(Arc::clone(&key.topic));
                 if is_first_of_topic {
@@ -230,7 +232,7 @@ impl Stalls {
         }
     }
 
-    /// Asks ZooKeeper, or the brokers if the topic has no node there.
+    /// Finds out whether the partition's topic is compacted. Asks ZooKeeper, and the brokers if that read fails.
     fn read_cleanup_policy(parts: &Parts, key: TopicPartition, ctx: &mut Ctx) {
         let read = parts.session.send(ReadData { path: paths::topic_config(&key.topic), watch: false });
         let brokers = KafkaAdmin::with(parts.client());
@@ -247,7 +249,7 @@ impl Stalls {
             let all = system.monitor.stalls.waiting.iter_mut();
             for (_, waiting) in all.filter(|(partition, _)| partition.topic == key.topic) {
                 waiting.is_compacted |= is_compacted;
-                waiting.read_at = Instant::now() + GRACE;
+                waiting.next_config_read = Instant::now() + GRACE;
             }
         }));
     }

@@ -15,7 +15,7 @@ use crate::data::registry::{ActorStep, OwnedPartition, TopicRegistry};
 use crate::system::consumer_system::Parts;
 
 /// The interval between checks.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One time by both clocks: the monotonic one measures the wait, and the status shows the wall clock.
 #[derive(Clone, Copy)]
@@ -45,7 +45,7 @@ impl StuckHandlers {
     pub(super) fn watch(parts: &Parts, ctx: &mut Ctx) {
         let limit = parts.config.handler_stuck;
         if !limit.is_zero() {
-            ctx.run_interval(CHECK, move |system, _| {
+            ctx.run_interval(CHECK_INTERVAL, move |system, _| {
                 system.monitor.stuck.check(&system.parts.registry, limit);
             });
         }

@@ -38,7 +38,8 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
             let outcome = Recovery::new(parts, claim, Reason::Seek(offset)).run().await;
 
             if let Outcome::SeekFailed(error) = outcome {
-                if parts.brokers.is_news(&partition, &error.to_string(), MEMORY) {
+                let is_new_cause = parts.brokers.is_news(&partition, &error.to_string(), MEMORY);
+                if is_new_cause {
                     tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
                 }
                 sleep(RETRY_DELAY).await;

@@ -32,7 +32,7 @@ pub(super) enum Reason {
     /// Like `Seek`, unless the offset follows a record that holds up the partition. That record alone is then skipped.
     SeekOrSkip(i64),
     /// One record is not delivered again. All other unsettled records are.
-    GiveUp(BlockingInput, Fate),
+    GiveUp(BlockingInput, GiveUpKind),
     /// The seek of a pulled stream has failed after it closed the claim. The unsettled records are delivered again.
     Redelivery,
     /// A transaction was aborted, and has closed the claim. Its records are delivered again.
@@ -43,13 +43,13 @@ pub(super) enum Reason {
 
 /// What becomes of a record that is given up.
 #[derive(Clone)]
-pub(super) enum Fate {
+pub(super) enum GiveUpKind {
     /// The application or an operator skips it. The recovery logs and counts that.
-    Skipped,
+    ManualSkip,
     /// Its dead letter is stored, or the failure policy skips it. The caller reports that.
-    Settled,
+    ReportedByCaller,
     /// The next transaction commits this dead letter in place of the record's output.
-    Replaced(Arc<Letter>),
+    LetterInTransaction(Arc<Letter>),
 }
 
 /// How a recovery has ended.
@@ -78,8 +78,9 @@ impl<'a> Recovery<'a> {
         Self { parts, claim, reason, taken_back: None }
     }
 
-    /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it.
-    pub(super) fn after(self, taken_back: Option<TakenBack>) -> Self {
+    /// Makes the drain neither wait for the record that a pulled stream has taken back, nor acknowledge it. A loop that seeks
+    /// still holds its last record, so the drain would wait for its own caller.
+    pub(super) fn with_taken_back(self, taken_back: Option<TakenBack>) -> Self {
         Self { taken_back, ..self }
     }
 
@@ -120,12 +121,14 @@ impl<'a> Recovery<'a> {
         &self.claim.topic_partition
     }
 
+    /// Turns a [`Reason::SeekOrSkip`] to just past a blocking input into a skip of that input.
+    ///
     /// If record 10 holds up the partition, a seek to 11 must not drop the unfinished records 8 and 9.
     fn turn_seek_into_skip(&mut self) {
         let Reason::SeekOrSkip(offset) = self.reason else { return };
 
         if let Some(record) = self.claim.blocking_inputs().find(|record| record.offsets.end == offset) {
-            self.reason = Reason::GiveUp(record, Fate::Skipped);
+            self.reason = Reason::GiveUp(record, GiveUpKind::ManualSkip);
         }
     }
 
@@ -159,14 +162,14 @@ impl<'a> Recovery<'a> {
                 // a call may have failed during the drain
                 self.turn_seek_into_skip();
                 if !has_finished {
-                    self.handler_is_late();
+                    self.note_late_handler();
                 }
             }
         }
     }
 
     /// Reports a call that has outlasted the drain. A seek to just past its record skips that record.
-    fn handler_is_late(&mut self) {
+    fn note_late_handler(&mut self) {
         let unfinished = self.claim.positions.handled();
 
         if let Reason::SeekOrSkip(offset) = self.reason
@@ -174,7 +177,7 @@ impl<'a> Recovery<'a> {
             && !self.claim.credit.has_lost_actor()
             && let Some(record) = self.claim.unacknowledged(unfinished)
         {
-            self.reason = Reason::GiveUp(record, Fate::Skipped);
+            self.reason = Reason::GiveUp(record, GiveUpKind::ManualSkip);
         }
 
         let partition = self.partition();
@@ -189,7 +192,7 @@ impl<'a> Recovery<'a> {
     async fn replace(&self) -> Option<Outcome> {
         match &self.reason {
             Reason::Seek(offset) | Reason::SeekOrSkip(offset) => self.seek(*offset).await,
-            Reason::GiveUp(record, fate) => self.give_up(record, fate).await,
+            Reason::GiveUp(record, kind) => self.give_up(record, kind).await,
             Reason::Abort if self.parts.is_stopping() => None,
             Reason::Abort => {
                 let copy = self.claim.renewed();
@@ -223,6 +226,7 @@ impl<'a> Recovery<'a> {
 
                 match reply.unwrap_or(Err(CommitError::NotRunning)) {
                     Ok(Some(_)) => {
+                        // forget which records were reported as holding up the partition
                         self.parts.registry.named.forget(&partition);
                         tracing::info!(%partition, old, new = offset, why = "seek", "position set");
                         return Some(Outcome::Done);
@@ -274,13 +278,13 @@ impl<'a> Recovery<'a> {
     }
 
     /// Installs a copy that does not deliver `record` again.
-    async fn give_up(&self, record: &BlockingInput, fate: &Fate) -> Option<Outcome> {
+    async fn give_up(&self, record: &BlockingInput, kind: &GiveUpKind) -> Option<Outcome> {
         let claim = &self.claim;
         if !claim.is_held_up_by(record) {
             return self.install(claim.renewed(), Outcome::NotBlocking);
         }
 
-        if let Fate::Replaced(letter) = fate {
+        if let GiveUpKind::LetterInTransaction(letter) = kind {
             let letter = Arc::clone(letter);
             let copy = claim.renewed().replacing(
                 record,
@@ -298,8 +302,9 @@ impl<'a> Recovery<'a> {
             self.install(copy, Outcome::Done)?;
         }
 
+        // keep the record among those that were lately reported as holding up the partition
         claim.remember_named(record.clone());
-        if matches!(fate, Fate::Skipped) {
+        if matches!(kind, GiveUpKind::ManualSkip) {
             self.report_skip(record);
         }
 

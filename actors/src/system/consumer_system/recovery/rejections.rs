@@ -2,7 +2,8 @@
 //!
 //! The stream no longer has that record, so its dead letter is made from a second read. If the rejected output is the
 //! result of that record alone, the writer drops it. If it may summarise others, or has aborted a transaction, the
-//! partition is delivered again without the record, as after a skip. Totals cost no input, and never get here.
+//! partition is delivered again without the record, as after a skip. A rejected total gives up no input, so it
+//! is not handled here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::Then;
 use kafka_troupe_proto::group::{Remedy, Unstored};
 
-use super::{Fate, Outcome, Reason, Recovery};
+use super::{GiveUpKind, Outcome, Reason, Recovery};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
 use crate::base::mailbox::Address;
 use crate::base::tasks;
@@ -38,6 +39,7 @@ impl ConsumerSystem {
     /// Applies the policy to each claim whose output is rejected, and then schedules the next check.
     fn settle_rejections(&mut self, ctx: &mut Context<Self>) {
         let parts = Arc::clone(&self.parts);
+        // the candidates: claims that deliver nothing until more of their output is stored
         let claims = parts.registry.matching(|claim| claim.positions.is_full() && !claim.gate.is_closed());
 
         let settled = async move {
@@ -49,7 +51,8 @@ impl ConsumerSystem {
                 delay = RETRY_DELAY;
 
                 let partition = &claim.topic_partition;
-                if parts.brokers.is_news(partition, &why, MEMORY) {
+                let is_new_cause = parts.brokers.is_news(partition, &why, MEMORY);
+                if is_new_cause {
                     tracing::error!(%partition, why, "a record with rejected output is not given up yet; retrying");
                 }
             }
@@ -83,9 +86,9 @@ struct RejectedInput<'a> {
 impl RejectedInput<'_> {
     async fn settle(&self) -> Result<(), String> {
         let Rejection { topic, problem, is_letter, .. } = &self.rejection;
-        let record = if *is_letter { Unstored::Letter(topic) } else { Unstored::Result };
+        let unstored = if *is_letter { Unstored::Letter(topic) } else { Unstored::Result };
 
-        let letter_topic = match self.handling.on_failure.remedy(record, problem) {
+        let letter_topic = match self.handling.on_failure.remedy(unstored, problem) {
             Remedy::SkipInput => None,
             Remedy::DeadLetterInput(topic) => Some(topic),
             Remedy::Wait | Remedy::DiscardOutput => return Ok(()),
@@ -114,7 +117,7 @@ impl RejectedInput<'_> {
             return Ok(());
         }
 
-        let is_given_up = self.give_up(Fate::Settled).await;
+        let is_given_up = self.give_up(GiveUpKind::ReportedByCaller).await;
         if is_given_up {
             self.queue.do_send(Skipped(self.failure()));
         }
@@ -129,11 +132,11 @@ impl RejectedInput<'_> {
         }
 
         if self.claim.is_transactional() {
-            self.give_up(Fate::Replaced(Arc::new(letter))).await;
+            self.give_up(GiveUpKind::LetterInTransaction(Arc::new(letter))).await;
         } else {
             // the letter is stored first, so that a crash in between repeats the record instead of losing it
             letter.write(self.claim).await.map_err(|error| error.to_string())?;
-            self.give_up(Fate::Settled).await;
+            self.give_up(GiveUpKind::ReportedByCaller).await;
         }
 
         Ok(())
@@ -160,13 +163,13 @@ impl RejectedInput<'_> {
     }
 
     /// Returns whether this call has given up the record.
-    async fn give_up(&self, fate: Fate) -> bool {
+    async fn give_up(&self, kind: GiveUpKind) -> bool {
         if self.affects_no_other_record() {
             self.claim.drop_rejected_output(self.offset());
             return true;
         }
 
-        let reason = Reason::GiveUp(self.rejection.input.clone(), fate);
+        let reason = Reason::GiveUp(self.rejection.input.clone(), kind);
         let outcome = Recovery::new(self.parts, Arc::clone(self.claim), reason).run().await;
         matches!(outcome, Outcome::Done)
     }

@@ -22,11 +22,11 @@ impl Handler<Rewind> for ConsumerSystem {
 }
 
 impl Parts {
-    /// Waits until the transaction coordinator has made a decision for which `is_awaited` holds. Fails if it has refused
+    /// Waits until the transaction coordinator has made a decision for which `ends_wait` holds. Fails if it has refused
     /// the member. Returns `Ok` at once if the member has no transactions.
     pub(crate) fn transaction_acceptance(
         &self,
-        is_awaited: fn(&Acceptance) -> bool,
+        ends_wait: fn(&Acceptance) -> bool,
     ) -> impl Future<Output = Result<(), String>> + use<> {
         let transactions = self.writing.transactions.as_ref();
         let acceptance = transactions.map(|transactions| transactions.acceptance.subscribe());
@@ -34,7 +34,7 @@ impl Parts {
         async move {
             let Some(mut acceptance) = acceptance else { return Ok(()) };
 
-            let awaited = acceptance.wait_for(is_awaited).await;
+            let awaited = acceptance.wait_for(ends_wait).await;
             match awaited.as_deref() {
                 Ok(Acceptance::Refused(why)) => Err(why.clone()),
                 Ok(Acceptance::Pending | Acceptance::Accepted) | Err(_) => Ok(()),
@@ -50,7 +50,7 @@ impl ConsumerSystem {
 
         ctx.spawn(refusal.into_actor(self).map(|accepted, this, ctx| {
             let Err(why) = accepted else { return };
-            this.alive.life().cut_off(why);
+            this.stop_guard.life().cut_off(why);
 
             // nothing can commit any more, so the shutdown must not wait for output
             for claim in &this.parts.registry.all() {

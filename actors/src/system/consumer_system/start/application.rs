@@ -24,9 +24,10 @@ impl Application {
             Some(_) => Err(StartError::NoSystem),
             None => {
                 let tokio = Handle::try_current().map_err(|_| StartError::NoSystem)?;
-                let thread = Thread::own(HOST, || {}).map_err(StartError::Thread)?;
+                let at_end = || {};
+                let thread = Thread::own(HOST, at_end).map_err(StartError::Thread)?;
                 let system = thread.system().ok_or(StartError::NoSystem)?;
-                life.add(thread);
+                life.add_thread(thread);
 
                 Ok(Self { system, tokio: Some(tokio) })
             }

@@ -38,7 +38,7 @@ use crate::services::rebalance_listener::{
 };
 use crate::services::writer::Output;
 use crate::system::consumer_system::children::STREAM;
-use crate::system::consumer_system::life::{Alive, Guard, Life};
+use crate::system::consumer_system::life::{Life, RuntimeGuard, StopGuard};
 #[cfg(feature = "share")]
 use crate::system::consumer_system::sharing;
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, Parts, PendingHandle};
@@ -101,6 +101,7 @@ pub struct Builder {
     pub(super) closures: RebalanceClosures,
     listener_start_limit: Duration,
     offsets: Offsets,
+    /// Set once the application has asked for an [`Output`].
     output: OnceLock<Output>,
     pending: PendingHandle,
     /// The number of records that triggers a commit; 0 disables the trigger.
@@ -134,6 +135,7 @@ impl Builder {
         }
     }
 
+    /// Makes the new member an added member of the running `system`.
     pub(crate) fn add_to(mut self, system: Address<ConsumerSystem>, ports: Ports) -> Self {
         self.parent = Some(system);
         self.ports = ports;
@@ -374,7 +376,7 @@ impl Builder {
         #[cfg(feature = "testkit")]
         self.ports.introduce(super::ports::progress_name(&config, &consumer_id), &registry);
 
-        let memory = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
+        let memory_store = (!config.has_group()).then(|| MemoryStore::new(&self.selection.offsets));
         let parts = Parts {
             consumer_id: consumer_id.clone(),
             config: Arc::clone(&config),
@@ -404,7 +406,7 @@ impl Builder {
             group_reader: Slot::default(),
             writer: writing.setup.slot.clone(),
             writing,
-            inherited: Arc::new(Inherited::new(&brokers, memory)),
+            inherited: Arc::new(Inherited::new(&brokers, memory_store)),
             brokers,
             connect,
             security_check: Arc::default(),
@@ -423,15 +425,15 @@ impl Builder {
         let parts = parts.with_sharing(&self.subscribed);
 
         let control_system = arbiters.control_thread.as_ref().map(|thread| thread.system.clone());
-        let alive = Alive::new(Arc::clone(&life), Arc::clone(&streams), control_system);
+        let stop_guard = StopGuard::new(Arc::clone(&life), Arc::clone(&streams), control_system);
 
         // the address precedes the actor, so that the pending handle is set before any handler runs
         let (system, unstarted) = Address::<ConsumerSystem>::before_start(meter.clone());
         if let Some(control_thread) = arbiters.control_thread {
-            let guard = Guard {
+            let guard = RuntimeGuard {
                 system: system.uncounted().clone(),
                 life: Arc::clone(&life),
-                alive: control_thread.alive,
+                control_alive: control_thread.alive,
                 limit: config.shutdown_timeout,
                 host: application.tokio.is_some().then(|| application.system.clone()),
             };
@@ -451,13 +453,13 @@ impl Builder {
             offsets: self.offsets,
             commit_after,
             registry,
-            added: Arc::default(),
+            subscribe_calls: Arc::default(),
             #[cfg(feature = "share")]
             sharing: parts.sharing.as_ref().map(Arc::downgrade).unwrap_or_default(),
         };
         self.pending.0.get_or_init(|| handle.clone());
 
-        unstarted.start(&arbiters.control, |_| ConsumerSystem::new(parts, alive));
+        unstarted.start(&arbiters.control, |_| ConsumerSystem::new(parts, stop_guard));
         StartGuard::begin(handle, self.parent).await
     }
 
@@ -568,6 +570,7 @@ impl Builder {
         let mut stream_arbiters = OrderedMap::new();
 
         for Subscribed { topics, streams: count, handler, .. } in &self.subscribed {
+            // the topics of one subscription use the same streams
             streams.share(topics.names(), *count);
 
             for index in 0..*count {

@@ -57,6 +57,7 @@ pub(super) fn describe_failure(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::R
     }
 }
 
+/// The error for a start or a join that a shutdown has prevented.
 pub(crate) fn has_shut_down(config: &ConsumerConfig) -> StartError {
     StartError::Group(failure_text(config, "the consumer system has shut down"))
 }
@@ -70,7 +71,7 @@ impl Handler<WatchJoin> for ConsumerSystem {
     type Result = ();
 
     fn handle(&mut self, _: WatchJoin, ctx: &mut Self::Context) {
-        let joining = join_through_outages(Arc::clone(&self.parts), Arc::clone(self.alive.life()));
+        let joining = join_through_outages(Arc::clone(&self.parts), Arc::clone(self.stop_guard.life()));
         ctx.spawn(joining.into_actor(self).map(|joined, this, ctx| this.end_first_join(joined, ctx)));
     }
 }
@@ -83,7 +84,7 @@ impl ConsumerSystem {
             joined => joined,
         };
 
-        let life = self.alive.life();
+        let life = self.stop_guard.life();
         match &joined {
             Ok(()) => {
                 Monitor::start_after_join(&self.parts, ctx);
@@ -116,8 +117,8 @@ async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), 
 
     loop {
         let joined = wait_until_registered(&parts).await;
-        let is_awaited = life.awaited.receiver_count() > 0;
-        if is_awaited {
+        let has_waiting_caller = life.awaited.receiver_count() > 0;
+        if has_waiting_caller {
             return joined;
         }
 
@@ -140,17 +141,17 @@ async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), 
 
 /// Waits for the session, the registration in the group, and the checks that need a broker.
 async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
-    let ended = |_| {
+    let actor_stopped = |_| {
         JoinError::Group("an internal actor stopped during startup; see the log for the cause".to_owned())
     };
 
     if parts.config.zookeeper().is_some() {
-        let connected = parts.session.send(WaitConnected).await.map_err(ended)?;
+        let connected = parts.session.send(WaitConnected).await.map_err(actor_stopped)?;
         connected.map_err(JoinError::ZooKeeper)?;
     }
 
     // the more specific errors take precedence over that of the registration
-    let registered = parts.coordinator.send(WaitRegistered).await.map_err(ended)?;
+    let registered = parts.coordinator.send(WaitRegistered).await.map_err(actor_stopped)?;
     if let Some(why) = parts.requirements.refusal() {
         return Err(JoinError::Subscription(why));
     }
@@ -159,7 +160,8 @@ async fn wait_until_registered(parts: &Parts) -> Result<(), JoinError> {
     }
     registered.map_err(JoinError::Group)?;
 
-    // a transaction coordinator that is merely unavailable may come later
+    // The transaction coordinator fails the join only by refusing the member. If it is unavailable, the wait times out
+    // and the member starts anyway.
     let decision = parts.transaction_acceptance(Acceptance::is_decided);
     let accepted = tokio::time::timeout(parts.config.socket_timeout, decision).await;
     accepted.unwrap_or(Ok(())).map_err(JoinError::Output)
@@ -188,16 +190,17 @@ impl StartGuard {
     }
 
     async fn attach_and_watch(&self, parent: Option<Address<ConsumerSystem>>) -> Result<(), StartError> {
-        let ended = |_| has_shut_down(&self.handle.config);
+        let system_stopped = |_| has_shut_down(&self.handle.config);
 
         if let Some(parent) = parent {
             let reply = parent.send(Added(self.handle.clone())).await;
-            reply.map_err(ended)??;
+            reply.map_err(system_stopped)??;
         }
 
-        self.handle.system.send(WatchJoin).await.map_err(ended)
+        self.handle.system.send(WatchJoin).await.map_err(system_stopped)
     }
 
+    /// Waits for the first join, and then hands the member over.
     pub(crate) async fn joined(self) -> Result<ConsumerHandle, StartError> {
         self.handle.joined().await?;
         Ok(self.hand_over())
@@ -229,18 +232,19 @@ impl ConsumerHandle {
     /// Returns the error that `start` would have returned, or [`StartError::Group`] if the member was shut down before
     /// it joined. Either way, the member has ended.
     pub async fn joined(&self) -> Result<(), StartError> {
-        // while this receiver exists, an outage fails the join
-        let _awaited = self.life.awaited.subscribe();
+        // while this receiver exists, `join_through_outages` returns an outage instead of retrying
+        let _waiting_caller = self.life.awaited.subscribe();
         self.joined_eventually().await
     }
 
     /// Waits for the first join through any outage of the servers.
     pub(crate) async fn joined_eventually(&self) -> Result<(), StartError> {
         let mut joined = self.life.joined.subscribe();
+        let shutdown_finished = self.life.over();
         tokio::select! {
             biased;
             _ = joined.wait_for(|joined| matches!(joined, Some(Ok(())))) => return Ok(()),
-            _ = self.life.over() => {}
+            _ = shutdown_finished => {}
         }
 
         Err(self.start_error().unwrap_or_else(|| has_shut_down(&self.config)))

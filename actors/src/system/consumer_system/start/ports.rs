@@ -49,7 +49,7 @@ impl Ports {
             Threads::Own => {
                 let thread = Thread::of_handler(name, system.clone(), self.stream_runtime.as_ref())?;
                 let arbiter = thread.arbiter();
-                life.add(thread);
+                life.add_thread(thread);
                 Ok(arbiter)
             }
             #[cfg(feature = "testkit")]
@@ -117,9 +117,10 @@ impl Threads {
     pub(crate) fn start(self, life: &Arc<Life>) -> io::Result<Arbiters> {
         match self {
             Self::Own => {
-                let fetch_thread = Thread::own(FETCHING, || {})?;
+                let at_end = || {};
+                let fetch_thread = Thread::own(FETCHING, at_end)?;
                 let fetching = fetch_thread.arbiter();
-                life.add(fetch_thread);
+                life.add_thread(fetch_thread);
 
                 let life = Arc::clone(life);
                 let thread = Thread::own(CONTROL, move || life.end())?;

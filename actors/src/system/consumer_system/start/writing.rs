@@ -23,7 +23,7 @@ pub(crate) struct Writing {
     pub(crate) setup: WriterSetup,
     /// Set if that writer uses transactions.
     pub(crate) transactions: Option<Arc<Transacting>>,
-    /// The writer that such a member needs for `Output::send`.
+    /// The second writer of a member with transactions, which writes the records of `Output::send` outside them.
     pub(crate) direct: Option<WriterSetup>,
     /// The writer's name in the status.
     pub(crate) name: &'static str,
@@ -36,7 +36,7 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    /// `output` is set if the application has asked for one.
+    /// Prepares the writers without starting them. `output` is set if the application has asked for one.
     pub(crate) fn new(
         config: &ConsumerConfig,
         output: Option<&Output>,
@@ -65,7 +65,7 @@ impl Writing {
         }
 
         let has_letters = !letter_topics.is_empty() || !delays.is_empty();
-        // the released name is a metric label
+        // a member with dead letters keeps the name of earlier releases, because it is a metric label
         let name = if letter_topics.is_empty() { WRITER } else { LETTERS };
         let is_needed = has_letters || output.is_some() || config.exactly_once;
 
@@ -118,7 +118,7 @@ impl Handler<GetOutput> for ConsumerSystem {
     type Result = Option<Output>;
 
     fn handle(&mut self, _: GetOutput, ctx: &mut Self::Context) -> Self::Result {
-        let has_started = self.lives.contains_key(self.parts.writing.name);
+        let has_started = self.instance_counts.contains_key(self.parts.writing.name);
         if !has_started {
             if self.parts.is_stopping() {
                 return None;
@@ -151,7 +151,7 @@ impl Drop for Writing {
     }
 }
 
-/// A static member's id outlives the process, so that its successor aborts the open transaction at once.
+/// The member's `transactional.id`. That of a static member outlives the process, so that its successor aborts the open transaction at once.
 fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
     let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
     let instance = match &config.group_instance_id {

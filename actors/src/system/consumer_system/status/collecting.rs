@@ -75,16 +75,17 @@ impl Handler<GetStatus> for ConsumerSystem {
         let config = Arc::clone(&parts.config);
         let streams = parts.describe_streams();
         let is_leaving = parts.is_stopping();
-        let is_starting = self.alive.life().joined.borrow().is_none();
-        let children = Vec::from_iter(self.lives.iter().map(|(name, life)| status::ActorStatus {
-            name: name.clone(),
-            restarts: life - 1,
-            handled: parts.meter.child(name).messages(),
-            answered_in_ms: None,
-        }));
+        let is_starting = self.stop_guard.life().joined.borrow().is_none();
+        let children =
+            Vec::from_iter(self.instance_counts.iter().map(|(name, instances)| status::ActorStatus {
+                name: name.clone(),
+                restarts: instances - 1,
+                handled: parts.meter.child(name).messages(),
+                answered_in_ms: None,
+            }));
         let registry = Arc::clone(&parts.registry);
         let lease = Arc::clone(&parts.lease);
-        let life = Arc::clone(self.alive.life());
+        let life = Arc::clone(self.stop_guard.life());
         #[cfg(feature = "share")]
         let sharing = parts.sharing.clone();
 
@@ -165,6 +166,7 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
 
     if parts.config.coordination != Coordination::Share {
         let coordinator_meter = parts.meter.child(children::COORDINATOR);
+        // the meter holds this counter, so that it survives restarts of the coordinator
         status.rebalance_events = Some(coordinator_meter.kept::<EventCounter>().events());
     }
 
@@ -200,7 +202,7 @@ pub(crate) fn describe_actors(system: &ActorMeter, streams: &Streams) -> Vec<Act
 }
 
 /// How long an actor may take to describe itself.
-pub(crate) const DESCRIBE: Duration = Duration::from_secs(1);
+pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An actor's status and its response time.
 pub(crate) struct Reply<T> {
@@ -211,17 +213,21 @@ pub(crate) struct Reply<T> {
 /// Waits for an actor's status; `None` if the actor is gone or times out.
 pub(crate) async fn ask<T>(request: impl Future<Output = Result<T, MailboxError>>) -> Option<Reply<T>> {
     let asked = Instant::now();
-    let status = timeout(DESCRIBE, request).await.ok()?.ok()?;
+    let status = timeout(DESCRIBE_TIMEOUT, request).await.ok()?.ok()?;
     Some(Reply { status, took: asked.elapsed() })
 }
 
+/// The children's statuses. `None` for a child that the member lacks, or that has not replied in time.
 struct Replies {
     session: Option<Reply<SessionStatus>>,
+    /// From the `GroupSession`.
     member: Option<Reply<MembershipStatus>>,
     topics: Option<Reply<TopicMetadataStatus>>,
+    /// From the `RebalanceCoordinator`.
     group: Option<Reply<GroupStatus>>,
     committer: Option<Reply<CommitterStatus>>,
     fetchers: Option<Reply<FetchingStatus>>,
+    /// The writer's status, which covers output as well as dead letters.
     letters: Option<Reply<dead_letters::WriterStatus>>,
     reader: Option<Reply<u64>>,
     streams: Vec<StreamStatus>,
@@ -245,7 +251,7 @@ impl Replies {
             children::GROUP_READER => took(self.reader.as_ref()),
             queue => {
                 let stream = queue.strip_prefix(children::STREAM);
-                self.streams.iter().any(|alive| stream == Some(&alive.name)).then_some(Duration::ZERO)
+                self.streams.iter().any(|running| stream == Some(&running.name)).then_some(Duration::ZERO)
             }
         };
 

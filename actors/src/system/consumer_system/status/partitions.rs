@@ -37,7 +37,7 @@ pub(super) fn add_partition(status: &mut Status, parts: &Parts, monitor: &Monito
 fn describe(registry: &TopicRegistry, claim: &OwnedPartition) -> status::OwnedPartition {
     let (records, bytes) = registry.counted_of(claim);
     let fetch_failure = claim.problems.fetch_failure();
-    let known = |offset: i64| (offset != NO_OFFSET).then_some(offset);
+    let if_known = |offset: i64| (offset != NO_OFFSET).then_some(offset);
 
     // a record is not finished while the partition waits for its letter
     let handled = claim.positions.handled();
@@ -52,8 +52,8 @@ fn describe(registry: &TopicRegistry, claim: &OwnedPartition) -> status::OwnedPa
         fetched: claim.positions.fetched(),
         delivered: claim.positions.delivered(),
         acked,
-        committed: known(claim.commits.committed()),
-        high_watermark: known(claim.log.high_watermark()),
+        committed: if_known(claim.commits.committed()),
+        high_watermark: if_known(claim.log.high_watermark()),
         lag: claim.lag(),
         records,
         bytes,

@@ -31,18 +31,19 @@ use crate::system::consumer_system::{Parts, Status};
 use watch::{Sample, Watch};
 
 /// The interval between checks.
-const CHECK: Duration = Duration::from_secs(1);
-/// The time that a call may take if `troupe.handler.stuck.ms` is 0, apart from the time in which it runs.
-const USUAL_CALL: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Replaces `troupe.handler.stuck.ms` in a partition's time limit if that is 0. Calls may then take any time, so a running
+/// call does not count towards the limit, unless the partition waits for output.
+const DEFAULT_CALL_LIMIT: Duration = Duration::from_secs(30);
 /// How long a partition is remembered after it was revoked or lost, in case the rebalance returns it.
-const ABSENCE: Duration = Duration::from_secs(60);
+const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 /// The partitions that had work at the last check.
 #[derive(Default)]
 pub(super) struct Settling {
     partitions: OrderedMap<TopicPartition, TrackedPartition>,
     /// When any partition of each stream last moved.
-    moved: OrderedMap<String, Instant>,
+    stream_moved_at: OrderedMap<String, Instant>,
     /// The aborted transactions at the last check.
     aborts: u64,
 }
@@ -50,8 +51,8 @@ pub(super) struct Settling {
 struct TrackedPartition {
     watch: Watch,
     claim: ClaimState,
-    /// When the partition was last owned.
-    checked: Instant,
+    /// The last check at which the member owned the partition.
+    last_owned: Instant,
     /// When the partition last made progress, or was first seen with work.
     since: SystemTime,
     /// The last failure since then.
@@ -74,7 +75,9 @@ struct ClaimState {
     claim: Weak<OwnedPartition>,
     generation: Generation,
     actor_restarts: usize,
+    /// The number of resets after which the same offset may hold another record.
     resets: u64,
+    /// How often the positions were set, by a reset, a replay or the end of an actor.
     jumps: u64,
 }
 
@@ -186,7 +189,7 @@ impl Parts {
     /// How long a partition may have work without settling any: the longest that a record can take if nothing fails.
     fn settling_limit(&self, claim: &OwnedPartition) -> Duration {
         let config = &self.config;
-        let call = if config.handler_stuck.is_zero() { USUAL_CALL } else { config.handler_stuck };
+        let call = if config.handler_stuck.is_zero() { DEFAULT_CALL_LIMIT } else { config.handler_stuck };
         let gathering = match self.handling_of(claim).map(|handling| handling.mode) {
             Some(Mode::Gathered(gather)) => gather.longest_wait(),
             _ => Duration::ZERO,
@@ -206,7 +209,7 @@ impl TrackedPartition {
         Self {
             watch: Watch::new(positions(claim)),
             claim: ClaimState::of(claim),
-            checked: Instant::now(),
+            last_owned: Instant::now(),
             since: clock::now(),
             cause: None,
             has_delivered: false,
@@ -240,7 +243,7 @@ impl TrackedPartition {
             is_writing: positions.settled < finished,
             is_deferring: finished < positions.acked,
             is_resting: is_paused(claim) || claim.due_in().is_some() || !claim.gate.is_leased(),
-            is_fetching: stalls.excuses(&claim.topic_partition),
+            is_fetching: stalls.is_waiting_without_stall(&claim.topic_partition),
             has_restarted,
             has_returned,
             has_jumped,
@@ -309,7 +312,7 @@ impl TrackedPartition {
 
 impl Settling {
     pub(super) fn watch(ctx: &mut Ctx) {
-        ctx.run_interval(CHECK, |system, _| {
+        ctx.run_interval(CHECK_INTERVAL, |system, _| {
             if system.parts.is_stopping() {
                 return;
             }
@@ -348,11 +351,12 @@ impl Settling {
             }
         }
 
-        self.partitions
-            .retain(|_, tracked| tracked.watch.last().has_work() && tracked.checked.elapsed() < ABSENCE);
+        self.partitions.retain(|_, tracked| {
+            tracked.watch.last().has_work() && tracked.last_owned.elapsed() < FORGET_AFTER
+        });
     }
 
-    /// Reads the writer's failures. Only the first call after an abort returns that.
+    /// Reads the writer's failures. An abort is returned once, by the first call after it.
     fn write_failures(&mut self, parts: &Parts) -> WriteFailures {
         let status = &lock(&parts.writing.setup.state).status;
 
@@ -391,17 +395,17 @@ impl Settling {
 
         let failure = failure(claim);
         let has_failure = failure.is_some();
-        sample.stream_still_for = self.moved.get(name).map_or(limit, Instant::elapsed);
+        sample.stream_still_for = self.stream_moved_at.get(name).map_or(limit, Instant::elapsed);
 
         // While its stream moves, a partition without a failure may wait for one turn of each partition of that stream.
         let is_queued = !has_failure && sample.stream_still_for < limit;
         let turns = if is_queued { stream.partitions } else { 1 };
         let has_handled = sample.acked > tracked.watch.last().acked;
 
-        tracked.checked = Instant::now();
-        let has_settled = tracked.watch.note(sample, CHECK, turns, limit);
+        tracked.last_owned = Instant::now();
+        let has_settled = tracked.watch.note(sample, CHECK_INTERVAL, turns, limit);
         if has_settled || (has_handled && sample.is_deferring) {
-            self.moved.insert(name.to_owned(), Instant::now());
+            self.stream_moved_at.insert(name.to_owned(), Instant::now());
         }
 
         if has_settled {
@@ -420,8 +424,9 @@ impl Settling {
 
         let report = tracked.explain(parts, claim, stream);
         let why = &report.why;
-        // a failure has its own line
+        // a failure is logged where it occurs
         let needs_warning = tracked.report.is_none() && !has_failure;
+        // `is_news` drops a warning whose cause was seen lately
         if needs_warning && parts.brokers.is_news("settling", why, MEMORY) {
             tracing::warn!(%partition, offset = sample.settled, lag = claim.lag(), why, "partition makes no progress");
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// After this many restarts without progress, a partition's waits no longer count as intended.
-const MOST_RESTARTS: u32 = 3;
+const MAX_RESTARTS: u32 = 3;
 
 /// A partition at one check.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,7 +52,8 @@ pub(super) struct Watch {
     waited: Duration,
     /// The time for which a partition that defers has handled none of its further records.
     unhandled: Duration,
-    /// The time since the stream last moved that has counted as the turns of other partitions.
+    /// The time that was put down to the turns of other partitions since the stream last moved. It is added to `waited` if
+    /// the whole stream stands still for the limit.
     excused: Duration,
 }
 
@@ -150,7 +151,7 @@ impl Watch {
         }
 
         // neither fetches, deferrals nor other partitions excuse a wait for output, or one with many restarts
-        if sample.is_writing || self.restarts >= MOST_RESTARTS {
+        if sample.is_writing || self.restarts >= MAX_RESTARTS {
             self.waited += elapsed;
             return;
         }
