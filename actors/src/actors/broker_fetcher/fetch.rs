@@ -61,13 +61,15 @@ impl Response {
     /// Returns the pause before the next fetch. It covers the throttle time and, after an early empty response, the
     /// rest of the requested wait (capped at `wait_max`), which prevents a busy loop.
     pub(super) fn pause(&self, took: Duration, wait_max: Duration) -> Duration {
-        let rest = if self.is_empty { rest_of(self.asked_wait.min(wait_max), took) } else { Duration::ZERO };
-        rest.max(self.connection.deaf_for())
+        let unused =
+            if self.is_empty { unused_wait(self.asked_wait.min(wait_max), took) } else { Duration::ZERO };
+        let throttle_left = self.connection.deaf_for();
+        unused.max(throttle_left)
     }
 }
 
 /// Returns the unused part of the requested wait. Half counts as all of it, because the broker's timer may be early.
-fn rest_of(asked_wait: Duration, took: Duration) -> Duration {
+fn unused_wait(asked_wait: Duration, took: Duration) -> Duration {
     if took >= asked_wait / 2 && !asked_wait.is_zero() {
         return Duration::ZERO;
     }
@@ -131,7 +133,7 @@ mod tests {
         for (asked, took, pause) in
             [(100, 0, 100), (100, 40, 60), (100, 99, 0), (10, 0, 50), (10, 9, 0), (0, 0, 50)]
         {
-            assert_eq!(rest_of(ms(asked), ms(took)), ms(pause), "asked {asked}, took {took}");
+            assert_eq!(unused_wait(ms(asked), ms(took)), ms(pause), "asked {asked}, took {took}");
         }
     }
 }

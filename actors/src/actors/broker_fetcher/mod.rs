@@ -3,7 +3,8 @@
 //! Fetches partitions from their leader, or from a follower in the client's rack, and sends the records to the streams
 //! in chunks while a response arrives. A broker has up to `num.consumer.fetchers` fetchers, each with its own
 //! connection and partitions. A connection has one request in flight. The next is sent as soon as the response has been read;
-//! records are decoded later, on the handler's thread.
+//! records are decoded later, on the handler's thread. That leaves a gap of one round trip between responses, so a
+//! fetcher may open a second connection to a distant broker (`rotation/handover.rs`).
 //!
 //! - *Mailbox*: requests [`AddPartitions`], [`NameNoReplica`], [`RemovePartitions`], [`Stop`]; event [`CreditGranted`].
 //! - *State*: for each of two connections (`FetchConnection`), the partitions (`rotation`), the fetch session
@@ -19,8 +20,8 @@
 //!   fetcher waits without a timer until a stream grants credit.
 //! * For a distant broker, fetches grow past the streams' free bytes (`rotation/growth.rs`). The excess is queued only
 //!   while its stream has room. The response waits briefly for a full stream; then that stream's records are discarded
-//!   and fetched again at the configured size. If the link idles between fetches, or the largest fetch is too small, a
-//!   second connection takes half of the backlog until that has been read.
+//!   and fetched again at the configured size. If a stream runs empty between two responses, or the largest fetch is
+//!   too small, a second connection takes half of the partitions with lag until they have caught up.
 //! * Brokers close idle connections (`connections.max.idle.ms`), which only the next request reveals. If the first
 //!   request after an idle period finds the connection closed and gets no byte of a response, the fetcher reconnects at
 //!   once. It does so only once, or a broker that closes on every request would cause a busy loop.
@@ -88,7 +89,7 @@ pub struct BrokerFetcher {
     /// At the slots [`MAIN`] and [`SECOND`].
     connections: [FetchConnection; 2],
     /// Whether the second connection may be used. After one failure it is not: the broker may limit connections.
-    may_share: bool,
+    may_use_second: bool,
     /// Requests omit `client.rack` until this time.
     rackless_until: Option<Instant>,
 }
@@ -112,7 +113,7 @@ struct FetchConnection {
     busy: bool,
     /// The bytes reserved for the request in flight.
     reservation: Option<Reservation>,
-    /// The bytes of its response that are queued even if their stream is full.
+    /// How many bytes of the response in flight are queued even if their stream is full. Later ones wait for room.
     accepted_bytes: usize,
     room_wait: RoomWait,
     /// Whether the connection has been idle since the last response, so that the broker may have closed it.
@@ -163,11 +164,22 @@ impl BrokerFetcher {
             rotation: Rotation::new(Arc::clone(&budget)),
             ..FetchConnection::default()
         });
-        let may_share = settings.adaptive_connection;
+        let may_use_second = settings.adaptive_connection;
 
-        Self { broker, index, settings, manager, guard, stats, connections, may_share, rackless_until: None }
+        Self {
+            broker,
+            index,
+            settings,
+            manager,
+            guard,
+            stats,
+            connections,
+            may_use_second,
+            rackless_until: None,
+        }
     }
 
+    /// Publishes the number of partitions in the metrics.
     fn count_partitions(&self) {
         self.stats.set_partitions(self.connections.iter().map(|connection| connection.rotation.len()).sum());
     }
@@ -223,17 +235,19 @@ impl BrokerFetcher {
     ) {
         let request = self.request(slot, planned);
         let span = fetch_span::fetching(&self.broker, self.index, &request);
-        let awaited = self.count_request(slot, &request);
+        let metered_wait = self.meter_request(slot, &request);
 
         let call = fetch(socket, request, self.settings.chunk_bytes(), span);
         ctx.spawn(call.into_actor(self).map(move |response, fetcher, ctx| {
-            drop(awaited);
+            drop(metered_wait);
             fetcher.answered(slot, response, ctx);
         }));
     }
 
-    /// Counts the time until the response begins. The broker may hold a request for which it has too few records.
-    fn count_request(&self, slot: usize, request: &FetchRequest) -> Stay {
+    /// Meters the wait for the response, until the result is dropped.
+    ///
+    /// The broker may hold a request for which it has too few records.
+    fn meter_request(&self, slot: usize, request: &FetchRequest) -> Stay {
         let may_be_held = request.min_bytes > 1 || !self.connections[slot].rotation.awaits_records();
         let hold_ms = if may_be_held { request.max_wait_ms.unsigned_abs() } else { 0 };
 
@@ -243,10 +257,10 @@ impl BrokerFetcher {
     fn dial(&mut self, slot: usize, ctx: &mut Context<Self>) {
         let span = fetch_span::dialling(&self.broker, self.index);
         let dialling = dial(self.broker.clone(), self.settings.connect.clone()).instrument(span);
-        let awaited = ActorMeter::current().begin_request();
+        let metered_wait = ActorMeter::current().begin_request();
 
         ctx.spawn(dialling.into_actor(self).map(move |dialled, act, ctx| {
-            drop(awaited);
+            drop(metered_wait);
             let connection = &mut act.connections[slot];
             connection.busy = false;
 
@@ -270,6 +284,7 @@ impl BrokerFetcher {
         let in_session = connection.session.ask(&planned.partitions, &planned.left_out);
 
         let has_grown = planned.max_bytes > planned.reservation.bytes;
+        // Records need room in their stream if they exceed the reservation of a grown fetch, or use the second connection.
         connection.accepted_bytes = match slot {
             SECOND => 0,
             _ if has_grown => planned.reservation.bytes,
@@ -300,6 +315,7 @@ impl BrokerFetcher {
         }
     }
 
+    /// The `client.rack` of the next request. It is empty during a [`NameNoReplica`].
     fn rack(&self) -> Arc<str> {
         let sends_rack = self.rackless_until.is_none_or(|until| until <= Instant::now());
         if sends_rack { Arc::clone(&self.settings.rack) } else { Arc::from("") }
@@ -323,10 +339,11 @@ impl BrokerFetcher {
     fn abandon(&mut self, slot: usize, why: &str, ctx: &mut Context<Self>) {
         let failed = self.connections[slot].rotation.fail_all(Disposition::FindLeader, why);
 
-        // Both calls record the failure, so neither may be skipped.
-        let is_news_to_cluster = self.settings.cluster.is_news(self.broker.id, why, BURST);
-        let is_news_to_fetcher = self.stats.failed(why);
-        if is_news_to_cluster && is_news_to_fetcher {
+        // Both calls record the failure, so neither may be skipped. The first tells whether the member has had no such
+        // failure of this broker within `BURST`.
+        let is_new_for_broker = self.settings.cluster.is_news(self.broker.id, why, BURST);
+        let is_new_for_fetcher = self.stats.failed(why);
+        if is_new_for_broker && is_new_for_fetcher {
             tracing::warn!(
                 broker = self.broker.id,
                 fetcher = self.index,
@@ -337,12 +354,14 @@ impl BrokerFetcher {
         }
 
         if slot != MAIN {
-            self.may_share = false;
+            self.may_use_second = false;
         }
-        self.give_back(failed, None);
+        let backoff_override = None;
+        self.give_back(failed, backoff_override);
         self.resume_after(slot, Duration::ZERO, ctx);
     }
 
+    /// Returns failed partitions to the manager. `rest` replaces its usual backoff before they are retried.
     fn give_back(&self, partitions: Vec<FailedPartition>, rest: Option<Duration>) {
         if !partitions.is_empty() {
             self.manager.failed.do_send(PartitionsFailed { broker: self.broker.id, partitions, rest });
@@ -401,8 +420,8 @@ impl Handler<CreditGranted> for BrokerFetcher {
     type Result = ();
 
     fn handle(&mut self, _: CreditGranted, ctx: &mut Context<Self>) {
-        self.release(MAIN, ctx);
-        self.release(SECOND, ctx);
+        self.resume_held(MAIN, ctx);
+        self.resume_held(SECOND, ctx);
         self.fetch_next(ctx);
     }
 }

@@ -61,6 +61,7 @@ pub(super) fn interpret(
     }
 }
 
+/// The result for a partition that the response lists with an error code.
 fn refused(topic: &str, asked: i64, follows: bool, error: ErrorCode) -> PartitionResult {
     match error.disposition() {
         // A follower's log range may differ from the leader's, so only the leader may cause a reset.

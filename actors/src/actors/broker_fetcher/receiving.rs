@@ -14,7 +14,7 @@ use crate::clients::broker_connection::ConnectionError;
 
 /// How long one response waits for full streams in total, unless four round trips take longer. The wait delays the
 /// broker's other partitions; ending it means fetching records twice.
-const PATIENCE: Duration = Duration::from_millis(100);
+const MAX_ROOM_WAIT: Duration = Duration::from_millis(100);
 
 /// The wait of the current response for room in its streams.
 #[derive(Default)]
@@ -22,6 +22,7 @@ pub(super) struct RoomWait {
     held: Option<HeldResponse>,
     /// How long the response has waited so far, without the wait of `held`.
     total: Duration,
+    /// Whether a timer is pending that resumes the held response.
     has_timer: bool,
 }
 
@@ -67,7 +68,7 @@ impl BrokerFetcher {
     }
 
     /// Continues with the response that waits for room, if there is one.
-    pub(super) fn release(&mut self, slot: usize, ctx: &mut Context<Self>) {
+    pub(super) fn resume_held(&mut self, slot: usize, ctx: &mut Context<Self>) {
         let room_wait = &mut self.connections[slot].room_wait;
         if let Some(HeldResponse { response, since }) = room_wait.held.take() {
             room_wait.total += since.elapsed();
@@ -79,8 +80,8 @@ impl BrokerFetcher {
     fn deliver(&mut self, slot: usize, mut response: Box<Response>, ctx: &mut Context<Self>) {
         let connection = &mut self.connections[slot];
         if response.bytes >= connection.accepted_bytes {
-            let patience = PATIENCE.max(connection.round_trip * 4);
-            let left = patience.saturating_sub(connection.room_wait.total);
+            let max_wait = MAX_ROOM_WAIT.max(connection.round_trip * 4);
+            let left = max_wait.saturating_sub(connection.room_wait.total);
 
             if left.is_zero() {
                 connection.rotation.discard_overflow(&response.part);
@@ -101,7 +102,8 @@ impl BrokerFetcher {
             stream.do_send(chunk);
         }
 
-        self.give_back(outcome.failed, None);
+        let backoff_override = None;
+        self.give_back(outcome.failed, backoff_override);
         self.give_back(outcome.oversize, Some(OVERSIZE_REST));
         if !outcome.moved.is_empty() {
             let preferred = ReplicaPreferred { broker: self.broker.id, partitions: outcome.moved };
@@ -126,7 +128,7 @@ impl BrokerFetcher {
             room_wait.has_timer = true;
             ctx.run_later(limit, move |act, ctx| {
                 act.connections[slot].room_wait.has_timer = false;
-                act.release(slot, ctx);
+                act.resume_held(slot, ctx);
             });
         }
     }
@@ -152,6 +154,7 @@ impl BrokerFetcher {
         let pause = if head.error.is_ok() {
             response.pause(took, self.settings.wait_max)
         } else {
+            // Only the remaining throttle time applies.
             response.connection.deaf_for()
         };
         connection.socket = Some(response.connection);
@@ -160,8 +163,8 @@ impl BrokerFetcher {
         let [main, second] = &mut self.connections;
         if slot != MAIN {
             second.rotation.return_caught_up(&mut main.rotation);
-        } else if self.may_share && second.rotation.len() == 0 {
-            main.rotation.share_backlog(&mut second.rotation, &self.settings);
+        } else if self.may_use_second && second.rotation.len() == 0 {
+            main.rotation.split_backlog(&mut second.rotation, &self.settings);
         }
 
         self.resume_after(slot, pause, ctx);

@@ -10,17 +10,17 @@ use tokio::time::Instant;
 /// The first lengthened wait: the Java consumer's default.
 const FIRST_WAIT: Duration = Duration::from_millis(500);
 /// How long the normal wait applies after the longest has failed: long waits delay the broker's other partitions.
-const REST: Duration = Duration::from_secs(60);
+const COOLDOWN: Duration = Duration::from_secs(60);
 
-/// The lengthened wait of one fetcher.
+/// The lengthened wait of one connection.
 #[derive(Default)]
 pub(super) struct SlowReads {
     /// The shortest wait for fetches of records that are known to exist.
     pub(super) wait: Option<Duration>,
-    /// Whether the last response was a miss.
+    /// Whether the last response came at the end of its wait, and without records that are known to exist.
     has_missed: bool,
     /// The wait is not lengthened again before this time.
-    rests_until: Option<Instant>,
+    cooldown_until: Option<Instant>,
 }
 
 impl SlowReads {
@@ -29,7 +29,7 @@ impl SlowReads {
     pub(super) fn answered(&mut self, missed: bool, waited: Duration, longest: Duration) -> Option<Duration> {
         let is_repeated = self.has_missed && missed;
         self.has_missed = missed;
-        if !is_repeated || self.rests_until.is_some_and(|until| Instant::now() < until) {
+        if !is_repeated || self.cooldown_until.is_some_and(|until| Instant::now() < until) {
             return None;
         }
 
@@ -37,10 +37,10 @@ impl SlowReads {
         // The protocol counts in milliseconds.
         if longer.as_millis() > waited.as_millis() {
             self.wait = Some(longer);
-            self.rests_until = None;
+            self.cooldown_until = None;
         } else {
             self.wait = None;
-            self.rests_until = Some(Instant::now() + REST);
+            self.cooldown_until = Some(Instant::now() + COOLDOWN);
         }
 
         self.wait

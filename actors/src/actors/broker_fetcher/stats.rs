@@ -14,7 +14,7 @@ pub struct FetcherStats {
     requests: AtomicU64,
     bytes: AtomicU64,
     errors: AtomicU64,
-    /// In microseconds.
+    /// The total wait for responses, in microseconds.
     waited: AtomicU64,
     last_error: Mutex<Option<String>>,
 }

@@ -71,7 +71,7 @@ pub(super) fn waiting(placements: &Placements) -> Vec<WaitingPartition> {
     let waiting = placements.not_fetching().map(|(partition, placed)| WaitingPartition {
         partition: partition.clone(),
         failed: placed.needs_repair,
-        why: placed.why.clone(),
+        why: placed.last_error.clone(),
     });
     waiting.collect()
 }

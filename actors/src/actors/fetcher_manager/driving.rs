@@ -26,27 +26,28 @@ impl FetcherManager {
         let no_longer_following = self.placements.back_to_leaders(is_known, Instant::now());
         self.remove_from_fetchers(no_longer_following);
 
-        let sharing = self.fetchers.sharing();
+        let mapping = self.fetchers.mapping();
         self.fetchers.stop_idle(|id| {
-            self.placements.is_fetching_at(id.broker, |key| sharing.fetcher_of(id.broker, key) == id)
+            self.placements.is_fetching_at(id.broker, |key| mapping.fetcher_of(id.broker, key) == id)
         });
 
-        self.place_known(ctx);
+        self.place_from_cache(ctx);
         self.look_up_leaders(ctx);
         self.set_timer(ctx);
     }
 
     /// Places newly started partitions from the cached lookups. A rebalance starts partitions one by one, and each would
     /// otherwise need a lookup.
-    fn place_known(&mut self, ctx: &mut Context<Self>) {
+    fn place_from_cache(&mut self, ctx: &mut Context<Self>) {
         let leader_of = |key: &TopicPartition| {
             let leaders = self.client.cluster.leaders(&key.topic, LEADER_CACHE_TTL)?;
-            reachable(&leaders, key, &self.brokers).ok()
+            reachable_leader(&leaders, key, &self.brokers).ok()
         };
-        let work = self.placements.leaders_known(leader_of, Instant::now());
+        let work = self.placements.leaders_cached(leader_of, Instant::now());
         self.place(work, ctx);
     }
 
+    /// Schedules `drive` for when the next lookup is due, or a partition must return to its leader.
     fn set_timer(&mut self, ctx: &mut Context<Self>) {
         if let Some(timer) = self.timer.take() {
             ctx.cancel_future(timer);
@@ -84,12 +85,13 @@ impl FetcherManager {
         }));
     }
 
+    /// Applies the result of a lookup of `topics`.
     fn leaders_found(&mut self, leaders: &Leaders, topics: &BTreeSet<Arc<str>>, ctx: &mut Context<Self>) {
         for broker in leaders.brokers.clone() {
             self.learn_address(broker, "metadata");
         }
 
-        let leader_of = |key: &TopicPartition| reachable(leaders, key, &self.brokers);
+        let leader_of = |key: &TopicPartition| reachable_leader(leaders, key, &self.brokers);
         let needs_repair = |topic: &Arc<str>| {
             leaders.refusal(topic).is_some_and(|error| error.disposition() == Disposition::Fatal)
         };
@@ -102,7 +104,9 @@ impl FetcherManager {
     }
 
     fn lookup_failed(&mut self, why: &str) {
-        if self.client.cluster.is_news("lookup", why, MEMORY) {
+        // Each retry during an outage comes here, so a cause is logged only if it has not occurred within `MEMORY`.
+        let should_warn = self.client.cluster.is_news("lookup", why, MEMORY);
+        if should_warn {
             tracing::warn!(why, "leader lookup failed at every broker; retrying");
         }
         self.placements.lookup_failed(Instant::now(), self.retry_at(), why);
@@ -110,16 +114,18 @@ impl FetcherManager {
 
     /// Carries out what a lookup has decided: starts the fetches and the position checks, and logs what has to wait.
     pub(super) fn place(&mut self, work: LookupWork, ctx: &mut Context<Self>) {
-        if !work.leaderless.is_empty() || !work.newly_behind.is_empty() {
+        if !work.leaderless.is_empty() || !work.newly_stale.is_empty() {
             // The topic may have been deleted or recreated.
             self.settings.metadata.do_send(PollNow);
         }
 
-        if let Some(partition) = work.newly_behind.first() {
-            tracing::info!(%partition, partitions = work.newly_behind.len(), "metadata reports a stale leader epoch; asking other brokers");
+        if let Some(partition) = work.newly_stale.first() {
+            tracing::info!(%partition, partitions = work.newly_stale.len(), "metadata reports a stale leader epoch; asking other brokers");
         }
         for (partition, why) in work.leaderless {
-            if self.client.cluster.is_news("leader", &why, BURST) {
+            // One outage reaches many partitions within `BURST`, and only the first gets a warning.
+            let should_warn = self.client.cluster.is_news("leader", &why, BURST);
+            if should_warn {
                 tracing::warn!(%partition, why, "partition waits for a leader");
             } else {
                 tracing::debug!(%partition, why, "partition waits for a leader");
@@ -127,7 +133,8 @@ impl FetcherManager {
         }
 
         for (broker, partitions) in work.fetch {
-            self.assign(broker, partitions, false, ctx);
+            let follows = false;
+            self.assign(broker, partitions, follows, ctx);
         }
         for (broker, in_doubt) in work.resolve {
             self.resolve_positions(broker, in_doubt, ctx);
@@ -142,10 +149,10 @@ impl FetcherManager {
         follows: bool,
         ctx: &mut Context<Self>,
     ) {
-        let sharing = self.fetchers.sharing();
+        let mapping = self.fetchers.mapping();
         let mut by_fetcher = OrderedMap::<_, Vec<_>>::new();
         for assigned in partitions {
-            let fetcher = sharing.fetcher_of(broker, &assigned.partition.topic_partition);
+            let fetcher = mapping.fetcher_of(broker, &assigned.partition.topic_partition);
             by_fetcher.entry(fetcher).or_default().push(assigned);
         }
 
@@ -171,9 +178,10 @@ impl FetcherManager {
 
         // A leader that redirects a partition sends none of its records. While the partition must avoid its replica,
         // the fetcher therefore must not name its rack.
-        let led_until = |assigned: &Assigned| self.placements.led_until(&assigned.partition.topic_partition);
+        let leader_only_until =
+            |assigned: &Assigned| self.placements.leader_only_until(&assigned.partition.topic_partition);
         if !follows
-            && let Some(until) = partitions.iter().filter_map(led_until).max()
+            && let Some(until) = partitions.iter().filter_map(leader_only_until).max()
             && until > Instant::now()
         {
             self.fetchers.send(fetcher, NameNoReplica { until });
@@ -184,11 +192,12 @@ impl FetcherManager {
 
     /// Schedules a leader lookup at `retry_at` for the partitions of a fetcher that is not running.
     pub(super) fn fetcher_gone(&mut self, gone: FetcherId, why: &str, retry_at: Instant) {
-        let sharing = self.fetchers.sharing();
-        let selects = |key: &TopicPartition| sharing.fetcher_of(gone.broker, key) == gone;
+        let mapping = self.fetchers.mapping();
+        let selects = |key: &TopicPartition| mapping.fetcher_of(gone.broker, key) == gone;
         self.placements.fetcher_gone(gone.broker, selects, why, retry_at);
     }
 
+    /// Starts to validate or reset the positions of these claims at their leader.
     fn resolve_positions(&mut self, broker: i32, in_doubt: Vec<InDoubt>, ctx: &mut Context<Self>) {
         // Partitions are placed only at brokers with a known address.
         let Some(address) = self.brokers.get(&broker).cloned() else { return };
@@ -203,6 +212,7 @@ impl FetcherManager {
         }));
     }
 
+    /// Applies the result of checking one claim's position at `broker`.
     fn resolved(&mut self, broker: i32, Resolution { claim, outcome }: Resolution, ctx: &mut Context<Self>) {
         let place = Place::Resolving { broker };
         match outcome {
@@ -224,7 +234,8 @@ impl FetcherManager {
                     tracing::info!(partition = %claim.topic_partition, broker, "the leader's log contains the offset that was reported as out of range; it is kept");
                 }
                 if let Some(assigned) = self.placements.resolved(broker, &claim, Instant::now()) {
-                    self.assign(broker, vec![assigned], false, ctx);
+                    let follows = false;
+                    self.assign(broker, vec![assigned], follows, ctx);
                 }
             }
             Err(ResolveError { disposition, why }) => {
@@ -266,6 +277,7 @@ impl FetcherManager {
         } else if disposition != Disposition::Fatal && retry_at > self.retry_at() {
             tracing::error!(partition = %key, why, "partition cannot be fetched now");
         } else if !self.client.cluster.is_news(broker, why, BURST) {
+            // The same cause has occurred at this broker within `BURST`.
             tracing::debug!(partition = %key, broker, why, "partition failed");
         } else if disposition == Disposition::Fatal {
             tracing::error!(partition = %key, why, "partition failed; it is retried until the cause is repaired");
@@ -278,7 +290,7 @@ impl FetcherManager {
 
     /// Updates the registered brokers. A broker whose registration is unchanged keeps its address from metadata, which
     /// may belong to another listener.
-    pub(super) fn registered(&mut self, brokers: Vec<BrokerAddress>, ctx: &mut Context<Self>) {
+    pub(super) fn set_registered(&mut self, brokers: Vec<BrokerAddress>, ctx: &mut Context<Self>) {
         self.client.cluster.set(&brokers);
         let before = std::mem::take(&mut self.registered);
         self.registered = brokers.into_iter().map(|broker| (broker.id, broker)).collect_tree();
@@ -303,7 +315,8 @@ impl FetcherManager {
         let has_moved = self.fetchers.drop_moved(&broker);
         if has_moved {
             tracing::info!(broker = broker.id, host = broker.host, port = broker.port, why, "broker moved");
-            self.placements.fetcher_gone(broker.id, |_| true, "its broker moved", Instant::now());
+            let all_partitions = |_: &TopicPartition| true;
+            self.placements.fetcher_gone(broker.id, all_partitions, "its broker moved", Instant::now());
         }
 
         self.brokers.insert(broker.id, broker);
@@ -311,7 +324,7 @@ impl FetcherManager {
 }
 
 /// The leader of a partition if it is one of `brokers`, or why it cannot be reached.
-pub(super) fn reachable(
+pub(super) fn reachable_leader(
     leaders: &Leaders,
     key: &TopicPartition,
     brokers: &OrderedMap<i32, BrokerAddress>,

@@ -8,7 +8,7 @@ use actix::{Addr, ArbiterHandle, Context, Handler, Message};
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::IsolationLevel;
 
-use super::sharing::{FetcherId, Sharing};
+use super::mapping::{FetcherId, FetcherMapping};
 use super::{BrokerAddress, BrokerStatus, FetchSettings, FetcherManager};
 use crate::actors::broker_fetcher::{BrokerFetcher, Budget, FetcherStats, Manager, ManagerOutlets, Stop};
 use crate::base::actor_meter::ActorMeter;
@@ -33,15 +33,16 @@ pub(super) struct Fetchers {
 
 /// A running fetcher. Dropping this value stops it.
 struct Running {
+    /// The address of the broker that the fetcher connects to.
     address: BrokerAddress,
     /// Tells this run of the fetcher from earlier ones, whose exit may be reported late.
     life: u64,
-    addr: Address<BrokerFetcher>,
+    mailbox: Address<BrokerFetcher>,
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.addr.do_send(Stop);
+        self.mailbox.do_send(Stop);
     }
 }
 
@@ -50,7 +51,8 @@ impl Drop for Running {
 struct History {
     stats: Arc<FetcherStats>,
     meter: ActorMeter,
-    budget: RestartBudget,
+    restart_budget: RestartBudget,
+    /// The broker's `host:port` when the fetcher was last started.
     address: String,
 }
 
@@ -58,6 +60,7 @@ impl History {
     /// Continues the counts that the manager's earlier instances have for the fetcher with this name.
     fn of(fetcher: &str) -> Self {
         let meter = ActorMeter::current().child(fetcher);
+        // The meter outlives the manager, and keeps one `FetcherStats`.
         Self { stats: meter.kept(), meter, ..Self::default() }
     }
 }
@@ -80,9 +83,9 @@ impl Fetchers {
         }
     }
 
-    pub(super) fn sharing(&self) -> Sharing {
-        let apart = if self.settings.read_committed() { &[][..] } else { &self.settings.retry_topics };
-        Sharing { fetchers: self.settings.fetchers, apart: apart.into() }
+    pub(super) fn mapping(&self) -> FetcherMapping {
+        let retry_topics = if self.settings.read_committed() { &[][..] } else { &self.settings.retry_topics };
+        FetcherMapping { fetchers: self.settings.fetchers, retry_topics: retry_topics.into() }
     }
 
     /// Starts a fetcher for the broker at `address`, unless it is already running.
@@ -110,10 +113,10 @@ impl Fetchers {
     ) -> Running {
         self.last_life += 1;
         let life = self.last_life;
-        let name = self.sharing().name_of(id);
+        let name = self.mapping().name_of(id);
         let guard = ExitGuard::reporting_to(manager.outlet(), &name, life);
 
-        let (settings, budget) = if self.sharing().is_apart(id.index) {
+        let (settings, budget) = if self.mapping().is_retry_fetcher(id.index) {
             let settings =
                 FetchSettings { isolation: IsolationLevel::ReadCommitted, ..(*self.settings).clone() };
             (Arc::new(settings), Arc::new(Budget::new(1)))
@@ -129,9 +132,9 @@ impl Fetchers {
         let stats = Arc::clone(&history.stats);
         let manager = ManagerOutlets { failed: manager.outlet(), moved: manager.outlet() };
         let fetcher = BrokerFetcher::with(address.clone(), id.index, settings, manager, guard, stats, budget);
-        let addr = Address::start(&self.arbiter, history.meter.clone(), |_| fetcher);
+        let mailbox = Address::start(&self.arbiter, history.meter.clone(), |_| fetcher);
 
-        Running { address: address.clone(), life, addr }
+        Running { address: address.clone(), life, mailbox }
     }
 
     /// Sends a message to a fetcher if it is running.
@@ -142,7 +145,7 @@ impl Fetchers {
         Context<BrokerFetcher>: ToEnvelope<BrokerFetcher, M>,
     {
         if let Some(running) = self.running.get(&fetcher) {
-            running.addr.do_send(message);
+            running.mailbox.do_send(message);
         }
     }
 
@@ -171,7 +174,7 @@ impl Fetchers {
 
         let history = self.histories.entry(fetcher).or_default();
         history.meter.count_restart();
-        let restart_delay = history.budget.next_delay().unwrap_or(COOL_DOWN);
+        let restart_delay = history.restart_budget.next_delay().unwrap_or(COOL_DOWN);
 
         Some(ExitedFetcher { fetcher, restart_delay })
     }
@@ -180,7 +183,7 @@ impl Fetchers {
         let status = |(&fetcher, history): (&FetcherId, &History)| BrokerStatus {
             broker: fetcher.broker,
             fetcher: fetcher.index,
-            name: self.sharing().name_of(fetcher),
+            name: self.mapping().name_of(fetcher),
             address: history.address.clone(),
             connected: history.stats.connected(),
             partitions: history.stats.partitions(),

@@ -2,7 +2,7 @@
 //!
 //! Finds leaders, resets missing or invalid positions, and supervises the
 //! [`BrokerFetcher`](crate::broker_fetcher::BrokerFetcher)s. Each broker has up to `num.consumer.fetchers` of them,
-//! and one more for retry topics unless the member reads committed. Only those with partitions run (`sharing.rs`).
+//! and one more for retry topics unless the member reads committed. Only those with partitions run (`mapping.rs`).
 //!
 //! - *Mailbox*: requests [`StartFetching`], [`StopFetching`], [`SetBrokers`], [`Describe`], [`Stop`]; events
 //!   [`PartitionsFailed`], [`ReplicaPreferred`], [`TopicsRemade`], [`ChildExited`]. Internal: `Drive`, and the results
@@ -33,12 +33,12 @@
 mod describe;
 mod driving;
 mod fetchers;
+mod mapping;
 mod placed;
 mod placements;
 mod positions;
 mod refreshing;
 mod reset_rule;
-mod sharing;
 mod truncation;
 
 use std::sync::Arc;
@@ -63,13 +63,14 @@ use crate::data::registry::OwnedPartition;
 use crate::services::topic_metadata::PollNow;
 pub use describe::{BrokerStatus, Describe, FetchingStatus, WaitingPartition};
 use fetchers::{ExitedFetcher, Fetchers};
+use mapping::FetcherId;
 use placements::{FailureReport, FetchedAt, Place, Placements};
 pub use positions::ResetStore;
-use sharing::FetcherId;
 
-/// How long a member with 500 partitions or more gathers starting partitions, for each 100 that it has. Placing them
-/// visits all partitions and may open a connection, which is too much work for each of thousands of starts.
-const GATHERING: Duration = Duration::from_millis(1);
+/// The delay of [`Drive`] for each 100 partitions, once the member has 500: with 2,000, starts are gathered for 20 ms.
+///
+/// Placing them visits all partitions and may open a connection, which is too much work for each of thousands of starts.
+const DRIVE_DELAY_PER_HUNDRED: Duration = Duration::from_millis(1);
 
 /// Starts fetching partitions, or restarts them after a rewind. Replaces any earlier claim of the same partition.
 #[derive(Message)]
@@ -100,6 +101,7 @@ struct Drive;
 /// The actor that finds leaders and assigns partitions to fetchers. See the [module documentation](self).
 pub struct FetcherManager {
     settings: Arc<FetchSettings>,
+    /// Stores a reset position before it is fetched from.
     store: ResetStore,
     /// Notifies the supervisor of an unexpected exit.
     guard: ExitGuard,
@@ -112,10 +114,10 @@ pub struct FetcherManager {
     /// A Metadata request is in flight.
     looking_up: bool,
     /// Whether a [`Drive`] is queued.
-    driving: bool,
+    is_drive_queued: bool,
     /// The client for lookups and position checks.
     client: ClusterClient,
-    /// The client for refreshes, which has a rotation of its own.
+    /// The client for refreshes, which rotates among the brokers independently of `client`.
     refresher: ClusterClient,
     /// The timer of the next refresh, or the refresh in flight.
     refreshing: Option<SpawnHandle>,
@@ -151,7 +153,7 @@ impl FetcherManager {
             brokers: OrderedMap::new(),
             registered: OrderedMap::new(),
             looking_up: false,
-            driving: false,
+            is_drive_queued: false,
             refreshing: None,
             timer: None,
         }
@@ -189,10 +191,10 @@ impl FetcherManager {
 
     /// Sends [`RemovePartitions`] to the fetchers that have these partitions.
     fn remove_from_fetchers(&self, partitions: impl IntoIterator<Item = FetchedAt>) {
-        let sharing = self.fetchers.sharing();
+        let mapping = self.fetchers.mapping();
         let mut by_fetcher = OrderedMap::<_, Vec<_>>::new();
         for FetchedAt { broker, partition } in partitions {
-            let fetcher = sharing.fetcher_of(broker, &partition);
+            let fetcher = mapping.fetcher_of(broker, &partition);
             by_fetcher.entry(fetcher).or_default().push(partition);
         }
 
@@ -224,16 +226,16 @@ impl Handler<StartFetching> for FetcherManager {
             }
         }
 
-        if self.driving {
+        if self.is_drive_queued {
             return;
         }
-        self.driving = true;
+        self.is_drive_queued = true;
 
         let hundreds = u32::try_from(self.placements.len() / 100).unwrap_or(u32::MAX);
         if hundreds < 5 {
             ctx.notify(Drive);
         } else {
-            ctx.notify_later(Drive, GATHERING * hundreds);
+            ctx.notify_later(Drive, DRIVE_DELAY_PER_HUNDRED * hundreds);
         }
     }
 }
@@ -242,7 +244,7 @@ impl Handler<Drive> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, _: Drive, ctx: &mut Context<Self>) {
-        self.driving = false;
+        self.is_drive_queued = false;
         self.drive(ctx);
     }
 }
@@ -260,7 +262,7 @@ impl Handler<SetBrokers> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, ctx: &mut Context<Self>) {
-        self.registered(brokers, ctx);
+        self.set_registered(brokers, ctx);
         self.drive(ctx);
     }
 }
@@ -286,18 +288,18 @@ impl Handler<PartitionsFailed> for FetcherManager {
         let retry_at = failed.rest.map_or(self.retry_at(), |rest| Instant::now() + rest);
 
         let mut given_back = Vec::new();
-        let mut topic_in_doubt = false;
+        let mut should_poll_metadata = false;
         for (claim, disposition, why) in failed.partitions {
             let report = self.partition_failed(&at, &claim, disposition, &why, retry_at);
 
             let may_be_recreated = matches!(disposition, Disposition::FindLeader | Disposition::ResetOffset);
-            topic_in_doubt |= may_be_recreated && report == FailureReport::New;
+            should_poll_metadata |= may_be_recreated && report == FailureReport::New;
             if report != FailureReport::Stale {
                 given_back.push(FetchedAt { broker, partition: claim.topic_partition.clone() });
             }
         }
 
-        if topic_in_doubt {
+        if should_poll_metadata {
             self.settings.metadata.do_send(PollNow);
         }
 
@@ -325,7 +327,8 @@ impl Handler<ReplicaPreferred> for FetcherManager {
             if moved.is_new {
                 tracing::info!(partition = %claim.topic_partition, replica, why = "client.rack", "fetching from a replica");
             }
-            self.assign(replica, vec![moved.assigned], true, ctx);
+            let follows = true;
+            self.assign(replica, vec![moved.assigned], follows, ctx);
         }
 
         self.drive(ctx);

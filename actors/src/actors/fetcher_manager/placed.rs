@@ -41,19 +41,19 @@ pub(super) struct Placed {
     /// The last failure needs an operator, such as a missing ACL.
     pub(super) needs_repair: bool,
     /// The fetched offset at the last refresh of leaders.
-    pub(super) refreshed_at: Option<i64>,
+    pub(super) offset_at_refresh: Option<i64>,
     /// The leader epoch from the last lookup.
     pub(super) epoch: Option<i32>,
     /// Since when every lookup has reported a lower leader epoch than the claim's.
     pub(super) lower_epoch_since: Option<Instant>,
     /// Until when only the leader is used, after a replica has failed.
-    pub(super) led_until: Option<Instant>,
+    pub(super) leader_only_until: Option<Instant>,
     /// The follower that was used last.
     pub(super) replica: Option<i32>,
     /// Whether the topic was recreated while the position was being resolved.
     pub(super) recreated_meanwhile: bool,
-    /// The last error.
-    pub(super) why: Option<String>,
+    /// The last failure. While it is set, the partition is not placed from cached leaders.
+    pub(super) last_error: Option<String>,
 }
 
 /// Why a position must be validated or reset.
@@ -86,16 +86,17 @@ impl Placed {
             out_of_range: false,
             out_of_range_at: None,
             needs_repair: false,
-            refreshed_at: None,
+            offset_at_refresh: None,
             epoch: None,
             lower_epoch_since: None,
-            led_until: None,
+            leader_only_until: None,
             replica: None,
             recreated_meanwhile: false,
-            why: None,
+            last_error: None,
         }
     }
 
+    /// Whether the partition waits for a leader lookup, and its backoff has ended.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         matches!(self.place, Place::Leaderless { not_before } if not_before <= now)
     }
@@ -116,13 +117,14 @@ impl Placed {
     pub(super) fn wait(&mut self, not_before: Instant, why: String) {
         self.place = Place::Leaderless { not_before };
         self.assigned.partition.problems.set_fetch_failure(&why);
-        self.why = Some(why);
+        self.last_error = Some(why);
 
         self.out_of_range_at = None;
         self.needs_repair = false;
         self.lower_epoch_since = None;
     }
 
+    /// Notes in the claim that its topic was recreated, and makes the partition wait for a leader lookup.
     pub(super) fn recreated(&mut self, not_before: Instant) {
         self.recreated_meanwhile = false;
         self.assigned.partition.topic_recreated();
@@ -150,7 +152,7 @@ impl Placed {
     /// If the partition is fetched from a follower, restricts it to the leader until `until`.
     pub(super) fn keep_to_leader(&mut self, until: Instant) {
         if matches!(self.place, Place::Following { .. }) {
-            self.led_until = Some(until);
+            self.leader_only_until = Some(until);
         }
     }
 
@@ -165,7 +167,7 @@ impl Placed {
     /// [`LOWER_EPOCH_GRACE`], that epoch is therefore forgotten and the position is validated.
     pub(super) fn found_stale(&mut self, led: Led, now: Instant, retry_at: Instant, work: &mut LookupWork) {
         if self.lower_epoch_since.is_none() {
-            work.newly_behind.push(self.assigned.partition.topic_partition.clone());
+            work.newly_stale.push(self.assigned.partition.topic_partition.clone());
         }
 
         let since = self.lower_epoch_since.unwrap_or(now);
@@ -180,18 +182,20 @@ impl Placed {
 
     /// Whether refreshed metadata is reason enough to leave the broker that the partition is fetched from. Without
     /// epochs the metadata may be the stale side, so a registered broker that delivers records is kept.
+    ///
+    /// `led` is the leader that the metadata names, if it can be reached.
     pub(super) fn is_deposed(&mut self, led: Option<&Led>, is_registered: impl Fn(i32) -> bool) -> bool {
         let claim = &self.assigned.partition;
         let fetched = claim.positions.fetched();
-        let is_idle = self.refreshed_at == Some(fetched);
-        self.refreshed_at = Some(fetched);
+        let got_no_records = self.offset_at_refresh == Some(fetched);
+        self.offset_at_refresh = Some(fetched);
 
         let is_newer = |led: &Led| led.epoch.is_some_and(|epoch| epoch > claim.log.leader_epoch());
         match (&self.place, led) {
             (Place::Following { .. }, Some(led)) => is_newer(led),
-            (&Place::Fetching { broker }, None) => is_idle && !is_registered(broker),
+            (&Place::Fetching { broker }, None) => got_no_records && !is_registered(broker),
             (&Place::Fetching { broker }, Some(led)) if led.broker != broker && !self.is_stale(led) => {
-                is_newer(led) || (is_registered(led.broker) && (is_idle || !is_registered(broker)))
+                is_newer(led) || (is_registered(led.broker) && (got_no_records || !is_registered(broker)))
             }
             _ => false,
         }
@@ -222,7 +226,7 @@ impl Placed {
 
         self.out_of_range_at = None;
         self.needs_repair = false;
-        self.refreshed_at = None;
+        self.offset_at_refresh = None;
         self.place = Place::Fetching { broker };
         self.assigned.clone()
     }

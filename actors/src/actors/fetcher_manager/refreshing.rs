@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::driving::reachable;
+use super::driving::reachable_leader;
 use super::placements::Refreshed;
 use super::*;
 
@@ -26,16 +26,20 @@ impl FetcherManager {
         }
     }
 
+    /// Asks for the leaders of the fetched topics, and schedules the following refresh after `next`, up to a limit.
+    ///
     /// Runs beside the lookups, so that a silent broker delays no partition that is waiting for a leader.
     fn refresh(&mut self, next: Duration, ctx: &mut Context<Self>) {
         let mut interval = self.settings.leader_max_age;
+        // A refresh is of use only if there is another broker to move to.
         let has_other_broker = |broker| self.brokers.keys().any(|other| *other != broker);
         let topics = self.placements.fetched_topics(has_other_broker);
         if topics.is_empty() {
             return self.refresh_in(next.min(interval), ctx);
         }
 
-        let lookup = self.refresher.clone().leaders(topics.clone(), BTreeSet::new());
+        let ask_last = BTreeSet::new();
+        let lookup = self.refresher.clone().leaders(topics.clone(), ask_last);
         let refresh = lookup.into_actor(self).map(move |found, act, ctx| {
             act.refreshing = None;
             match found {
@@ -53,12 +57,13 @@ impl FetcherManager {
         self.refreshing = Some(ctx.spawn(refresh));
     }
 
+    /// Takes the partitions whose leader has changed from their fetchers, and places them again.
     fn refreshed(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
         for broker in &leaders.brokers {
             self.brokers.entry(broker.id).or_insert_with(|| broker.clone());
         }
 
-        let leader_of = |key: &TopicPartition| reachable(leaders, key, &self.brokers);
+        let leader_of = |key: &TopicPartition| reachable_leader(leaders, key, &self.brokers);
         let is_registered = |broker| self.registered.contains_key(&broker);
         let Refreshed { deposed, work } = self.placements.refreshed(leader_of, is_registered, Instant::now());
 
@@ -71,6 +76,7 @@ impl FetcherManager {
         self.drive(ctx);
     }
 
+    /// Takes the partitions whose follower is out of sync from their fetchers, so that they return to the leader.
     fn leave_followers(&mut self, leaders: &Leaders, ctx: &mut Context<Self>) {
         let is_out_of_sync = |key: &TopicPartition, replica| leaders.is_out_of_sync(key, replica);
         let left = self.placements.leave_followers(is_out_of_sync, Instant::now());

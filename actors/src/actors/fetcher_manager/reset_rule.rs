@@ -18,6 +18,8 @@ pub(super) struct ResetRule {
 
 /// Chooses `auto.offset.reset` for a missing or invalid offset. An added partition and a recreated topic use
 /// `troupe.new.partitions.reset`, so that their first records are not skipped.
+///
+/// `appeared` means that the partition was created while the group was running.
 pub(super) fn reset_rule(settings: &FetchSettings, appeared: bool, doubt: Doubt) -> ResetRule {
     let by_policy = settings.offset_reset;
     let as_new = settings.new_partitions_reset;

@@ -51,7 +51,7 @@ pub struct Outdated {
     pub id: TopicId,
 }
 
-/// Names the topics whose absence is checked for a denial.
+/// Names the subscribed topics. If a response lacks one, the poll checks whether an ACL hides it.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Watch(pub(crate) Topics);

@@ -19,8 +19,8 @@
 //!   change. A new topic id in its first response needs the same confirmation as a missing topic.
 //! * A lagging broker may omit topics or partitions. They count as deleted when a second broker, polled after
 //!   `refresh.leader.backoff.ms`, omits them too, or after 5 s if no other responds. Only advertised addresses identify a
-//!   broker, because a bootstrap name may be an alias for any of them. Meanwhile the topics that the usual broker reports
-//!   as created, grown or recreated take effect.
+//!   broker, because a bootstrap name may be an alias for any of them. Meanwhile, created, grown and recreated topics take
+//!   effect if the broker of the last accepted response reports them.
 //! * A response without brokers counts as a failure: its sender has not received any metadata yet.
 //! * A member's polls name the topics that its assignment depends on. They cover all topics only if those
 //!   are the matches of a topic filter. In a large cluster, most regular polls then refresh only the known matches.
@@ -52,11 +52,11 @@ pub use snapshot::{Changes, KnownTopic, MetadataSnapshot as Picture};
 use sources::{Sources, UnconfirmedRemoval};
 
 /// A snapshot younger than this is served without a poll.
-const FRESH: Duration = Duration::from_secs(1);
+const MAX_AGE_WITHOUT_POLL: Duration = Duration::from_secs(1);
 /// The longest that a reader waits for a poll.
-const READER_PATIENCE: Duration = Duration::from_secs(1);
+const READER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest wait for one broker; `socket.timeout.ms` if that is shorter.
-const BROKER_PATIENCE: Duration = Duration::from_secs(10);
+const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much each partition of an unwatched topic adds to the interval between requests for all topics.
 const LISTING_COST: Duration = Duration::from_millis(10);
 
@@ -71,19 +71,19 @@ pub struct TopicMetadata {
     sources: Sources,
     /// The topics that polls request.
     scope: Scope,
-    /// The subscribed topics, whose absence is checked for a denial.
+    /// The subscribed topics. If a response lacks one, the poll checks whether an ACL hides it.
     watched: Topics,
     /// When a broker last listed all topics.
-    listed: Instant,
-    /// `troupe.filter.max.age.ms`.
+    listed_at: Instant,
+    /// `troupe.filter.max.age.ms`: the limit of the interval between two requests for all topics.
     listing_max_age: Duration,
     polling: bool,
     /// Whether an early poll was requested during the current one.
     wants_early_poll: bool,
-    /// Whether a failure has prompted a poll since the last answer.
+    /// Whether a [`PollNow`] has come since the last accepted response.
     prompted: bool,
     /// A removal that awaits confirmation.
-    missing: Option<UnconfirmedRemoval>,
+    unconfirmed_removal: Option<UnconfirmedRemoval>,
     /// Polls that failed in a row.
     failures: u32,
     /// The last poll's error. Only the first of consecutive failures is logged.
@@ -92,6 +92,7 @@ pub struct TopicMetadata {
     waiting: Vec<oneshot::Sender<()>>,
     /// The timer of the next poll.
     timer: Option<SpawnHandle>,
+    /// The number of accepted responses, which is kept across restarts.
     polls: Arc<Counter>,
 }
 
@@ -112,12 +113,13 @@ impl TopicMetadata {
     /// Creates the actor without starting it.
     pub fn new(parts: TopicMetadataParts) -> Self {
         let cluster = Cluster::with_seeds(BrokerAddress::seeds(&parts.servers));
-        Self::with(parts, &cluster, None)
+        let all_topics = None;
+        Self::with(parts, &cluster, all_topics)
     }
 
     /// Creates an actor that polls the topics of `scope` through a member's cluster client.
     pub(crate) fn with(parts: TopicMetadataParts, cluster: &Arc<Cluster>, scope: Scope) -> Self {
-        let options = parts.connect.clone().with_timeout(parts.connect.socket_timeout.min(BROKER_PATIENCE));
+        let options = parts.connect.clone().with_timeout(parts.connect.socket_timeout.min(BROKER_TIMEOUT));
         Self {
             client: ClusterClient::new(cluster, options),
             sources: Sources::default(),
@@ -125,12 +127,12 @@ impl TopicMetadata {
             parts,
             known: None,
             watched: Topics::new(),
-            listed: Instant::now(),
+            listed_at: Instant::now(),
             listing_max_age: Duration::ZERO,
             polling: false,
             wants_early_poll: false,
             prompted: false,
-            missing: None,
+            unconfirmed_removal: None,
             failures: 0,
             last_error: None,
             waiting: Vec::new(),
@@ -149,15 +151,16 @@ impl TopicMetadata {
     /// Listing all topics is expensive in a large cluster, so the time between two listings grows with the number of
     /// partitions that this member does not watch.
     fn recent_listing(&self) -> Option<Arc<MetadataSnapshot>> {
-        let is_regular = self.waiting.is_empty() && !self.prompted && self.missing.is_none();
+        let is_regular = self.waiting.is_empty() && !self.prompted && self.unconfirmed_removal.is_none();
         if !is_regular || self.scope.is_some() {
             return None;
         }
-        let listing = &self.covering(&None)?.snapshot;
+        let all_topics = None;
+        let listing = &self.covering(&all_topics)?.snapshot;
 
         let others = listing.topics.iter().filter(|(name, _)| !self.watched.contains(*name));
         let interval: Duration = others.map(|(_, topic)| LISTING_COST * topic.partitions.len() as u32).sum();
-        let age_at_next_poll = self.listed.elapsed() + self.parts.interval;
+        let age_at_next_poll = self.listed_at.elapsed() + self.parts.interval;
 
         (age_at_next_poll <= interval.min(self.listing_max_age)).then(|| Arc::clone(listing))
     }
@@ -182,12 +185,13 @@ impl TopicMetadata {
         }
 
         let known = self.last_snapshot().cloned();
+        // With a snapshot to fall back on, the poll can wait longer for a broker and keep to the open connections.
         let client = if known.is_some() { self.client.routine() } else { self.client.clone() };
         let mut brokers = client.candidates();
         let listing = self.recent_listing();
         let watched = self.watched.clone();
         let scope = if listing.is_some() { Some(watched.clone()) } else { self.scope.clone() };
-        self.sources.sort(&mut brokers, self.missing.as_ref());
+        self.sources.sort(&mut brokers, self.unconfirmed_removal.as_ref());
 
         let asked = async move {
             let _request = ActorMeter::current().begin_request();
@@ -199,7 +203,7 @@ impl TopicMetadata {
                 Ok((broker, mut snapshot)) => {
                     match listing {
                         Some(listing) => snapshot.complete_from(&listing),
-                        None => this.listed = Instant::now(),
+                        None => this.listed_at = Instant::now(),
                     }
                     let answer = this.answered(broker.address(), snapshot);
                     this.poll_after(answer, ctx);
@@ -232,16 +236,16 @@ impl TopicMetadata {
             Arc::make_mut(&mut known.snapshot).restrict(&snapshot.scope);
         }
 
-        let is_doubted = self.sources.doubts(&address);
+        let must_confirm_new_ids = self.sources.doubts(&address);
         if let Some(KnownSnapshot { snapshot: known, .. }) = &self.known
-            && (snapshot.lacks(known) || (is_doubted && snapshot.recreates(known)))
+            && (snapshot.lacks(known) || (must_confirm_new_ids && snapshot.recreates(known)))
         {
             let now = Instant::now();
-            let missing = self.missing.get_or_insert_with(|| UnconfirmedRemoval::since(now));
-            let is_confirmed = missing.confirm(snapshot.broker_at(&address), now);
+            let removal = self.unconfirmed_removal.get_or_insert_with(|| UnconfirmedRemoval::since(now));
+            let is_confirmed = removal.confirm(snapshot.broker_at(&address), now);
 
             if !is_confirmed {
-                if self.sources.is_usual(&address) {
+                if self.sources.is_last_accepted(&address) {
                     self.publish(Arc::new(known.with_additions(&snapshot)));
                 }
                 return PollResponse::Unconfirmed;
@@ -263,7 +267,7 @@ impl TopicMetadata {
             tracing::info!("cluster metadata is available again");
         }
         self.last_error = None;
-        self.missing = None;
+        self.unconfirmed_removal = None;
         self.failures = 0;
         self.polls.add(1);
 
@@ -294,7 +298,7 @@ impl TopicMetadata {
         }
 
         self.last_error = Some(why);
-        self.missing = None;
+        self.unconfirmed_removal = None;
         self.failures = self.failures.saturating_add(1);
 
         let next = backoff(self.parts.backoff, self.failures, self.parts.interval);
@@ -311,6 +315,7 @@ impl TopicMetadata {
         self.poll_in(next, ctx);
     }
 
+    /// Requests a poll `refresh.leader.backoff.ms` after the last response. After a failed poll, its backoff stays.
     fn poll_soon(&mut self, ctx: &mut Context<Self>) {
         // A poll in flight may predate the change, so another must follow it.
         self.wants_early_poll = self.polling;
@@ -332,6 +337,7 @@ impl TopicMetadata {
         }));
     }
 
+    /// The last snapshot if it covers `scope`, whatever its age, or else why there is none.
     fn read(&self, scope: &Scope) -> Result<Arc<MetadataSnapshot>, String> {
         match (self.covering(scope), &self.last_error) {
             (Some(known), _) => Ok(Arc::clone(&known.snapshot)),
@@ -384,7 +390,8 @@ impl Handler<ReadTopics> for TopicMetadata {
     type Result = Read;
 
     fn handle(&mut self, _: ReadTopics, ctx: &mut Self::Context) -> Read {
-        self.handle(ReadScope(None), ctx)
+        let all_topics = None;
+        self.handle(ReadScope(all_topics), ctx)
     }
 }
 
@@ -404,7 +411,7 @@ impl Handler<ReadScope> for TopicMetadata {
             }));
         }
 
-        if self.covering(&scope).is_some_and(|known| known.arrived.elapsed() < FRESH) {
+        if self.covering(&scope).is_some_and(|known| known.arrived.elapsed() < MAX_AGE_WITHOUT_POLL) {
             return Box::pin(fut::ready(self.read(&scope)));
         }
 
@@ -412,7 +419,7 @@ impl Handler<ReadScope> for TopicMetadata {
         self.waiting.push(done);
         self.poll(ctx);
 
-        let polled = tokio::time::timeout(READER_PATIENCE, polled);
+        let polled = tokio::time::timeout(READER_TIMEOUT, polled);
         Box::pin(polled.into_actor(self).map(move |_, this, _| this.read(&scope)))
     }
 }

@@ -22,7 +22,7 @@ const ANSWERS_PER_BROKER: u32 = 6;
 #[derive(Default)]
 pub(super) struct Sources {
     /// The address of the last accepted response.
-    usual: Option<ServerAddress>,
+    last_accepted: Option<ServerAddress>,
     /// Responses that were accepted since the last rotation.
     answers: u32,
     /// Topics that the group knows to be recreated, with their outdated ids.
@@ -34,14 +34,14 @@ pub(super) struct Sources {
 impl Sources {
     /// Moves the addresses that reported an outdated id to the end. While a removal is unconfirmed, brokers that can
     /// confirm it come first.
-    pub(super) fn sort(&mut self, brokers: &mut [BrokerAddress], missing: Option<&UnconfirmedRemoval>) {
+    pub(super) fn sort(&mut self, brokers: &mut [BrokerAddress], removal: Option<&UnconfirmedRemoval>) {
         if brokers.iter().all(|broker| self.avoided.contains(&broker.address())) {
             // Every broker has reported the outdated id, so start over, and avoid only the last one.
-            self.avoided.retain(|address| Some(address) == self.usual.as_ref());
+            self.avoided.retain(|address| Some(address) == self.last_accepted.as_ref());
         }
 
         // A bootstrap address has a negative id. It may be an alias of a broker that has already reported the removal.
-        let cannot_confirm = |id| missing.is_some_and(|missing| id < 0 || missing.by.contains(&id));
+        let cannot_confirm = |id| removal.is_some_and(|removal| id < 0 || removal.reported_by.contains(&id));
         brokers.shared_sort_by_key(|broker| {
             (self.avoided.contains(&broker.address()), cannot_confirm(broker.id))
         });
@@ -62,25 +62,25 @@ impl Sources {
             self.avoided.clear();
         }
 
-        self.usual = Some(address);
+        self.last_accepted = Some(address);
         self.answers = if did_not_help { 0 } else { (self.answers + 1) % ANSWERS_PER_BROKER };
         self.answers == 0
     }
 
     /// Whether the last accepted response came from `address`.
-    pub(super) fn is_usual(&self, address: &ServerAddress) -> bool {
-        self.usual.as_ref() == Some(address)
+    pub(super) fn is_last_accepted(&self, address: &ServerAddress) -> bool {
+        self.last_accepted.as_ref() == Some(address)
     }
 
     /// Whether a new topic id from `address` needs confirmation: that broker may be stale, and no new id is expected.
     pub(super) fn doubts(&self, address: &ServerAddress) -> bool {
-        !self.is_usual(address) && self.outdated.is_empty()
+        !self.is_last_accepted(address) && self.outdated.is_empty()
     }
 
     /// Marks a topic id as outdated, and avoids the broker that reported it.
     pub(super) fn mark_outdated(&mut self, topic: Arc<str>, id: TopicId, known: Option<&MetadataSnapshot>) {
         if known.is_some_and(|known| known.id_of(&topic) == Some(id)) {
-            self.avoided.extend(self.usual.clone());
+            self.avoided.extend(self.last_accepted.clone());
         }
 
         self.outdated.insert(topic, id);
@@ -91,18 +91,18 @@ impl Sources {
 pub(super) struct UnconfirmedRemoval {
     since: Instant,
     /// The brokers that have reported the removal, by id because one broker can have several addresses.
-    by: BTreeSet<i32>,
+    reported_by: BTreeSet<i32>,
 }
 
 impl UnconfirmedRemoval {
     pub(super) fn since(now: Instant) -> Self {
-        Self { since: now, by: BTreeSet::new() }
+        Self { since: now, reported_by: BTreeSet::new() }
     }
 
     /// Records another report, with the broker's id if known. Returns whether the removal is now confirmed.
     pub(super) fn confirm(&mut self, broker: Option<i32>, now: Instant) -> bool {
-        self.by.extend(broker);
-        self.by.len() > 1 || now.saturating_duration_since(self.since) >= CONFIRM_AFTER
+        self.reported_by.extend(broker);
+        self.reported_by.len() > 1 || now.saturating_duration_since(self.since) >= CONFIRM_AFTER
     }
 }
 
@@ -123,27 +123,27 @@ mod tests {
         MetadataSnapshot { brokers, topics: [(Arc::from("a"), topic)].into(), ..MetadataSnapshot::default() }
     }
 
-    fn hosts(sources: &mut Sources, missing: Option<&UnconfirmedRemoval>) -> Vec<String> {
+    fn hosts(sources: &mut Sources, removal: Option<&UnconfirmedRemoval>) -> Vec<String> {
         let mut brokers = [BrokerAddress::seeds(&[address("bootstrap")]), snapshot(1).brokers].concat();
-        sources.sort(&mut brokers, missing);
+        sources.sort(&mut brokers, removal);
         brokers.into_iter().map(|broker| broker.host).collect()
     }
 
     #[test]
     fn two_names_of_one_broker_are_not_two_brokers() {
         let (snapshot, now) = (snapshot(1), Instant::now());
-        let mut missing = UnconfirmedRemoval::since(now);
+        let mut removal = UnconfirmedRemoval::since(now);
         for host in ["bootstrap", "broker-0", "bootstrap", "broker-0"] {
             let told_by = snapshot.broker_at(&address(host));
-            assert!(!missing.confirm(told_by, now + CONFIRM_AFTER / 2), "{host}");
+            assert!(!removal.confirm(told_by, now + CONFIRM_AFTER / 2), "{host}");
         }
         let mut sources = Sources::default();
-        assert_eq!(hosts(&mut sources, Some(&missing)), ["broker-1", "broker-2", "bootstrap", "broker-0"]);
+        assert_eq!(hosts(&mut sources, Some(&removal)), ["broker-1", "broker-2", "bootstrap", "broker-0"]);
         assert_eq!(hosts(&mut sources, None), ["bootstrap", "broker-0", "broker-1", "broker-2"]);
-        assert!(missing.confirm(snapshot.broker_at(&address("broker-1")), now));
+        assert!(removal.confirm(snapshot.broker_at(&address("broker-1")), now));
         // nobody else answers
-        let mut missing = UnconfirmedRemoval::since(now);
-        assert!(!missing.confirm(None, now) && missing.confirm(None, now + CONFIRM_AFTER));
+        let mut removal = UnconfirmedRemoval::since(now);
+        assert!(!removal.confirm(None, now) && removal.confirm(None, now + CONFIRM_AFTER));
     }
 
     #[test]

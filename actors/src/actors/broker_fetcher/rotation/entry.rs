@@ -28,10 +28,11 @@ pub(in super::super) struct Entry {
     pub(super) request: RequestState,
     /// For a quiet partition, the leader epoch that the broker's session has. `None` while the partition is active.
     pub(super) quiet_epoch: Option<i32>,
-    /// The stream's [count of openings](crate::data::registry::Credit::openings) when the partition was left out of a
-    /// request although its own queue was empty.
+    /// Set when the partition is left out of a request although its own queue is empty. The value is the stream's
+    /// [`openings`](crate::data::registry::Credit::openings) at that time, which change when a full stream frees bytes.
     pub(super) denied_at: Option<usize>,
-    /// The rotation's count of record sets by which the partition should have got records.
+    /// The value of `Rotation::record_sets` by which the partition should have got records. Until then, its wait behind
+    /// other partitions is no stall (`waiting.rs`).
     pub(super) due_by: Option<u64>,
     /// Whether the partition was added since the rotation last noted which partitions wait.
     pub(super) is_new: bool,
@@ -90,11 +91,13 @@ impl Entry {
     pub(super) fn has_room(&self, settings: &FetchSettings) -> bool {
         let OwnedPartition { credit, queue, .. } = &*self.assigned.partition;
         let chunks_per_fetch = self.size.div_ceil(settings.chunk_bytes());
-        let missed_opening = || queue.is_idle() && self.denied_at.is_some_and(|at| at != credit.openings());
+        let missed_free_bytes =
+            || queue.is_idle() && self.denied_at.is_some_and(|at| at != credit.openings());
 
-        credit.admits(queue, chunks_per_fetch) && (credit.free_bytes() > 0 || missed_opening())
+        credit.admits(queue, chunks_per_fetch) && (credit.free_bytes() > 0 || missed_free_bytes())
     }
 
+    /// Whether the partition has lag: the broker is known to have records that have not been fetched.
     pub(super) fn is_behind(&self) -> bool {
         self.next < self.assigned.partition.log.high_watermark()
     }
@@ -109,6 +112,7 @@ impl Entry {
         self.raised.is_none() && self.assigned.partition.queue.is_idle() && !self.is_behind()
     }
 
+    /// The partition's size limit in a request.
     pub(super) fn max_bytes(&self) -> i32 {
         self.raised.unwrap_or(i32::try_from(self.size).unwrap_or(i32::MAX))
     }
@@ -144,6 +148,7 @@ impl Entry {
             claim.log.set_last_epoch(leader_epoch);
         }
         let whole_batches = &fetched.records[..bytes];
+        // The claim notes the leader epochs and the timestamps of these batches.
         claim.evidence.fetched(whole_batches, fetch_offset, next_offset, leader_epoch);
         claim.log.note_times(whole_batches, fetch_offset, claim.positions.acked());
 

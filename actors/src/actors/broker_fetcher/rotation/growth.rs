@@ -3,13 +3,13 @@
 //! A fetcher has one request in flight, so its rate is at most one response per round trip. While a partition's queue
 //! runs empty although the broker has records, and the round trip is a noticeable part of each fetch, the next response
 //! may be 2 to 16 times as large as the last. It shrinks again when the stream falls behind, the backlog ends,
-//! the link is the limit, or the broker applies a quota.
+//! the network's bandwidth is the limit, or the broker applies a quota.
 
 use std::time::Duration;
 
 /// How long fetches must succeed after a throttled one before they grow again. A broker refuses a response that would
 /// exceed the quota, and mutes the connection for longer the larger that response was, which wastes the quota.
-const CALM_AFTER_THROTTLE: Duration = Duration::from_secs(2);
+const THROTTLE_COOLDOWN: Duration = Duration::from_secs(2);
 
 /// A response that takes longer than this to arrive delays the broker's other partitions noticeably.
 const LONG_TRANSFER: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub(in super::super) struct Timing {
 #[derive(Default)]
 pub(super) struct Observed {
     /// The stream was at least half full when the response began.
-    pub(super) was_crowded: bool,
+    pub(super) was_half_full: bool,
     /// The stream had nothing queued when the response began.
     pub(super) was_empty: bool,
     /// A partition with known lag had nothing queued when its records came, or the stream has kept pace with them.
@@ -41,6 +41,7 @@ pub(super) struct Observed {
     pub(super) has_backlog: bool,
     /// Records were discarded because the stream stayed full.
     pub(super) has_overflowed: bool,
+    /// The size of the whole batches that the stream got.
     pub(super) bytes: usize,
 }
 
@@ -49,58 +50,61 @@ pub(super) struct Observed {
 pub(super) struct Growth {
     /// The bytes that the stream may get in the next response, or 0 if the configured sizes apply.
     pub(super) bytes: usize,
+    /// What the last response, or the one that is arriving, meant for the stream.
     pub(super) last: Observed,
     /// Whether the last response was a reason to grow.
     pub(super) is_too_small: bool,
-    /// Whether the stream and the link to a distant broker were both idle for a noticeable part of the last fetch.
-    pub(super) has_idled: bool,
-    /// What remains of [`CALM_AFTER_THROTTLE`].
-    calm: Duration,
+    /// Whether the stream ran empty while it waited for a distant broker, and the network has bandwidth to spare.
+    pub(super) wants_second_connection: bool,
+    /// What remains of [`THROTTLE_COOLDOWN`].
+    throttle_cooldown: Duration,
 }
 
 impl Growth {
-    /// Adapts the size to the response that has just ended. It stays between `least` and `most`, or is 0.
-    pub(super) fn adapt(&mut self, timing: Timing, least: usize, most: usize) {
-        let Observed { was_crowded, was_empty, was_starved, has_backlog, has_overflowed, bytes } = self.last;
+    /// Adapts the size to the response that has just ended. It stays between `min_bytes` and `max_bytes`, or is 0.
+    pub(super) fn adapt(&mut self, timing: Timing, min_bytes: usize, max_bytes: usize) {
+        let Observed { was_half_full, was_empty, was_starved, has_backlog, has_overflowed, bytes } =
+            self.last;
         let Timing { round_trip, transfer, is_throttled } = timing;
 
         self.is_too_small = false;
-        self.calm = if is_throttled {
-            CALM_AFTER_THROTTLE
+        self.throttle_cooldown = if is_throttled {
+            THROTTLE_COOLDOWN
         } else {
-            self.calm.saturating_sub(round_trip.saturating_add(transfer))
+            self.throttle_cooldown.saturating_sub(round_trip.saturating_add(transfer))
         };
 
-        let fills_link = |transfer: Duration| transfer > LONG_TRANSFER && round_trip < transfer / 32;
-        let wants_more = was_starved && has_backlog && self.calm.is_zero();
-        // Two connections share the link, so each response would take twice as long.
-        let has_gap = round_trip > DISTANT && !fills_link(transfer * 2);
-        let has_idled = wants_more && was_empty && has_gap;
+        // The round trip is negligible beside such a transfer, so a larger response would not raise the rate.
+        let is_bandwidth_bound = |transfer: Duration| transfer > LONG_TRANSFER && round_trip < transfer / 32;
+        let wants_more = was_starved && has_backlog && self.throttle_cooldown.is_zero();
+        // Two connections share the bandwidth, so each response would take twice as long.
+        let has_spare_bandwidth = round_trip > DISTANT && !is_bandwidth_bound(transfer * 2);
+        let wants_second_connection = wants_more && was_empty && has_spare_bandwidth;
 
-        let grown = |factor| self.bytes.max(bytes.saturating_mul(factor)).min(most);
+        let grown = |factor| self.bytes.max(bytes.saturating_mul(factor)).min(max_bytes);
         let next = if has_overflowed {
             0
-        } else if was_crowded || !has_backlog || is_throttled || fills_link(transfer) {
+        } else if was_half_full || !has_backlog || is_throttled || is_bandwidth_bound(transfer) {
             self.bytes / 2
         } else if wants_more && round_trip > transfer / 8 {
             self.is_too_small = true;
             // Aim at a transfer of eight round trips, unless the handler was still busy with other partitions.
-            let aim = (round_trip.div_duration_f64(transfer) * 8.0) as usize;
-            grown(if was_empty { aim.clamp(2, 16) } else { 2 })
-        } else if has_idled {
+            let ideal_factor = (round_trip.div_duration_f64(transfer) * 8.0) as usize;
+            grown(if was_empty { ideal_factor.clamp(2, 16) } else { 2 })
+        } else if wants_second_connection {
             // The second connection keeps its partitions only while their stream has a grown size.
             grown(1)
         } else {
             self.bytes
         };
 
-        self.bytes = if next > least { next } else { 0 };
-        self.has_idled = has_idled && self.bytes > 0;
+        self.bytes = if next > min_bytes { next } else { 0 };
+        self.wants_second_connection = wants_second_connection && self.bytes > 0;
     }
 
     /// Whether a larger response would probably not fit in this stream.
     pub(super) fn is_slow(&self) -> bool {
-        self.bytes == 0 && self.last.was_crowded
+        self.bytes == 0 && self.last.was_half_full
     }
 }
 
@@ -132,7 +136,7 @@ mod tests {
             let mut growth = Growth { bytes: 16 * MIB, last, ..Growth::default() };
             let [round_trip, transfer] = times.map(Duration::from_millis);
             growth.adapt(Timing { round_trip, transfer, is_throttled }, MIB, 64 * MIB);
-            growth.has_idled
+            growth.wants_second_connection
         };
         assert!(idles(true, [20, 250], false));
         assert!(!idles(false, [20, 250], false), "the handler is busy");

@@ -35,12 +35,12 @@ pub(super) use growth::Timing;
 /// room. The wait doubles while the same queues stay full, or they would cause 100 empty fetches per second.
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 
-/// The interval between reviews for each partition, which keeps their cost per second constant.
+/// The time that each partition adds to the interval between reviews, which keeps their cost per second constant.
 const REVIEW_PER_PARTITION: Duration = Duration::from_micros(200);
 /// The longest interval between reviews. The log ends of quiet partitions are confirmed as often.
 const LONGEST_REVIEW: Duration = Duration::from_secs(1);
 
-/// The partitions of one fetch connection.
+/// The partitions of one fetch connection. They rotate: one that gets records moves to the back of the next request.
 #[derive(Default)]
 pub(super) struct Rotation {
     entries: OrderedMap<TopicPartition, Entry>,
@@ -48,6 +48,7 @@ pub(super) struct Rotation {
     active: BTreeSet<TopicPartition>,
     /// Entries refer to their stream by its index, so a stream is removed only together with all entries.
     streams: Vec<Stream>,
+    /// When [`review`](Self::review) next checks all quiet partitions for changes.
     next_review: Option<Instant>,
     /// Whether there was a review since the log ends of omitted partitions were last confirmed.
     was_reviewed: bool,
@@ -56,9 +57,10 @@ pub(super) struct Rotation {
     budget: Arc<Budget>,
     full: FullQueues,
     /// The number of record sets that have arrived.
-    served: u64,
+    record_sets: u64,
     /// When [`note_waiting`](Self::note_waiting) last visited the partitions.
     waiting_noted: Option<Instant>,
+    /// When the first byte of the latest response arrived.
     response_began: Option<Instant>,
 }
 
@@ -67,8 +69,8 @@ struct Stream {
     credit: Arc<Credit>,
     /// The number of the stream's entries that have a `quiet_epoch`.
     quiet: usize,
-    /// A partition's share of the stream's bytes, as the quiet partitions were requested.
-    share: usize,
+    /// The most bytes to request for one partition, as of the last plan. A change makes the quiet partitions active.
+    partition_limit: usize,
     growth: Growth,
 }
 
@@ -77,6 +79,7 @@ struct Stream {
 struct FullQueues {
     /// The partitions' sort keys, which change when they get records.
     orders: Vec<u64>,
+    /// Starts at [`SHORT_WAIT`], and doubles with each request for which `orders` is unchanged.
     wait: Duration,
 }
 
@@ -90,7 +93,7 @@ impl FullQueues {
     }
 }
 
-/// What the next request can use.
+/// The features of the Fetch protocol that the next request can use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Support {
     /// Before Fetch 3: the request lists only as many partitions as fit in a response.
@@ -175,7 +178,7 @@ impl Rotation {
         self.streams.push(Stream {
             credit: Arc::clone(credit),
             quiet: 0,
-            share: credit.share(),
+            partition_limit: credit.share(),
             growth: Growth::default(),
         });
         self.streams.len() - 1
@@ -229,6 +232,7 @@ impl Rotation {
         self.active_entries().any(Entry::awaits_records)
     }
 
+    /// Makes a quiet partition active, so that planning visits it again.
     fn activate(&mut self, key: &TopicPartition) {
         let Some(entry) = self.entries.get_mut(key) else { return };
 
@@ -244,10 +248,10 @@ impl Rotation {
     fn review(&mut self, support: Support) {
         let mut changed = Vec::with_capacity(self.streams.len());
         for stream in &mut self.streams {
-            let old_share = std::mem::replace(&mut stream.share, stream.credit.share());
+            let old_limit = std::mem::replace(&mut stream.partition_limit, stream.credit.share());
             let is_changed = stream.quiet > 0
                 && (support != Support::Session
-                    || old_share != stream.share
+                    || old_limit != stream.partition_limit
                     || stream.credit.free_bytes() == 0);
             changed.push(is_changed);
         }
@@ -317,9 +321,9 @@ impl Rotation {
 
         // The request serves a stream with a ready partition, and one whose quiet partitions the session fetches.
         let streams = || self.streams.iter().zip(&counts);
-        let served =
+        let requested_streams =
             || streams().filter(|(stream, counts)| stream.quiet + counts.ready > 0).map(|(stream, _)| stream);
-        if served().next().is_none() {
+        if requested_streams().next().is_none() {
             let full: Vec<_> = streams()
                 .filter(|(_, counts)| counts.full > 0)
                 .map(|(stream, _)| Arc::clone(&stream.credit))
@@ -327,14 +331,15 @@ impl Rotation {
             return if full.is_empty() { Plan::Idle } else { Plan::Full(full) };
         }
 
-        let credits = served().map(|stream| Arc::clone(&stream.credit)).collect();
+        let credits = requested_streams().map(|stream| Arc::clone(&stream.credit)).collect();
         let response_max_bytes = usize::try_from(settings.response_max_bytes).unwrap_or_default();
         let reservation = self.budget.reserve(credits, response_max_bytes);
 
         // A slow stream would get a part of a larger response, and discard it.
-        let may_grow = support != Support::PartitionLimits && !served().any(|stream| stream.growth.is_slow());
+        let may_grow =
+            support != Support::PartitionLimits && !requested_streams().any(|stream| stream.growth.is_slow());
         let grown_bytes = if may_grow {
-            served().map(|stream| stream.growth.bytes).fold(0, usize::saturating_add)
+            requested_streams().map(|stream| stream.growth.bytes).fold(0, usize::saturating_add)
         } else {
             0
         };
@@ -366,8 +371,10 @@ impl Rotation {
         Plan::Ask(PlannedFetch { wait, reservation, max_bytes, partitions, left_out })
     }
 
-    /// Marks the `ready` partitions as requested; before Fetch 3, only those that fit in `room` bytes. If `growing`,
-    /// the partitions with lag divide their stream's grown size.
+    /// Marks the `ready` partitions as requested; before Fetch 3, only those that fit in `room` bytes.
+    ///
+    /// `growing` has the counts of each stream if this request may exceed the configured sizes. The partitions with lag
+    /// then divide their stream's grown size.
     fn ask_for(
         &mut self,
         ready: Vec<ReadyPartition>,
@@ -387,7 +394,7 @@ impl Rotation {
                 Some(counts) if !is_idle => stream.growth.bytes / counts[entry.stream].behind.max(1),
                 _ => 0,
             };
-            entry.size = grown_bytes.max(settings.chunk_bytes()).min(stream.share);
+            entry.size = grown_bytes.max(settings.chunk_bytes()).min(stream.partition_limit);
 
             room -= i64::from(entry.max_bytes());
             if support == Support::PartitionLimits && room < 0 && !partitions.is_empty() {

@@ -38,10 +38,10 @@ impl Rotation {
         self.response_began = Some(at);
 
         for stream in &mut self.streams {
-            let was_crowded = stream.credit.is_half_full();
+            let was_half_full = stream.credit.is_half_full();
             let (_, queued_bytes) = stream.credit.used();
             let was_empty = queued_bytes == 0;
-            stream.growth.last = Observed { was_crowded, was_empty, ..Observed::default() };
+            stream.growth.last = Observed { was_half_full, was_empty, ..Observed::default() };
         }
     }
 
@@ -84,7 +84,7 @@ impl Rotation {
 
     /// Adapts the fetch sizes to a response that has been applied.
     pub(in super::super) fn response_ended(&mut self, timing: Timing, settings: &FetchSettings) {
-        let most = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
+        let max_bytes = usize::try_from(settings.adaptive_max_bytes).unwrap_or_default();
 
         for Stream { credit, growth, .. } in &mut self.streams {
             // No lag is known before the first response. But a stream that was empty, and has less than half of the
@@ -92,7 +92,7 @@ impl Rotation {
             let (_, queued_bytes) = credit.used();
             growth.last.was_starved |= growth.last.was_empty && queued_bytes < growth.last.bytes / 2;
 
-            growth.adapt(timing, settings.chunk_bytes(), most);
+            growth.adapt(timing, settings.chunk_bytes(), max_bytes);
         }
     }
 
@@ -156,7 +156,7 @@ impl Rotation {
 
                 entry.order = order;
                 entry.due_by = None;
-                self.served += u64::from(is_first);
+                self.record_sets += u64::from(is_first);
 
                 let chunk = entry.chunk(fetched, bytes, next_offset, leader_epoch);
                 outcome.chunks.push(chunk);
@@ -168,7 +168,7 @@ impl Rotation {
                 if let Some(raised) = raised(entry.max_bytes(), size, settings) {
                     entry.raised = Some(raised);
                 } else if let Some(next_offset) = claim.omits(entry.next) {
-                    // The batch is skipped, so a chunk without records moves the stream past it.
+                    // The batch has been given up, so a chunk without records moves the stream past it.
                     let chunk = entry.chunk(fetched, 0, next_offset, NO_EPOCH);
                     outcome.chunks.push(chunk);
                 } else {
@@ -211,6 +211,7 @@ pub(super) fn raised(asked: i32, size: Option<usize>, settings: &FetchSettings) 
     (asked < wanted && wanted <= limit).then_some(wanted)
 }
 
+/// The error message for a batch that no allowed fetch size can hold.
 fn too_large(offset: i64, size: Option<usize>, settings: &FetchSettings) -> String {
     let size = size.map_or("of unknown size".to_owned(), |size| format!("of {size} bytes"));
     format!(
@@ -229,7 +230,9 @@ fn offer_skip(claim: &OwnedPartition, offsets: Range<i64>, why: &str) -> String 
         format!("to give up its records, use Skip in the dashboard, or seek to offset {}", offsets.end)
     };
 
-    claim.remember_named(claim.blocking_input(offsets, why, 1));
+    // The log and the status will name this batch, so the claim remembers it as a blocking input.
+    let attempts = 1;
+    claim.remember_named(claim.blocking_input(offsets, why, attempts));
     format!("{why}; {advice}")
 }
 

@@ -54,8 +54,8 @@ pub(super) struct LookupWork {
     pub(super) resolve: OrderedMap<i32, Vec<InDoubt>>,
     /// Partitions without a leader, with the reason. Omits those whose reason is unchanged.
     pub(super) leaderless: Vec<(TopicPartition, String)>,
-    /// Metadata has begun to report a lower epoch for these than is known.
-    pub(super) newly_behind: Vec<TopicPartition>,
+    /// Partitions for which metadata has begun to report a lower leader epoch than the claim's.
+    pub(super) newly_stale: Vec<TopicPartition>,
 }
 
 /// A partition, and the broker whose fetcher has it.
@@ -201,7 +201,7 @@ impl Placements {
                 Ok(led) if placed.is_stale(&led) => placed.found_stale(led, now, retry_at, &mut work),
                 Ok(led) => placed.move_to(led, &mut work),
                 Err(why) => {
-                    if placed.why.as_ref() != Some(&why) {
+                    if placed.last_error.as_ref() != Some(&why) {
                         work.leaderless.push((key.clone(), why.clone()));
                     }
                     placed.wait(retry_at, why);
@@ -221,14 +221,14 @@ impl Placements {
     }
 
     /// Places the due partitions that have not failed and whose leader is known from an earlier lookup.
-    pub(super) fn leaders_known(
+    pub(super) fn leaders_cached(
         &mut self,
         leader_of: impl Fn(&TopicPartition) -> Option<Led>,
         now: Instant,
     ) -> LookupWork {
         let mut work = LookupWork::default();
         for (key, placed) in self.0.iter_mut() {
-            if !placed.is_due(now) || placed.why.is_some() {
+            if !placed.is_due(now) || placed.last_error.is_some() {
                 continue;
             }
 
@@ -259,7 +259,8 @@ impl Placements {
         let Some(placed) = current.filter(|placed| placed.is_at(at)) else { return FailureReport::Stale };
 
         // Both are read before `wait` overwrites what they depend on.
-        let is_repeated = placed.why.as_deref() == Some(why) && claim.problems.fetch_failure().is_some();
+        let is_repeated =
+            placed.last_error.as_deref() == Some(why) && claim.problems.fetch_failure().is_some();
         let out_of_range_at = match disposition {
             Disposition::ResetOffset => placed.fetching_at(),
             Disposition::Retry => placed.out_of_range_at,
@@ -330,8 +331,8 @@ impl Placements {
     }
 
     /// Until when the partition ignores redirects and is fetched from its leader.
-    pub(super) fn led_until(&self, partition: &TopicPartition) -> Option<Instant> {
-        self.0.get(partition)?.led_until
+    pub(super) fn leader_only_until(&self, partition: &TopicPartition) -> Option<Instant> {
+        self.0.get(partition)?.leader_only_until
     }
 
     /// Applies a redirect to `replica`, and returns the assignment for its fetcher. A redirect from a follower, or soon
@@ -346,7 +347,7 @@ impl Placements {
         let placed = self.current(claim).filter(|placed| placed.fetching_at() == Some(leader))?;
 
         let follows = matches!(placed.place, Place::Following { .. });
-        if follows || placed.led_until.is_some_and(|until| now < until) {
+        if follows || placed.leader_only_until.is_some_and(|until| now < until) {
             placed.place = Place::Leaderless { not_before: now };
             return None;
         }

@@ -75,8 +75,11 @@ async fn a_leaderless_partition_waits_and_the_others_go_on() {
     assert!(bench.placements.due_topics(bench.now).is_empty());
     assert_eq!(bench.placements.next_due(), Some(bench.later));
     assert_eq!(bench.placements.due_topics(bench.later).len(), 1);
-    let waiting: Vec<_> =
-        bench.placements.not_fetching().map(|(key, placed)| (key.partition, placed.why.as_deref())).collect();
+    let waiting: Vec<_> = bench
+        .placements
+        .not_fetching()
+        .map(|(key, placed)| (key.partition, placed.last_error.as_deref()))
+        .collect();
     assert_eq!(waiting, [(1, Some("no leader")), (2, None)]);
     assert!(bench.find_later().leaderless.is_empty(), "that is known");
 }
@@ -84,10 +87,10 @@ async fn a_leaderless_partition_waits_and_the_others_go_on() {
 #[actix::test]
 async fn cached_leaders_serve_starting_partitions_but_not_failed_ones() {
     let mut bench = bench();
-    let found = bench.placements.leaders_known(|key| (key.partition != 1).then_some(led(7)), bench.now);
+    let found = bench.placements.leaders_cached(|key| (key.partition != 1).then_some(led(7)), bench.now);
     assert_eq!((keys(&found.fetch[&7]), found.resolve[&7].len()), (vec![0], 1));
     assert_eq!(bench.fail(0, FETCHING, Disposition::FindLeader), FailureReport::New);
-    let found = bench.placements.leaders_known(|_| Some(led(7)), bench.later);
+    let found = bench.placements.leaders_cached(|_| Some(led(7)), bench.later);
     assert_eq!(keys(&found.fetch[&7]), [1]);
     assert_eq!(bench.placements.due_topics(bench.later).len(), 1, "what failed is looked up");
 }
@@ -176,7 +179,7 @@ async fn recreating_a_topic_removes_its_partitions_from_their_fetchers() {
     let key = partition.topic_partition.clone();
     assert_eq!(bench.placements.topic_recreated(&key, bench.now), Some(7), "the fetcher must stop");
     assert!(
-        bench.placements.leaders_known(|_| Some(led(7)), bench.now).resolve.is_empty(),
+        bench.placements.leaders_cached(|_| Some(led(7)), bench.now).resolve.is_empty(),
         "that was the earlier's"
     );
     assert_eq!(bench.find().resolve[&7][0].doubt, Doubt::TopicRecreated);
@@ -268,9 +271,9 @@ async fn a_persistent_lower_epoch_is_accepted_and_the_position_validated() {
     };
     let now = bench.now;
     let found = lead(&mut bench, now, 0);
-    assert_eq!(found.newly_behind.first(), Some(&claim.topic_partition));
+    assert_eq!(found.newly_stale.first(), Some(&claim.topic_partition));
     let found = lead(&mut bench, later - Duration::from_millis(1), 0);
-    assert_eq!((found.fetch.is_empty(), found.newly_behind.len(), claim.log.leader_epoch()), (true, 0, 5));
+    assert_eq!((found.fetch.is_empty(), found.newly_stale.len(), claim.log.leader_epoch()), (true, 0, 5));
     let found = lead(&mut bench, later, 0);
     assert_eq!((found.resolve[&7][0].doubt, found.resolve[&7][0].epoch), (Doubt::NewLeader, Some(0)));
     assert!(bench.placements.resolved(7, &claim, later).is_some());
@@ -331,7 +334,7 @@ async fn a_replica_is_read_from_for_five_minutes_or_until_it_has_left() {
         bench.placements.back_to_leaders(|_| true, in_time),
         [FetchedAt { broker: 9, partition: key.clone() }]
     );
-    assert_eq!(bench.placements.led_until(&key), None, "it may be named again");
+    assert_eq!(bench.placements.leader_only_until(&key), None, "it may be named again");
     bench.now = in_time;
     assert_eq!(keys(&bench.find().fetch[&7]), [0]);
 
@@ -340,7 +343,7 @@ async fn a_replica_is_read_from_for_five_minutes_or_until_it_has_left() {
         bench.placements.back_to_leaders(|broker| broker != 9, now),
         [FetchedAt { broker: 9, partition: key.clone() }]
     );
-    assert_eq!(bench.placements.led_until(&key), Some(now + REPLICA_BACKOFF));
+    assert_eq!(bench.placements.leader_only_until(&key), Some(now + REPLICA_BACKOFF));
 
     let Following { mut bench, key, .. } = following();
     assert_eq!(bench.placements.topic_recreated(&key, now), Some(9));
@@ -359,7 +362,7 @@ async fn a_failed_replica_is_avoided_for_a_while_and_not_logged_again() {
     );
     assert_eq!(bench.fail(0, Place::Fetching { broker: 9 }, Disposition::FindLeader), FailureReport::New);
     let until = bench.later + REPLICA_BACKOFF;
-    assert_eq!(bench.placements.led_until(&it.key), Some(until));
+    assert_eq!(bench.placements.leader_only_until(&it.key), Some(until));
     let found = bench.find_later();
     assert!(found.resolve.is_empty(), "no reset");
     assert_eq!(keys(&found.fetch[&7]), [0]);

@@ -25,13 +25,14 @@ use crate::data::registry::{NO_EPOCH, NO_OFFSET, OwnedPartition, Recalled, Resum
 pub use storing::ResetStore;
 use storing::{NewPosition, persist};
 
-const HELD: &str = "no offset is stored: waiting for the last owner to rejoin and restore it";
+// Reasons for logs and for the status.
+const AWAITS_LAST_OWNER: &str = "no offset is stored: waiting for the last owner to rejoin and restore it";
 const NOT_GRANTED: &str = "the topic was recreated: waiting for the group coordinator to assign the new one";
 const MOVED: &str = "the position has moved during the offset reset";
 const VANISHED: &str =
     "the stored offset has vanished: resuming at the last committed offset that this member knows";
 
-/// A replay that is moved to this offset ends, because it never goes past a record that is not finished.
+/// A target that ends a replay. A replay is moved no further than to the first record that is not finished.
 const END_OF_REPLAY: i64 = i64::MAX;
 
 /// Why a position could not be resolved, and how to recover.
@@ -73,7 +74,7 @@ struct PositionQuery {
     /// The number of the topic's incarnation before the query. It changes when the topic is recreated.
     incarnation: u64,
     /// The offset that the group had reached, from which skipped offsets are counted.
-    seen: i64,
+    reached: i64,
     /// The group was already reading the partition.
     was_read: bool,
     /// An offset that takes precedence over the policy if the leader's log contains it.
@@ -92,7 +93,9 @@ struct Classified {
 
 /// The leader's responses.
 struct Answers {
+    /// Where the last fetched epoch ends, for the logs that may have been truncated.
     epochs: EpochEnds,
+    /// The offsets for the reset policies' timestamps, and the log starts from which skipped offsets are counted.
     ends: Ends,
     /// The starts of the logs that have a candidate.
     log_starts: Listed,
@@ -124,7 +127,7 @@ pub(super) async fn resolve(
         Ok(answers) => {
             // Unlike `join_all`, this polls only the resets that have progressed.
             let resets: FuturesOrdered<_> =
-                queries.into_iter().map(|query| settle(&store, query, &answers)).collect();
+                queries.into_iter().map(|query| conclude_and_store(&store, query, &answers)).collect();
             done.extend(resets.collect::<Vec<_>>().await);
         }
         Err(error) => {
@@ -147,10 +150,11 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
 
         // This is read before any request, so that a concurrent recreation of the topic is detected.
         let incarnation = claim.commits.incarnation.number();
+        // What this member remembers of a partition for which it found no stored offset.
         let recalled = if doubt == Doubt::Missing { claim.commits.recalled() } else { None };
         let old = claim.positions.fetched();
 
-        let (seen, candidate) = match (doubt, recalled) {
+        let (reached, candidate) = match (doubt, recalled) {
             (Doubt::TopicRecreated, _) => (NO_OFFSET, None),
             (_, Some(Recalled::Read { reached, resume, .. })) => (reached, resume),
             // The old position is kept if the leader has it after all. But a reset that may already be stored is
@@ -168,11 +172,11 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
             if is_retry_topic { ResetRule::RETRY_TOPIC } else { reset_rule(settings, appeared, doubt) };
         let time = if doubt == Doubt::NewLeader { None } else { rule.time(clock::since_1970()) };
 
-        let is_held =
+        let awaits_last_owner =
             matches!(recalled, Some(Recalled::Read { held_until: Some(end), .. }) if Instant::now() < end);
 
-        let query = PositionQuery { in_doubt, rule, incarnation, seen, was_read, candidate, time };
-        match refusal(&query, old, is_held) {
+        let query = PositionQuery { in_doubt, rule, incarnation, reached, was_read, candidate, time };
+        match refusal(&query, old, awaits_last_owner) {
             Some(outcome) => classified.refused.push(Resolution { claim, outcome }),
             None => classified.queries.push(query),
         }
@@ -182,11 +186,16 @@ fn classify(settings: &FetchSettings, in_doubt: Vec<InDoubt>) -> Classified {
 }
 
 /// Returns the outcome for a claim at position `old` that must wait or may not be reset, or `None` if its query can be
-/// sent. `is_held` means that the partition gets no position yet, because its last owner may rejoin.
-fn refusal(query: &PositionQuery, old: i64, is_held: bool) -> Option<Result<PositionOutcome, ResolveError>> {
+/// sent. `awaits_last_owner` means that the partition gets no position yet, because that member may rejoin.
+fn refusal(
+    query: &PositionQuery,
+    old: i64,
+    awaits_last_owner: bool,
+) -> Option<Result<PositionOutcome, ResolveError>> {
     let claim = &query.in_doubt.claim;
     let retry = |why: String| Some(Err(ResolveError::retry(why)));
 
+    // A reset that was postponed for the rebalance listener waits while that may still choose another position.
     if claim.start.postponed_reset(old).is_some()
         && let Some(why) = claim.start.why_reset_waits(old)
     {
@@ -197,8 +206,8 @@ fn refusal(query: &PositionQuery, old: i64, is_held: bool) -> Option<Result<Posi
     if !claim.evidence.is_granted() {
         return retry(NOT_GRANTED.to_owned());
     }
-    if is_held {
-        return retry(HELD.to_owned());
+    if awaits_last_owner {
+        return retry(AWAITS_LAST_OWNER.to_owned());
     }
     if claim.awaits_start_offset() && (query.time.is_none() || claim.actor.postponed_reset().is_some()) {
         return Some(Ok(PositionOutcome::Postponed));
@@ -207,6 +216,7 @@ fn refusal(query: &PositionQuery, old: i64, is_held: bool) -> Option<Result<Posi
     if let Some(why) = why_unhandled {
         let only_validates = query.in_doubt.doubt == Doubt::NewLeader;
         if !only_validates {
+            // The application is asked to finish its deferred or open records, which the reset waits for.
             claim.require_finish();
             return retry(why);
         }
@@ -259,7 +269,7 @@ async fn ask(mut leader: LeaderConnection, queries: &[PositionQuery]) -> Result<
 }
 
 /// Decides the outcome for one claim, and stores its new position, if any.
-async fn settle(store: &ResetStore, query: PositionQuery, answers: &Answers) -> Resolution {
+async fn conclude_and_store(store: &ResetStore, query: PositionQuery, answers: &Answers) -> Resolution {
     let claim = Arc::clone(&query.in_doubt.claim);
     let outcome = match conclude(&query, answers) {
         Ok(PositionOutcome::Reset(_)) if claim.gate.is_closed() => {
@@ -301,7 +311,7 @@ fn conclude(query: &PositionQuery, answers: &Answers) -> Result<PositionOutcome,
         if candidate.is_some() {
             return Ok(PositionOutcome::InRange);
         }
-        if old != query.seen {
+        if old != query.reached {
             return Err(ResolveError::retry(MOVED.to_owned()));
         }
         if claim.is_replayed(old) {
@@ -349,7 +359,7 @@ fn choose_position(
     if begin.is_none() && query.time == Some(EARLIEST) {
         begin = by_policy;
     }
-    let skipped = if resume.is_some() { Some(0) } else { skipped(query.seen, begin, offset) };
+    let skipped = if resume.is_some() { Some(0) } else { skipped(query.reached, begin, offset) };
 
     let epoch = match query.in_doubt.epoch {
         Some(epoch) if answers.current.contains(key) => epoch,
@@ -427,6 +437,7 @@ fn truncated(
     }))
 }
 
+/// The offset in a partition's entry of a ListOffsets response, or why there is none.
 fn listed_offset(
     listed: Option<&ListedOffset>,
     key: &TopicPartition,
@@ -438,7 +449,7 @@ fn listed_offset(
 
     if let Err(error) = listed.error.ok() {
         let why = match error {
-            ErrorCode::UnsupportedForMessageFormat => no_times(&key.topic, rule),
+            ErrorCode::UnsupportedForMessageFormat => no_timestamps(&key.topic, rule),
             error => format!("ListOffsets: {}", Acl::Describe.explain(error, &key.topic)),
         };
         return Err(ResolveError { disposition: error.disposition(), why });
@@ -447,7 +458,8 @@ fn listed_offset(
     listed.offset.ok_or_else(|| ResolveError::retry("ListOffsets returned no offset".to_owned()))
 }
 
-fn no_times(topic: &str, rule: ResetRule) -> String {
+/// The error message for a reset by time in a topic whose records have no timestamps.
+fn no_timestamps(topic: &str, rule: ResetRule) -> String {
     format!(
         "topic {topic} has a message format before 0.10, which lacks the timestamps for this reset ({rule}); set \
          the property to smallest or largest, or the topic's message.format.version to 0.10.0 or later"

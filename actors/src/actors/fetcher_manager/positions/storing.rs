@@ -72,8 +72,10 @@ pub(super) async fn persist(
     let new = claim.commits.unanswered_reset(old).map_or(offset, |earlier| earlier.min(offset));
     let skipped = skipped.map(|skipped| (skipped - (offset - new)).max(0));
 
-    // A skip is reported before it is stored: the next owner could not report it if this claim ended in between.
+    // The first position in a group that had read nothing is no skip.
     let skips = lost.is_none() && skipped != Some(0) && (was_read || claim.has_history);
+
+    // A skip is reported before it is stored: the next owner could not report it if this claim ended in between.
     if skips && let Some(unreported) = claim.problems.note_skip(new, skipped.unwrap_or(0)) {
         tracing::warn!(partition = %key, old, new, skipped = skipped.and(Some(unreported)), why, "position reset");
     }

@@ -60,7 +60,8 @@ impl Changes {
 }
 
 impl MetadataSnapshot {
-    /// Builds a snapshot from a response. A temporarily unavailable topic keeps its entry from `known`.
+    /// Builds a snapshot from a response. A temporarily unavailable topic keeps its entry from `known`,
+    /// the previous snapshot.
     ///
     /// # Errors
     /// Fails if the response lists no usable broker. Its sender has probably just started, and knows no topics either.
@@ -147,7 +148,7 @@ impl MetadataSnapshot {
         self.topics.get(topic)?.id
     }
 
-    /// Whether a known topic has another id here.
+    /// Whether a topic of the earlier snapshot `known` has another id here.
     pub(super) fn recreates(&self, known: &Self) -> bool {
         known
             .topics
@@ -182,6 +183,7 @@ impl MetadataSnapshot {
 }
 
 impl KnownTopic {
+    /// Reads a topic of a response, given its entry in the previous snapshot. `None` leaves it out of the new one.
     fn next(known: Option<&Self>, topic: metadata::Topic) -> Option<Self> {
         if matches!(topic.error, ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed) {
             return None;

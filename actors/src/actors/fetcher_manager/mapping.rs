@@ -14,24 +14,27 @@ pub(super) struct FetcherId {
     pub(super) index: u32,
 }
 
-/// How many fetchers share a broker's partitions.
+/// How a broker's partitions are divided among its fetchers.
 #[derive(Clone, Debug)]
-pub(super) struct Sharing {
+pub(super) struct FetcherMapping {
+    /// `num.consumer.fetchers`.
     pub(super) fetchers: u32,
-    /// The retry topics, if only they are read committed. A request has one isolation level, so they need another fetcher.
-    pub(super) apart: Arc<[Arc<str>]>,
+    /// The retry topics, which are read committed. A request has one isolation level, so they need their own fetcher.
+    ///
+    /// Empty if the member reads all topics committed.
+    pub(super) retry_topics: Arc<[Arc<str>]>,
 }
 
-impl Sharing {
+impl FetcherMapping {
     /// The fetcher that is responsible for `partition` at `broker`.
     pub(super) fn fetcher_of(&self, broker: i32, partition: &TopicPartition) -> FetcherId {
-        let is_apart = self.apart.contains(&partition.topic);
-        let index = if is_apart { self.fetchers.max(1) } else { self.index_of(partition) };
+        let is_retry_topic = self.retry_topics.contains(&partition.topic);
+        let index = if is_retry_topic { self.fetchers.max(1) } else { self.index_of(partition) };
         FetcherId { broker, index }
     }
 
     /// Whether the fetcher with this index reads the retry topics.
-    pub(super) fn is_apart(&self, index: u32) -> bool {
+    pub(super) fn is_retry_fetcher(&self, index: u32) -> bool {
         index >= self.fetchers.max(1)
     }
 
@@ -44,7 +47,7 @@ impl Sharing {
     /// The fetcher's name in metrics. The ids are ordered as in the Scala consumer's thread names,
     /// `ConsumerFetcherThread-<consumerId>-<fetcherId>-<brokerId>`.
     pub(super) fn name_of(&self, FetcherId { broker, index }: FetcherId) -> String {
-        if self.is_apart(index) {
+        if self.is_retry_fetcher(index) {
             format!("broker-fetcher/retries-{broker}")
         } else if self.fetchers <= 1 {
             format!("broker-fetcher/{broker}")
@@ -58,15 +61,15 @@ impl Sharing {
 mod tests {
     use super::*;
 
-    fn sharing(fetchers: u32) -> Sharing {
-        Sharing { fetchers, apart: Arc::default() }
+    fn mapping(fetchers: u32) -> FetcherMapping {
+        FetcherMapping { fetchers, retry_topics: Arc::default() }
     }
 
     /// By `Utils.abs(31 * topic.hashCode + partition) % n` of the Scala consumer.
     #[test]
     fn partitions_are_shared_out_as_the_old_consumer_does() {
         let index = |topic: &str, partition: i32, fetchers: u32| {
-            sharing(fetchers).fetcher_of(7, &TopicPartition::new(topic, partition)).index
+            mapping(fetchers).fetcher_of(7, &TopicPartition::new(topic, partition)).index
         };
         // "orders".hashCode is -1008770331, and 31 times that wraps to -1207109189
         let of_orders = [2, 1, 0, 2, 1, 0];
@@ -79,7 +82,7 @@ mod tests {
     #[test]
     fn a_name_has_an_index_only_with_several_fetchers() {
         let third = FetcherId { broker: 7, index: 2 };
-        assert_eq!(sharing(1).name_of(FetcherId { index: 0, ..third }), "broker-fetcher/7");
-        assert_eq!(sharing(3).name_of(third), "broker-fetcher/2-7");
+        assert_eq!(mapping(1).name_of(FetcherId { index: 0, ..third }), "broker-fetcher/7");
+        assert_eq!(mapping(3).name_of(third), "broker-fetcher/2-7");
     }
 }
