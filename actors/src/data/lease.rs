@@ -86,18 +86,19 @@ pub struct Lease {
     deadline: AtomicU64,
     /// The session to which the deadline applies.
     holder: AtomicU64,
-    writer: Mutex<Writer>,
+    writer: Mutex<WriteState>,
+    /// Notified whenever `deadline` moves to a later time.
     renewed: Notify,
 }
 
 /// What only those who change the lease need. Its lock orders their changes.
 #[derive(Debug, Default)]
-struct Writer {
+struct WriteState {
     /// Sessions up to and including this one are closed permanently.
     closed: SessionEpoch,
     shortened: Option<Shortening>,
     /// The deadline without the limit.
-    own: u64,
+    own_deadline: u64,
     limit: Option<Limit>,
     limited: Option<LimitedLease>,
 }
@@ -178,7 +179,7 @@ impl Lease {
 
     /// Returns the time left, or zero if the lease is closed or expired. A bridge's second lease is not considered.
     pub fn remaining(&self) -> Duration {
-        BootInstant(lock(&self.writer).own).since(BootInstant::now())
+        BootInstant(lock(&self.writer).own_deadline).since(BootInstant::now())
     }
 
     /// Like [`remaining`](Self::remaining), but zero unless `session` holds the lease.
@@ -199,10 +200,10 @@ impl Lease {
             // The lease is closed first, so that no check reads the old deadline together with the new holder.
             self.deadline.store(CLOSED, Ordering::Release);
             self.holder.store(session.0, Ordering::Release);
-            writer.own = CLOSED;
+            writer.own_deadline = CLOSED;
         }
 
-        writer.own = writer.own.max(until.0);
+        writer.own_deadline = writer.own_deadline.max(until.0);
         self.publish(&writer);
         true
     }
@@ -220,7 +221,7 @@ impl Lease {
 
         if self.holder.load(Ordering::Acquire) == session.0 {
             let until = now + left;
-            writer.own = writer.own.min(until.0);
+            writer.own_deadline = writer.own_deadline.min(until.0);
             self.publish(&writer);
         }
     }
@@ -238,7 +239,7 @@ impl Lease {
         writer.closed = writer.closed.max(session);
 
         if self.holder.load(Ordering::Acquire) <= session.0 {
-            writer.own = CLOSED;
+            writer.own_deadline = CLOSED;
             self.publish(&writer);
         }
     }
@@ -259,8 +260,8 @@ impl Lease {
         lock(&self.writer).limit.map(|limit| limit.session)
     }
 
-    fn own_deadline_in(&self, writer: &Writer, session: SessionEpoch) -> u64 {
-        if self.holder.load(Ordering::Acquire) == session.0 { writer.own } else { CLOSED }
+    fn own_deadline_in(&self, writer: &WriteState, session: SessionEpoch) -> u64 {
+        if self.holder.load(Ordering::Acquire) == session.0 { writer.own_deadline } else { CLOSED }
     }
 
     fn set_limit(&self, limit: Option<Limit>) {
@@ -270,10 +271,10 @@ impl Lease {
     }
 
     /// Makes the writer's state visible to checks, and passes it on to the lease that this one limits.
-    fn publish(&self, writer: &Writer) {
+    fn publish(&self, writer: &WriteState) {
         let deadline = match writer.limit {
-            Some(limit) => limit.deadline.min(writer.own),
-            None => writer.own,
+            Some(limit) => limit.deadline.min(writer.own_deadline),
+            None => writer.own_deadline,
         };
 
         let deadline_before = self.deadline.swap(deadline, Ordering::AcqRel);

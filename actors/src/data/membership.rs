@@ -105,7 +105,7 @@ impl Membership {
         *lock(&self.granted_topics) = topics;
     }
 
-    /// Whether the latest grant names topics by id, and not this one.
+    /// Whether the latest grant lists topic ids, and the id of `topic` is not among them. An unknown id is not excluded.
     pub fn grant_excludes(&self, topic: Option<TopicIdentity>) -> bool {
         let Some(TopicIdentity::Id(id)) = topic else { return false };
         lock(&self.granted_topics).as_ref().is_some_and(|granted| !granted.contains(&id))

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 /// How many records are remembered after they have finished, for actors that start at an earlier offset.
-const MOST_FINISHED: usize = 1 << 10;
-/// The limit for delivered records. One that is forgotten is delivered again, and meets the failure policy again.
-const MOST_DELIVERED: usize = 1 << 16;
+const MAX_FINISHED: usize = 1 << 10;
+/// The number of remembered records from which further failures of a handler may go unrecorded. Such a record can be
+/// delivered again, and then meets the failure policy again.
+const MAX_DELIVERED: usize = 1 << 16;
 
 /// A record that is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -14,7 +15,8 @@ pub struct Omission {
     pub next: i64,
     /// The record's leader epoch. After a truncation, another record can have the same offset.
     pub epoch: Option<i32>,
-    /// The record's dead letter is output of the claim, which loses it unless it is stored or its transaction commits.
+    /// The record's dead letter is in the claim's outbox. It is lost with the claim, unless it is stored first or, with
+    /// transactions, committed.
     pub has_staged_letter: bool,
 }
 
@@ -37,7 +39,7 @@ impl GivenUp {
     pub(super) fn insert_delivered(&mut self, offset: i64, omission: Omission, finished: i64) {
         self.forget_finished(finished);
 
-        let has_room = self.0.len() < MOST_DELIVERED;
+        let has_room = self.0.len() < MAX_DELIVERED;
         if has_room || self.first().is_some_and(|first| offset < first) {
             self.0.entry(offset).or_insert(omission);
         }
@@ -50,7 +52,7 @@ impl GivenUp {
     }
 
     fn forget_finished(&mut self, finished: i64) {
-        while self.0.len() >= MOST_FINISHED && self.first().is_some_and(|first| first < finished) {
+        while self.0.len() >= MAX_FINISHED && self.first().is_some_and(|first| first < finished) {
             self.0.pop_first();
         }
     }

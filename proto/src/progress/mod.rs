@@ -9,6 +9,9 @@
 //! record 4 emitted. Then `acked` is 10, `finished` is 7 and `settled` is 4. A commit stores 4, because after a crash
 //! only a redelivery can bring back the output of 4 and the results of 7 to 9.
 //!
+//! - An *input* is a consumed record, identified by its offset. *Output* is what a handler emits to other topics.
+//! - A partition's actor may *defer* a handled record until a *receipt* or a flush acknowledges it. A pulled record is
+//!   *open* until the application acknowledges it.
 //! - An *attempt* is one call with a record. What it emits, defers and acknowledges counts only if it succeeds, because
 //!   its retry will do the same again.
 //! - Output is *staged* until it may be written, and then *released*. Without transactions that is when its attempt
@@ -19,7 +22,7 @@
 //! - A *cut* hands released records to a transaction, with the position that it commits. A cut at 7 has all the output
 //!   of the inputs before 7, and none of later ones.
 //! - A *replay* delivers finished records again, to rebuild an actor's state, and drops their output.
-//! - A record that is *given up* is not delivered again. Its dead letter or retry is its output.
+//! - A record that is *given up* is not delivered again. Its dead letter or retry, a *letter*, is its output.
 //!
 //! The caller may report acknowledgements late, as long as [`Progress::advance`] precedes every other call. A handler that
 //! neither emits nor defers therefore never needs the machine.
@@ -47,7 +50,7 @@ pub use released::Released;
 use staging::{Role, Staging};
 
 /// The bytes that the machine and the writer need to track one output record.
-const OVERHEAD: usize = 64;
+const RECORD_OVERHEAD: usize = 64;
 
 const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
 
@@ -110,7 +113,7 @@ pub struct Progress {
     closed_ends: BTreeSet<i64>,
     postponed: Postponed,
     /// The inputs whose output counts as a total, although it was emitted for them alone. See [`Self::is_total`].
-    summarising: BTreeSet<i64>,
+    inputs_with_totals: BTreeSet<i64>,
     staging: Staging,
     released: Released,
     /// `None` without transactions.
@@ -154,7 +157,7 @@ impl Progress {
     /// Moves to a position at which the same offsets may hold other records.
     pub fn reset(&mut self, position: i64) {
         self.given_up = GivenUp::default();
-        self.summarising.clear();
+        self.inputs_with_totals.clear();
         self.restart(position);
 
         // Unstored output is still written, but the positions at which it held commits belong to the old log.
@@ -362,7 +365,7 @@ impl Progress {
 
         if self.is_transactional() && offsets.end <= self.acked {
             // More ends than staged records would divide no output, and only cost memory.
-            let most_staged_records = self.staging.memory() / OVERHEAD;
+            let most_staged_records = self.staging.memory() / RECORD_OVERHEAD;
             if self.closed_ends.len() < most_staged_records {
                 self.closed_ends.insert(offsets.end);
             }
@@ -514,7 +517,7 @@ impl Progress {
     }
 }
 
-/// What the writer and the transactor do.
+/// What the writer and transactions do.
 impl Progress {
     /// Hands over the released records before the number `end`, or all. With transactions this is a cut, and `end` must come
     /// from [`Released::group_of`] or [`Released::group_after`].
@@ -671,10 +674,10 @@ impl Progress {
     /// - output that the call of record 9 emits for 9, if it also acknowledges any of them and emits no other total.
     pub fn is_total(&self, number: u64) -> bool {
         let is_letter = self.released.letters().contains_key(&number);
-        let may_summarise =
-            self.released.input_of(number).is_some_and(|input| self.summarising.contains(&input));
+        let input_has_totals =
+            self.released.input_of(number).is_some_and(|input| self.inputs_with_totals.contains(&input));
 
-        self.released.was_emitted_as_total(number) || (may_summarise && !is_letter)
+        self.released.was_emitted_as_total(number) || (input_has_totals && !is_letter)
     }
 
     /// The first input whose staged output another input has overtaken.
@@ -723,8 +726,8 @@ impl Progress {
     fn apply_actions(&mut self, last_input: i64) {
         if last_input >= self.acked && self.call_may_have_emitted_total_as_its_own() {
             // The output of settled inputs is stored, so it can no longer be rejected.
-            self.summarising = self.summarising.split_off(&self.settled());
-            self.summarising.insert(last_input);
+            self.inputs_with_totals = self.inputs_with_totals.split_off(&self.settled());
+            self.inputs_with_totals.insert(last_input);
         }
 
         for action in self.postponed.take_actions() {
@@ -738,7 +741,8 @@ impl Progress {
         }
     }
 
-    /// Whether the running call acknowledges deferred records, and has emitted nothing for them.
+    /// Whether the running call acknowledges deferred records, and has emitted nothing for them. What it has emitted for
+    /// its own record may then be their total.
     fn call_may_have_emitted_total_as_its_own(&self) -> bool {
         let Some(deferred) = self.deferred else { return false };
 
@@ -750,6 +754,7 @@ impl Progress {
             && !actions.iter().any(|action| self.is_for_deferred_records(action))
     }
 
+    /// Whether `action` emits output without an input, or for a record before that of the running call.
     fn is_for_deferred_records(&self, action: &Action) -> bool {
         matches!(action, Action::Emit { input, .. } if input.is_none_or(|input| input < self.acked))
     }

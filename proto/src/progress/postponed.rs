@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use super::OVERHEAD;
+use super::RECORD_OVERHEAD;
 use super::staging::Role;
 
 /// A step of the running call of a partition's actor, which takes effect only if the call succeeds.
@@ -52,7 +52,7 @@ impl Postponed {
         let mut record = Vec::new();
         encode(&mut record);
 
-        self.memory += record.len() + OVERHEAD;
+        self.memory += record.len() + RECORD_OVERHEAD;
         self.actions.push(Action::Emit { input, role, record });
     }
 
@@ -61,14 +61,14 @@ impl Postponed {
     }
 
     pub(super) fn push_unbound(&mut self, record: Vec<u8>) {
-        self.memory += record.len() + OVERHEAD;
+        self.memory += record.len() + RECORD_OVERHEAD;
         self.unbound.push(record);
     }
 
     pub(super) fn take_actions(&mut self) -> Vec<Action> {
         for action in &self.actions {
             if let Action::Emit { record, .. } = action {
-                self.memory -= record.len() + OVERHEAD;
+                self.memory -= record.len() + RECORD_OVERHEAD;
             }
         }
 
@@ -77,7 +77,7 @@ impl Postponed {
 
     pub(super) fn take_unbound(&mut self) -> Vec<Vec<u8>> {
         for record in &self.unbound {
-            self.memory -= record.len() + OVERHEAD;
+            self.memory -= record.len() + RECORD_OVERHEAD;
         }
 
         take(&mut self.unbound)

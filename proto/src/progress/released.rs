@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::replace;
 use std::ops::Range;
 
-use super::OVERHEAD;
+use super::RECORD_OVERHEAD;
 use super::staging::{Role, Staged};
 
 /// The capacity that an idle claim keeps, in records.
 const IDLE_CAPACITY: usize = 64;
 
-/// The size of a record that is stored. No encoded record is empty.
+/// The value in [`Released::sizes`] that marks a record as stored. It is no real size, because no encoded record is empty.
 const STORED: u32 = 0;
 
 /// The released records of a claim, numbered in the order of their release, from the first that is not stored.
@@ -96,7 +96,7 @@ impl Released {
         unstored == self.letters.len()
     }
 
-    /// The number of the first untaken record that is a letter, or that is no letter.
+    /// The number of the first untaken letter if `is_letter`, and otherwise of the first other untaken record.
     pub fn next_untaken(&self, is_letter: bool) -> Option<u64> {
         (self.taken..self.numbers().end).find(|number| self.letters.contains_key(number) == is_letter)
     }
@@ -111,7 +111,7 @@ impl Released {
     #[inline]
     pub fn untaken_memory(&self) -> usize {
         let untaken_records = (self.numbers().end - self.taken) as usize;
-        self.untaken_bytes + untaken_records * OVERHEAD
+        self.untaken_bytes + untaken_records * RECORD_OVERHEAD
     }
 
     #[inline]
@@ -129,7 +129,7 @@ impl Released {
         self.records.push_back(Entry { input, held_at });
         self.sizes.push_back(size);
         self.untaken_bytes += size as usize;
-        self.memory += size as usize + OVERHEAD;
+        self.memory += size as usize + RECORD_OVERHEAD;
     }
 
     pub(super) fn was_emitted_as_total(&self, number: u64) -> bool {
@@ -236,7 +236,7 @@ impl Released {
         self.sizes.drain(..stored);
         self.records.drain(..stored);
         self.first += stored as u64;
-        self.memory -= stored * OVERHEAD;
+        self.memory -= stored * RECORD_OVERHEAD;
 
         if self.records.is_empty() {
             self.records.shrink_to(IDLE_CAPACITY);

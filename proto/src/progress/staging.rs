@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::replace;
 use std::ops::Range;
 
-use super::OVERHEAD;
+use super::RECORD_OVERHEAD;
 
 /// The size at which a buffer is handed over instead of grown.
 const BLOCK_SIZE: usize = 56 << 10;
@@ -59,7 +59,7 @@ pub(super) struct Staging {
     buffer: Vec<u8>,
     /// The size of the released records at the start of `buffer`.
     released_bytes: usize,
-    /// The staged records in `buffer`.
+    /// The records at the end of `buffer` that are not released yet, in the order of their bytes.
     tail: Vec<Staged>,
     /// Staged records that another input has overtaken, and letters.
     overtaken: BTreeMap<Key, Overtaken>,
@@ -107,7 +107,8 @@ impl Staging {
         if releases_all {
             self.tail.drain(..).for_each(on_released);
         } else {
-            for (key, Overtaken { role, bytes }) in self.remove(inputs, &|_| false) {
+            let keep_none = |_| false;
+            for (key, Overtaken { role, bytes }) in self.remove(inputs, &keep_none) {
                 on_released(Staged { input: key.input, size: bytes.len() as u32, role });
 
                 if self.buffer.len() >= BLOCK_SIZE {
@@ -172,7 +173,7 @@ impl Staging {
         let tail_bytes = self.buffer.len() - self.released_bytes;
         let records = self.tail.len() + self.overtaken.len();
 
-        self.overtaken_bytes + tail_bytes + records * OVERHEAD
+        self.overtaken_bytes + tail_bytes + records * RECORD_OVERHEAD
     }
 
     /// The first input whose records another input has overtaken.

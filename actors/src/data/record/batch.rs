@@ -100,8 +100,8 @@ impl<T: 'static> RecordBatch<T> {
 
     /// Decodes the first record in advance, and fails if the decoder is not ready for it.
     ///
-    /// If that record is invalid, the batch ends after it. A batch that begins with an error otherwise keeps all its
-    /// records, and so could not end before a later record for which the decoder is not ready.
+    /// If that record is invalid, the batch is cut down to it. Without that, a batch that begins with an error keeps all
+    /// its records, and the handler could reach a later one for which the decoder is not ready.
     pub(crate) fn when_ready(mut self) -> Result<Self, DecodeError> {
         let Some(first) = self.reader().next() else { return Ok(self) };
         let Err(error) = first.decode_with(&*self.decoder) else { return Ok(self) };
@@ -141,7 +141,7 @@ impl<T: 'static> RecordBatch<T> {
         self.end().records as usize
     }
 
-    /// The number of records before the decoder has seen them.
+    /// An upper bound of [`len`](Self::len) that decodes nothing. An undecodable record can end the batch earlier.
     pub(crate) fn max_len(&self) -> u32 {
         self.contents.records
     }
@@ -150,7 +150,7 @@ impl<T: 'static> RecordBatch<T> {
     fn end(&self) -> BatchEnd {
         let BatchContents { next, records, findings, .. } = &self.contents;
 
-        if !findings.is_settled() {
+        if !findings.is_end_decided() {
             for (record, decoded_before) in self.reader().zip(0..) {
                 if let Err(error) = record.decode_with(&*self.decoder) {
                     findings.ends_before(&error, decoded_before);
@@ -221,7 +221,7 @@ impl<T: 'static> RecordBatch<T> {
             for _ in 0..segment.records {
                 let raw = match cursor.next_usual() {
                     Some(raw) => raw,
-                    None => match next_unusual(&mut cursor, &findings.fault) {
+                    None => match next_by_slow_path(&mut cursor, &findings.fault) {
                         Ok(Some(raw)) => raw,
                         Ok(None) => break,
                         Err(Unreadable) => return Ok(()),
@@ -242,8 +242,8 @@ impl<T: 'static> RecordBatch<T> {
                         match value {
                             Ok(value) => value,
                             Err(error) => {
-                                let is_next_batch = findings.ends_before(&error, decoded);
-                                if is_next_batch {
+                                let belongs_to_next_batch = findings.ends_before(&error, decoded);
+                                if belongs_to_next_batch {
                                     return Ok(());
                                 }
 
@@ -383,12 +383,12 @@ impl<I: Iterator<Item = Segment>> SegmentReader<I> {
     /// Returns the error to yield, or ends the iteration if the record belongs to the next batch.
     #[cold]
     fn undecodable(&mut self, error: DecodeError) -> Option<DecodeError> {
-        let is_next_batch = self.findings.ends_before(&error, self.decoded);
-        if is_next_batch || error.not_ready().is_some() {
+        let belongs_to_next_batch = self.findings.ends_before(&error, self.decoded);
+        if belongs_to_next_batch || error.not_ready().is_some() {
             self.drop_later_segments();
             self.current = None;
         }
-        if is_next_batch {
+        if belongs_to_next_batch {
             return None;
         }
 
@@ -403,21 +403,21 @@ impl<I: Iterator<Item = Segment>> SegmentReader<I> {
 
     /// The next record of the current segment.
     #[inline]
-    fn raw(&mut self) -> Option<RawRecord> {
+    fn next_raw(&mut self) -> Option<RawRecord> {
         let segment = self.current.as_mut()?;
         segment.records = segment.records.checked_sub(1)?;
 
         match segment.cursor.next_usual() {
             Some(raw) => Some(raw),
-            None => self.unusual(),
+            None => self.next_raw_slowly(),
         }
     }
 
     /// The next record of the current segment by the slow path. An unreadable record ends the iteration.
     #[inline(never)]
-    fn unusual(&mut self) -> Option<RawRecord> {
+    fn next_raw_slowly(&mut self) -> Option<RawRecord> {
         let segment = self.current.as_mut()?;
-        match next_unusual(&mut segment.cursor, &self.findings.fault) {
+        match next_by_slow_path(&mut segment.cursor, &self.findings.fault) {
             Ok(raw) => raw,
             Err(Unreadable) => {
                 self.drop_later_segments();
@@ -432,7 +432,7 @@ struct Unreadable;
 
 /// The slow path, for legacy formats and malformed records. Reports an unreadable record through `fault`.
 #[inline(never)]
-fn next_unusual(
+fn next_by_slow_path(
     cursor: &mut RecordCursor,
     fault: &OnceLock<RecordsError>,
 ) -> Result<Option<RawRecord>, Unreadable> {
@@ -452,7 +452,7 @@ impl<I: Iterator<Item = Segment>> Iterator for SegmentReader<I> {
     #[inline]
     fn next(&mut self) -> Option<Record> {
         loop {
-            if let Some(raw) = self.raw()
+            if let Some(raw) = self.next_raw()
                 && let Some(segment) = &self.current
             {
                 return Some(Record::new(Arc::clone(&segment.batch), raw));

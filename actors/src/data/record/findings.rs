@@ -37,11 +37,12 @@ pub(crate) struct BatchEnd {
 }
 
 impl BatchFindings {
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_end_decided(&self) -> bool {
         self.early_end.get().is_some()
     }
 
-    /// Returns the early end of the batch, if one was found. Otherwise the batch keeps all its records from now on.
+    /// Decides where the batch ends, and returns the early end if one was found. Otherwise the batch keeps all its
+    /// records from now on. This is unrelated to a claim's settled position.
     pub(crate) fn settle(&self) -> Option<BatchEnd> {
         *self.early_end.get_or_init(|| None)
     }

@@ -39,7 +39,7 @@ impl HandlerError {
         MarkedError::transient(error).into()
     }
 
-    /// The error's mark, if it has one.
+    /// Whether the error is marked as permanent or as transient.
     pub(crate) fn kind(&self) -> Option<ErrorKind> {
         ErrorKind::of(&*self.0)
     }
@@ -79,7 +79,7 @@ impl HandlerError {
     ///
     /// The record's own decode error is attributed too, because by itself it acknowledges no earlier record.
     pub(crate) fn at_record<T>(self, record: &Record<T>) -> Self {
-        if self.named().is_some() {
+        if self.named_record().is_some() {
             return self;
         }
 
@@ -90,7 +90,7 @@ impl HandlerError {
 
     /// The offset of the partition's record that was named with [`at`](Self::at).
     pub(crate) fn named_offset(&self, key: &TopicPartition) -> Option<i64> {
-        let at = self.named()?;
+        let at = self.named_record()?;
         let is_of_partition = *at.topic == *key.topic && at.partition == key.partition;
         is_of_partition.then_some(at.offset)
     }
@@ -108,7 +108,7 @@ impl HandlerError {
 
     /// Returns the topic, partition and offset of the failed record, if the error names one.
     pub fn place(&self) -> Option<(&str, i32, i64)> {
-        if let Some(At { topic, partition, offset, .. }) = self.named() {
+        if let Some(At { topic, partition, offset, .. }) = self.named_record() {
             return Some((topic, *partition, *offset));
         }
 
@@ -157,7 +157,7 @@ impl HandlerError {
     }
 
     /// The outermost record that was named with [`at`](Self::at), even if other errors wrap that name.
-    fn named(&self) -> Option<&At> {
+    fn named_record(&self) -> Option<&At> {
         let wrapped = MarkedError::attributed(&*self.0).flat_map(layers_of);
         self.layers().chain(wrapped).find_map(|layer| layer.downcast_ref())
     }
@@ -222,7 +222,8 @@ impl fmt::Display for HandlerError {
     }
 }
 
-/// The recipient has stopped permanently. No record is at fault, so the failure policy does not apply.
+/// The actor that handles the records has stopped permanently. No record is at fault, so the failure policy does not
+/// apply.
 #[derive(Debug, thiserror::Error)]
 #[error("{ACTOR_ENDED}")]
 pub(crate) struct Detached;

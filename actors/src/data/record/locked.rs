@@ -32,7 +32,7 @@ pub(crate) struct Finished {
     pub(crate) ack: Ack,
 }
 
-/// The streams' view of one acquired range of offsets.
+/// The streams' view of a broker's acquisition lock on one range of offsets. It is not a mutex.
 pub(crate) struct Lock {
     pub(crate) id: LockId,
     pub(crate) partition: TopicPartition,
@@ -40,9 +40,11 @@ pub(crate) struct Lock {
     pub(crate) delivery: u16,
     /// The broker may give up the records after this delivery.
     pub(crate) is_last: bool,
+    /// How near `delivery` is to the broker's delivery limit.
     pub(crate) risk: Risk,
     /// The deadline on the lease's clock, or [`ENDED`].
     pub(crate) until: AtomicU64,
+    /// The share fetcher that has acquired the lock, and that acknowledges its records to the broker.
     pub(crate) fetcher: Inbox<Finished>,
 }
 
@@ -117,7 +119,8 @@ fn slot(offset: i64) -> usize {
 }
 
 impl Locked {
-    /// Returns the part of `batch` that has `records`, and makes them refer to it. They must lie within one [`SPAN`].
+    /// Returns a batch with the bytes of `records`, and changes their byte ranges to point into it. Their offsets must
+    /// lie within one [`SPAN`].
     pub(crate) fn batch(
         batch: &RecordBatch,
         records: &mut [RawRecord],

@@ -34,7 +34,8 @@ pub struct MarkedError(Mark);
 /// not that of its source.
 #[derive(Debug)]
 struct Mark {
-    /// `None` if the mark only keeps `error` visible, which may name a record.
+    /// `None` if the error is not classified here. The wrapper then lets [`MarkedError::attributed`] find `error`, which
+    /// may name a record.
     kind: Option<ErrorKind>,
     error: Box<dyn Error + Send + Sync>,
 }

@@ -26,12 +26,13 @@ pub struct FetchedChunk {
     pub records: Bytes,
     /// The aborted transactions to filter out under `read_committed`.
     pub aborted: Vec<AbortedTransaction>,
+    /// See [`round`](Self::round).
     round: Round,
     /// The chunk has not reached its stream yet.
     is_in_transit: bool,
     /// The chunk has had a turn that did not finish it.
     is_returned: bool,
-    /// The stream has looked for records that must not be delivered.
+    /// The stream has checked the chunk for retries of other groups, which must not be delivered.
     pub(crate) is_screened: bool,
     /// Counts the chunk as a waiting message, until the stream's queue takes it from its mailbox.
     in_mailbox: Option<Stay>,
@@ -135,7 +136,8 @@ impl FetchedChunk {
         }
     }
 
-    /// Counts the undelivered records as waiting for the handler, except for the next `starting` ones.
+    /// Updates the handler's meter: the chunk's undelivered records count as waiting, except for the next `starting`
+    /// ones, which are about to be delivered.
     pub(crate) fn count_backlog(&self, starting: u64) {
         let Range { start, end } = self.charge.offsets;
         let undelivered = distance(start.max(self.partition.positions.delivered()), end);
@@ -143,6 +145,7 @@ impl FetchedChunk {
         lock(&self.charge.backlog).resize(undelivered.saturating_sub(starting));
     }
 
+    /// Whether the chunk is back in its queue after a turn that did not finish it.
     pub(crate) fn is_returned(&self) -> bool {
         self.is_returned
     }

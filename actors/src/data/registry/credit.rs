@@ -24,6 +24,10 @@ pub struct CreditGranted;
 ///
 /// A fetcher asks for a partition only while it has room, so a slow partition or stream never stops another. One
 /// response may exceed the room, because a broker returns at least one whole batch.
+///
+/// A partition's *share* is the part of the stream's bytes that it may queue. It is unrelated to share groups.
+///
+/// The credit also holds what all claims of the stream need to know of it, such as its failure policy.
 pub struct Credit {
     max_chunks: usize,
     max_bytes: usize,
@@ -39,7 +43,7 @@ pub struct Credit {
     open_records: AtomicUsize,
     /// Set if the stream is pulled with explicit acknowledgements.
     pub(crate) puller: OnceLock<Puller>,
-    /// The stream is not pulled.
+    /// The stream calls a handler. Otherwise the application pulls its records.
     pub(crate) has_handler: bool,
     /// Each of the stream's partitions has its own actor.
     pub(crate) has_partition_actors: bool,
@@ -47,8 +51,9 @@ pub struct Credit {
     pub(crate) failure_policy: FailurePolicy,
     /// The stream's handler is an actor of the application, which has ended.
     has_lost_actor: AtomicBool,
+    /// With transactions: limits the batches and the deferred output, so that they fit a transaction.
     pub(crate) unit_limit: UnitLimit,
-    /// Fetchers that found no room.
+    /// Fetchers that found no room, and wait for [`CreditGranted`].
     waiting: Mutex<Vec<Outlet<CreditGranted>>>,
     /// Counts the chunks in the mailbox of the stream's queue.
     pub(crate) queue_meter: ActorMeter,
@@ -256,7 +261,7 @@ impl Credit {
     }
 }
 
-/// What one partition holds of its stream's [`Credit`], and whether it sits out its turns.
+/// What one partition holds of its stream's [`Credit`], and whether its delivery has to wait.
 #[derive(Default)]
 pub(crate) struct QueueLoad {
     chunks: AtomicUsize,
@@ -282,7 +287,8 @@ impl QueueLoad {
         self.bytes.load(SeqCst)
     }
 
-    /// Notes that records have arrived which were ahead of this partition's on its connection.
+    /// Notes that the partition has come closer to being fetched, because records that were ahead of its own on the
+    /// connection have arrived. The monitor then does not take its wait for a stall.
     pub(crate) fn move_up(&self) {
         self.moves.fetch_add(1, SeqCst);
     }

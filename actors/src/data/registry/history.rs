@@ -15,14 +15,15 @@ use tokio::time::Instant;
 use super::{NO_OFFSET, NO_VERSION, OwnedPartition};
 use crate::base::sync::lock;
 
-/// How long a member that has lost its claims leaves other members' partitions without an offset.
+/// How long a member that rejoins after losing its claims delays the offset reset of partitions that may have been a
+/// peer's.
 ///
 /// The group's offsets are wiped, and the first member to rejoin is assigned everything. If it reset a peer's partition
 /// at once, the stored result would take precedence over the offset that the peer remembers.
 const REJOIN_GRACE: Duration = Duration::from_secs(30);
 
 /// How many deleted topics are remembered. A filter can match any number of temporary topics.
-const MOST_DELETED: usize = 1_000;
+const MAX_DELETED_TOPICS: usize = 1_000;
 
 /// What the member knows about a partition that it claims without a stored offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,8 +97,8 @@ impl History {
                 None => state.topic_appeared(&name, identity),
             };
 
-            if let Some(known) = topic.identity
-                && identity.is_some_and(|identity| identity != known)
+            if let Some(earlier_identity) = topic.identity
+                && identity.is_some_and(|identity| identity != earlier_identity)
             {
                 topic.recreated();
             }
@@ -109,7 +110,7 @@ impl History {
         for (name, topic) in before {
             state.deleted.push_back(DeletedTopic { name, identity: topic.identity });
         }
-        let excess = state.deleted.len().saturating_sub(MOST_DELETED);
+        let excess = state.deleted.len().saturating_sub(MAX_DELETED_TOPICS);
         state.deleted.drain(..excess);
     }
 
@@ -177,9 +178,9 @@ impl History {
 
         // An offset node that holds -1 has not vanished: somebody has asked for `auto.offset.reset`.
         let has_no_node = claim.commits.offset_version() == NO_VERSION;
-        let was_a_peers = !topic.lost.contains(&key.partition) && !claim.log.has_appeared();
+        let may_have_been_a_peers = !topic.lost.contains(&key.partition) && !claim.log.has_appeared();
         let held_until = match state.grace_ends {
-            Some(end) if now < end && has_no_node && was_a_peers => Some(end),
+            Some(end) if now < end && has_no_node && may_have_been_a_peers => Some(end),
             _ => None,
         };
 
@@ -291,7 +292,7 @@ mod tests {
 
     #[test]
     fn only_the_latest_deleted_topics_are_remembered() {
-        assert!(is_new_after(Some(1), MOST_DELETED - 1, Some(2)));
-        assert!(!is_new_after(Some(1), MOST_DELETED, Some(2)));
+        assert!(is_new_after(Some(1), MAX_DELETED_TOPICS - 1, Some(2)));
+        assert!(!is_new_after(Some(1), MAX_DELETED_TOPICS, Some(2)));
     }
 }

@@ -57,7 +57,9 @@ pub struct TopicRegistry {
     /// Revoked claims whose final commit has started. Each counts for as long as somebody else keeps it alive.
     in_final_commit: DashMap<TopicPartition, Weak<OwnedPartition>>,
     paused: Pauses,
+    /// How many records offset resets have skipped.
     pub(crate) skipped: Arc<SkippedByReset>,
+    /// The records that the log or the status has lately reported as holding up their partitions.
     pub(crate) named: Arc<NamedInputs>,
     pub(crate) give_up_counts: Arc<GiveUpCounts>,
     /// Offsets of claims that have ended, in case the stored ones vanish.
@@ -81,7 +83,7 @@ impl TopicRegistry {
         }
 
         claim.problems.skipped.get_or_init(|| Arc::clone(&self.skipped));
-        claim.named.get_or_init(|| Arc::clone(&self.named));
+        claim.named_inputs.get_or_init(|| Arc::clone(&self.named));
         claim.give_up_counts.get_or_init(|| Arc::clone(&self.give_up_counts));
 
         // The lock is held until the claim is inserted. A pause in between would neither be applied nor find the claim.
@@ -213,14 +215,14 @@ impl TopicRegistry {
         self.committing_claims(topic_partition).next().is_some()
     }
 
-    /// The claim of a partition that is owned, or revoked and not yet settled.
+    /// The claim of a partition that is owned, or revoked with its final commit not yet started.
     pub fn committable_one(&self, topic_partition: &TopicPartition) -> Option<Arc<OwnedPartition>> {
         self.get(topic_partition).or_else(|| self.retired_claim(topic_partition))
     }
 
     /// The revoked claims whose final commit is outstanding.
     pub fn unflushed(&self) -> Vec<Arc<OwnedPartition>> {
-        let mut unflushed = in_order(&[&self.retired], |_| true);
+        let mut unflushed = sorted_claims(&[&self.retired], |_| true);
         unflushed.extend(self.in_final_commit.iter().filter_map(|claim| claim.upgrade()));
         unflushed
     }
@@ -260,12 +262,12 @@ impl TopicRegistry {
 
     /// The owned partitions that pass `test`, in order. Periodic checks use this to avoid sorting all partitions.
     pub(crate) fn matching(&self, test: impl Fn(&OwnedPartition) -> bool) -> Vec<Arc<OwnedPartition>> {
-        in_order(&[&self.partitions], test)
+        sorted_claims(&[&self.partitions], test)
     }
 
-    /// The owned partitions and the revoked ones that are not yet settled, in order.
+    /// The owned partitions and the revoked ones whose final commit has not started, in order.
     pub fn committable(&self) -> Vec<Arc<OwnedPartition>> {
-        in_order(&[&self.partitions, &self.retired], |_| true)
+        sorted_claims(&[&self.partitions, &self.retired], |_| true)
     }
 }
 
@@ -289,7 +291,7 @@ impl Deliveries {
 }
 
 /// The claims in `maps` that pass `test`, sorted by topic and partition.
-fn in_order(
+fn sorted_claims(
     maps: &[&DashMap<TopicPartition, Arc<OwnedPartition>>],
     test: impl Fn(&OwnedPartition) -> bool,
 ) -> Vec<Arc<OwnedPartition>> {

@@ -10,7 +10,8 @@ use super::{Halt, HaltReason, ListenerStart, OwnedPartition, TopicRegistry};
 use crate::base::sync::lock;
 use crate::data::lease::SessionEpoch;
 
-/// The reason of a pause that an operator has begun. The application learns of a rebalance, but an operator must be warned.
+/// The reason of a pause that an operator has begun. If a rebalance ends such a pause, the member warns, because an
+/// operator does not learn of rebalances as the application does.
 pub(crate) const BY_OPERATOR: &str = "paused by an operator";
 /// Why the pause of a lost partition ends without a resume.
 pub(super) const LOST: &str = "the member has lost the partition or its session";
@@ -127,7 +128,7 @@ impl TopicRegistry {
         Some(claim)
     }
 
-    /// The current claim of a partition, unless that has started again since `start`.
+    /// The current claim of a partition, if it belongs to this `start` of the partition and not to another.
     pub(crate) fn claim_of(
         &self,
         partition: &TopicPartition,

@@ -1,5 +1,7 @@
 //! What a member knows of an application that pulls a stream with explicit acknowledgements.
 //!
+//! A pulled record is *open* until the application acknowledges it, and no commit passes it meanwhile.
+//!
 //! With `pull_with_acks`, the application has said that it acknowledges. With only `enable.auto.offset.store=false` that
 //! is unknown, because earlier releases ignored the property. Wherever open records would block a program that has not
 //! acknowledged any, its pulls count as acknowledgements.
@@ -48,12 +50,13 @@ pub(crate) struct PullerState {
 
 /// The application that pulls one stream.
 pub(crate) struct Puller {
+    /// The stream's name, for the log.
     pub(crate) stream: String,
     /// `troupe.pull.max.open.records`.
     pub(crate) max_open: usize,
     /// Counts acknowledged records for `commit_after`.
     pub(crate) count: Box<dyn Fn(usize) + Send + Sync>,
-    /// The pull that waits for room.
+    /// Wakes the pull that waits at the limit of open records.
     pub(crate) waker: AtomicWaker,
     state: Mutex<PullerState>,
 }
@@ -112,7 +115,8 @@ impl OwnedPartition {
         (puller.count)(closed);
     }
 
-    /// Lets the pulls of an application that has never acknowledged count, because the partition must move.
+    /// Acknowledges the open records on behalf of an application that has never acknowledged one, because a seek or an
+    /// offset reset waits for them.
     ///
     /// The application has pulled the records 0 to 9. If it has asked for the next one, all ten are acknowledged.
     /// Otherwise it may still be working on record 9, which stays open.

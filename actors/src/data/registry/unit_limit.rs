@@ -1,4 +1,4 @@
-//! Keeps a stream's batches and windows small enough for a transaction.
+//! Keeps a stream's batches and its runs of deferred records small enough for a transaction.
 //!
 //! The output of one batch, or of the records that one receipt finishes, is a *unit* that no cut can divide. After a unit
 //! has outlasted its transaction, the stream forms smaller ones for a while.
@@ -16,7 +16,7 @@ const LIFETIME: Duration = Duration::from_secs(600);
 
 /// The value of both limits until a unit has outlasted its transaction.
 const UNLIMITED: usize = usize::MAX;
-/// A lowered limit is at most this fraction of the unit that has timed out.
+/// A lowered limit is the size of the unit that has timed out, divided by at least this.
 const MIN_DIVISOR: usize = 4;
 
 /// The largest unit that one stream forms.

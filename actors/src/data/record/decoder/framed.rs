@@ -129,7 +129,7 @@ fn take_varint(payload: &mut &[u8]) -> Option<u32> {
 /// Adds advice to the error of a plain decoder if the value looks framed. Neither JSON nor Protobuf can start with a
 /// byte 0 or 1.
 #[cold]
-pub(super) fn explained(
+pub(super) fn with_framing_advice(
     value: &[u8],
     error: impl Error + Send + Sync + 'static,
 ) -> Box<dyn Error + Send + Sync> {

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
 
-use super::framed::{Framed, explained};
+use super::framed::{Framed, with_framing_advice};
 use super::{Decoder, value};
 use crate::data::record::Record;
 
@@ -42,7 +42,7 @@ impl<T: DeserializeOwned + 'static> Decoder for Json<T> {
 
     fn decode(&self, record: &Record) -> Result<T, Box<dyn Error + Send + Sync>> {
         let value = value(record)?;
-        serde_json::from_slice(value).map_err(|error| explained(value, error))
+        serde_json::from_slice(value).map_err(|error| with_framing_advice(value, error))
     }
 }
 

@@ -214,9 +214,9 @@ pub(crate) fn with_causes(error: &dyn Error) -> String {
 
 /// The sources of an error, from the outside, without the error itself.
 pub(super) fn causes(error: &dyn Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
-    /// An error may name itself as its source.
-    const MOST_CAUSES: usize = 32;
-    std::iter::successors(error.source(), |&cause| cause.source()).take(MOST_CAUSES)
+    /// Ends the chain of an error that names itself as its source.
+    const MAX_CAUSES: usize = 32;
+    std::iter::successors(error.source(), |&cause| cause.source()).take(MAX_CAUSES)
 }
 
 /// Returns the record's value, or an error for a tombstone.

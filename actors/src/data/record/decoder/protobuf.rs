@@ -2,7 +2,7 @@ use std::error::Error;
 use std::fmt;
 use std::marker::PhantomData;
 
-use super::framed::{Framed, explained};
+use super::framed::{Framed, with_framing_advice};
 use super::{Decoder, value};
 use crate::data::record::Record;
 
@@ -26,7 +26,7 @@ impl<M: prost::Message + Default + 'static> Decoder for Protobuf<M> {
 
     fn decode(&self, record: &Record) -> Result<M, Box<dyn Error + Send + Sync>> {
         let value = value(record)?;
-        M::decode(value).map_err(|error| explained(value, error))
+        M::decode(value).map_err(|error| with_framing_advice(value, error))
     }
 }
 

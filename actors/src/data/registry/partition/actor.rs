@@ -13,7 +13,7 @@ use crate::base::sync::lock;
 /// The `Addr` of an actor whose type only the application knows.
 pub(crate) type AnyAddress = Arc<dyn Any + Send + Sync>;
 
-/// The value of [`PartitionActor::calling`] while no call is running.
+/// The value of [`PartitionActor::calling_thread`] while no call is running.
 const NO_THREAD: usize = 0;
 
 /// The state of the application's actor under one claim. Empty unless the subscription has one actor per partition.
@@ -31,7 +31,7 @@ pub(crate) struct PartitionActor {
     /// A seek or an offset reset waits for the deferred records.
     must_finish: AtomicBool,
     /// The thread that is running a call of the actor, or [`NO_THREAD`].
-    calling: AtomicUsize,
+    calling_thread: AtomicUsize,
     /// Notified when the actor has started, handled records or ended.
     pub(crate) changed: Notify,
 }
@@ -49,7 +49,7 @@ struct FailedStep {
 struct StartFacts {
     /// The target of the application's seek.
     sought: Option<i64>,
-    /// A factory has answered under this claim, and has not replaced it.
+    /// The actor's factory has answered under this claim. A renewed copy of the claim begins with `false`.
     has_loaded: bool,
     /// What `auto.offset.reset` chose while the factory was running.
     postponed_reset: Option<i64>,
@@ -114,13 +114,13 @@ impl PartitionActor {
     /// Sets whether all that this thread does for the partition belongs to the actor's running call.
     pub(crate) fn set_calling(&self, is_calling: bool) {
         let thread = if is_calling { this_thread() } else { NO_THREAD };
-        self.calling.store(thread, Relaxed);
+        self.calling_thread.store(thread, Relaxed);
     }
 
     /// Whether this thread acts within the actor's running call, or apart from it.
     #[inline]
     pub(crate) fn caller(&self) -> Caller {
-        if self.calling.load(Relaxed) == this_thread() { Caller::Call } else { Caller::Other }
+        if self.calling_thread.load(Relaxed) == this_thread() { Caller::Call } else { Caller::Other }
     }
 
     pub(crate) fn set_sought(&self, offset: Option<i64>) {
@@ -181,7 +181,8 @@ impl PartitionActor {
         lock(&self.failure).take_if(|failed| failed.step == step);
     }
 
-    /// The step that keeps failing. A failed flush no longer counts once receipts have moved `settled` past it.
+    /// The report on the step that keeps failing. A failed flush is forgotten once `settled` has passed the position at
+    /// which it failed.
     pub(super) fn failure(&self, settled: i64) -> Option<Retried> {
         let mut failure = lock(&self.failure);
         failure.take_if(|failed| failed.step == ActorStep::Flush && failed.report.offset < settled);

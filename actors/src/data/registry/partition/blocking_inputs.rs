@@ -1,4 +1,7 @@
-//! The records that logs and health name as holding up a partition, and how a claim gives one of them up.
+//! The records that hold up a partition, and how a claim gives one of them up.
+//!
+//! An *input* is a consumed record, as opposed to output. It is *named* once the log or the status has reported its
+//! offset, so that an operator may ask to skip it. A *letter* is an input's dead letter or retry.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -14,7 +17,7 @@ use super::{HaltReason, OwnedPartition, Retried};
 use crate::base::sync::lock;
 
 /// How many named records of a partition are remembered.
-const MOST_REMEMBERED: usize = 16;
+const MAX_REMEMBERED: usize = 16;
 /// How long a named record is remembered.
 const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 
@@ -86,7 +89,7 @@ impl NamedInputs {
         let named = partitions.entry(partition.clone()).or_default();
 
         named.retain(|earlier| earlier.input.offsets != input.offsets && earlier.is_recent());
-        named.truncate(MOST_REMEMBERED - 1);
+        named.truncate(MAX_REMEMBERED - 1);
         named.push_front(NamedInput { named_at: Instant::now(), input });
     }
 
@@ -111,7 +114,7 @@ impl OwnedPartition {
 
     /// Remembers that the log or the status names a record.
     pub(crate) fn remember_named(&self, input: BlockingInput) {
-        if let Some(named) = self.named.get() {
+        if let Some(named) = self.named_inputs.get() {
             named.remember(&self.topic_partition, input);
         }
     }
@@ -140,7 +143,8 @@ impl OwnedPartition {
         BlockingInput { stage: FailedStage::Output, ..self.blocking_input_of(report) }
     }
 
-    /// The input whose output cannot be stored until an operator intervenes, or whose letter health names.
+    /// The input whose output cannot be stored until an operator intervenes, or whose unstored letter makes the member
+    /// fail.
     fn refused_output(&self) -> Option<BlockingInput> {
         let report = self.positions.with(|outbox| outbox.refused())?;
         Some(self.blocking_output_of(&report))
@@ -160,7 +164,7 @@ impl OwnedPartition {
         let decoder_wait = self.problems.first_wait();
         let waiting = retry.into_iter().chain(decoder_wait).map(|report| self.blocking_input_of(&report));
 
-        let named = match self.named.get() {
+        let named = match self.named_inputs.get() {
             Some(named) => named.of(&self.topic_partition),
             None => VecDeque::new(),
         };
@@ -266,7 +270,7 @@ impl OwnedPartition {
         }
     }
 
-    /// The first record whose own output is rejected, unless the failure policy has settled that.
+    /// The first record whose own output is rejected, unless the failure policy has already given that output up.
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         let failure = self.positions.with(|outbox| outbox.lasting_failure().cloned())?;
         let is_total = failure.total_from.is_some();
@@ -298,7 +302,7 @@ impl OwnedPartition {
         is_new
     }
 
-    /// Keeps a record that the failure policy has settled from being delivered again.
+    /// Keeps a record that the failure policy has given up from being delivered again.
     pub(crate) fn give_up(&self, offset: i64) {
         let epoch = self.leader_epoch_of(offset);
         let omission = Omission { next: offset + 1, epoch, has_staged_letter: false };

@@ -214,12 +214,14 @@ impl Commits {
         });
     }
 
-    /// Whether ZooKeeper still holds a stale, larger offset. It would win again once a bridge tags Kafka's offset.
+    /// Whether ZooKeeper still holds a larger offset than the one at which the claim started. Once a bridge commits to
+    /// Kafka with its own metadata, that stale offset would count again.
     pub(crate) fn is_zookeeper_overruled(&self) -> bool {
         self.stored().is_zookeeper_overruled
     }
 
-    /// Whether there is a stored position that this claim could write to Kafka and has not.
+    /// Whether this claim could write a stored position to Kafka, and has not: ZooKeeper's offset is higher than Kafka's,
+    /// or Kafka's was not written under this claim.
     pub(crate) fn is_kafka_behind(&self) -> bool {
         let StoredOffsets { zookeeper, kafka, is_kafka_written, .. } = self.stored();
         let is_resetting = matches!(self.unanswered(), Some(Unanswered::Reset { .. }));

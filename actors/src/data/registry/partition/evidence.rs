@@ -19,7 +19,7 @@ struct Evidence {
     /// The member's grant does not cover the topic of the stamp.
     lacks_grant: bool,
     epochs: LeaderEpochs,
-    /// The epoch of the start may be that of another cluster.
+    /// The leader epoch that was stored with the claim's first offset may have been copied from another cluster.
     may_be_copied: bool,
     /// The reset in progress, if its leader epoch is known.
     reset: Option<AnnouncedReset>,
@@ -45,7 +45,7 @@ impl CommitEvidence {
         lock(&self.0).epochs = epochs;
     }
 
-    /// Forgets the epoch of the start if it may be that of another cluster, and no record has confirmed it. Returns
+    /// Forgets the first offset's leader epoch if it may be of another cluster, and no record has confirmed it. Returns
     /// whether it has forgotten one.
     pub(crate) fn forget_copied_epoch(&self) -> bool {
         let mut evidence = lock(&self.0);
@@ -67,7 +67,7 @@ impl CommitEvidence {
     pub(super) fn recreated(&self) {
         let mut evidence = lock(&self.0);
 
-        // All partitions of the new topic are younger than the group.
+        // All partitions of the new topic were created after the group began to read, so the stamp counts none.
         if let Some(stamp) = &mut evidence.stamp {
             stamp.partitions = 0;
         }
@@ -126,7 +126,7 @@ impl CommitEvidence {
         (reset.target == offset).then_some(reset.epoch)
     }
 
-    /// Applies a reset or a seek, and returns its epoch.
+    /// Applies a reset or a seek. Returns the leader epoch that [`resetting`](Self::resetting) has announced for it.
     pub(super) fn reset(&self, offset: i64) -> Option<i32> {
         let epoch = self.epoch_of_reset(offset);
 

@@ -6,6 +6,8 @@
 //!       └──── reopen: round n + 1, refetched from the acknowledged position ◀┘
 //! ```
 //!
+//! The gate is *shut* while it is halted or closed. A halt can be lifted, but *closed* means that the claim has ended.
+//!
 //! An offset reset also starts a round. A chunk of an earlier round is never delivered, wherever it is queued. A
 //! partition that is halted and resumed while its handler is busy therefore neither skips the chunks that its stream
 //! dropped nor repeats those that it kept.
@@ -44,7 +46,7 @@ const DRAINING: u64 = 1 << 10;
 /// The bits from this one on count the round.
 const ONE_ROUND: u64 = 1 << 11;
 
-/// The halts that belong to a partition, whatever its position is.
+/// The halts that no record has caused, and that therefore outlast a change of the position.
 const PAUSES: [HaltReason; 3] = [HaltReason::Paused, HaltReason::TopicPaused, HaltReason::Starting];
 
 fn halt_flags(reasons: &[HaltReason]) -> u64 {
@@ -76,7 +78,7 @@ pub struct Round(u64);
 pub(crate) struct DeliveryGate {
     lease: Arc<Lease>,
     /// The session in which the partition was claimed. The lease of a later session does not open the gate.
-    membership: SessionEpoch,
+    session: SessionEpoch,
     /// The flags and the round. A [`Round`] has no flag set, so one comparison checks both.
     word: AtomicU64,
     /// The details of each halt in `word`. An unreadable record also stays here while it is retried.
@@ -86,11 +88,12 @@ pub(crate) struct DeliveryGate {
 }
 
 impl DeliveryGate {
-    pub(super) fn new(lease: Arc<Lease>, membership: SessionEpoch) -> Self {
-        Self { lease, membership, word: 0.into(), halts: Mutex::default(), changed: Notify::new() }
+    pub(super) fn new(lease: Arc<Lease>, session: SessionEpoch) -> Self {
+        Self { lease, session, word: 0.into(), halts: Mutex::default(), changed: Notify::new() }
     }
 
-    /// A copy that is not closed but keeps the halts. An unreadable record is retried, since its timer is gone.
+    /// A copy that is not closed, and keeps the halts except that of an unreadable record. The timer that would lift that
+    /// halt belongs to the original, so the copy tries the record again at once.
     pub(super) fn renewed(&self) -> Self {
         let mut halts = lock(&self.halts).clone();
         halts.remove(&HaltReason::Unreadable);
@@ -98,7 +101,7 @@ impl DeliveryGate {
         let kept = self.word() & (halt_flags(&PAUSES) | halt_flags(&[HaltReason::Failed]));
         let word = if kept == 0 { 0 } else { kept | STALE };
 
-        Self { word: word.into(), halts: halts.into(), ..Self::new(Arc::clone(&self.lease), self.membership) }
+        Self { word: word.into(), halts: halts.into(), ..Self::new(Arc::clone(&self.lease), self.session) }
     }
 
     /// The round, and the flags that shut the gate.
@@ -148,13 +151,13 @@ impl DeliveryGate {
     /// Whether a [`recheck`](Self::recheck) that found the gate open still holds: same round, lease and clock tick.
     #[inline(always)]
     pub(crate) fn is_unchanged(&self, round: Round, checked: &LeaseCheck) -> bool {
-        self.word() == round.0 && self.lease.is_unchanged(self.membership, checked)
+        self.word() == round.0 && self.lease.is_unchanged(self.session, checked)
     }
 
     /// A cheaper [`check`](Self::check) for each further record before the stream leaves.
     #[inline]
     pub(crate) fn recheck(&self, round: Round, checked: &mut LeaseCheck) -> Gate {
-        self.check_with(round, || self.lease.is_still_live_in(self.membership, checked))
+        self.check_with(round, || self.lease.is_still_live_in(self.session, checked))
     }
 
     #[inline]
@@ -182,9 +185,9 @@ impl DeliveryGate {
         self.word.load(SeqCst) & HELD != 0
     }
 
-    /// Whether the lease of the claiming membership is live. Delivery and commits both need it.
+    /// Whether the lease is live in the session of the claim. Delivery and commits both need it.
     pub(crate) fn is_leased(&self) -> bool {
-        self.lease.is_live_in(self.membership)
+        self.lease.is_live_in(self.session)
     }
 
     /// Waits for the next extension of the lease, unless the lease is live.
@@ -197,7 +200,7 @@ impl DeliveryGate {
 
     /// The remaining time of the lease. For a bridge, only the ZooKeeper lease counts.
     pub(crate) fn lease_left(&self) -> Duration {
-        self.lease.remaining_in(self.membership)
+        self.lease.remaining_in(self.session)
     }
 
     /// The broker session whose grant a bridge follows.

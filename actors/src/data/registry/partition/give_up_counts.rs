@@ -22,7 +22,7 @@ pub(crate) struct GiveUpCounts(Mutex<Counts>);
 struct Counts {
     /// The latest offsets that were given up, by the partition in which their records were first consumed.
     given_up: OrderedMap<TopicPartition, VecDeque<i64>>,
-    /// The partitions that have met a limit since they last gave up a record.
+    /// The partitions whose last request to give up records was refused, by the partition that is being read.
     limited: OrderedMap<TopicPartition, LimitState>,
 }
 
@@ -41,7 +41,8 @@ enum LimitState {
 }
 
 impl GiveUpCounts {
-    /// Counts the records of one delivery in the partition `reader`, each by the partition and offset of its origin.
+    /// Counts the records of one delivery from the partition `reader`, each by the partition and offset of its origin,
+    /// where it was first consumed. The two partitions differ if `reader` belongs to a retry topic.
     ///
     /// Returns `false` and counts none of the records if they would exceed the `limit`.
     pub(crate) fn take(

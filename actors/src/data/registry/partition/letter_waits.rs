@@ -11,8 +11,9 @@ pub(crate) struct LetterWaits {
     /// All later records of the partition wait for these.
     of_partition: BTreeSet<i64>,
     /// These keep their place among the records in flight, so only the later records of their key wait.
-    in_flight: BTreeSet<i64>,
-    /// With transactions, a partition's actor must finish the deferred records that keep a letter from being written.
+    of_key: BTreeSet<i64>,
+    /// With transactions: a partition's actor must flush if its deferred records keep an awaited letter from being
+    /// written. The application must choose this, with `troupe.dead.letters.wait=true`.
     pub(crate) may_force_flush: bool,
 }
 
@@ -26,32 +27,32 @@ impl LetterWaits {
     pub(crate) fn narrow_to_key(&mut self, input: i64) -> bool {
         let is_awaited = self.of_partition.remove(&input);
         if is_awaited {
-            self.in_flight.insert(input);
+            self.of_key.insert(input);
         }
         is_awaited
     }
 
     /// Undoes [`narrow_to_key`](Self::narrow_to_key), because the driver no longer holds the key.
     pub(crate) fn widen_to_partition(&mut self, input: i64) {
-        if self.in_flight.remove(&input) {
+        if self.of_key.remove(&input) {
             self.of_partition.insert(input);
         }
     }
 
     pub(super) fn end(&mut self, input: i64) {
         self.of_partition.remove(&input);
-        self.in_flight.remove(&input);
+        self.of_key.remove(&input);
     }
 
     /// Ends the waits for all inputs before `offset`.
     pub(super) fn end_before(&mut self, offset: i64) {
         self.of_partition = self.of_partition.split_off(&offset);
-        self.in_flight = self.in_flight.split_off(&offset);
+        self.of_key = self.of_key.split_off(&offset);
     }
 
     /// Whether the later records of this input's key still wait for its letter.
     pub(crate) fn holds_key(&self, input: i64) -> bool {
-        self.in_flight.contains(&input)
+        self.of_key.contains(&input)
     }
 
     /// The first input that all later records wait for.
@@ -62,7 +63,7 @@ impl LetterWaits {
 
     /// The first input that any record may wait for.
     pub(super) fn first(&self) -> Option<i64> {
-        let of_key = self.in_flight.first().copied();
-        self.barrier().into_iter().chain(of_key).min()
+        let first_of_key = self.of_key.first().copied();
+        self.barrier().into_iter().chain(first_of_key).min()
     }
 }

@@ -27,7 +27,7 @@ pub(crate) enum ListenerAnswer {
 /// One start of a partition. All copies of the claim share it with the listener's message.
 #[derive(Debug, Default)]
 pub(crate) struct ListenerStart {
-    /// The listener's type.
+    /// The name of the listener's type, for messages.
     listener: &'static str,
     /// Only the application commits, so a missing or invalid committed offset says nothing about its progress.
     has_manual_commits: bool,
@@ -44,6 +44,7 @@ struct State {
 }
 
 impl ListenerStart {
+    /// Creates the start of a partition whose listener has not replied yet.
     pub(crate) fn awaited(listener: &'static str, has_manual_commits: bool, position: Option<i64>) -> Self {
         let state = State { answer: ListenerAnswer::Awaited, postponed_reset: None };
         Self { listener, has_manual_commits, position, state: state.into() }

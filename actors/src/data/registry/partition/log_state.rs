@@ -17,11 +17,13 @@ pub(crate) struct LogState {
     leader_epoch: AtomicI32,
     last_epoch: AtomicI32,
     appeared: AtomicBool,
+    /// Timestamps of fetched records, for [`time_lag`](Self::time_lag).
     times: Mutex<RecordTimes>,
     read_epoch: Mutex<ReadEpoch>,
 }
 
-/// One read of a log in order. A new claim, a seek and an offset reset each begin another; a skip does not.
+/// One read of a log in order. A new claim, a seek and an offset reset each begin another; a skip does not. It is
+/// local to this process, and unrelated to a leader epoch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadEpoch {
     /// A later read has a higher number.

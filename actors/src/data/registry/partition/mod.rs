@@ -104,10 +104,11 @@ pub struct OwnedPartition {
     pub(crate) evidence: CommitEvidence,
     /// Whether the group had read anything when the partition was claimed.
     pub(crate) has_history: bool,
-    /// Whether the stored offset or the member's memory showed a recreation of the topic when the partition was claimed.
+    /// Whether the stored offset or the member's history showed a recreation of the topic when the partition was claimed.
     pub(crate) follows_recreation: bool,
     /// The claim began at the target of a seek.
     pub(crate) is_sought: bool,
+    /// Whether the rebalance listener has chosen where the partition starts. Renewed copies of the claim share it.
     pub(crate) start: Arc<ListenerStart>,
     pub(crate) problems: Problems,
     pub(crate) actor: PartitionActor,
@@ -115,8 +116,8 @@ pub struct OwnedPartition {
     pub(crate) tokens: AtomicUsize,
     /// With `troupe.exactly.once`, identifies the writer whose transactions the claim takes part in.
     pub(crate) transactional_writer: OnceLock<u32>,
-    /// The records that the member has lately named as holding up a partition. Set when the claim enters the registry.
-    pub(super) named: OnceLock<Arc<NamedInputs>>,
+    /// The records that the member has lately reported as holding up a partition. Set when the claim enters the registry.
+    pub(super) named_inputs: OnceLock<Arc<NamedInputs>>,
     /// The member's count of the records that its policies have given up, set when the claim enters the registry.
     pub(crate) give_up_counts: OnceLock<Arc<GiveUpCounts>>,
 }
@@ -158,7 +159,7 @@ impl OwnedPartition {
             actor: PartitionActor::default(),
             tokens: AtomicUsize::new(0),
             transactional_writer: OnceLock::new(),
-            named: OnceLock::new(),
+            named_inputs: OnceLock::new(),
             give_up_counts: OnceLock::new(),
         }
     }
@@ -245,7 +246,7 @@ impl OwnedPartition {
             actor: self.actor.renewed(),
             tokens: AtomicUsize::new(0),
             transactional_writer: self.transactional_writer.clone(),
-            named: self.named.clone(),
+            named_inputs: self.named_inputs.clone(),
             give_up_counts: self.give_up_counts.clone(),
             ..*self
         }
@@ -408,7 +409,8 @@ impl OwnedPartition {
         halts
     }
 
-    /// The stop of a subscription without a failure policy. The gate stays open, because the record is still retried.
+    /// The halt that the status shows for a failing record of a subscription without a failure policy. The gate stays
+    /// open, because the record is still retried.
     pub(crate) fn reported_stop(&self) -> Option<Halt> {
         self.problems.reported_stop(self.positions.acked())
     }

@@ -3,7 +3,8 @@
 //! [`Progress`] decides what is written. This file adds what needs a clock or another actor.
 //!
 //! An *input* is the offset of a consumed record. A *number* identifies an output record, in the order of release. A
-//! *letter* is a dead letter or a retry: the output of an input that was given up.
+//! *letter* is a dead letter or a retry: the output of an input that was given up. A *collector* is the part of a writer
+//! that takes records from outboxes. It may *linger* first, to fill its batches.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -23,6 +24,9 @@ use crate::data::registry::{Credit, Usage};
 
 /// The linger ends once a claim has released this much, which the writer can still read from the processor's cache.
 const LINGER_MAX_BYTES: usize = 512 << 10;
+/// The argument of [`Binding::announce`] that asks the writer to act at once.
+const NO_LINGER: bool = false;
+
 /// How long a record that has aborted a transaction is kept out of the next ones. Each further abort doubles this.
 const FIRST_ABORT_BACKOFF: Duration = Duration::from_secs(2);
 /// The longest time for which a record that has aborted a transaction is kept out of the next ones.
@@ -38,7 +42,7 @@ pub(crate) struct Binding {
     pub(crate) collector: u32,
     /// Identifies the claim to the writer.
     pub(crate) sender: u64,
-    /// Asks the writer to call [`Outbox::take`], and says whether it may linger first.
+    /// Asks the writer to call [`Outbox::take`]. The argument says whether it may linger first.
     pub(crate) announce: Arc<dyn Fn(bool) + Send + Sync>,
     /// `troupe.output.max.bytes`.
     pub(crate) max_bytes: usize,
@@ -75,7 +79,7 @@ pub(crate) struct Outbox {
     uncommitted_letters: Vec<Arc<dyn LetterNote>>,
     pub(crate) letter_waits: LetterWaits,
     /// An operator has given up the rejected totals that hold the commit at this position, or before it.
-    discarded_totals: Option<i64>,
+    totals_discarded_up_to: Option<i64>,
     /// The partition's output leaves no room for more, or cannot be stored.
     is_out_of_room: bool,
     /// With transactions: the dead letters that replace inputs, by input. Unlike a staged letter, these outlive aborts.
@@ -85,7 +89,7 @@ pub(crate) struct Outbox {
     charged: Option<Usage>,
     /// The memory of the untaken records at the last [`publish`](Self::publish). While this is 0, the next `publish`
     /// announces any untaken record to the writer.
-    announced: usize,
+    announced_bytes: usize,
     /// The number of the first unstored record.
     first_unstored: Option<Oldest<u64>>,
     /// The offset of the first open record.
@@ -110,6 +114,7 @@ pub(crate) struct TakenOutput {
 
 /// Why a claim's output is not stored.
 pub(crate) struct OutputReport {
+    /// The input whose output waits, since when, and why.
     pub(crate) wait: Retried,
     /// Whether this makes the member fail.
     pub(crate) is_failing: bool,
@@ -130,7 +135,7 @@ pub(super) struct OutputFailure {
     pub(super) letter: Option<Arc<dyn LetterNote>>,
     /// Set if the record is a total: the position at which it holds the commit, which is that of its first input.
     pub(super) total_from: Option<i64>,
-    /// The writer must drop the record, because the failure policy has settled its input, or it is a discarded total.
+    /// The writer must drop the record, because the failure policy has given up its input, or it is a discarded total.
     pub(super) is_given_up: bool,
 }
 
@@ -147,7 +152,7 @@ impl OutputFailure {
     }
 
     /// The report for health, which names a total by its first input.
-    fn shown(&self) -> Retried {
+    fn health_report(&self) -> Retried {
         let mut report = self.report.clone();
         report.offset = self.total_from.unwrap_or(report.offset);
         report
@@ -182,12 +187,12 @@ impl Outbox {
             letters: OrderedMap::new(),
             uncommitted_letters: Vec::new(),
             letter_waits: LetterWaits::default(),
-            discarded_totals: None,
+            totals_discarded_up_to: None,
             is_out_of_room: false,
             replacements: OrderedMap::new(),
             credit,
             charged: Some(Usage::default()),
-            announced: 0,
+            announced_bytes: 0,
             first_unstored: None,
             first_open: None,
             failure: None,
@@ -200,7 +205,7 @@ impl Outbox {
         let mut renewed = Self::new(self.progress.renewed(committed), Arc::clone(&self.credit));
         renewed.abort_cause.clone_from(&self.abort_cause);
         renewed.replacements.clone_from(&self.replacements);
-        renewed.discarded_totals = self.discarded_totals;
+        renewed.totals_discarded_up_to = self.totals_discarded_up_to;
         renewed
     }
 
@@ -208,7 +213,7 @@ impl Outbox {
     pub(super) fn position_reset(&mut self) {
         self.forget_abort_cause();
         self.letter_waits = LetterWaits::default();
-        self.discarded_totals = None;
+        self.totals_discarded_up_to = None;
     }
 
     /// Binds the output to a collector, unless it has one. Returns `false` if it is bound to another collector.
@@ -232,7 +237,7 @@ impl Outbox {
         self.letter_binding = Some(existing.unwrap_or_else(new_binding));
 
         // The new writer has missed the announcements so far.
-        self.announced = 0;
+        self.announced_bytes = 0;
     }
 
     /// The binding of the output, and that of the letters if it is another.
@@ -280,7 +285,7 @@ impl Outbox {
         if is_awaited {
             self.letter_waits.begin(input);
             // Another announcement ends the linger of earlier output.
-            self.announced = 0;
+            self.announced_bytes = 0;
         }
         true
     }
@@ -330,9 +335,9 @@ impl Outbox {
     /// Reports the machine's last step to the stream's budget and to the writer. Returns whether the partition must
     /// deliver nothing for now.
     ///
-    /// `has_calls` says that a delivered record is not acknowledged yet.
+    /// `has_unacked` says that a delivered record is not acknowledged yet.
     #[inline]
-    pub(super) fn publish(&mut self, has_calls: bool) -> bool {
+    pub(super) fn publish(&mut self, has_unacked: bool) -> bool {
         let progress = &self.progress;
         let credit = &self.credit;
         let released = progress.released();
@@ -353,7 +358,7 @@ impl Outbox {
 
         // The writer is told of the first untaken record, and once more when it should stop lingering.
         let untaken = released.untaken_memory();
-        let untaken_before = std::mem::replace(&mut self.announced, untaken);
+        let untaken_before = std::mem::replace(&mut self.announced_bytes, untaken);
         let has_first_record = untaken_before == 0 && untaken > 0;
         let ends_linger = untaken_before < LINGER_MAX_BYTES && untaken >= LINGER_MAX_BYTES;
         if has_first_record || ends_linger {
@@ -362,7 +367,7 @@ impl Outbox {
 
         // Staged output counts only if it can leave without another delivery, because a call is running or a record
         // is unfinished. Otherwise the partition would wait for room that only its next record can make.
-        let counts_staged = staged_bytes > 0 && (has_calls || progress.finished() < progress.acked());
+        let counts_staged = staged_bytes > 0 && (has_unacked || progress.finished() < progress.acked());
         let own_bytes = if counts_staged { released.memory() + staged_bytes } else { released.memory() };
 
         // A partition may use as much as its stream has left, so partitions whose output is stuck leave room for
@@ -401,7 +406,7 @@ impl Outbox {
         let taken = self.progress.take(next_of_other);
 
         if next_of_other.is_some() && !taken.numbers.is_empty() {
-            (other.announce)(false);
+            (other.announce)(NO_LINGER);
         }
         Some(TakenOutput { sender, taken })
     }
@@ -472,9 +477,9 @@ impl Outbox {
         let letter_error = letter.as_ref().map(|letter| letter.error(problem));
 
         // Only the earliest failure is kept. One that stands in for withheld records gives way to a real one.
-        if let Some(known) = self.failure.as_deref()
-            && known.number < number
-            && self.is_of_reported_input(known)
+        if let Some(earliest) = self.failure.as_deref()
+            && earliest.number < number
+            && self.is_of_reported_input(earliest)
         {
             return letter_error;
         }
@@ -490,7 +495,7 @@ impl Outbox {
             earlier.as_ref().is_some_and(|earlier| earlier.is_given_up && earlier.number == number)
         };
         if is_given_up && is_total {
-            self.announce(false);
+            self.announce(NO_LINGER);
         }
 
         let why = match &letter_error {
@@ -523,13 +528,15 @@ impl Outbox {
     pub(crate) fn discards(&self, number: u64, problem: &OutputProblem) -> bool {
         let Some(from) = self.total_from(number) else { return false };
 
-        let by_operator = can_be_dropped(problem) && self.discarded_totals.is_some_and(|last| from <= last);
+        let by_operator =
+            can_be_dropped(problem) && self.totals_discarded_up_to.is_some_and(|last| from <= last);
         by_operator || self.credit.failure_policy.remedy(Unstored::Total, problem) == Remedy::DiscardOutput
     }
 
     /// The failure of a total that has aborted a transaction, until a cut has passed its input.
     ///
-    /// The actor may need a whole window to emit that total again. An operator must be able to discard it meanwhile.
+    /// The actor may need as long to emit that total again as it did the first time. An operator must be able to discard
+    /// it meanwhile.
     fn aborted_total(&self) -> Option<&OutputFailure> {
         let failure = &self.abort_cause.as_ref()?.failure;
         let is_ahead = self.progress.last_cut().is_some_and(|cut| cut <= failure.report.offset);
@@ -542,17 +549,17 @@ impl Outbox {
         let failure = self.failure.as_deref().or_else(|| self.aborted_total())?;
 
         let awaits_operator = failure.is_discardable() && !failure.is_given_up;
-        awaits_operator.then(|| failure.shown())
+        awaits_operator.then(|| failure.health_report())
     }
 
-    /// Gives up the [rejected total](Self::rejected_total) at `offset`, and any other of its window that is rejected.
+    /// Gives up the [rejected total](Self::rejected_total) at `offset`, and any other rejected one that starts no later.
     /// Returns `false` if there is none.
     pub(crate) fn discard_totals(&mut self, offset: i64) -> bool {
         if self.rejected_total().is_none_or(|total| total.offset != offset) {
             return false;
         }
 
-        self.discarded_totals = Some(offset);
+        self.totals_discarded_up_to = Some(offset);
         self.forget_abort_cause();
 
         // A failure that stands in for withheld records says nothing about the record with its number. The writer
@@ -562,7 +569,7 @@ impl Outbox {
             failure.is_given_up = true;
         }
 
-        self.announce(false);
+        self.announce(NO_LINGER);
         true
     }
 
@@ -622,10 +629,11 @@ impl Outbox {
         self.failure.as_deref().filter(|failure| failure.problem.is_lasting())
     }
 
-    /// The report on an input whose output cannot be stored until an operator intervenes, or whose letter health names.
+    /// The report on an input whose output cannot be stored until an operator intervenes, or whose unstored letter makes
+    /// the member fail.
     pub(super) fn refused(&self) -> Option<Retried> {
         if let Some(failure) = self.lasting_failure() {
-            // No single input answers for a total.
+            // No single input is at fault for a total.
             let is_total = failure.total_from.is_some();
             return if is_total { None } else { Some(failure.report.clone()) };
         }
@@ -640,7 +648,7 @@ impl Outbox {
             && failure.report.offset == input
         {
             failure.is_given_up = true;
-            self.announce(false);
+            self.announce(NO_LINGER);
         }
     }
 
@@ -654,7 +662,7 @@ impl Outbox {
     /// The report on the record of [`given_up_output`](Self::given_up_output), if that is a total.
     pub(crate) fn discarded_total(&self) -> Option<Retried> {
         let failure = self.failure.as_deref()?;
-        failure.is_discarded_total().then(|| failure.shown())
+        failure.is_discarded_total().then(|| failure.health_report())
     }
 
     /// Whether the record that [`report`](Self::report) describes is a letter.
@@ -703,7 +711,7 @@ impl Outbox {
         };
 
         let awaits_operator = failure.problem.is_lasting() && !failure.is_given_up;
-        awaits_operator.then(|| failure.shown())
+        awaits_operator.then(|| failure.health_report())
     }
 
     /// Whether the first unstored record is itself the reason why it is not stored, and cannot be discarded alone.
@@ -738,7 +746,10 @@ impl Outbox {
 
         if let Some(failure) = self.failure.as_deref() {
             let needs_operator = failure.problem.is_lasting() && !failure.is_discarded_total();
-            return Some(OutputReport { wait: failure.shown(), is_failing: needs_operator || is_late });
+            return Some(OutputReport {
+                wait: failure.health_report(),
+                is_failing: needs_operator || is_late,
+            });
         }
 
         if !is_late {
@@ -764,8 +775,8 @@ impl Drop for Outbox {
 /// Notes which record is the first now. The time starts again only if that is another one.
 #[inline]
 fn update_oldest<T: Copy + PartialEq>(oldest: &mut Option<Oldest<T>>, first: Option<T>) {
-    let known = oldest.map(|oldest| oldest.record);
-    if known != first {
+    let first_before = oldest.map(|oldest| oldest.record);
+    if first_before != first {
         *oldest = first.map(|record| Oldest { record, since: Instant::now() });
     }
 }

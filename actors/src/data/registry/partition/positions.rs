@@ -18,7 +18,7 @@ use super::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Orderin
 use super::sync::{Mutex, lock};
 use super::{NO_OFFSET, Outbox};
 
-/// The value of [`Positions::letter_barrier`] while no letter is awaited. No offset lies behind it.
+/// The value of [`Positions::letter_barrier`] while no dead letter or retry is awaited. No offset is greater.
 const NO_LETTER_BARRIER: i64 = i64::MAX;
 
 /// How a chunk relates to the chunks queued before it.
@@ -90,7 +90,7 @@ pub(crate) struct Positions {
     // These four are copies of the outbox's answers. They are written under the lock, and spare each record that lock.
     /// See [`Progress::awaits_ack`].
     awaits_ack: AtomicBool,
-    /// The result of the last [`Outbox::publish`].
+    /// Delivery must wait for output. This is the result of the last [`Outbox::publish`].
     is_full: AtomicBool,
     /// See [`Progress::attempt`].
     attempt: AtomicU64,
@@ -99,7 +99,9 @@ pub(crate) struct Positions {
 
     /// Notified when the writer has reported, and when the outbox has room again.
     changed: Notify,
+    /// See [`resets`](Self::resets).
     resets: AtomicU64,
+    /// See [`jumps`](Self::jumps).
     jumps: AtomicU64,
     /// Chunks in the stream's mailbox, which `fetched` does not include.
     in_transit: AtomicUsize,
@@ -131,7 +133,8 @@ impl Positions {
         }
     }
 
-    /// Runs a step under the lock, and publishes its effects.
+    /// Runs `step` on the outbox under its lock. The machine is brought up to date first, and the lock-free copies of
+    /// its answers afterwards.
     #[inline]
     pub(crate) fn with<T>(&self, step: impl FnOnce(&mut Outbox) -> T) -> T {
         let mut outbox = lock(&self.outbox);
@@ -155,8 +158,8 @@ impl Positions {
 
     /// Updates the copies of the outbox's answers, and wakes those who wait for room.
     fn publish(&self, outbox: &mut Outbox) {
-        let has_calls = outbox.progress.acked() < self.delivered();
-        let is_full = outbox.publish(has_calls);
+        let has_unacked = outbox.progress.acked() < self.delivered();
+        let is_full = outbox.publish(has_unacked);
 
         self.awaits_ack.store(outbox.progress.awaits_ack(), Release);
         self.attempt.store(outbox.progress.attempt().0, Release);
@@ -195,7 +198,7 @@ impl Positions {
     }
 
     /// Moves all positions to the one that the machine has just chosen. No handler may hold a record.
-    fn follow(&self, progress: &Progress) {
+    fn jump_to_acked(&self, progress: &Progress) {
         self.jumps.fetch_add(1, AcqRel);
         for position in [&self.fetched, &self.delivered, &self.acked] {
             position.store(progress.acked(), Release);
@@ -218,7 +221,7 @@ impl Positions {
                 self.resets.fetch_add(1, AcqRel);
             }
 
-            self.follow(&outbox.progress);
+            self.jump_to_acked(&outbox.progress);
         });
     }
 
@@ -230,7 +233,7 @@ impl Positions {
             }
 
             progress.replay(offset);
-            self.follow(progress);
+            self.jump_to_acked(progress);
             true
         })
     }
@@ -239,7 +242,7 @@ impl Positions {
     pub(crate) fn actor_ended(&self) {
         self.progress(|progress| {
             progress.actor_ended();
-            self.follow(progress);
+            self.jump_to_acked(progress);
         });
     }
 
@@ -461,7 +464,7 @@ impl Positions {
         self.in_transit.load(Acquire) > 0
     }
 
-    /// Whether any fetched record is not settled yet.
+    /// Whether a chunk is on its way to the stream, or any fetched record is not settled yet.
     pub(crate) fn has_unhandled(&self) -> bool {
         let in_transit = self.has_chunk_in_transit();
         let settled = self.settled();

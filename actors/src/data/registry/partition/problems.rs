@@ -28,6 +28,7 @@ pub(crate) struct Problems {
     /// The failed records, by offset. A success need not remove its entry, so those before the acknowledged position
     /// are stale.
     retries: Mutex<BTreeMap<i64, Retried>>,
+    /// Set once a record of a retry topic has had to wait until it was due.
     delayed: Mutex<Option<Delayed>>,
     /// The records whose decoder is not ready, by offset.
     decoder_waits: Mutex<BTreeMap<i64, WaitingRecord>>,
@@ -68,7 +69,7 @@ pub struct Retried {
     pub why: String,
     /// The application has resumed the partition since the last attempt.
     is_resumed: bool,
-    /// Since when the record reports its partition as stopped.
+    /// Since when the status shows the partition as stopped at this record, although the record is still retried.
     stopped: Option<SystemTime>,
 }
 
@@ -112,6 +113,7 @@ impl Retried {
 #[derive(Clone, Copy)]
 pub(crate) struct Delayed {
     pub(crate) until: Instant,
+    /// Bounds the waits of the records before this offset, whatever their timestamps say.
     pub(crate) known_end: KnownEnd,
 }
 
