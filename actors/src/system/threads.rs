@@ -14,9 +14,10 @@ use super::stream_runtime::StreamRuntime;
 use crate::base::platform;
 use crate::base::tasks;
 
-// thread names; `HOST` runs the `System` of an application that has none
+// The names of threads.
 pub(super) const CONTROL: &str = "troupe-control";
 pub(super) const FETCHING: &str = "troupe-fetch";
+/// Runs the `System` of an application that has none.
 pub(super) const HOST: &str = "troupe-system";
 pub(super) const PRODUCER: &str = "troupe-producer";
 pub(super) const STREAM: &std::ffi::CStr = c"troupe-stream";
@@ -26,6 +27,7 @@ const DEADLINE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A handle for stopping and joining a thread.
 pub(super) struct Thread {
+    /// How a failed [`join`](Self::join) describes the thread.
     name: String,
     kind: ThreadKind,
     /// Disconnects when all of the thread's actors have been dropped.
@@ -48,7 +50,7 @@ impl Thread {
         let (alive_sender, alive) = channel();
 
         let run = move || {
-            enter_for_good(&runtime);
+            enter_until_thread_ends(&runtime);
             run_system(runtime, &system_sender);
             at_end();
             drop(alive_sender);
@@ -63,6 +65,8 @@ impl Thread {
 
     /// An arbiter for code of the application, which `name` describes. Its `System::current()` is the application's, but
     /// `System::stop` does not end it: the member first lets its handlers finish, as in any shutdown.
+    ///
+    /// The arbiter uses the `shared` runtime if there is one, and otherwise creates its own.
     pub(super) fn of_handler(
         name: String,
         application: System,
@@ -81,7 +85,7 @@ impl Thread {
                 None => Arc::new(runtime_holding(alive_sender)?),
             };
 
-            enter_for_good(&runtime);
+            enter_until_thread_ends(&runtime);
             Ok(runtime)
         })?;
 
@@ -164,7 +168,7 @@ fn runtime_holding(alive_sender: Sender<()>) -> io::Result<Runtime> {
 ///
 /// actix drops an arbiter's actors and tasks after it has left the runtime. A destructor that spawns would panic there, as
 /// that of a pooled connection does, and a second such panic would abort the process.
-fn enter_for_good(runtime: &Runtime) {
+fn enter_until_thread_ends(runtime: &Runtime) {
     // the thread's own state holds the runtime's handle, so nothing leaks
     std::mem::forget(runtime.enter());
 }

@@ -72,7 +72,8 @@ pub fn may_commit(offset: i64, stored: i64, delivered: i64) -> Result<(), Refusa
 }
 
 /// Returns the value that a commit writes, which is at least `stored` (negative if absent). Returns `None` if `offset`
-/// is not ahead, unless `takes_back` says that the node may contain a failed seek that must be undone.
+/// is not ahead, unless `takes_back` is set. That means that a seek has failed but may have written its offset to the
+/// node, which this commit must overwrite.
 pub fn to_write(offset: i64, stored: i64, takes_back: bool) -> Option<i64> {
     let is_needed = offset >= 0 && (offset > stored || takes_back);
     if !is_needed {

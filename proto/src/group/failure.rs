@@ -9,11 +9,11 @@ use std::time::Duration;
 use crate::{LetterFormat, OutputProblem};
 
 /// The default delay before the first retry.
-const FIRST_DELAY: Duration = Duration::from_millis(100);
+const DEFAULT_FIRST_DELAY: Duration = Duration::from_millis(100);
 /// The default maximum delay between retries.
-const LONGEST_DELAY: Duration = Duration::from_secs(10);
+const DEFAULT_LONGEST_DELAY: Duration = Duration::from_secs(10);
 /// The default number of retries, which take about 45 s in total.
-const RETRIES: u32 = 10;
+const DEFAULT_RETRIES: u32 = 10;
 
 /// The action after a record's last retry has failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -76,7 +76,9 @@ pub enum Unstored<'a> {
 pub enum Remedy {
     /// The write is retried, and its input is not finished meanwhile.
     Wait,
+    /// The record that the handler was called with is skipped.
     SkipInput,
+    /// The record that the handler was called with goes to this dead-letter topic.
     DeadLetterInput(Arc<str>),
     /// The record is dropped, and its inputs count as handled.
     DiscardOutput,
@@ -97,6 +99,7 @@ pub struct FailurePolicy {
     first: Duration,
     /// The longest delay between retries.
     most: Duration,
+    /// The action after the last retry or a permanent error.
     then: Then,
     keeps_retrying: bool,
     /// The action for a decode error; `None` means that of `then`.
@@ -110,12 +113,13 @@ pub struct FailurePolicy {
     /// Each topic with its delay, in the order in which a record passes them.
     retry_topics: Vec<(Arc<str>, Duration)>,
     allows_reordering: bool,
+    /// The format of dead letters.
     letters: LetterFormat,
 }
 
 impl Default for FailurePolicy {
     fn default() -> Self {
-        Self::retry(RETRIES)
+        Self::retry(DEFAULT_RETRIES)
     }
 }
 
@@ -124,8 +128,8 @@ impl FailurePolicy {
     pub fn retry(times: u32) -> Self {
         Self {
             retries: Some(times),
-            first: FIRST_DELAY,
-            most: LONGEST_DELAY,
+            first: DEFAULT_FIRST_DELAY,
+            most: DEFAULT_LONGEST_DELAY,
             then: Then::default(),
             keeps_retrying: false,
             undecodable: None,

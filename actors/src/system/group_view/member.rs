@@ -14,6 +14,7 @@ use crate::services::admin::group::brokers::Brokers;
 use crate::services::admin::group::nodes::Nodes;
 use crate::services::admin::group::reading::{Known, Reading, TopicsFrom};
 
+/// Reads a view for the `GroupReader`, which caches it.
 pub(super) struct ViewReader {
     config: Arc<ConsumerConfig>,
     consumer_id: String,
@@ -22,6 +23,7 @@ pub(super) struct ViewReader {
 }
 
 impl ViewReader {
+    /// Also returns the guard of `parts`, which the actor keeps.
     pub(super) fn new(parts: ReaderParts) -> (Self, ExitGuard) {
         let ReaderParts { config, consumer_id, session, metadata, brokers, connect, guard } = parts;
 
@@ -46,7 +48,7 @@ impl ViewReader {
 
     /// Fails only if the members cannot be listed. Other errors are part of the view.
     pub(super) async fn read(&self) -> Result<GroupView, GroupViewError> {
-        let taking = Taking::begun();
+        let stopwatch = Taking::begun();
         let group = &self.config.group_id;
         let kafka = &self.brokers.admin;
 
@@ -55,10 +57,10 @@ impl ViewReader {
             None if self.config.coordination == Coordination::Share => self.reading.read_share(kafka).await,
             None => self.reading.read_without_nodes(kafka).await,
         };
-        let (mut found, known) = read.map_err(|why| GroupViewError::new(group, why))?;
-        self.add_broker_offsets(&known, &mut found).await;
+        let (mut found, known_topics) = read.map_err(|why| GroupViewError::new(group, why))?;
+        self.add_broker_offsets(&known_topics, &mut found).await;
 
-        let view = taking.ended(group, found, &known);
+        let view = stopwatch.ended(group, found, &known_topics);
         Ok(GroupView { consumer_id: self.consumer_id.clone(), ..view })
     }
 
@@ -94,8 +96,8 @@ impl ViewReader {
     }
 
     /// Adds log end offsets and offsets committed to Kafka, or the reasons why they are missing.
-    async fn add_broker_offsets(&self, known: &Known, found: &mut Found) {
-        let keys = known.existing(&found.partitions);
+    async fn add_broker_offsets(&self, known_topics: &Known, found: &mut Found) {
+        let keys = known_topics.existing(&found.partitions);
         if keys.is_empty() {
             return;
         }

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use crate::base::tasks::with_runtime;
 use crate::services::writer::{Buffer, Delivery};
 
+/// The queue of callers in front of a producer's buffer.
 pub(super) struct Admission {
     buffer: Arc<Buffer>,
     /// `max.block.ms`.
@@ -37,6 +38,8 @@ impl Admission {
         Self { buffer, limit, waiters: AtomicUsize::new(0), front_of_queue: Mutex::new(()) }
     }
 
+    /// Puts a record into the buffer, and waits up to `max.block.ms` for room. `is_awaited` says that the caller awaits
+    /// the [`Delivery`] at once, which spares the writer a message.
     #[inline]
     pub(super) async fn enqueue(
         &self,
@@ -70,7 +73,8 @@ impl Admission {
             // If the task had used up tokio's cooperative budget, the lock would yield without queueing the caller, and a
             // later caller could take its place.
             let _front = unconstrained(self.front_of_queue.lock()).await;
-            self.buffer.until(|| self.buffer.try_enqueue(record, false)).await
+            let is_awaited = false;
+            self.buffer.until(|| self.buffer.try_enqueue(record, is_awaited)).await
         };
 
         timeout(self.limit, admitted).await.unwrap_or(Err(OutputProblem::buffer_full(self.limit)))

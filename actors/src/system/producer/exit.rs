@@ -13,6 +13,7 @@ use crate::base::tasks;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// Flushes a producer when the application's runtime ends, and again if its last clone is dropped after that.
 pub(super) struct Exit {
     shared: Arc<Shared>,
     /// `troupe.shutdown.timeout.ms`.
@@ -44,6 +45,7 @@ impl Exit {
 
         let buffer = &self.shared.buffer;
         let began = Instant::now();
+        // Records are numbered in the order of their arrival. Those before `end` are enqueued now.
         let end = buffer.flush();
         while !buffer.is_settled(end) && began.elapsed() < self.limit {
             std::thread::sleep(POLL_INTERVAL);

@@ -119,7 +119,8 @@ impl Producer {
         let runtime = tokio::runtime::Handle::try_current().map_err(|_| StartError::NoSystem)?;
         let shared = prepare(&config, Transport::default()).await?;
 
-        let thread = Thread::own(PRODUCER, || {}).map_err(StartError::Thread)?;
+        let at_end = || {};
+        let thread = Thread::own(PRODUCER, at_end).map_err(StartError::Thread)?;
         let supervisor = Supervisor::new(Arc::clone(&shared), thread.system());
         let supervisor = Supervisor::start_in_arbiter(&thread.arbiter(), |_| supervisor);
 
@@ -237,7 +238,8 @@ impl Producer {
     /// is. Other problems are retried for `delivery.timeout.ms`. [`OutputError::may_be_stored`] says whether sending the
     /// record again can duplicate it.
     pub async fn send(&self, mut record: Outgoing<'_>) -> Result<Written, OutputError> {
-        let delivery = self.admit(&mut record, true).await?;
+        let is_awaited = true;
+        let delivery = self.admit(&mut record, is_awaited).await?;
         drop(record);
         delivery.await
     }
@@ -251,7 +253,8 @@ impl Producer {
     /// the producer is closed. The record is then not stored.
     #[inline]
     pub async fn enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
-        self.admit(&mut record, false).await
+        let is_awaited = false;
+        self.admit(&mut record, is_awaited).await
     }
 
     /// Like [`enqueue`](Self::enqueue), but never waits, so that synchronous code can call it from any thread.
@@ -263,7 +266,8 @@ impl Producer {
     pub fn try_enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
         self.prepare_record(&mut record)?;
 
-        let admitted = match self.running.admission.try_enqueue(&record, false) {
+        let is_awaited = false;
+        let admitted = match self.running.admission.try_enqueue(&record, is_awaited) {
             Some(admitted) => admitted,
             None => Err(OutputProblem::buffer_full(Duration::ZERO)),
         };
@@ -318,7 +322,7 @@ impl Producer {
     pub async fn close(&self, within: Duration) -> Result<(), Undelivered> {
         let Running { shared, reported_failures, closed_with, .. } = &*self.running;
         let earlier_close = lock(closed_with).clone();
-        let seen = match earlier_close {
+        let already_returned = match earlier_close {
             Some(failures) => failures,
             None => shared.buffer.observed_failures().and(&lock(reported_failures)),
         };
@@ -328,7 +332,7 @@ impl Producer {
 
         let failures = shared.buffer.failures();
         *lock(closed_with) = Some(failures.clone());
-        failures.since(&seen).into_result()
+        failures.since(&already_returned).into_result()
     }
 
     /// Returns the producer's state and counters.

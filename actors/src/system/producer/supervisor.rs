@@ -29,6 +29,7 @@ const LATE_RESTART_DELAY: Duration = Duration::from_secs(5);
 /// Whether a broker has responded since the start.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Contact {
+    /// No broker has responded yet, for this reason.
     Unreached(String),
     /// The brokers refuse the security settings.
     Refused(String),
@@ -39,6 +40,7 @@ pub(super) enum Contact {
 pub(super) struct Shared {
     pub(super) buffer: Arc<Buffer>,
     pub(super) writer: WriterSetup,
+    /// How often the writer was restarted after a panic.
     pub(super) restarts: AtomicU64,
     pub(super) contact: watch::Sender<Contact>,
     has_ended: watch::Sender<bool>,
@@ -77,7 +79,7 @@ pub(super) struct Close(pub(super) Duration);
 pub(super) struct Supervisor {
     shared: Arc<Shared>,
     budget: RestartBudget,
-    /// The `System` of the producer's own thread.
+    /// The `System` of the producer's own thread, which stops with this actor. `None` if it runs on the caller's thread.
     system: Option<System>,
 }
 
@@ -116,6 +118,7 @@ async fn make_contact(shared: Arc<Shared>) {
             Contact::Unreached(why) => (why, DELAY_WHILE_UNREACHED),
             Contact::Refused(why) => (why, DELAY_AFTER_REFUSAL),
         };
+        // A cause that repeats from attempt to attempt is logged once.
         if client.cluster.is_news("bootstrap", &why, MEMORY) {
             tracing::warn!(why, "the producer has not connected yet");
         }
@@ -124,6 +127,7 @@ async fn make_contact(shared: Arc<Shared>) {
     }
 }
 
+/// Makes one attempt to connect to any broker.
 async fn probe(client: &ClusterClient) -> Contact {
     if let Err(why) = check_security(&client.candidates(), &client.options).await {
         return Contact::Refused(why);

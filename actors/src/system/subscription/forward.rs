@@ -47,6 +47,9 @@ impl<T: Send + 'static> Forwarded for RecordBatch<T> {
 }
 
 /// Returns a closure that sends each message to the current actor of `target`.
+///
+/// The application can replace that actor, and each replacement has a higher *generation*. While the current actor has
+/// ended, calls fail with [`Detached`].
 pub(super) fn to<M: Forwarded>(
     target: Arc<Target<Recipient<M>>>,
     policy: FailurePolicy,
@@ -117,7 +120,8 @@ impl UnansweredRecords {
             _ => return Ok(Sending::WithOthers),
         };
 
-        if endings == 0 || matches!(self.policy.decide(endings, false), Decision::RetryAfter(_)) {
+        let is_undecodable = false;
+        if endings == 0 || matches!(self.policy.decide(endings, is_undecodable), Decision::RetryAfter(_)) {
             return Ok(Sending::Alone);
         }
 

@@ -235,6 +235,7 @@ impl<D: Decoder> Subscription<D> {
         self,
         handler: impl AsyncFn(Record<D::Output>) -> Result<(), E> + Send + Sync + 'static,
     ) -> Subscribed {
+        // Calls that neither overlap nor are cancelled can all use the same memory.
         let calls_in_place = self.in_flight.is_one() && self.handling.timeout.is_none();
         self.one_by_one(SharedClosure::new(handler).in_place(calls_in_place))
     }

@@ -7,6 +7,7 @@ use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
 use super::subscribed::{Subscribed, Topics, dead_letter_topics};
 use crate::actors::stream_queue::{Handling, Mode};
 
+/// The longest delay that a retry topic may have.
 const LONGEST_DELAY: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Adds a subscription for each retry topic, with the streams, decoder and handler of the one that names it.

@@ -19,6 +19,7 @@ use crate::actors::stream_queue::{ExistingActor, HandlerFactory, Handling, Mode,
 #[must_use = "pass the subscription to Builder::subscription"]
 pub struct Subscribed {
     pub(crate) topics: Topics,
+    /// The number of streams.
     pub(crate) streams: u32,
     /// `None` if the streams are pulled.
     pub(crate) handler: Option<HandlerFactory>,

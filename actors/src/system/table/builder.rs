@@ -17,13 +17,15 @@ use crate::system::consumer_system::{Builder, ConsumerSystem};
 use crate::system::subscription::{Subscribed, Subscription};
 
 const DEFAULT_MAX_BYTES: usize = 256 << 20;
-/// The records that are applied between two turns of the follower's task.
+/// The most records in a batch of the [`Follower`]. Its checks share the thread, and cannot run during a batch.
 const BATCH_RECORDS: usize = 4_096;
-/// The lowest `max_staleness`. Even a table that keeps up is as stale as the pause between its checks, plus their requests.
+/// The lowest `max_staleness`. A table learns that it has caught up from periodic *checks* of its topic's end. So even one
+/// that keeps up is as stale as the pause between those, plus their requests.
 const LEAST_STALENESS: Duration = Duration::from_secs(5);
 /// The longest that a broker may hold a fetch. Each check waits for a fetch, so this time adds to the staleness.
 const LONGEST_FETCH_WAIT: Duration = Duration::from_secs(1);
 
+/// Completes the subscription, once the state that its handler needs exists. It hides the types of the decoders.
 type Subscribe<K, V> = Box<dyn FnOnce(Arc<Shared<K, V>>) -> Subscribed + Send>;
 
 /// Configures and starts a [`Table`]. Created by [`Table::builder`].
@@ -118,7 +120,8 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     /// # Errors
     /// The errors of [`Table::caught_up`], and [`TableProblem::Ended`] for those of [`Builder::start`].
     pub async fn start(self) -> Result<Table<K, V>, TableError> {
-        let table = Box::pin(self.begin(true)).await?;
+        let needs_broker = true;
+        let table = Box::pin(self.begin(needs_broker)).await?;
         table.until(|served| served.loaded.is_some()).await?;
         Ok(table)
     }
@@ -129,9 +132,11 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
     /// # Errors
     /// [`TableProblem::Ended`] for the errors of [`Builder::spawn`], and if `bootstrap.servers` is not set.
     pub async fn spawn(self) -> Result<Table<K, V>, TableError> {
-        Box::pin(self.begin(false)).await
+        let needs_broker = false;
+        Box::pin(self.begin(needs_broker)).await
     }
 
+    /// Starts the table's member, without waiting for the load. Unless it `needs_broker`, it waits for no broker either.
     async fn begin(self, needs_broker: bool) -> Result<Table<K, V>, TableError> {
         let Self { config, settings, subscribe, member_builder } = self;
         if let Some(limit) = settings.max_staleness
@@ -147,13 +152,13 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         let (member_sender, member_receiver) = watch::channel(None);
         let (publisher, served) = watch::channel(Served::new(settings.clone()));
         let loader = Loader::new(&publisher);
-        let hurry = Arc::default();
+        let check_now = Arc::default();
         let shared = Shared {
             settings: settings.clone(),
             loader: Mutex::new(loader),
             served: publisher,
             member: member_receiver,
-            hurry: Arc::clone(&hurry),
+            check_now: Arc::clone(&check_now),
         };
 
         let builder = member_builder(config).subscription(subscribe(Arc::new(shared)));
@@ -162,7 +167,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> TableBuilde
         member_sender.send_replace(Some(member.clone()));
 
         // The member must not keep the table alive, because it is the table's drop that shuts the member down.
-        let running = Arc::new(Running { member, served, hurry });
+        let running = Arc::new(Running { member, served, check_now });
         let weak = Arc::downgrade(&running);
         running.member.add_to_status(move |status| {
             if let Some(running) = weak.upgrade() {

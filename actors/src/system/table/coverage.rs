@@ -12,10 +12,13 @@ use kafka_troupe_proto::collections::OrderedMap;
 use crate::data::lease::BootInstant;
 use crate::data::registry::ReadEpoch;
 
+/// What the current map has read of each partition.
 #[derive(Default)]
 pub(super) struct Coverage {
+    /// By partition number.
     cursors: OrderedMap<i32, Cursor>,
-    /// Since when the map has had records, but may have lacked their tombstones.
+    /// When the map got its first batch or, after that, the time as of which it last had all records. A tombstone that
+    /// the map lacks for one of its keys may have been ageing since then.
     behind_since: Option<BootInstant>,
 }
 
@@ -45,7 +48,7 @@ impl Cursor {
 }
 
 impl Coverage {
-    /// Whether the map has read an earlier epoch of the partition.
+    /// Whether the map has read an earlier epoch of the partition, and so must be replaced before it reads this one.
     pub(super) fn is_broken_by(&self, partition: i32, epoch: ReadEpoch) -> bool {
         let Some(cursor) = self.cursors.get(&partition) else { return false };
         cursor.is_in_map && cursor.epoch.number < epoch.number

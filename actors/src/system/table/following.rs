@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::loading::{Change, Loader};
-use super::retention::{LEAST_OUTAGE, Retention};
+use super::retention::{Retention, TRUSTED_LAG};
 use super::served::{Served, Settings};
 use super::{TableError, TableProblem};
 use crate::base::sync::lock;
@@ -33,11 +33,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Shared<K, V> {
     pub(super) settings: Settings,
     pub(super) loader: Mutex<Loader<K, V>>,
+    /// Publishes the map and the state of the table to lookups.
     pub(super) served: watch::Sender<Served<K, V>>,
     /// Set once the member has been spawned.
     pub(super) member: watch::Receiver<Option<ConsumerHandle>>,
-    /// Ends the pause, because the application waits.
-    pub(super) hurry: Arc<Notify>,
+    /// Ends the pause between two checks, because the application waits in `Table::caught_up`.
+    pub(super) check_now: Arc<Notify>,
 }
 
 pub(super) struct Follower<K, V> {
@@ -95,7 +96,8 @@ struct Checker<K, V> {
 enum Review {
     /// The map has all that the claims have delivered.
     Sound,
-    /// The map is not ready to be judged. These partitions must return to the starts of their logs.
+    /// The map cannot be judged yet: a partition has no position or a new read epoch, or must be read again. The list
+    /// has those of the last kind, and may be empty.
     Unsettled(Vec<Rewind>),
     /// The map was replaced or is full, so the check is over.
     Discarded,
@@ -114,7 +116,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
 
             let is_served = lock(&self.shared.loader).is_served();
             let pause = if is_served { CHECK_INTERVAL } else { POLL_INTERVAL };
-            let _ = timeout(pause, self.shared.hurry.notified()).await;
+            let _ = timeout(pause, self.shared.check_now.notified()).await;
         }
 
         // the table reports that it is full, so a failure to pause only wastes fetches
@@ -127,7 +129,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
     async fn check(&mut self) -> Result<(), CatchUpError> {
         let began = BootInstant::now();
         let map_number = lock(&self.shared.loader).map_number();
-        let mut goal = Goal::new(&self.member, Scope::Stage(0));
+        let subscribed_topics = Scope::Stage(0);
+        let mut goal = Goal::new(&self.member, subscribed_topics);
         let mut reminder = Reminder::new();
         let mut has_read_retention = false;
 
@@ -138,7 +141,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
             let waits = goal.waits();
             let review = self.review(&goal, map_number);
 
-            match (review, Wait::chief(&waits)) {
+            match (review, Wait::most_relevant(&waits)) {
                 (Review::Discarded, _) => return Ok(()),
                 (Review::Unsettled(rewinds), wait) => {
                     if let Some(wait) = wait
@@ -158,7 +161,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
                 }
                 (Review::Sound, None) => {
                     let exposed = self.exposure(&goal);
-                    let is_safe_under_any_retention = self.retention.is_known() && exposed < LEAST_OUTAGE;
+                    let is_safe_under_any_retention = self.retention.is_known() && exposed < TRUSTED_LAG;
                     if has_read_retention || is_safe_under_any_retention {
                         self.conclude(began, exposed);
                         return Ok(());
@@ -248,7 +251,8 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
         }
     }
 
-    /// Publishes or replaces a map that has caught up.
+    /// Publishes or replaces a map that has caught up in the check that `began` then. `exposed` is its
+    /// [`exposure`](Self::exposure).
     fn conclude(&mut self, began: BootInstant, exposed: Duration) {
         let mut loader = lock(&self.shared.loader);
 
@@ -287,10 +291,13 @@ impl<K: Eq + Hash + 'static, V: 'static> Checker<K, V> {
         let why = match wait {
             Wait::Failed(error) => error.to_string(),
             // one slow load may have met an outage
-            _ if self.slow_loads > 1 => format!(
-                "each load takes longer than {:?}, so it could miss tombstones; raise the topic's delete.retention.ms",
-                self.retention.limit(false)
-            ),
+            _ if self.slow_loads > 1 => {
+                let is_served = false;
+                format!(
+                    "each load takes longer than {:?}, so it could miss tombstones; raise the topic's delete.retention.ms",
+                    self.retention.limit(is_served)
+                )
+            }
             _ => return None,
         };
 

@@ -69,10 +69,11 @@ pub(super) struct Loader<K, V> {
     /// Grows with each new map, so that a check can tell that its map was replaced.
     map_number: u64,
     is_served: bool,
+    /// A limit on the bytes was exceeded, so the table has stopped and ignores further records.
     is_full: bool,
-    /// The record since which the rows have exceeded `max_bytes`.
+    /// The record that took the rows above `max_bytes`; `None` while they fit.
     exceeded_at: Option<RecordPosition>,
-    has_warned_of_keys: bool,
+    has_warned_of_keyless: bool,
     /// The topic has existed at some time since the table's start.
     pub(super) has_seen_topic: bool,
 }
@@ -94,7 +95,7 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
             is_served: false,
             is_full: false,
             exceeded_at: None,
-            has_warned_of_keys: false,
+            has_warned_of_keyless: false,
             has_seen_topic: false,
         }
     }
@@ -167,9 +168,9 @@ impl<K: Eq + Hash + 'static, V: 'static> Loader<K, V> {
 
             match record.into_decoded() {
                 Change::Keyed { key, value } => self.rows.apply(key, value, source),
-                Change::Keyless if self.has_warned_of_keys => {}
+                Change::Keyless if self.has_warned_of_keyless => {}
                 Change::Keyless => {
-                    self.has_warned_of_keys = true;
+                    self.has_warned_of_keyless = true;
                     tracing::warn!(topic = %self.settings.topic, partition, offset, "the table ignores records without a key");
                 }
             }

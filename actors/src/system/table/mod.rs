@@ -52,11 +52,12 @@ use served::Served;
 /// table loads a new map, and answers from the old one until the new one has caught up.
 pub struct Table<K, V>(Arc<Running<K, V>>);
 
+/// What all clones of a table share. It is dropped with the last of them, which shuts the member down.
 struct Running<K, V> {
     member: ConsumerHandle,
     served: watch::Receiver<Served<K, V>>,
     /// Makes the follower begin its next check at once.
-    hurry: Arc<Notify>,
+    check_now: Arc<Notify>,
 }
 
 impl<K, V> Drop for Running<K, V> {
@@ -164,7 +165,7 @@ impl<K: Eq + Hash + Send + Sync + 'static, V: Send + Sync + 'static> Table<K, V>
     /// [`TableProblem::Blocked`], [`TableProblem::Full`] or [`TableProblem::Ended`].
     pub async fn caught_up(&self) -> Result<(), TableError> {
         let now = BootInstant::now();
-        self.0.hurry.notify_one();
+        self.0.check_now.notify_one();
 
         self.until(|served| served.loaded.as_ref().is_some_and(|loaded| loaded.complete_as_of > now)).await
     }

@@ -11,9 +11,9 @@ use crate::system::consumer_system::catching_up::ReadTopicSetting;
 const DEFAULT_RETENTION: Duration = Duration::from_secs(86_400);
 /// A served map that is behind for less than this is trusted under any retention. Otherwise a very short retention would
 /// replace it at each check.
-pub(super) const LEAST_OUTAGE: Duration = Duration::from_secs(3);
+pub(super) const TRUSTED_LAG: Duration = Duration::from_secs(3);
 /// A load that takes less than this is trusted under any retention. Otherwise a very short retention would let none succeed.
-const LEAST_LOAD: Duration = Duration::from_secs(60);
+const TRUSTED_LOAD_TIME: Duration = Duration::from_secs(60);
 
 /// The topic's `delete.retention.ms`, once it has been asked for.
 #[derive(Default)]
@@ -24,10 +24,11 @@ impl Retention {
         self.0.is_some()
     }
 
-    /// How long a map may be behind before it could miss a tombstone.
+    /// How long a map may be behind before it could miss a tombstone. A map `is_served` once lookups use it, and is
+    /// loading until then.
     pub(super) fn limit(&self, is_served: bool) -> Duration {
         let retention = self.0.unwrap_or(DEFAULT_RETENTION);
-        let least = if is_served { LEAST_OUTAGE } else { LEAST_LOAD };
+        let least = if is_served { TRUSTED_LAG } else { TRUSTED_LOAD_TIME };
         retention.max(least)
     }
 
@@ -49,7 +50,7 @@ impl Retention {
             None => {
                 tracing::warn!(%topic, "the table assumes that its topic keeps tombstones for a day; grant DescribeConfigs on the topic, or set TableBuilder::delete_retention");
             }
-            Some(retention) if retention < LEAST_LOAD => {
+            Some(retention) if retention < TRUSTED_LOAD_TIME => {
                 tracing::warn!(%topic, ?retention, "the topic can remove a tombstone before the table has read it; raise its delete.retention.ms to 60000 or more");
             }
             Some(_) => {}

@@ -23,8 +23,11 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Within a partition the later offset wins, and between partitions the later timestamp. A load reads partitions in
-    /// any order, so it breaks a tie by their numbers: keys mostly move to added partitions.
+    /// Whether this record overrides `old`, which has the same key and was read before it.
+    ///
+    /// Within a partition the later offset wins, and between partitions the later timestamp. With equal timestamps, a map
+    /// that `is_loaded` takes the record that it read last. A load reads partitions in any order, so it takes that of the
+    /// higher partition: keys mostly move to added partitions.
     fn replaces(self, old: Self, is_loaded: bool) -> bool {
         self.partition == old.partition
             || self.timestamp > old.timestamp
@@ -73,6 +76,7 @@ impl<K: Eq + Hash, V> Rows<K, V> {
         self.bytes + self.tombstone_bytes
     }
 
+    /// The bytes that a key counts with: its record's key and value, and its entry in the map.
     fn cost(source: Source) -> usize {
         source.bytes as usize + size_of::<(K, Row<V>)>()
     }
@@ -112,7 +116,8 @@ impl<K: Eq + Hash, V> Rows<K, V> {
         self.tombstones.insert(deleted, Tombstone { source, catch_ups: self.catch_ups });
     }
 
-    /// Notes that all partitions have caught up, and forgets the tombstones that were read before that wait began.
+    /// Notes that all partitions have caught up, and forgets the tombstones that were read before the previous call. Any
+    /// older value of their keys existed by then, and so has been read by now.
     pub(super) fn caught_up(&mut self) {
         let expired = self.tombstones.extract_if(|_, tombstone| tombstone.catch_ups < self.catch_ups);
         for (_, tombstone) in expired {

@@ -16,6 +16,7 @@ const USUAL_STALENESS: Duration = Duration::from_secs(5);
 /// What a load may use by default beyond `max_bytes`, however small that is.
 const LEAST_LOAD_RESERVE: usize = 64 << 20;
 
+/// The topic, and the options of [`TableBuilder`](super::TableBuilder), whose methods have the same names.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) topic: Arc<str>,
@@ -44,6 +45,7 @@ pub(super) struct LoadedMap<K, V> {
     pub(super) complete_as_of: BootInstant,
 }
 
+/// The state that a table's follower publishes, and that each lookup reads.
 pub(super) struct Served<K, V> {
     pub(super) settings: Settings,
     /// The last map that has loaded.
@@ -52,10 +54,13 @@ pub(super) struct Served<K, V> {
     pub(super) failure: Option<TableError>,
     /// The table has failed since it last caught up.
     pub(super) is_recovering: bool,
+    /// What the follower last waited for; `None` once the map has caught up.
     pub(super) waiting_for: Option<String>,
     /// Whether the table waits for a transaction that has been open for long.
     pub(super) is_held_by_transaction: bool,
+    /// The size of the rows in the map that records go to.
     pub(super) bytes: usize,
+    /// How many maps have loaded.
     pub(super) loads: u64,
 }
 

@@ -1,5 +1,8 @@
 //! Moves a running group between ZooKeeper and the brokers, so that any two members that deliver share a lock (INV-12).
 //!
+//! The *marker* is a znode that exists while brokers assign the group's partitions; see [`MARKER`]. INV-12 and the numbered
+//! rules are in the [parent module](super).
+//!
 //! A bridge always holds owner nodes. [`Bridge`] wraps its [`Machine`] and decides only where the plan comes from:
 //!
 //! ```text
@@ -203,6 +206,7 @@ impl Step<'_> {
         self.out.push(Action::Leave);
     }
 
+    /// Changes the stage by what the read found about the marker, and then passes the snapshot to the machine.
     fn group_read(&mut self, generation: Generation, snapshot: GroupSnapshot, mode: Mode) {
         if generation != self.machine.generation() {
             return;
@@ -213,8 +217,8 @@ impl Step<'_> {
             (Mode::Marked(marker), Stage::Unknown | Stage::Zookeeper) => {
                 self.bridge.stage = Stage::Joining { marker, offer: None };
 
-                // Only running partitions are kept. An adopted node is not running, and an outsider may have its
-                // partition by now.
+                // Only running partitions are kept. A node that was adopted after a restart of the driver is not
+                // running, and an outsider may have its partition by now.
                 let partitions = self.running().cloned().collect_tree();
                 self.step_machine(Input::Granted(Grant { number: 0, partitions }));
 
@@ -303,6 +307,7 @@ impl Step<'_> {
         }
     }
 
+    /// Handles the end of the broker session. The ZooKeeper session continues.
     fn lost(&mut self, why: String) {
         self.bridge.holding = None;
 

@@ -2,8 +2,8 @@
 //!
 //! The result is as even as the subscriptions allow (the least sum of squared loads), and no equally even result keeps
 //! more partitions with their owners. This is a minimum-cost flow from pools to members, found by successive shortest
-//! paths: the member with the least load gets one more partition, either a spare one or one that another member
-//! exchanges for a spare one. A partition that stays with its owner costs -1, and any other costs 0.
+//! paths: the member with the least load gets one more partition, either a *spare* one, which is in no quota yet, or one
+//! that another member exchanges for a spare one. A partition that stays with its owner costs -1, and any other costs 0.
 //!
 //! With unequal subscriptions, Java's assignor accepts less even results, because it makes no exchanges. A complete
 //! assignment that it would accept is kept, so that a change of leader moves nothing.
@@ -13,17 +13,19 @@ use std::collections::{BinaryHeap, VecDeque};
 
 use crate::collections::SharedSort;
 
-/// Interchangeable partitions.
+/// The partitions of all topics that have the same subscribers, and so are interchangeable.
 pub(super) struct Pool<'a> {
+    /// The number of partitions.
     pub(super) size: usize,
+    /// The indexes of the subscribed members.
     pub(super) subscribers: &'a [usize],
     /// How many of the partitions each subscriber owns.
     pub(super) owned: Vec<usize>,
 }
 
-/// Returns the quota of each subscriber of each pool.
+/// Returns the quota of each subscriber of each pool. `members` is the size of the group.
 pub(super) fn balance(members: usize, pools: &[Pool]) -> Vec<Vec<usize>> {
-    if is_settled(members, pools) {
+    if is_balanced(members, pools) {
         return pools.iter().map(|pool| pool.owned.clone()).collect();
     }
 
@@ -35,7 +37,7 @@ pub(super) fn balance(members: usize, pools: &[Pool]) -> Vec<Vec<usize>> {
 }
 
 /// Whether every partition has an owner, whose load is at most one above that of any other subscriber.
-fn is_settled(members: usize, pools: &[Pool]) -> bool {
+fn is_balanced(members: usize, pools: &[Pool]) -> bool {
     let mut loads = vec![0; members];
     for (&member, owned) in pools.iter().flat_map(|pool| pool.subscribers.iter().zip(&pool.owned)) {
         loads[member] += owned;

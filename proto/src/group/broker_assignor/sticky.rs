@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use super::quotas::{self, Pool};
 use super::{Subscriber, Topic};
 
-/// The newest claim on a partition. A claim of any generation counts, because its member may still be reading
-/// (KAFKA-14639).
+/// The newest report in a JoinGroup that a member owns a partition. A claim of any generation counts, because its member
+/// may still be reading (KAFKA-14639).
 #[derive(Clone, Copy)]
 struct Claim {
     generation: i32,
@@ -79,7 +79,8 @@ fn newest_claims<'a>(members: &[&'a Subscriber]) -> HashMap<(&'a str, i32), Clai
     claims
 }
 
-/// Grants owned partitions up to their owner's quota, and unclaimed ones in turn. All others are withheld.
+/// Grants owned partitions up to their owner's quota, and unclaimed ones in turn. All others are withheld, so that
+/// their owners revoke them and the next rebalance can assign them.
 fn distribute(
     pool: &Pool,
     partitions: &[Partition],

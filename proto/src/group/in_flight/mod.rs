@@ -222,6 +222,7 @@ impl Hasher for LaneHasher {
 
     #[inline]
     fn write_u64(&mut self, lane: u64) {
+        // The multiplier is 2^64 divided by the golden ratio, which spreads a change in the low bits over the high ones.
         self.0 = (self.0 ^ lane).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 

@@ -7,13 +7,17 @@ use std::ops::Range;
 const SPARE_RUNS: usize = 16;
 
 /// Tracks the acknowledged offset of a partition whose records start in order and finish in any order.
+///
+/// A record is *taken* when it starts. If 5, 6 and 7 are taken and 6 finishes, the offset stays at 5. Once 5 finishes
+/// too, it moves to 7.
 #[derive(Clone, Debug, Eq)]
 pub struct OffsetTracker {
     /// The next offset to be taken.
     reached: i64,
     /// The number of records taken.
     taken: u64,
-    /// In the order of their offsets. The first is unfinished, and so are about half of the others or more.
+    /// The runs from the first unfinished one on, in the order of their offsets. Finished ones among them are removed
+    /// once they outnumber the unfinished ones by more than [`SPARE_RUNS`].
     runs: VecDeque<RecordRun>,
     /// The number of unfinished entries in `runs`.
     unfinished: usize,
@@ -59,7 +63,7 @@ impl OffsetTracker {
     /// Ends the unfinished run at `first` after `kept` records. The others become a run that begins at `offset`.
     #[doc(hidden)]
     pub fn split(&mut self, first: i64, kept: u32, offset: i64) {
-        if let Some(at) = self.position(first) {
+        if let Some(at) = self.index_of_unfinished(first) {
             let before = self.runs[at].before + u64::from(kept);
             self.runs.insert(at + 1, RecordRun { first: offset, before, is_finished: false });
             self.unfinished += 1;
@@ -77,7 +81,7 @@ impl OffsetTracker {
         if self.runs.front().is_some_and(|run| run.first == offset) {
             self.runs.pop_front();
         } else {
-            let Some(at) = self.position(offset) else { return false };
+            let Some(at) = self.index_of_unfinished(offset) else { return false };
             self.runs[at].is_finished = true;
         }
         self.unfinished -= 1;
@@ -97,12 +101,12 @@ impl OffsetTracker {
     /// Whether an unfinished run begins at `offset`.
     #[doc(hidden)]
     pub fn is_unfinished(&self, offset: i64) -> bool {
-        self.position(offset).is_some()
+        self.index_of_unfinished(offset).is_some()
     }
 
     /// The index in `runs` of the unfinished run that begins at `offset`.
     #[inline]
-    fn position(&self, offset: i64) -> Option<usize> {
+    fn index_of_unfinished(&self, offset: i64) -> Option<usize> {
         // Without gaps and longer runs, the distance from the first offset is the index.
         let distance = offset.checked_sub(self.runs.front()?.first)?;
         let index = match usize::try_from(distance) {

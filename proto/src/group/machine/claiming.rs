@@ -18,20 +18,21 @@ impl Machine {
         for (tp, thread) in self.plan.clone() {
             match self.held.get(&tp) {
                 None | Some(Holding::Stopped { .. }) if !self.has_owner_nodes => self.start(tp, thread, out),
-                None => self.create(tp, thread, out),
+                None => self.create_node(tp, thread, out),
                 Some(Holding::Stopped { thread: holder }) if *holder == thread => self.start(tp, thread, out),
                 Some(Holding::Stopped { .. }) => self.rethread(tp, thread, out),
                 Some(_) => {}
             }
         }
 
+        // A trigger has arrived since the snapshot, which was used all the same because of `OVERTAKEN_MAX`.
         if !self.reasons.is_empty() {
             return self.read(now, out);
         }
         self.settle_when_claimed(now, out);
     }
 
-    fn create(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
+    fn create_node(&mut self, partition: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
         let Some(session) = self.session else { return };
 
         let unsettled = Holding::Unsettled { thread: thread.clone(), asked: Asked::Write };
@@ -77,7 +78,7 @@ impl Machine {
         };
 
         match (unsettled, answer) {
-            (Some(thread), ClaimAnswer::Created) => self.own(now, tp, thread, out),
+            (Some(thread), ClaimAnswer::Created) => self.confirmed_ours(now, tp, thread, out),
             (Some(_), ClaimAnswer::Held(owner)) => self.occupied(now, tp, owner, out),
             (Some(thread), ClaimAnswer::Unknown(why)) => {
                 let Some(session) = self.session else { return };
@@ -98,7 +99,13 @@ impl Machine {
     }
 
     /// Handles a node that is confirmed to be ours. The current or next plan decides whether to keep it.
-    fn own(&mut self, now: u64, tp: TopicPartition, thread: ConsumerThreadId, out: &mut Vec<Effect>) {
+    fn confirmed_ours(
+        &mut self,
+        now: u64,
+        tp: TopicPartition,
+        thread: ConsumerThreadId,
+        out: &mut Vec<Effect>,
+    ) {
         let Some(session) = self.session else { return };
 
         match self.phase {
@@ -119,7 +126,7 @@ impl Machine {
     /// Handles an existing node: another member's, or ours from an earlier thread or a lost response.
     fn occupied(&mut self, now: u64, tp: TopicPartition, owner: Owner, out: &mut Vec<Effect>) {
         if let Some(thread) = self.our_thread(&owner) {
-            return self.own(now, tp, thread, out);
+            return self.confirmed_ours(now, tp, thread, out);
         }
         if self.phase == Phase::Leaving {
             return self.forget(now, &tp, out);
@@ -147,6 +154,7 @@ impl Machine {
         Some(thread.unwrap_or_else(|_| ConsumerThreadId::new(&self.settings.consumer_id, NO_THREAD)))
     }
 
+    /// Handles the result of reading an owner node, according to what the member believes about that node.
     pub(super) fn owner_read(
         &mut self,
         now: u64,
@@ -263,7 +271,7 @@ impl Machine {
             Ok(None) => {
                 let was_waiting = self.waiting.remove(&tp).is_some();
                 if was_waiting && let Some(thread) = self.plan.get(&tp).cloned() {
-                    self.create(tp, thread, out);
+                    self.create_node(tp, thread, out);
                 }
             }
             // A wait whose watch could not be set is ended by the timer.
@@ -271,7 +279,8 @@ impl Machine {
         }
     }
 
-    /// Becomes stable if all planned partitions are owned, or else sets a timer that bounds the wait.
+    /// Continues the rebalance once no node is [`Holding::Unsettled`]. While reading, it acts on the snapshot. While
+    /// claiming, it becomes stable if all planned partitions are owned, or else sets a timer that bounds the wait.
     pub(super) fn settle_when_claimed(&mut self, now: u64, out: &mut Vec<Effect>) {
         if self.phase == Phase::Reading {
             return self.plan_when_settled(now, out);

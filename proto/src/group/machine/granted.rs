@@ -125,7 +125,8 @@ impl Machine {
         self.release_stopped(out);
     }
 
-    /// Emits [`Effect::Revoked`] once it is true. A leaving member does not, so that it does not rejoin first.
+    /// Emits [`Effect::Revoked`] once nothing outside the grant is held. A leaving member does not, because that would
+    /// let it rejoin the group before it leaves.
     pub(super) fn report_revoked(&mut self, out: &mut Vec<Effect>) {
         if let Some(grant) = &self.grant
             && self.owes_revoked

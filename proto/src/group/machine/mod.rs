@@ -108,9 +108,9 @@ pub struct Machine {
     reasons: BTreeSet<Reason>,
     /// Owner nodes that are ours or may be, in this session.
     held: BTreeMap<TopicPartition, Holding>,
-    /// Reads in a row that were overtaken by a trigger before their plan was claimed.
+    /// How many snapshots were discarded because of a newer trigger, since the member last began to claim.
     overtaken: u32,
-    /// The latest snapshot, kept until all nodes are settled.
+    /// The latest snapshot, which waits here until no node is [`Holding::Unsettled`].
     snapshot: Option<GroupSnapshot>,
     /// This member's share of the assignment.
     plan: Plan,
@@ -124,7 +124,7 @@ pub struct Machine {
     waiting: BTreeMap<TopicPartition, String>,
     /// Held nodes whose watch could not be set.
     unwatched: BTreeSet<TopicPartition>,
-    /// The partitions of our topics at the last plan; `None` before the first.
+    /// The partitions of our topics at the last plan, by which `appeared` is found; `None` before the first plan.
     known: Option<BTreeSet<TopicPartition>>,
     /// Partitions that were added after the first plan.
     appeared: BTreeSet<TopicPartition>,
@@ -223,7 +223,7 @@ impl Machine {
     /// Applies an input and returns the effects to perform. `now` is the driver's monotonic time in milliseconds.
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Effect> {
         let mut out = Vec::new();
-        let is_read = matches!(input, Input::OwnerRead { .. });
+        let is_owner_read = matches!(input, Input::OwnerRead { .. });
 
         match input {
             Input::SessionStarted => self.register(&mut out),
@@ -270,8 +270,9 @@ impl Machine {
 
         self.report_revoked(&mut out);
 
-        // A read without effects follows each start, and checking every node after each would take quadratic time.
-        debug_assert!((is_read && out.is_empty()) || self.is_sound(), "{self:?}");
+        // Each start of a partition is followed by a read of its owner node that has no effects. Checking every node after
+        // each of those would take quadratic time.
+        debug_assert!((is_owner_read && out.is_empty()) || self.is_sound(), "{self:?}");
         out
     }
 
@@ -373,7 +374,7 @@ impl Machine {
         self.reasons.insert(Reason::Failed);
 
         out.push(Effect::Report(Progress::Retrying { generation: self.generation, why: why.clone() }));
-        self.note_unsettled(now, why, out);
+        self.report_if_overdue(now, why, out);
         out.push(Effect::SetTimer { generation: self.generation, at: now + self.settings.backoff });
     }
 
@@ -384,7 +385,7 @@ impl Machine {
             Phase::Claiming => {
                 let holders: Vec<_> =
                     self.waiting.iter().map(|(tp, holder)| format!("{tp} by {holder}")).collect();
-                self.note_unsettled(now, format!("held: {}", holders.join(", ")), out);
+                self.report_if_overdue(now, format!("held: {}", holders.join(", ")), out);
 
                 self.reasons.insert(Reason::StillWaiting);
                 self.read(now, out);
@@ -394,7 +395,7 @@ impl Machine {
     }
 
     /// Reports `Failing` once if the rebalance has taken too long.
-    fn note_unsettled(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
+    fn report_if_overdue(&mut self, now: u64, why: String, out: &mut Vec<Effect>) {
         let since = *self.unsettled_since.get_or_insert(now);
         let limit = self.settings.max_retries * self.settings.backoff;
 

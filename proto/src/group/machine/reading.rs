@@ -134,6 +134,8 @@ impl Machine {
         out.push(Effect::Report(Progress::Planned { generation, kept, released, claimed, moved }));
     }
 
+    /// Handles a position that could not be read. The failure is ignored unless the partition still runs under the start
+    /// of the generation `started`.
     pub(super) fn start_failed(
         &mut self,
         now: u64,

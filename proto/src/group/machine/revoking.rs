@@ -59,6 +59,7 @@ impl Machine {
         out.push(Effect::Release { session, partition: tp });
     }
 
+    /// Handles the end of an [`Effect::Stop`], and releases those of its partitions that the plan lacks.
     pub(super) fn stopped(
         &mut self,
         now: u64,

@@ -72,7 +72,8 @@ pub(super) struct Classic {
     must_rejoin: bool,
     /// `None` unless the member leads, or is a static member that may have inherited an assignment.
     watch: Option<Watch>,
-    /// Whether the member has been stable since it sent its last heartbeat.
+    /// Whether the member has been stable since it sent its last heartbeat. If not, the response may concern a rebalance
+    /// that the member has joined already.
     heartbeat_is_current: bool,
     /// When the last heartbeat or successful SyncGroup was sent.
     last_heartbeat: u64,
@@ -213,7 +214,9 @@ impl Classic {
             Response::Metadata { existing, denied } => self.metadata_read(common, &existing, denied),
             Response::Described(assigned) => self.described(common, assigned),
             Response::Synced(assigned) => self.assigned(common, coordinator, assigned),
-            Response::Accepted => common.prove(Track::Heartbeat, coordinator, self.heartbeat_is_current),
+            Response::Accepted => {
+                common.renew_lease(Track::Heartbeat, coordinator, self.heartbeat_is_current)
+            }
             Response::Capabilities(_) | Response::ConsumerHeartbeat { .. } | Response::Error { .. } => {}
         }
     }
@@ -234,7 +237,8 @@ impl Classic {
         if self.assignor.is_none() {
             let why =
                 format!("the group selected {:?}, which partition.assignment.strategy lacks", round.assignor);
-            return common.back_off(Track::Main, why, true);
+            let is_urgent = true;
+            return common.back_off(Track::Main, why, is_urgent);
         }
 
         if !round.is_leader && !is_inherited {
@@ -318,7 +322,8 @@ impl Classic {
         self.synced = Some(LastSync { generation: self.generation, at: common.now });
         self.last_heartbeat = common.track(Track::Main).sent;
 
-        common.prove(Track::Main, coordinator, true);
+        let is_quiet = true;
+        common.renew_lease(Track::Main, coordinator, is_quiet);
         common.succeeded(Track::Heartbeat);
         common.identify(self.generation);
         common.grant(assigned);
@@ -336,7 +341,7 @@ impl Classic {
     }
 
     /// Handles the errors that a normal rebalance produces. Returns `false` for all others.
-    pub fn absorbs(
+    pub fn handle_rebalance_error(
         &mut self,
         common: &mut Common,
         track: Track,
@@ -345,7 +350,8 @@ impl Classic {
     ) -> bool {
         match (track, code) {
             (Track::Heartbeat, ErrorCode::RebalanceInProgress) => {
-                common.prove(track, coordinator, false);
+                let is_quiet = false;
+                common.renew_lease(track, coordinator, is_quiet);
                 self.must_rejoin |= self.heartbeat_is_current;
             }
             // This member's own JoinGroup has ended the heartbeat's generation.

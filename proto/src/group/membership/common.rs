@@ -1,4 +1,5 @@
 //! The state that both protocols share: the session with its grant and lease, and the timing of requests.
+//! All times are in milliseconds.
 
 use std::sync::Arc;
 
@@ -7,9 +8,9 @@ use super::{Capabilities, Effect, Partitions, Request, Settings, Topics, Track};
 use crate::group::Grant;
 
 /// The default `session.timeout.ms`.
-const SESSION_TIMEOUT: u64 = 45_000;
+const DEFAULT_SESSION_TIMEOUT: u64 = 45_000;
 /// The default with JoinGroup 0, because Kafka 0.9 accepts no more unless it is configured to.
-const OLD_SESSION_TIMEOUT: u64 = 30_000;
+const OLD_DEFAULT_SESSION_TIMEOUT: u64 = 30_000;
 /// The shortest backoff after a failed request.
 const MIN_BACKOFF: u64 = 20;
 /// The longest backoff after a failed request.
@@ -22,13 +23,14 @@ const REPORT_AFTER: u64 = 10_000;
 pub(super) const AT_ONCE: u64 = 0;
 
 /// A delay that grows with the time already waited, so that polling adds at most a quarter to any wait.
-pub(super) fn delay(waited: u64, least: u64, most: u64) -> u64 {
+pub(super) fn growing_delay(waited: u64, least: u64, most: u64) -> u64 {
     (waited / 4).max(least).min(most)
 }
 
 /// One unbroken membership.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Session {
+    /// The responses from which the lease is computed.
     pub proofs: Proofs,
     /// The end of the lease that was last reported. It only grows.
     pub lease: u64,
@@ -64,7 +66,7 @@ pub(super) struct Common {
     pub member_id: Arc<str>,
     /// The subscription.
     pub topics: Topics,
-    /// Read before each session, because brokers get upgraded.
+    /// What the group coordinator supports. It is read before each session, because brokers get upgraded.
     pub broker: Option<Capabilities>,
     pub session: Option<Session>,
     /// Indexed by [`Track`].
@@ -104,11 +106,11 @@ impl Common {
 
         if broker.join_version == Some(0) {
             // This version has no rebalance timeout, and the broker uses the session timeout for it.
-            let session = session.unwrap_or(OLD_SESSION_TIMEOUT);
+            let session = session.unwrap_or(OLD_DEFAULT_SESSION_TIMEOUT);
             return Timeouts { session, rebalance: session };
         }
 
-        let session = session.unwrap_or(SESSION_TIMEOUT);
+        let session = session.unwrap_or(DEFAULT_SESSION_TIMEOUT);
         Timeouts { session, rebalance: session.max(self.settings.max_poll_interval) }
     }
 
@@ -158,7 +160,8 @@ impl Common {
         self.track(track).failures = None;
     }
 
-    /// Records a failure on a track, and delays its next request.
+    /// Records a failure on a track, and delays its next request. A failure that `is_urgent` is reported at once, and any
+    /// other once the streak has lasted long enough.
     pub fn back_off(&mut self, track: Track, why: String, is_urgent: bool) {
         let now = self.now;
         let session_timeout = self.timeouts().session;
@@ -166,7 +169,7 @@ impl Common {
         let first = FailureStreak { since: now, retry_at: now, reported: None };
         let streak = self.track(track).failures.get_or_insert(first);
         let waited = now - streak.since;
-        streak.retry_at = now + delay(waited, MIN_BACKOFF, MAX_BACKOFF).min(session_timeout / 6);
+        streak.retry_at = now + growing_delay(waited, MIN_BACKOFF, MAX_BACKOFF).min(session_timeout / 6);
 
         if is_urgent || waited >= REPORT_AFTER.min(session_timeout / 3) {
             streak.reported = Some(why);
@@ -178,14 +181,14 @@ impl Common {
     pub fn next_heartbeat(&self, last: u64, interval: u64, changed: Option<u64>) -> u64 {
         let interval = interval.min(self.timeouts().session / 3).max(1);
         match changed {
-            Some(at) => last + delay(last.saturating_sub(at), QUICK_HEARTBEAT, interval),
+            Some(at) => last + growing_delay(last.saturating_sub(at), QUICK_HEARTBEAT, interval),
             None => last + interval,
         }
     }
 
     /// Records that `coordinator` accepted the last request of `track` from this member, which renews the lease. The
     /// first such response begins a session. `is_quiet` means that it showed no pending rebalance or revocation.
-    pub fn prove(&mut self, track: Track, coordinator: &Arc<str>, is_quiet: bool) {
+    pub fn renew_lease(&mut self, track: Track, coordinator: &Arc<str>, is_quiet: bool) {
         let sent = self.track(track).sent;
         self.succeeded(track);
 
@@ -223,6 +226,7 @@ impl Common {
         Some(&self.session.as_ref()?.grant.as_ref()?.partitions)
     }
 
+    /// Whether the member holds nothing outside its grant, which is also true without a session.
     pub fn is_revoked(&self) -> bool {
         self.session.as_ref().is_none_or(|session| session.is_revoked)
     }

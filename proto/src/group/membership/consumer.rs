@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::common::{AT_ONCE, Common, delay};
+use super::common::{AT_ONCE, Common, growing_delay};
 use super::{PartitionIds, Request, Response, Topics, Track};
 use crate::TopicPartition;
 use crate::collections::CollectTree;
@@ -37,8 +37,9 @@ pub(super) struct Consumer {
     /// What the coordinator may regard as owned: the last reported partitions, and all that it has assigned since. While
     /// this exceeds the assignment, the coordinator waits for a revocation, and its rebalance timeout may be running.
     attributed: PartitionIds,
-    /// The fields that heartbeats have reported; `None` if the next one must include the field.
+    /// The subscription that heartbeats have reported; `None` if the next one must include it.
     reported_topics: Option<Topics>,
+    /// The owned partitions that heartbeats have reported; `None` if the next one must include them.
     reported_owned: Option<PartitionIds>,
     /// When the member last changed its subscription, which joining does too.
     subscribed_at: u64,
@@ -57,6 +58,7 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
+    /// Forgets the session, but not that the coordinator may know this member, which must then still leave.
     pub fn reset(&mut self) {
         *self = Self { has_sent: self.has_sent, ..Self::default() };
     }
@@ -90,18 +92,19 @@ impl Consumer {
         }
     }
 
-    /// Grants the assigned partitions whose topics are known. The others stay pending and unacknowledged.
+    /// Grants the assigned partitions whose topic ids have names. The others stay pending and unacknowledged.
     fn reconcile(&mut self, common: &mut Common) {
-        let known = || self.assigned.iter().filter(|(topic, _)| self.names.contains_key(topic));
-        if self.granted.as_ref().is_some_and(|granted| known().eq(granted)) {
+        let resolved = || self.assigned.iter().filter(|(topic, _)| self.names.contains_key(topic));
+        if self.granted.as_ref().is_some_and(|granted| resolved().eq(granted)) {
             return;
         }
 
-        let named = known().map(|(topic, index)| TopicPartition::new(Arc::clone(&self.names[topic]), *index));
+        let named =
+            resolved().map(|(topic, index)| TopicPartition::new(Arc::clone(&self.names[topic]), *index));
         common.grant(named.collect_tree());
 
-        self.owned.extend(known());
-        self.granted = Some(known().copied().collect_tree());
+        self.owned.extend(resolved());
+        self.granted = Some(resolved().copied().collect_tree());
     }
 
     /// Reads the names of unknown topic ids. If there are none, reads the session timeout again when that is due.
@@ -110,7 +113,11 @@ impl Consumer {
         if lacks_names || self.looked_up.is_none() {
             let due = match self.looked_up {
                 Some(at) if at >= self.assigned_at => {
-                    at + delay(at - self.assigned_at, FIRST_LOOKUP_DELAY, common.settings.metadata_max_age)
+                    at + growing_delay(
+                        at - self.assigned_at,
+                        FIRST_LOOKUP_DELAY,
+                        common.settings.metadata_max_age,
+                    )
                 }
                 _ => AT_ONCE,
             };
@@ -130,12 +137,12 @@ impl Consumer {
 
     /// Sends a heartbeat if one is due. It carries only the fields that have changed.
     fn heartbeat(&mut self, common: &mut Common) {
-        let is_full = self.reported_topics.is_none();
-        let has_topics = self.reported_topics.as_ref() != Some(&common.topics);
-        let has_owned = self.reported_owned.as_ref() != Some(&self.owned);
+        let reports_all_fields = self.reported_topics.is_none();
+        let reports_topics = self.reported_topics.as_ref() != Some(&common.topics);
+        let reports_owned = self.reported_owned.as_ref() != Some(&self.owned);
 
         let last = common.track(Track::Heartbeat).sent;
-        let is_urgent = has_topics || (has_owned && common.is_revoked()) || self.owes_epoch;
+        let is_urgent = reports_topics || (reports_owned && common.is_revoked()) || self.owes_epoch;
         let due = if is_urgent {
             AT_ONCE
         } else {
@@ -145,13 +152,13 @@ impl Consumer {
             return;
         }
 
-        if self.epoch == JOIN_EPOCH || (has_topics && !is_full) {
+        if self.epoch == JOIN_EPOCH || (reports_topics && !reports_all_fields) {
             self.subscribed_at = common.now;
         }
-        if has_topics {
+        if reports_topics {
             self.reported_topics = Some(common.topics.clone());
         }
-        if has_owned {
+        if reports_owned {
             self.reported_owned = Some(self.owned.clone());
             self.attributed.clone_from(&self.owned);
         }
@@ -161,9 +168,9 @@ impl Consumer {
         let request = Request::ConsumerHeartbeat {
             member_id: Arc::clone(&common.member_id),
             epoch: self.epoch,
-            rebalance_timeout: is_full.then(|| common.timeouts().rebalance),
-            topics: has_topics.then(|| common.topics.clone()),
-            owned: has_owned.then(|| self.owned.clone()),
+            rebalance_timeout: reports_all_fields.then(|| common.timeouts().rebalance),
+            topics: reports_topics.then(|| common.topics.clone()),
+            owned: reports_owned.then(|| self.owned.clone()),
         };
         common.send(Track::Heartbeat, request);
     }
@@ -194,7 +201,7 @@ impl Consumer {
                 }
 
                 let is_quiet = self.attributed.is_subset(&self.assigned);
-                common.prove(Track::Heartbeat, coordinator, is_quiet);
+                common.renew_lease(Track::Heartbeat, coordinator, is_quiet);
                 self.attributed.extend(&self.assigned);
 
                 if self.owes_epoch || epoch != self.epoch {

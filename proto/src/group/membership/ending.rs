@@ -21,6 +21,7 @@ impl MembershipMachine {
 
         let awaits_next_generation =
             matches!(&self.protocol, Protocol::Classic(classic) if classic.awaits_next_generation(common));
+        // The rebalance timeout ends no session that has nothing to lose, or that may yet keep its partitions.
         let is_excused = !common.may_hold_partitions() || awaits_next_generation;
 
         if common.is_due(session_expiry) {
@@ -59,6 +60,7 @@ impl MembershipMachine {
         }
     }
 
+    /// Makes a classic member ask for a new member id. Under KIP-848 a member keeps its id.
     pub(super) fn forget_classic_id(&mut self) {
         if matches!(self.protocol, Protocol::Classic(_)) {
             self.common.member_id = Arc::default();
@@ -86,6 +88,7 @@ impl MembershipMachine {
         self.mode = Mode::Refused(why);
     }
 
+    /// Ends the session, and begins to leave the group if the coordinator must be told.
     pub(super) fn leave(&mut self) {
         if let Mode::Leaving { then_join, .. } = &mut self.mode {
             *then_join = false;

@@ -40,9 +40,12 @@ struct AcceptedCommit {
 pub(super) struct Proofs {
     /// The broker that answered the last heartbeat.
     pub coordinator: Arc<str>,
+    /// H: see [`Proof::Heartbeat`].
     heartbeat: u64,
+    /// Q: see [`Proof::Quiet`].
     quiet: u64,
-    /// The latest quiet time that a write at the same broker has confirmed.
+    /// The part of `quiet` that still counts after a change of the coordinator: the time up to which an accepted commit
+    /// shows that the answering broker had not been replaced.
     confirmed_quiet: u64,
     /// The last accepted commit.
     write: Option<AcceptedCommit>,
@@ -71,7 +74,7 @@ impl Proofs {
         if is_quiet {
             self.quiet = self.quiet.max(sent);
         }
-        self.confirm();
+        self.confirm_quiet();
     }
 
     /// Records that `coordinator` accepted a commit.
@@ -79,10 +82,10 @@ impl Proofs {
         if self.write.as_ref().is_none_or(|last| last.sent <= sent) {
             self.write = Some(AcceptedCommit { sent, broker: coordinator });
         }
-        self.confirm();
+        self.confirm_quiet();
     }
 
-    fn confirm(&mut self) {
+    fn confirm_quiet(&mut self) {
         let confirmed = self.quiet.min(self.written().unwrap_or(0));
         self.confirmed_quiet = self.confirmed_quiet.max(confirmed);
     }

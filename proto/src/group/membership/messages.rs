@@ -158,7 +158,7 @@ pub enum Input {
     /// The request in flight on the track `lane` got no usable response, but may have been executed. An urgent failure
     /// needs an operator, and is reported without a delay.
     Failed { lane: Track, why: String, is_urgent: bool },
-    /// A broker responded to a commit of the current session.
+    /// A broker responded to a commit of the current session, which was sent at the time `sent`.
     Committed { coordinator: Arc<str>, generation: i32, sent: u64, error: ErrorCode },
     /// Time has passed.
     Tick,

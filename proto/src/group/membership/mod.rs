@@ -33,6 +33,11 @@ use crate::config::GroupProtocol;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::metadata::TopicId;
 
+/// The value of `is_urgent` for a failure that is reported at once.
+const URGENT: bool = true;
+/// The value of `is_urgent` for a failure that is reported only if it lasts.
+const TRANSIENT: bool = false;
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Protocol {
     Classic(Classic),
@@ -61,7 +66,7 @@ pub struct MembershipMachine {
     mode: Mode,
     /// The last reported failure.
     failing: Option<String>,
-    /// Whether the member has given up a fenced id since its last session.
+    /// Whether the member has retried a `FencedInstanceId` since its last session. The next one is a refusal.
     has_dropped_fenced_id: bool,
 }
 
@@ -135,10 +140,12 @@ impl MembershipMachine {
         }
     }
 
+    /// Why requests fail, as [`Effect::Failing`] last reported it.
     pub fn failing(&self) -> Option<&str> {
         self.failing.as_deref()
     }
 
+    /// Why the machine has stopped, as [`Effect::Refused`] reported it.
     pub fn refusal(&self) -> Option<&str> {
         if let Mode::Refused(why) = &self.mode { Some(why) } else { None }
     }
@@ -205,13 +212,13 @@ impl MembershipMachine {
     fn answered(&mut self, track: Track, coordinator: &Arc<str>, response: Response) {
         match (response, &mut self.protocol) {
             (Response::Error { code, message }, protocol) => {
-                let is_absorbed = match protocol {
+                let is_handled = match protocol {
                     Protocol::Classic(classic) if self.mode == Mode::Active => {
-                        classic.absorbs(&mut self.common, track, coordinator, code)
+                        classic.handle_rebalance_error(&mut self.common, track, coordinator, code)
                     }
                     _ => false,
                 };
-                if !is_absorbed {
+                if !is_handled {
                     self.react(track, code, message.as_deref());
                 }
             }
@@ -254,13 +261,13 @@ impl MembershipMachine {
         let in_session = self.common.session.is_some();
 
         match reaction(code, in_session) {
-            Reaction::Retry => self.retry(track, why, false),
+            Reaction::Retry => self.retry(track, why, TRANSIENT),
             Reaction::FindCoordinator => {
                 self.common.out.push(Effect::FindCoordinator);
-                self.retry(track, why, false);
+                self.retry(track, why, TRANSIENT);
             }
             _ if self.mode != Mode::Active => self.left(),
-            Reaction::Report => self.retry(track, why, true),
+            Reaction::Report => self.retry(track, why, URGENT),
             Reaction::Refuse if code == ErrorCode::InconsistentGroupProtocol => self.fall_back(why),
             // A coordinator stores a static member's new id only when the rebalance completes, so its successor may know
             // the previous one. A true duplicate is refused the second time.
@@ -272,7 +279,7 @@ impl MembershipMachine {
             {
                 self.has_dropped_fenced_id = true;
                 self.forget_classic_id();
-                self.retry(track, why, false);
+                self.retry(track, why, TRANSIENT);
             }
             Reaction::Refuse => self.refuse(why),
             Reaction::Lose => {
@@ -282,7 +289,7 @@ impl MembershipMachine {
                 if in_session {
                     self.lose(why);
                 } else {
-                    self.retry(track, why, false);
+                    self.retry(track, why, TRANSIENT);
                 }
             }
         }
@@ -303,7 +310,10 @@ impl MembershipMachine {
         let Some(session) = &mut self.common.session else { return };
 
         // Heartbeats cannot detect a former coordinator that keeps answering them, but a commit can.
-        if coordinator != session.proofs.coordinator || reaction(code, true) == Reaction::FindCoordinator {
+        let in_session = true;
+        if coordinator != session.proofs.coordinator
+            || reaction(code, in_session) == Reaction::FindCoordinator
+        {
             self.common.out.push(Effect::FindCoordinator);
         }
 

@@ -2,6 +2,9 @@
 //!
 //! A move makes one write, which creates or deletes the marker, and the bridges do the rest. The plan depends only on
 //! what the servers store, so a command that was killed can simply run again.
+//!
+//! The *marker* is the znode that tells the bridges to follow the brokers. An *outsider* is a member of the broker group
+//! that is no bridge, and a *tagged* offset is one that a bridge has committed to Kafka. See [`bridge`].
 
 mod report;
 #[cfg(test)]
@@ -75,7 +78,9 @@ impl Facts {
         let has_bridges = self.registered.values().any(|member| *member != Registered::Other);
         match self.marker {
             Some(_) if self.registered.is_empty() => MoveStage::Kafka,
-            Some(_) if self.others().chain(self.unacknowledged()).next().is_some() => MoveStage::Switching,
+            Some(_) if self.non_bridges().chain(self.unacknowledged()).next().is_some() => {
+                MoveStage::Switching
+            }
             Some(_) => MoveStage::Switched,
             None if self.not_returned().next().is_some() => MoveStage::Returning,
             None if has_bridges => MoveStage::Bridging,
@@ -92,7 +97,9 @@ impl Facts {
         let is_written = self.is_written(to);
 
         match to {
-            MoveTarget::Kafka if is_written => blockers.extend(self.others().chain(self.unacknowledged())),
+            MoveTarget::Kafka if is_written => {
+                blockers.extend(self.non_bridges().chain(self.unacknowledged()))
+            }
             MoveTarget::ZooKeeper if is_written => {
                 blockers.extend(self.outsiders().chain(self.not_returned()));
             }
@@ -102,7 +109,7 @@ impl Facts {
                 blockers.extend(self.outsiders().chain(self.differing(to)));
             }
             _ => {
-                blockers.extend(self.others().chain(self.outsiders()));
+                blockers.extend(self.non_bridges().chain(self.outsiders()));
                 // Until all members are bridges, untagged offsets are expected and would only bury the members' names.
                 if blockers.is_empty() {
                     blockers.extend(self.untagged());
@@ -137,7 +144,7 @@ impl Facts {
     }
 
     /// The registered members that are not bridges.
-    fn others(&self) -> impl Iterator<Item = MoveBlocker> {
+    fn non_bridges(&self) -> impl Iterator<Item = MoveBlocker> {
         let others = self.registered.iter().filter(|(_, member)| **member == Registered::Other);
         others.map(|(id, _)| MoveBlocker::NotBridge { member: id.clone() })
     }

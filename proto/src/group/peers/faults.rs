@@ -13,7 +13,7 @@ use crate::zk::ConsumerThreadId;
 use crate::zk::topic_filter::TRANSACTION_STATE;
 
 /// The maximum number of partitions that a message lists.
-const MOST_NAMED: usize = 8;
+const MAX_LISTED_PARTITIONS: usize = 8;
 
 /// A partition whose owner is not the assigned member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -248,10 +248,11 @@ struct NamedPartitions<'a>(&'a BTreeSet<TopicPartition>);
 
 impl fmt::Display for NamedPartitions<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<_> = self.0.iter().take(MOST_NAMED).map(TopicPartition::to_string).collect();
+        let names: Vec<_> =
+            self.0.iter().take(MAX_LISTED_PARTITIONS).map(TopicPartition::to_string).collect();
         f.write_str(&names.join(", "))?;
 
-        match self.0.len().saturating_sub(MOST_NAMED) {
+        match self.0.len().saturating_sub(MAX_LISTED_PARTITIONS) {
             0 => Ok(()),
             more => write!(f, " and {more} more"),
         }

@@ -95,11 +95,11 @@ impl PeerCheck {
 
     /// Takes a new snapshot. A change restarts the waiting time and clears the faults of members that have left.
     pub fn group_read(&mut self, now: u64, snapshot: &GroupSnapshot) {
-        let settled = now + self.late + self.settings.max_retries * self.settings.backoff;
+        let check_at = now + self.late + self.settings.max_retries * self.settings.backoff;
         if self.snapshot == *snapshot {
             // The trigger of this read may have made a peer's rebalance fail, so a check must follow.
             if self.due.is_none() && self.asked.is_none() {
-                self.due = Some(settled);
+                self.due = Some(check_at);
             }
             return;
         }
@@ -111,7 +111,7 @@ impl PeerCheck {
         self.faults.retain(|fault| snapshot.member(&fault.member).is_some());
 
         // Without brokers nobody acts on its plan.
-        self.due = (snapshot.brokers > 0).then_some(settled);
+        self.due = (snapshot.brokers > 0).then_some(check_at);
     }
 
     /// If a check is due, returns its timestamp and the nodes to read.

@@ -69,7 +69,9 @@ pub fn read(text: &str) -> Result<OffsetRows<ResetRow>, LineErrors> {
         }
         // A line that is no row may be a header.
         Err(why) => {
-            let Some(columns) = Columns::named(&widest(line)?)? else { return Err(why) };
+            let Some(columns) = Columns::from_header(&fields_by_commonest_separator(line)?)? else {
+                return Err(why);
+            };
             header = Some(columns);
             Ok(Line::Header)
         }
@@ -82,8 +84,8 @@ pub fn read(text: &str) -> Result<OffsetRows<ResetRow>, LineErrors> {
 /// three fields a header in an unknown order.
 fn may_be_title(line: &str) -> bool {
     let is_number = |text: &str| whole_number(text).is_some();
-    let has_few_fields =
-        widest(line).is_ok_and(|fields| fields.len() < 3 && !fields.iter().any(|field| is_number(field)));
+    let has_few_fields = fields_by_commonest_separator(line)
+        .is_ok_and(|fields| fields.len() < 3 && !fields.iter().any(|field| is_number(field)));
     let ends_with_numbers = line.split_whitespace().rev().take(2).all(is_number);
 
     has_few_fields && !ends_with_numbers
@@ -96,6 +98,7 @@ struct Columns {
     topic: usize,
     partition: usize,
     offset: usize,
+    /// The number of columns.
     count: usize,
 }
 
@@ -110,7 +113,7 @@ impl Columns {
     }
 
     /// The columns that a header row names; none if the fields are not a header.
-    fn named(fields: &[String]) -> Result<Option<Self>, String> {
+    fn from_header(fields: &[String]) -> Result<Option<Self>, String> {
         let normalize = |field: &String| field.to_lowercase().replace(['#', ' ', '_', '-', '.'], "");
         let names: Vec<_> = fields.iter().map(normalize).collect();
         let find = |wanted: &[&str]| {
@@ -146,7 +149,7 @@ fn parse_row(line: &str, header: Option<Columns>) -> Result<ResetRow, String> {
         }
     }
 
-    row(&widest(line)?, header)
+    row(&fields_by_commonest_separator(line)?, header)
 }
 
 fn row(fields: &[String], header: Option<Columns>) -> Result<ResetRow, String> {
@@ -204,7 +207,7 @@ fn whole_number(text: &str) -> Option<i64> {
 }
 
 /// The fields of a line, by the separator that occurs most often in it.
-fn widest(line: &str) -> Result<Vec<String>, String> {
+fn fields_by_commonest_separator(line: &str) -> Result<Vec<String>, String> {
     let separator = SEPARATORS.into_iter().max_by_key(|separator| line.matches(*separator).count());
     fields(line, separator.unwrap_or(','))
 }

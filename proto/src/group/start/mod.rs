@@ -108,20 +108,21 @@ pub struct Start {
 /// Decides where a claim starts.
 pub fn decide(evidence: &Evidence) -> Start {
     let Evidence { partition, stores, in_kafka, survey, now, .. } = evidence;
+    // A bridge tags its commits instead of stamping them.
     let is_tagged = *in_kafka.metadata == *bridge::TAG;
 
     // A stamp that a mirror has copied from another cluster proves nothing here.
     let written = Stamp::parse(&in_kafka.metadata);
-    let own = written.filter(|stamp| !stamp.is_foreign(now));
+    let own_stamp = written.filter(|stamp| !stamp.is_foreign(now));
 
-    let uses_zookeeper = *stores != Stores::Kafka || (in_kafka.offset.is_none() && own.is_none());
+    let uses_zookeeper = *stores != Stores::Kafka || (in_kafka.offset.is_none() && own_stamp.is_none());
     let in_zookeeper = if uses_zookeeper { evidence.in_zookeeper } else { None };
 
-    let is_outdated = match own.and_then(|stamp| stamp.is_of_other_topic(now)) {
+    let is_of_deleted_topic = match own_stamp.and_then(|stamp| stamp.is_of_other_topic(now)) {
         Some(is_of_other_topic) => is_of_other_topic,
         None => in_zookeeper.is_some_and(|node| shows_recreation(node, in_kafka, is_tagged)),
     };
-    if is_outdated {
+    if is_of_deleted_topic {
         let offset = in_kafka.offset.max(in_zookeeper.map(|node| node.offset));
         // Offset 0 skips nothing, and operators store it before they create a topic.
         let origin = if offset == Some(0) { Origin::Stored } else { Origin::Recreated };
@@ -130,10 +131,10 @@ pub fn decide(evidence: &Evidence) -> Start {
         return Start { origin, offset, epoch: None, may_be_copied: false, stamp };
     }
 
-    let first_count = first_partition_count(evidence, own);
+    let first_count = first_partition_count(evidence, own_stamp);
     let stamp = Stamp {
         partitions: first_count.unwrap_or(now.partitions),
-        topic: now.topic.or(own.and_then(|stamp| stamp.topic)),
+        topic: now.topic.or(own_stamp.and_then(|stamp| stamp.topic)),
         cluster: now.cluster,
     };
 
@@ -150,9 +151,9 @@ pub fn decide(evidence: &Evidence) -> Start {
     };
 
     // The epochs of another cluster are unrelated to those of this one.
-    let is_from_other_cluster = written != own;
+    let is_from_other_cluster = written != own_stamp;
     let epoch = if is_from_other_cluster { None } else { in_kafka.epoch.zip(in_kafka.offset) };
-    let may_be_copied = match own {
+    let may_be_copied = match own_stamp {
         Some(stamp) => stamp.is_of_other_topic(now) == Some(false),
         None => !is_tagged,
     };
@@ -169,16 +170,16 @@ fn shows_recreation(node: InZookeeper, in_kafka: &InKafka, is_tagged: bool) -> b
     node.predates_topic && (is_tagged || in_kafka.offset.is_none_or(|offset| offset == node.offset))
 }
 
-/// The lowest partition count with which the group is known to have read the topic, if there is any evidence. `own` is
-/// the stamp of the partition itself.
+/// The lowest partition count with which the group is known to have read the topic, if there is any evidence.
+/// `own_stamp` is the stamp of the partition itself.
 ///
 /// If a stamp says 2, then partitions 2 and above were added while the group was reading. A stamp of a deleted topic
 /// counts as 0, because every partition of its successor is new.
-fn first_partition_count(evidence: &Evidence, own: Option<Stamp>) -> Option<i32> {
+fn first_partition_count(evidence: &Evidence, own_stamp: Option<Stamp>) -> Option<i32> {
     let Evidence { partition, survey, now, .. } = evidence;
 
     let others = survey.stamps.iter().filter(|stamp| !stamp.is_foreign(now));
-    let stamped = own.iter().chain(others).map(|stamp| match stamp.is_of_other_topic(now) {
+    let stamped = own_stamp.iter().chain(others).map(|stamp| match stamp.is_of_other_topic(now) {
         Some(true) => 0,
         _ => stamp.partitions,
     });

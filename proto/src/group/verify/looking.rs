@@ -10,7 +10,9 @@ use crate::schemas::group::v1::GroupView;
 /// The state of a repeated verification. Times are measured from the first view.
 #[derive(Clone, Debug)]
 pub struct Looking {
+    /// How long members and owners may be continuously wrong.
     structure: Duration,
+    /// The time by which every lagging offset must have advanced.
     offsets: Duration,
     /// The first complete view, or the latest view until there is one.
     first: Option<GroupView>,

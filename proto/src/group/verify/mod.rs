@@ -191,7 +191,7 @@ impl ComparedViews<'_> {
             None => {
                 about(ReasonKind::NoOffset, format!("no offset is committed, though its log ends at {end}"))
             }
-            Some(_) if self.is_read(shown, end) => Ok(None),
+            Some(_) if self.is_at_end_or_advancing(shown, end) => Ok(None),
             Some(committed) if committed > end => {
                 let why = format!("the offset {committed} is committed, but its log ends at {end}");
                 about(ReasonKind::OffsetBeyondEnd, why)
@@ -205,9 +205,9 @@ impl ComparedViews<'_> {
     }
 
     /// Whether the offset in either store is at the log end or advancing.
-    fn is_read(&self, shown: &GroupPartition, end: i64) -> bool {
+    fn is_at_end_or_advancing(&self, shown: &GroupPartition, end: i64) -> bool {
         let before = self.before.get(&(shown.topic.as_str(), shown.partition));
-        let is_read_in = |stored: fn(&GroupPartition) -> Option<i64>| match stored(shown) {
+        let passes_in = |stored: fn(&GroupPartition) -> Option<i64>| match stored(shown) {
             Some(now) if now < end => {
                 // If this store had no offset in the earlier view, the other store's is the mark to pass.
                 let earlier = before.and_then(|before| stored(before).or(committed(before)));
@@ -216,7 +216,7 @@ impl ComparedViews<'_> {
             now => now == Some(end),
         };
 
-        is_read_in(|shown| shown.committed_zookeeper) || is_read_in(|shown| shown.committed_kafka)
+        passes_in(|shown| shown.committed_zookeeper) || passes_in(|shown| shown.committed_kafka)
     }
 
     fn about_owner(&self, shown: &GroupPartition, kind: ReasonKind, why: String) -> Reason {

@@ -3,7 +3,7 @@
 //! * A log's goal is its high watermark at the first listing, also under `read_committed`. Suppose that a transaction is
 //!   open at offset 10, and another producer has had offset 12 acknowledged. The last stable offset is 10, so a member that
 //!   stopped there would lack a record that its writer knows to be stored.
-//! * The position is compared, not the last record's offset, because a log can end in a marker or a gap.
+//! * The position is compared, not the last record's offset, because a log can end in a transaction marker or a gap.
 //! * A position counts only once a fetch has confirmed it. A stored offset may be beyond the log, and await its reset.
 //! * The listing is repeated, because a truncated or recreated log never reaches its former end.
 
@@ -69,16 +69,12 @@ impl Log {
 pub(crate) enum Wait {
     /// Waiting does not help.
     Failed(CatchUpError),
-    Transaction {
-        partition: TopicPartition,
-        offset: i64,
-    },
+    /// The partition's position has reached a transaction that is open at `offset`.
+    Transaction { partition: TopicPartition, offset: i64 },
+    /// Any other cause, such as a rebalance, a pause or a failed request.
     Other(String),
-    Behind {
-        partition: TopicPartition,
-        position: i64,
-        goal: i64,
-    },
+    /// The partition has records left to handle, or no fetch has confirmed its position yet.
+    Behind { partition: TopicPartition, position: i64, goal: i64 },
 }
 
 impl fmt::Display for Wait {
@@ -109,7 +105,7 @@ impl Wait {
     }
 
     /// The wait that explains most.
-    pub(crate) fn chief(waits: &[Self]) -> Option<&Self> {
+    pub(crate) fn most_relevant(waits: &[Self]) -> Option<&Self> {
         waits.iter().min_by_key(|wait| wait.rank())
     }
 }
@@ -129,7 +125,7 @@ impl Goal {
         }
     }
 
-    /// Makes a missing topic count, whatever `troupe.allow.missing.topics` says.
+    /// Makes the goal wait for a missing topic, and then fail, whatever `troupe.allow.missing.topics` says.
     pub(crate) fn require_topics(&mut self) {
         self.allows_missing_topics = false;
     }
@@ -152,6 +148,7 @@ impl Goal {
         Ok(())
     }
 
+    /// Asks for the bounds of the logs. Fails if the member has ended; any other failure becomes a [`Wait`].
     pub(super) async fn list(&mut self) -> Result<(), CatchUpError> {
         let Ok(listing) = self.member.system.send(ListLogs(self.scope.clone())).await else {
             return Err(self.member.why_ended().await);
@@ -182,6 +179,7 @@ impl Goal {
         Ok(())
     }
 
+    /// See [`Listing::has_later_stage`].
     pub(super) fn has_later_stage(&self) -> bool {
         self.listing.as_ref().is_ok_and(|listing| listing.has_later_stage)
     }
@@ -267,7 +265,7 @@ impl Goal {
             let claim = self.member.registry.get(key);
             match Obstacle::find(key, claim.as_deref(), offset_refusal) {
                 Some(obstacle) => obstacles.push(obstacle),
-                // the shutdown commits it
+                // only its commit is left, which the shutdown makes
                 None if wait.is_none() => {}
                 None => return None,
             }
@@ -276,6 +274,7 @@ impl Goal {
         Some(obstacles)
     }
 
+    /// What the member waits for in one log. `None` if it has caught up there, or the partition is not its own.
     fn wait_in_log(
         &self,
         key: &TopicPartition,
@@ -335,7 +334,8 @@ impl Goal {
 
     /// Whether a broker has accepted the claim's position.
     ///
-    /// That takes a fetch since the wait began. An earlier fetch is enough if the claim may have no room for another.
+    /// That takes a fetch since the wait began. An earlier fetch is enough if the next one may be held back: the claim
+    /// is halted, has records that are not handled yet, or waits for the delay of a retry topic.
     fn is_confirmed(&self, claim: &OwnedPartition) -> bool {
         if claim.commits.incarnation.is_outdated() || claim.gate.is_closed() {
             return false;

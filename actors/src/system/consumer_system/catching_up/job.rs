@@ -61,7 +61,7 @@ impl ConsumerHandle {
 pub struct Job {
     member: ConsumerHandle,
     limit: Option<Duration>,
-    /// Locked, because added members share it.
+    /// The closure of [`Job::commit_with`]. It is locked, because the members that were added to `member` call it too.
     commit: Option<tokio::sync::Mutex<ManualCommit>>,
 }
 
@@ -106,9 +106,10 @@ impl Job {
 
         let job = async {
             let finished = self.finish_in_time(&members).await;
-            let outcome = member.leave(None, "the job has ended").await;
+            let shutdown_deadline = None;
+            let outcome = member.leave(shutdown_deadline, "the job has ended").await;
 
-            let needed_final_commit = finished?.contains(&OwnOffsets::Open);
+            let needed_final_commit = finished?.contains(&OwnOffsets::ShortOfGoal);
             if needed_final_commit && !outcome.is_complete() {
                 return Err(CatchUpError::NotCommitted(outcome.cut_off.join("; ")));
             }
@@ -129,6 +130,7 @@ impl Job {
         result
     }
 
+    /// Runs the part of each of the `members`, within the job's limit. A missed deadline says what they were waiting for.
     async fn finish_in_time(&self, members: &[ConsumerHandle]) -> Result<Vec<OwnOffsets>, CatchUpError> {
         let mut parts = Vec::from_iter(members.iter().map(|member| MemberJob::new(self, member)));
         let finished = self.finish(&mut parts);
@@ -183,7 +185,7 @@ fn commits_by_itself(member: &ConsumerHandle) -> bool {
 enum OwnOffsets {
     Committed,
     /// A commit cannot reach the goal, because records are deferred or the log ends in a gap.
-    Open,
+    ShortOfGoal,
 }
 
 /// The part of a job that one member runs: the first, or one that was added to it.
@@ -192,7 +194,7 @@ struct MemberJob<'a> {
     member: &'a ConsumerHandle,
     reminder: Reminder,
     obstacle_timer: ObstacleTimer,
-    /// `None` once the member has finished.
+    /// The cause to report if the job misses its deadline; `None` once the member has finished.
     waits_for: Option<String>,
     /// Shared with the member's status, which reports a long wait as a fault.
     transaction: Arc<Mutex<Option<TransactionWait>>>,
@@ -238,8 +240,8 @@ impl<'a> MemberJob<'a> {
         for stage in 0.. {
             let mut goal = Goal::new(self.member, Scope::Stage(stage));
             let stage_offsets = self.finish(&mut goal).await?;
-            if stage_offsets == OwnOffsets::Open {
-                offsets = OwnOffsets::Open;
+            if stage_offsets == OwnOffsets::ShortOfGoal {
+                offsets = OwnOffsets::ShortOfGoal;
             }
 
             if !goal.has_later_stage() {
@@ -258,7 +260,7 @@ impl<'a> MemberJob<'a> {
         loop {
             let waits = goal.check().await?;
             if let Some(wait) = next_wait(&waits)? {
-                self.note(wait);
+                self.report_wait(wait);
                 self.obstacle_timer.check(goal.obstacles())?;
 
                 idle_since = Instant::now();
@@ -277,16 +279,16 @@ impl<'a> MemberJob<'a> {
             let wait = match (own_offsets(goal), unfinished_by_others(goal, &others)) {
                 (Err(wait), _) => wait,
                 (Ok(offsets), None) => return Ok(offsets),
-                // Two members whose offsets are both open would wait for each other's commits for ever. So this one leaves
-                // once no partition can belong to a dead member, and the one that stays takes over its partitions.
-                (Ok(OwnOffsets::Open), Some(why)) if self.has_outlasted_sessions(idle_since).await => {
+                // Two members whose commits both stay short of the goal would wait for each other for ever. So this one
+                // leaves once no partition can belong to a dead member, and the one that stays takes over its partitions.
+                (Ok(OwnOffsets::ShortOfGoal), Some(why)) if self.has_outlasted_sessions(idle_since).await => {
                     tracing::warn!(%why, "the job leaves the remaining partitions to their running owners");
-                    return Ok(OwnOffsets::Open);
+                    return Ok(OwnOffsets::ShortOfGoal);
                 }
                 (Ok(_), Some(wait)) => wait,
             };
 
-            self.note(&wait);
+            self.report_wait(&wait);
             self.obstacle_timer.check(goal.obstacles())?;
             sleep(RECHECK_INTERVAL).await;
         }
@@ -298,12 +300,13 @@ impl<'a> MemberJob<'a> {
             return self.job.commit_manually().await;
         }
 
-        // the committer reports a failure, and the next round repeats the commit
+        // the committer reports a failure, and the loop in `finish` repeats the commit
         let _ = self.member.commit().await;
         Ok(())
     }
 
-    fn note(&mut self, wait: &Wait) {
+    /// Makes `wait` known to the log, to the error of a missed deadline and, for a transaction, to the member's health.
+    fn report_wait(&mut self, wait: &Wait) {
         self.reminder.note(wait);
         self.waits_for = Some(wait.to_string());
 
@@ -323,6 +326,7 @@ impl<'a> MemberJob<'a> {
         &self,
         goal: &mut Goal,
     ) -> Result<OrderedMap<TopicPartition, i64>, CatchUpError> {
+        // The group need not be read if no log is unfinished even without any offsets.
         if unfinished_by_others(goal, &OrderedMap::new()).is_none() {
             return Ok(OrderedMap::new());
         }
@@ -359,7 +363,7 @@ fn own_offsets(goal: &Goal) -> Result<OwnOffsets, Wait> {
         }
 
         if log.claim.is_some_and(|claim| claim.commits.committed() < log.goal) {
-            offsets = OwnOffsets::Open;
+            offsets = OwnOffsets::ShortOfGoal;
         }
     }
 

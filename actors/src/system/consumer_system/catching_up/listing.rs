@@ -20,7 +20,7 @@ use crate::system::consumer_system::{ConsumerSystem, Parts};
 /// Which logs to list.
 #[derive(Clone)]
 pub(crate) enum Scope {
-    /// The subscribed topics (0), or the retry topics of this stage.
+    /// Stage 0 is the subscribed topics. Stage n is the nth retry topic of each failure policy.
     Stage(usize),
     Partition(TopicPartition),
 }
@@ -28,14 +28,16 @@ pub(crate) enum Scope {
 /// A log's start and high watermark, or why they are unknown.
 type Bounds = Result<Range<i64>, String>;
 
+/// Requests a [`Listing`] from the member's `ConsumerSystem`.
 #[derive(Message)]
 #[rtype(result = "Result<Listing, String>")]
 pub(super) struct ListLogs(pub(super) Scope);
 
+/// The bounds of the logs in a [`Scope`], and what the member knows about their partitions.
 #[derive(Default)]
 pub(super) struct Listing {
     pub(super) logs: OrderedMap<TopicPartition, Bounds>,
-    /// The offsets at the ends of logs that have no records, and that no position will pass.
+    /// For each log that ends in a gap, the offsets whose batches the cleaner has removed. No position will pass them.
     pub(super) tails: OrderedMap<TopicPartition, Range<i64>>,
     /// A topic or a partition that the application has named, and that does not exist.
     pub(super) missing: Option<String>,
@@ -90,8 +92,8 @@ async fn list(parts: &Parts, client: &ClusterClient, scope: &Scope) -> Result<Li
     let mut keys = Vec::new();
     for topic in &topics {
         // either count can be stale
-        let known = parts.registry.partition_count(topic).map_or(0, |count| count.get() as usize);
-        let count = known.max(leaders.partitions_of(topic)) as i32;
+        let registered = parts.registry.partition_count(topic).map_or(0, |count| count.get() as usize);
+        let count = registered.max(leaders.partitions_of(topic)) as i32;
 
         if listing.missing.is_none() {
             listing.missing = missing(parts, topic, count);

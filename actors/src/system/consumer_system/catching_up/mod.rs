@@ -137,6 +137,7 @@ impl ConsumerHandle {
         }
     }
 
+    /// Fails for a member of a share group, which has no positions to compare.
     fn require_positions(&self) -> Result<(), CatchUpError> {
         if self.config.coordination == Coordination::Share {
             return Err(CatchUpError::ShareGroup);
@@ -175,7 +176,7 @@ impl ConsumerHandle {
 fn next_wait(waits: &[Wait]) -> Result<Option<&Wait>, CatchUpError> {
     let have_all_failed = waits.iter().all(|wait| matches!(wait, Wait::Failed(_)));
 
-    match Wait::chief(waits) {
+    match Wait::most_relevant(waits) {
         Some(Wait::Failed(error)) if have_all_failed => Err(error.clone()),
         wait => Ok(wait),
     }
@@ -192,6 +193,7 @@ impl Reminder {
         Self { quiet_since: Instant::now() }
     }
 
+    /// Logs `why`, unless the last line or the beginning of the wait is less than [`REMINDER_INTERVAL`] ago.
     pub(crate) fn note(&mut self, why: &Wait) {
         if self.quiet_since.elapsed() < REMINDER_INTERVAL {
             return;

@@ -15,14 +15,14 @@ pub(super) struct Obstacle {
     why: String,
 }
 
-/// Where a partition stands.
+/// How far a partition with an obstacle has come. A change restarts the [`ObstacleTimer`].
 ///
 /// A failure policy that gives up one rejected record after another always has an obstacle, but keeps changing this. Such a
 /// partition makes progress, so the job must not end.
 #[derive(Clone, PartialEq, Eq)]
 struct Standing {
     partition: TopicPartition,
-    /// The record whose output is refused.
+    /// The offset of the record whose output is refused.
     input: Option<i64>,
     committed: Option<i64>,
 }
@@ -52,12 +52,14 @@ impl Obstacle {
     }
 }
 
+/// Why the claim is not fetched, if the cause does not pass by itself.
 fn why_unfetched(claim: &OwnedPartition) -> Option<String> {
     if let Some(why) = claim.problems.lasting_fetch_failure() {
         return Some(why);
     }
 
-    // a listener that is only late may still choose the start
+    // An offset reset waits for the rebalance listener, which may choose another start. One that is merely late may
+    // still answer, so it is no obstacle.
     let is_listener_dead = claim.start.answer() == ListenerAnswer::Failed;
     if is_listener_dead && claim.problems.fetch_failure().is_some() {
         return claim.start.why_reset_waits(claim.positions.fetched());
