@@ -11,7 +11,7 @@ use crate::kafka::records::{BatchHeader, Header, NewRecord, Sequence, TRANSACTIO
 use crate::kafka::wire::varint;
 
 /// The most bytes of a record's length, attributes, timestamp and offset.
-const FRAMING: usize = 21;
+const MAX_FRAMING_BYTES: usize = 21;
 
 /// The headers of W3C Trace Context. Troupe adds them by itself, so they are dropped where a format has no headers.
 pub const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
@@ -102,7 +102,7 @@ struct Item {
 #[derive(Clone, Debug)]
 pub struct Batch {
     /// The topic has refused the batch as too large, so it is compressed whatever the producer's codec.
-    is_squeezed: bool,
+    forces_gzip: bool,
     items: Vec<Item>,
     /// The records in the format of magic 2.
     payload: Vec<u8>,
@@ -134,7 +134,7 @@ impl Batch {
     /// A batch that `first` will begin, in the given memory.
     fn empty(first: Queued<'_>, items: Vec<Item>, payload: Vec<u8>) -> Self {
         Self {
-            is_squeezed: false,
+            forces_gzip: false,
             items,
             payload,
             removed_bytes: 0,
@@ -200,7 +200,7 @@ impl Batch {
             whole.push(record);
         }
 
-        *self = Self { is_squeezed: self.is_squeezed, is_closed: self.is_closed, ..whole };
+        *self = Self { forces_gzip: self.forces_gzip, is_closed: self.is_closed, ..whole };
     }
 
     pub(super) fn closed(self) -> Self {
@@ -214,8 +214,8 @@ impl Batch {
 
     /// The next form to try for a single record that is too large: first gzip, and then an abridged letter.
     pub(super) fn smaller(&self) -> Option<Self> {
-        if !self.is_squeezed {
-            return Some(Self { is_squeezed: true, ..self.clone() });
+        if !self.forces_gzip {
+            return Some(Self { forces_gzip: true, ..self.clone() });
         }
 
         let record = self.records().next()?;
@@ -229,9 +229,9 @@ impl Batch {
         Some(smaller)
     }
 
-    /// The codec of this batch in a producer whose codec is `usual`.
-    pub(super) fn codec(&self, usual: Compression) -> Compression {
-        if self.is_squeezed { Compression::Gzip } else { usual }
+    /// The codec of this batch in a producer whose codec is `configured`.
+    pub(super) fn codec(&self, configured: Compression) -> Compression {
+        if self.forces_gzip { Compression::Gzip } else { configured }
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Queued<'_>> {
@@ -324,7 +324,7 @@ impl Batches {
     /// Appends a record. A batch holds `limit` bytes, or one larger record.
     #[inline(always)]
     pub(super) fn push(&mut self, record: Queued<'_>, limit: usize) {
-        let fits = |batch: &Batch| batch.bytes() + FRAMING + record.body.len() <= limit;
+        let fits = |batch: &Batch| batch.bytes() + MAX_FRAMING_BYTES + record.body.len() <= limit;
         if !self.queue.back().is_some_and(|last| fits(last) && !last.is_closed) {
             self.begin(record, limit);
         }
@@ -352,7 +352,7 @@ impl Batches {
     fn begin(&mut self, first: Queued<'_>, limit: usize) {
         // A batch is expected to resemble its predecessor. It gets more room than that, because growing it would copy
         // its records again.
-        let record_bytes = FRAMING + first.body.len();
+        let record_bytes = MAX_FRAMING_BYTES + first.body.len();
         let previous_bytes = self.queue.back().map_or(self.last_bytes, Batch::bytes);
         let capacity = (2 * previous_bytes).min(limit).max(record_bytes);
 

@@ -47,8 +47,11 @@ pub fn shortened(reason: &str, bytes: usize) -> String {
     format!("{}…", &reason[..end])
 }
 
-/// A letter with the whole failed record, but only the beginning of its error. An envelope holds the record's key, so a
-/// long key is replaced with the record's position.
+/// A letter with the whole failed record, but only the beginning of its error. Returns `None` if the record is no letter
+/// of Troupe's.
+///
+/// An *envelope* is a letter whose value is an encoded [`DeadLetter`]. That holds the record's key too, so a long key
+/// outside it is replaced with the record's position.
 pub(super) fn abridged<'a>(
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,

@@ -50,12 +50,13 @@ pub const BATCH_BYTES: usize = 512 << 10;
 /// A request takes no further batch at this size.
 const REQUEST_BYTES: usize = 4 << 20;
 const LONGEST_BACKOFF_MS: u64 = 2_000;
-/// How long a refusal of a producer id is believed.
-const REFUSED_MS: u64 = 60_000;
+/// How long after the cluster has refused a producer id the producer does without one, before it may ask again.
+const ID_REFUSAL_MS: u64 = 60_000;
 
 /// Identifies a record to whoever sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
+    /// Who sent the record, such as a claim's outbox. The records of one sender keep their order in a partition.
     pub sender: u64,
     /// Counts the sender's records.
     pub number: u64,
@@ -210,12 +211,12 @@ impl Shared {
         if self.raises_epochs && first.epoch < i16::MAX - 1 {
             first.epoch += 1;
         } else {
-            self.forget_producer();
+            self.forget_producer_id();
         }
     }
 
     /// Makes the next partition that begins an epoch request a new producer id.
-    fn forget_producer(&mut self) {
+    fn forget_producer_id(&mut self) {
         if !matches!(self.producer_id, ProducerId::Requested) && self.transaction.is_none() {
             self.producer_id = ProducerId::UNKNOWN;
         }
@@ -360,10 +361,10 @@ impl Producer {
 
         self.shared.producer_id = match answer {
             Ok(Some((producer_id, epoch))) => ProducerId::Known(Sequence { producer_id, epoch, base: 0 }),
-            Ok(None) => ProducerId::Absent { until: now + REFUSED_MS },
+            Ok(None) => ProducerId::Absent { until: now + ID_REFUSAL_MS },
             Err(problem) => {
                 for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
-                    if partition.is_due(now) && partition.needs_producer() {
+                    if partition.is_due(now) && partition.needs_producer_id() {
                         partition.fail(problem.clone(), &mut self.shared);
                     }
                 }

@@ -3,9 +3,12 @@
 //! ```text
 //! push ──▶ unsent ── send ──▶ window (at most 5) ── stored ──▶ gone
 //!           ▲  ▲                 │    │    ▲ │
-//!           │  └── restart ──────┘    │    └─┘ failed: sent again unchanged
+//!           │  └── take back ────┘    │    └─┘ failed: sent again unchanged
 //!           └── after 5 s ── parked ◀─┘ one record is rejected
 //! ```
+//!
+//! The *window* holds the batches that have been sent. To *take it back* is to return them to the unsent ones, where they
+//! may change. A rejected record is *parked* with the later ones of its sender, so that other senders can go on.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,9 +22,9 @@ use crate::kafka::records::Sequence;
 use crate::{Compression, TopicPartition};
 
 /// How long after a stored batch the leader is trusted to remember the producer.
-const REMEMBERED_MS: u64 = 10_000;
+const PRODUCER_REMEMBERED_MS: u64 = 10_000;
 /// The time between attempts at a rejected record.
-const PARKED_MS: u64 = 5_000;
+const PARKED_RETRY_MS: u64 = 5_000;
 
 /// The unstored records of one partition.
 pub(super) struct Partition {
@@ -42,9 +45,10 @@ pub(super) struct Partition {
     ///
     /// A broker accepts any sequence from a producer that it does not know. If the batch at sequence 0 failed, it would
     /// store the one at sequence 10 ahead of it.
-    known_until: u64,
+    pipelines_until: u64,
     /// The failure for which the window is taken back, once none of it is in flight.
-    restart: Option<OutputProblem>,
+    take_back_cause: Option<OutputProblem>,
+    /// The size of a full batch. It shrinks when the leader refuses a batch of several records as too large.
     batch_bytes: usize,
     /// The topic's message format has neither sequences nor headers.
     pub(super) is_legacy: bool,
@@ -98,8 +102,8 @@ impl Partition {
             parked: BTreeMap::new(),
             unpark_at: 0,
             next_sequence: None,
-            known_until: 0,
-            restart: None,
+            pipelines_until: 0,
+            take_back_cause: None,
             batch_bytes,
             is_legacy: false,
             has_sequences: false,
@@ -148,7 +152,7 @@ impl Partition {
     }
 
     /// Whether the next batch is the first of an epoch.
-    pub(super) fn needs_producer(&self) -> bool {
+    pub(super) fn needs_producer_id(&self) -> bool {
         self.next_sequence.is_none() && self.window.is_empty() && !self.is_legacy
     }
 
@@ -165,7 +169,10 @@ impl Partition {
     /// Takes the next batch that may be sent to the leader, `broker`.
     pub(super) fn send(&mut self, broker: i32, shared: &mut Shared) -> Option<Sending> {
         // A batch may follow one in flight only to the same broker, and only while that broker checks their order.
-        if self.awaited_broker().is_some_and(|awaited| awaited != broker || self.known_until <= shared.now) {
+        if self
+            .awaited_broker()
+            .is_some_and(|awaited| awaited != broker || self.pipelines_until <= shared.now)
+        {
             return None;
         }
 
@@ -198,7 +205,7 @@ impl Partition {
 
     /// Gives the first unsent batch its sequence and moves it to the window, unless it must wait for a producer id.
     fn extend_window(&mut self, shared: &mut Shared) {
-        if self.needs_producer() {
+        if self.needs_producer_id() {
             self.next_sequence = match shared.first_sequence() {
                 FirstSequence::Known(first) => Some(first),
                 FirstSequence::Unavailable => None,
@@ -228,7 +235,7 @@ impl Partition {
         }
 
         if self.awaited_broker().is_none()
-            && let Some(problem) = self.restart.take()
+            && let Some(problem) = self.take_back_cause.take()
         {
             self.take_back(shared);
             if problem.is_of_record() {
@@ -254,7 +261,7 @@ impl Partition {
             shared.effects.push(Effect::Uncompressed(Arc::clone(&self.key.topic)));
         }
 
-        self.known_until = if self.has_sequences { shared.now + REMEMBERED_MS } else { 0 };
+        self.pipelines_until = if self.has_sequences { shared.now + PRODUCER_REMEMBERED_MS } else { 0 };
         self.backoff = Backoff::default();
         self.has_retried_at_once = false;
         self.has_changed_id = false;
@@ -267,7 +274,7 @@ impl Partition {
     fn batch_failed(&mut self, index: usize, problem: OutputProblem, is_stale: bool, shared: &mut Shared) {
         let sent = &mut self.window[index];
         sent.state = BatchState::Waiting;
-        self.known_until = 0;
+        self.pipelines_until = 0;
 
         if problem.leaves_doubt() && !sent.is_in_doubt {
             sent.is_in_doubt = true;
@@ -292,7 +299,7 @@ impl Partition {
 
         let (OutputProblem::Refused { error, .. } | OutputProblem::NotAuthorized { error }) = problem else {
             if problem.is_of_record() {
-                self.restart = Some(problem);
+                self.take_back_cause = Some(problem);
             } else {
                 self.fail(problem, shared);
             }
@@ -312,6 +319,7 @@ impl Partition {
             }
         }
 
+        // An epoch above 0 is taken to be one that the producer has raised itself, and sequence 0 begins it.
         let begins_own_epoch =
             self.window[0].sequence.is_some_and(|sequence| sequence.epoch > 0 && sequence.base == 0);
         match error {
@@ -319,12 +327,12 @@ impl Partition {
             _ if shared.transaction.is_some() => {}
             UnsupportedForMessageFormat if !self.is_legacy => {
                 self.is_legacy = true;
-                self.restart = Some(problem);
+                self.take_back_cause = Some(problem);
                 return;
             }
             // The leader has lost what it knew of the producer.
             OutOfOrderSequenceNumber | UnknownProducerId if !begins_own_epoch => {
-                self.restart = Some(problem.clone());
+                self.take_back_cause = Some(problem.clone());
             }
             // The leader does not accept the producer's epoch, so a new producer id replaces each further epoch.
             OutOfOrderSequenceNumber
@@ -332,7 +340,7 @@ impl Partition {
             | InvalidProducerEpoch
             | ProducerFenced
             | InvalidProducerIdMapping => {
-                self.restart = Some(problem.clone());
+                self.take_back_cause = Some(problem.clone());
                 shared.raises_epochs = false;
                 if !self.has_changed_id {
                     self.has_changed_id = true;
@@ -340,13 +348,13 @@ impl Partition {
                 }
             }
             ClusterAuthorizationFailed => {
-                self.restart = Some(problem.clone());
-                shared.forget_producer();
+                self.take_back_cause = Some(problem.clone());
+                shared.forget_producer_id();
             }
-            // The grant of this ACL may also allow a producer id.
+            // The partition has no producer id. Once Write on the topic is granted, a new request for one may succeed.
             TopicAuthorizationFailed if self.next_sequence.is_none() => {
-                self.restart = Some(problem.clone());
-                shared.forget_producer();
+                self.take_back_cause = Some(problem.clone());
+                shared.forget_producer_id();
             }
             _ => {}
         }
@@ -387,7 +395,7 @@ impl Partition {
         }
 
         self.next_sequence = reused_sequence;
-        self.known_until = 0;
+        self.pipelines_until = 0;
         shared.next_epoch();
     }
 
@@ -429,7 +437,7 @@ impl Partition {
 
         self.parked.entry(ticket.sender).or_default().queue.push_back(batch.closed());
         if self.unpark_at <= shared.now {
-            self.unpark_at = shared.now + PARKED_MS;
+            self.unpark_at = shared.now + PARKED_RETRY_MS;
         }
         shared.effects.push(Effect::Failed {
             topic: Arc::clone(&self.key.topic),
@@ -442,8 +450,8 @@ impl Partition {
         self.park_followers(ticket.sender);
     }
 
-    /// Moves a sender's unsent records behind its rejected one. The halves of earlier rejections stay apart, so that a run of
-    /// rejected records costs two requests each.
+    /// Moves a sender's unsent records behind its rejected one. The batches that [`isolate`](Self::isolate) has halved
+    /// stay apart, so that in a run of rejected records, each costs two requests.
     fn park_followers(&mut self, sender: u64) {
         for batch in std::mem::take(&mut self.unsent.queue) {
             if batch.tickets().all(|ticket| ticket.sender == sender) {

@@ -68,7 +68,7 @@ pub struct Transaction {
     /// AddOffsetsToTxn has succeeded in this transaction.
     has_group: bool,
     /// A request of this epoch got no response.
-    has_stragglers: bool,
+    has_unanswered_request: bool,
 }
 
 /// What the caller knows of the current transaction.
@@ -90,7 +90,7 @@ impl Default for Transaction {
 
 impl Transaction {
     fn at(phase: Phase) -> Self {
-        Self { phase, has_group: false, has_stragglers: false }
+        Self { phase, has_group: false, has_unanswered_request: false }
     }
 
     /// Whether output and offsets may be added.
@@ -150,10 +150,10 @@ impl Transaction {
         match (step, setback) {
             // These steps lie between transactions, so there is nothing to abort.
             (Step::Fence | Step::Resolve, _) | (_, Setback::Retriable) => true,
-            // Only an abort fences the offsets topic, where a straggler would become part of the next transaction.
+            // Only an abort fences the offsets topic, where a delayed request would become part of the next transaction.
             (Step::SendOffsets, Setback::Silent) | (_, Setback::Abortable) => false,
             (_, Setback::Silent) => {
-                self.has_stragglers = true;
+                self.has_unanswered_request = true;
                 true
             }
         }
@@ -163,7 +163,7 @@ impl Transaction {
         match step {
             Step::Fence if self.is_in_doubt() => self.phase = Phase::Resolving,
             // The next transaction needs a new epoch, which fences the unanswered requests.
-            Step::End if self.has_stragglers => *self = Self::default(),
+            Step::End if self.has_unanswered_request => *self = Self::default(),
             Step::Fence | Step::Resolve | Step::End => *self = Self::at(Phase::Open),
             Step::AddGroup => self.has_group = true,
             Step::SendOffsets => self.phase = Phase::Offered,

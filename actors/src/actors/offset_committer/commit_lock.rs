@@ -33,8 +33,8 @@ impl Inherited {
 #[derive(Debug, Default)]
 pub(super) struct CommitLock {
     lock: RwLock<()>,
-    /// The drain deadlines of the revocations in progress.
-    flush_deadlines: Mutex<Vec<Instant>>,
+    /// For each revocation in progress, its *drain deadline*: the time at which it stops waiting for queued commits.
+    drain_deadlines: Mutex<Vec<Instant>>,
 }
 
 impl CommitLock {
@@ -42,41 +42,41 @@ impl CommitLock {
     /// release further.
     pub(super) async fn exclusive(&self) -> Option<RwLockWriteGuard<'_, ()>> {
         let guard = self.lock.write().await;
-        if self.is_late() { None } else { Some(guard) }
+        if self.is_past_drain_deadline() { None } else { Some(guard) }
     }
 
     /// Acquires the lock in shared mode. Returns `None` after a drain deadline.
     pub(super) async fn shared(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let guard = self.lock.read().await;
-        if self.is_late() { None } else { Some(guard) }
+        if self.is_past_drain_deadline() { None } else { Some(guard) }
     }
 
     /// Acquires the lock for a final commit, regardless of deadlines.
-    pub(super) async fn for_flush(&self) -> RwLockWriteGuard<'_, ()> {
+    pub(super) async fn for_final_commit(&self) -> RwLockWriteGuard<'_, ()> {
         self.lock.write().await
     }
 
     /// Registers a drain deadline until the guard is dropped.
-    pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline<'_> {
-        lock(&self.flush_deadlines).push(until);
-        FlushDeadline { commit_lock: self, until }
+    pub(super) fn add_drain_deadline(&self, until: Instant) -> DrainDeadlineGuard<'_> {
+        lock(&self.drain_deadlines).push(until);
+        DrainDeadlineGuard { commit_lock: self, until }
     }
 
-    fn is_late(&self) -> bool {
-        let deadlines = lock(&self.flush_deadlines);
+    fn is_past_drain_deadline(&self) -> bool {
+        let deadlines = lock(&self.drain_deadlines);
         deadlines.iter().min().is_some_and(|until| *until <= Instant::now())
     }
 }
 
-/// See [`CommitLock::flush_until`].
-pub(super) struct FlushDeadline<'a> {
+/// Removes a drain deadline from the commit lock when it is dropped.
+pub(super) struct DrainDeadlineGuard<'a> {
     commit_lock: &'a CommitLock,
     until: Instant,
 }
 
-impl Drop for FlushDeadline<'_> {
+impl Drop for DrainDeadlineGuard<'_> {
     fn drop(&mut self) {
-        let mut deadlines = lock(&self.commit_lock.flush_deadlines);
+        let mut deadlines = lock(&self.commit_lock.drain_deadlines);
         if let Some(index) = deadlines.iter().position(|deadline| *deadline == self.until) {
             deadlines.swap_remove(index);
         }

@@ -125,12 +125,13 @@ impl CommitQueue {
 
     /// Makes the final commit of revoked partitions. After `until`, nothing is retried and queued commits fail, but a
     /// request in flight is still awaited.
-    pub(super) async fn flush(&self, claims: Vec<Arc<OwnedPartition>>, until: Instant) {
-        // Both deadlines are registered before the lock is awaited, so that they also limit the commits ahead of this
-        // one.
-        let _queue_deadline = self.commit_lock().flush_until(until);
-        let _retry_deadline = self.stores.kafka.as_ref().map(|kafka| kafka.channel.flush_until(until));
-        let _guard = self.commit_lock().for_flush().await;
+    pub(super) async fn final_commit(&self, claims: Vec<Arc<OwnedPartition>>, until: Instant) {
+        // The lock and the channel both get the drain deadline before the lock is awaited, so that it also limits the
+        // commits ahead of this one.
+        let _lock_deadline = self.commit_lock().add_drain_deadline(until);
+        let _channel_deadline =
+            self.stores.kafka.as_ref().map(|kafka| kafka.channel.add_drain_deadline(until));
+        let _guard = self.commit_lock().for_final_commit().await;
 
         let offsets =
             claims.into_iter().map(|claim| ClaimOffset { offset: claim.committable(), claim }).collect();
@@ -241,7 +242,11 @@ impl CommitQueue {
     ) -> CommitError {
         let text = error.to_string();
         let is_new = self.count_failure(partition, &text);
-        if is_new && self.inherited.cluster.is_news("commit", &text, BURST) {
+
+        // One outage fails many partitions with the same cause, and the first warning stands for them all.
+        let quiet_period = BURST;
+        let deserves_warning = is_new && self.inherited.cluster.is_news("commit", &text, quiet_period);
+        if deserves_warning {
             tracing::warn!(%error, why, "commit failed");
         } else {
             tracing::debug!(%error, why, "commit failed again");

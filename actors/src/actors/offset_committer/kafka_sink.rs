@@ -32,6 +32,7 @@ impl<T: CommitTransport> KafkaSink<T> {
         let commits = &claim.commits;
         let incarnation = commits.incarnation.number();
 
+        // A topic that is merely absent proves no recreation, so the evidence must name its successor.
         let is_due = commits.incarnation.is_outdated()
             && commits.unanswered().is_none()
             && claim.evidence.is_granted()
@@ -58,7 +59,7 @@ impl<T: CommitTransport> KafkaSink<T> {
 }
 
 impl<T: CommitTransport> Sink for KafkaSink<T> {
-    /// The channel chooses the offset when it sends.
+    /// Passes no offset, because the channel chooses one before each attempt.
     fn prove<'a>(&'a self, claim: &'a Arc<OwnedPartition>) -> Write<'a, WriteOutcome> {
         let incarnation = claim.commits.incarnation.number();
         Box::pin(self.write(claim, incarnation, NO_OFFSET, Purpose::Proof))

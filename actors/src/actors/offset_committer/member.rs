@@ -6,6 +6,8 @@
 //! | member of a broker-coordinated group | its member identity | the claim's session lasts, because the broker fences it |
 //! | bridge in the broker group | its member identity and the tag | the ZooKeeper lease is live |
 //! | bridge outside the broker group | generation -1 and the tag | the claim may deliver |
+//!
+//! The *tag* is the fixed metadata that marks an offset as committed by a bridge.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@
 //! the owner have both changed, the partition is lost. In Kafka, the generation fences a write if brokers coordinate
 //! the group, and otherwise only the lease does. Where Kafka expires the offsets of a running group, they are rewritten
 //! every 30 s unless automatic commits run at least once a minute. They are also rewritten to renew the lease of a
-//! broker-coordinated member, and to tag the offsets of a bridge.
+//! broker-coordinated member, and to *tag* the offsets of a bridge, which marks them as a bridge's in their metadata.
 //!
 //! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
 //!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].
@@ -332,14 +332,14 @@ impl Handler<CommitNow> for OffsetCommitter {
     type Result = ResponseFuture<CommitOutcome>;
 
     fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
-        let flushed = flush_output(&what, &self.setup.registry);
+        let output_stored = wait_for_output(&what, &self.setup.registry);
         let commit = self.commit(what, why);
-        Box::pin(flushed.then(|()| commit))
+        Box::pin(output_stored.then(|()| commit))
     }
 }
 
 /// Waits for the output that a requested commit would cover.
-fn flush_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output = ()> + use<> {
+fn wait_for_output(what: &ToCommit, registry: &TopicRegistry) -> impl Future<Output = ()> + use<> {
     let mut claims = Vec::new();
     match what {
         ToCommit::Acknowledged => claims = registry.committable(),
@@ -388,14 +388,14 @@ impl Handler<FlushGeneration> for OffsetCommitter {
         let limit = self.final_commit_limit;
 
         Box::pin(async move {
-            // A flush of no claims still waits for the commits in flight.
+            // A final commit of no claims still waits for the commits in flight.
             let claims = if automatic { flush.partitions } else { Vec::new() };
 
             match limit {
-                None => queue.flush(claims, flush.until).await,
+                None => queue.final_commit(claims, flush.until).await,
                 Some(limit) => {
                     let deadline = flush.until.max(Instant::now() + limit);
-                    let _ = tokio::time::timeout_at(deadline, queue.flush(claims, flush.until)).await;
+                    let _ = tokio::time::timeout_at(deadline, queue.final_commit(claims, flush.until)).await;
                 }
             }
         })

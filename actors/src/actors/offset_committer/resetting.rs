@@ -92,7 +92,7 @@ async fn store_and_apply(
 fn reply_if_obsolete(reset: &CommitReset) -> Option<Result<i64, CommitError>> {
     let claim = &reset.partition;
     let from = reset.instead_of;
-    let now = claim.positions.fetched();
+    let fetched = claim.positions.fetched();
     let refuse = |why: String| Some(Err(not_now(claim, why)));
 
     if claim.gate.is_closed() {
@@ -104,21 +104,22 @@ fn reply_if_obsolete(reset: &CommitReset) -> Option<Result<i64, CommitError>> {
     if claim.positions.has_chunk_in_transit() {
         return refuse("a fetched chunk has not reached its stream yet".to_owned());
     }
-    if now == from {
+    if fetched == from {
         return None;
     }
 
     // Within a deleted topic, a chunk that was in transit has moved the position, and the claim still needs a reset.
     if claim.commits.incarnation.is_outdated() {
         return refuse(format!(
-            "the position in the deleted topic moved from {from} to {now} during the reset"
+            "the position in the deleted topic moved from {from} to {fetched} during the reset"
         ));
     }
 
     // An earlier reset has succeeded.
-    Some(Ok(now))
+    Some(Ok(fetched))
 }
 
+/// The error for a reset that the claim's current state does not allow.
 fn not_now(claim: &OwnedPartition, why: String) -> CommitError {
     CommitError::Store { partition: claim.topic_partition.clone(), why }
 }

@@ -3,6 +3,8 @@
 //! A broker answers heartbeats from memory, even after it has ceased to be the group coordinator. Only an accepted
 //! commit proves the membership, so the lease needs one before the first delivery and regularly afterwards. These
 //! *proofs* bypass the commit lock, because the retries of one failing partition must not stop all the others.
+//!
+//! To *tag* an offset is to commit it to Kafka with the fixed metadata that marks it as a bridge's.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +21,8 @@ use super::{CommitError, OffsetCommitter};
 use crate::data::membership::Membership;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
-/// Breaks exactly-once delivery, to show that a checker notices.
+/// Sends proofs as plain commits, outside the transactions. That breaks exactly-once delivery, to show that a checker
+/// notices.
 #[cfg(feature = "chaos")]
 pub(crate) static PLAIN_PROOFS: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
 

@@ -44,7 +44,7 @@ pub(super) enum Purpose {
     Seek,
     /// Renews the retention of the offset that Kafka already holds.
     Refresh,
-    /// Repeats the stored offset to renew the lease.
+    /// Repeats the stored offset. An accepted commit proves the membership, and so renews the lease.
     Proof,
     /// Stores a stamp without an offset, which tells the next owner that the topic was recreated.
     Recreation,
@@ -117,6 +117,8 @@ impl Stores {
     }
 
     /// Reads the stores. ZooKeeper's offset is read even where it is no longer written, if Kafka has none.
+    ///
+    /// `is_granted` says whether a bridge claims the partition under a grant.
     pub(super) async fn read(
         &self,
         partition: &TopicPartition,
@@ -133,7 +135,8 @@ impl Stores {
             None => self.memory.as_ref().map(|memory| memory.read(partition)).unwrap_or_default(),
         };
         if !self.in_zookeeper && in_kafka.offset.is_none() {
-            position = self.read_zookeeper(partition, topics, true).await?.position;
+            let with_offset = true;
+            position = self.read_zookeeper(partition, topics, with_offset).await?.position;
         }
 
         let stores = match (&self.kafka, self.in_zookeeper) {
@@ -156,6 +159,7 @@ impl Stores {
         Ok(Found { evidence, version, since })
     }
 
+    /// Reads the offset node if `with_offset` is set, and when the topic was recorded if `topics` is.
     async fn read_zookeeper(
         &self,
         partition: &TopicPartition,
@@ -169,7 +173,7 @@ impl Stores {
             (true, Some(nodes)) => zookeeper.read_with_topic(partition, nodes).await,
             (true, None) => Ok(Stored { position: zookeeper.read(partition).await?, since: None }),
             (false, Some(nodes)) => {
-                let since = zookeeper.since(partition, nodes).await?;
+                let since = zookeeper.topic_zxid(partition, nodes).await?;
                 Ok(Stored { position: Position::NONE, since: Some(since) })
             }
             (false, None) => Ok(nothing),

@@ -19,7 +19,7 @@ use crate::data::lease::SessionEpoch;
 use crate::data::registry::{NO_OFFSET, NO_VERSION, OwnedPartition, Position, Unanswered};
 
 /// The number of attempts when other clients write the same node concurrently.
-const ATTEMPTS: usize = 4;
+const MAX_ATTEMPTS: usize = 4;
 
 /// The version of a node that has just been created.
 const FIRST_VERSION: i32 = 0;
@@ -120,7 +120,7 @@ impl ZookeeperStore {
     ) -> Result<Stored, CommitError> {
         // The offset is read first, so that a topic recreated between the reads is detected as newer.
         let OffsetNode { mut position, written_in } = self.read_node(partition).await?;
-        let since = self.since(partition, nodes).await?;
+        let since = self.topic_zxid(partition, nodes).await?;
 
         // Offset 0 skips nothing, and operators store it before they create a topic.
         let may_be_earlier = position.offset != Some(0);
@@ -129,8 +129,8 @@ impl ZookeeperStore {
         Ok(Stored { position, since: Some(since) })
     }
 
-    /// Returns the transaction that recorded the current topic, or 0 if it has no node.
-    pub(super) async fn since(
+    /// Returns the id of the ZooKeeper transaction that recorded the current topic, or 0 if it has no node.
+    pub(super) async fn topic_zxid(
         &self,
         partition: &TopicPartition,
         nodes: TopicNodes,
@@ -199,7 +199,7 @@ impl ZookeeperStore {
         let mut version = commits.offset_version();
         let earlier_unanswered = commits.unanswered();
 
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             if claim.gate.lease_left().is_zero() {
                 return Err(CommitError::Fenced(partition.clone()));
             }

@@ -36,7 +36,7 @@ pub struct DeadLetters {
     collector: Arc<Collector>,
     /// Takes the letters that a caller awaits.
     writer: Slot<DeadLetterWriter>,
-    /// No member has introduced the collector to the writer.
+    /// The handle was made without a member, so it must itself add its collector to the sources of the writer.
     is_standalone: bool,
     wait: LetterWait,
     group: Arc<str>,
@@ -46,7 +46,9 @@ pub struct DeadLetters {
 impl DeadLetters {
     /// Creates a handle whose dead letters carry the given group and consumer id.
     pub fn new(writer: Slot<DeadLetterWriter>, group: &str, consumer_id: &str) -> Self {
-        let collector = Collector::new(writer.clone(), Duration::ZERO, usize::MAX);
+        let linger = Duration::ZERO;
+        let max_bytes = usize::MAX;
+        let collector = Collector::new(writer.clone(), linger, max_bytes);
         Self {
             collector,
             writer,
@@ -144,8 +146,9 @@ impl DeadLetters {
 
 /// The record as it was first consumed, with the attempts that it had before its current topic.
 fn original(record: &Record, is_retried: bool) -> DeadLetter {
+    let no_timestamp = None;
     if is_retried
-        && let Some(stored) = letters::read(record.key(), record.value(), None, record.headers())
+        && let Some(stored) = letters::read(record.key(), record.value(), no_timestamp, record.headers())
         && stored.format == LetterFormat::Spring
     {
         return stored.letter;

@@ -1,4 +1,4 @@
-//! Encodes a dead letter as a record, and writes one that is no output of a claim.
+//! Encodes a dead letter as a record, and writes the letters that a caller awaits instead of staging them in an outbox.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const MAX_ATTEMPTS: u32 = 4;
 pub(crate) struct Route {
     pub(crate) topic: Arc<str>,
     pub(crate) format: LetterFormat,
-    /// Set if `topic` is a retry topic.
+    /// How long the record waits before its retry. Set if `topic` is a retry topic.
     pub(crate) delay: Option<Duration>,
     /// The subscription's first retry topic.
     pub(crate) first_retry: Option<Arc<str>>,
@@ -163,7 +163,7 @@ impl Handler<AddSource> for Writer {
     type Result = ();
 
     fn handle(&mut self, AddSource(source): AddSource, _: &mut Self::Context) {
-        if !self.setup.sources.iter().any(|known| Arc::ptr_eq(known, &source)) {
+        if !self.setup.sources.iter().any(|present| Arc::ptr_eq(present, &source)) {
             self.setup.sources.push(source);
         }
     }

@@ -1,6 +1,9 @@
 //! Brings the output, the dead letters and the retries of claims from their outboxes to a writer.
 //!
 //! The collector takes a claim's records only under its lease, and drops what is unsent when the claim ends.
+//!
+//! A [`Ticket`] names a record by its *sender* and its number. An outbox gets its sender when it is *bound* to the
+//! collector. An *orphan* is a record that is still in the producer after its claim has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};

@@ -13,6 +13,9 @@ use super::OutputStatus;
 use crate::base::clock;
 use crate::clients::brokers::{BrokerAddress, Cluster, MEMORY};
 
+/// A topic's failure is logged again only after its cause has not occurred for this long.
+pub(super) const QUIET_PERIOD: Duration = MEMORY;
+
 /// The producer and its counters. The writer shares them with its sources and with the status, behind one lock.
 pub(crate) struct WriterState {
     pub(crate) producer: Producer,
@@ -24,6 +27,7 @@ pub(crate) struct WriterState {
     /// The topic of the last error.
     failing_topic: Arc<str>,
     pub(crate) status: OutputStatus,
+    /// The dead-letter section of the member's status.
     pub(crate) letters: DeadLetters,
 }
 
@@ -53,6 +57,7 @@ impl WriterState {
         }
     }
 
+    /// Counts a stored batch, and clears the last error if that was of the same topic.
     pub(super) fn stored(&mut self, batch: &Batch, topic: &str) {
         self.status.records += batch.tickets().len() as u64;
         self.status.bytes += batch.bytes() as u64;
@@ -62,6 +67,7 @@ impl WriterState {
         }
     }
 
+    /// Counts a failed attempt, and makes it the last error.
     pub(super) fn failed(&mut self, topic: &Arc<str>, problem: &OutputProblem) {
         self.status.failures += 1;
         self.status.last_error = Some(format!("cannot write to topic {topic}: {problem}"));
@@ -73,7 +79,8 @@ impl WriterState {
         // A new cluster gives this answer to the first request for a producer id.
         let is_loading =
             matches!(problem, OutputProblem::Refused { error: ErrorCode::CoordinatorLoadInProgress, .. });
-        if !is_loading && self.cluster.is_news(topic, &problem.to_string(), MEMORY) {
+        let deserves_warning = !is_loading && self.cluster.is_news(topic, &problem.to_string(), QUIET_PERIOD);
+        if deserves_warning {
             tracing::warn!(%topic, why = %problem, "output is not stored yet; retrying");
         }
     }
@@ -89,7 +96,8 @@ impl WriterState {
     }
 
     pub(crate) fn letter_failed(&mut self, topic: &str, error: String) {
-        if self.cluster.is_news(topic, &error, MEMORY) {
+        let deserves_log = self.cluster.is_news(topic, &error, QUIET_PERIOD);
+        if deserves_log {
             tracing::error!(%error, "a dead letter could not be written; retrying");
         }
 

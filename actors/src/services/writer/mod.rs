@@ -1,7 +1,8 @@
 //! # Writer: produces the records of its sources
 //!
 //! The decisions are those of [`Producer`]. This actor supplies its timers and connections. Every request has `acks=all`,
-//! and none creates a topic.
+//! and none creates a topic. A *letter* is a failed record on its way to a dead-letter or retry topic. The *linger* is
+//! the time for which new records wait, so that later ones can share their request.
 //!
 //! | Writer of | [Sources](Source) |
 //! |---|---|
@@ -44,6 +45,7 @@ pub use buffer::{Delivery, Written};
 pub(crate) use collector::{Collector, REVIEW_INTERVAL};
 use error::Failed;
 pub use error::{OutputError, Undelivered};
+use ledger::QUIET_PERIOD;
 pub(crate) use ledger::WriterState;
 pub use output::Output;
 #[cfg(feature = "share")]
@@ -58,7 +60,7 @@ use crate::base::mailbox::Address;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
-use crate::clients::brokers::{ClusterClient, MEMORY, Topics};
+use crate::clients::brokers::{ClusterClient, Topics};
 
 /// Stops the writer. Records that are not stored yet may be lost.
 #[derive(Clone, Copy, Debug, Message)]
@@ -144,7 +146,8 @@ impl WriterSetup {
     pub(crate) fn stop(&self, why: &'static str) {
         if let Some(buffer) = &self.buffer {
             buffer.close(OutputProblem::NotRunning);
-            buffer.give_up(&mut lock(&self.state), u64::MAX, why);
+            let all_records = u64::MAX;
+            buffer.give_up(&mut lock(&self.state), all_records, why);
         }
 
         self.slot.do_send(Stop);
@@ -259,6 +262,7 @@ impl Writer {
         }
     }
 
+    /// Performs the producer's due effects, and schedules the next poll and collection.
     fn poll(&mut self, ctx: &mut Context<Self>) {
         self.is_poll_scheduled = false;
         let state = Arc::clone(&self.setup.state);
@@ -336,7 +340,9 @@ impl Writer {
                     }
                 }
                 Effect::Uncompressed(topic) => {
-                    if self.setup.client.cluster.is_news(&topic, "compression", MEMORY) {
+                    let deserves_warning =
+                        self.setup.client.cluster.is_news(&topic, "compression", QUIET_PERIOD);
+                    if deserves_warning {
                         tracing::warn!(%topic, "the broker refuses compressed records, and gets them uncompressed; check compression.type");
                     }
                 }
@@ -355,7 +361,8 @@ impl Writer {
     }
 
     fn look_up(&self, topics: Topics, ctx: &mut Context<Self>) {
-        let lookup = self.setup.client.clone().leaders(topics.clone(), BTreeSet::new());
+        let brokers_to_ask_last = BTreeSet::new();
+        let lookup = self.setup.client.clone().leaders(topics.clone(), brokers_to_ask_last);
 
         ctx.spawn(lookup.into_actor(self).map(move |found, this, ctx| {
             this.update(ctx, |state, _| {
@@ -369,6 +376,7 @@ impl Writer {
         }));
     }
 
+    /// Requests a producer id, and passes the answer to the producer.
     fn identify(&self, ctx: &mut Context<Self>) {
         let request = requests::identify(self.setup.client.clone());
 

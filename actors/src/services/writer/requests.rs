@@ -60,8 +60,9 @@ pub(super) enum ProducerIdAnswer {
 pub(super) async fn identify(client: ClusterClient) -> Result<ProducerIdAnswer, Problem> {
     // Yields `None` if the broker does not know the request.
     let request = |mut connection: Connection| async move {
+        let no_transactional_id = None;
         match connection.version_of::<InitProducerIdRequest>() {
-            Ok(_) => connection.call(&InitProducerIdRequest(None)).await.map(Some),
+            Ok(_) => connection.call(&InitProducerIdRequest(no_transactional_id)).await.map(Some),
             Err(_) => Ok(None),
         }
     };
@@ -105,10 +106,10 @@ pub(super) async fn identify(client: ClusterClient) -> Result<ProducerIdAnswer, 
 
 /// A request whose outcomes are not reported yet.
 struct UnansweredRequest {
-    /// `None` if no batch could be sent.
+    /// The request's correlation id; `None` if no batch could be sent.
     id: Option<i32>,
     batches: Vec<RequestedBatch>,
-    /// Counts the time until the response.
+    /// Counts the time until the response in the actor's meter.
     _request: Stay,
 }
 
@@ -213,8 +214,9 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
             encoded.clone().filter_map(|(partition, parts)| Some((partition, parts.ok()?))).collect();
 
         let sent = if magic_of(version) < 2 && batches.iter().any(|sending| sending.has_sequences) {
-            // The partition has stored sequences, so lost connections have misled the negotiation of versions. Writing
-            // without the sequences could duplicate a batch. The error of this call ends the connection instead.
+            // This version has no sequences, but the partition has stored batches with them. So the broker only looks old,
+            // because lost connections have misled the negotiation of versions. Writing without the sequences could
+            // duplicate a batch. Asking for a request that old brokers lack yields an error, which ends the connection.
             connection.version_of::<InitProducerIdRequest>().map(|_| None)
         } else if to_send.is_empty() {
             Ok(None)
@@ -269,7 +271,9 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
             Err(problem @ Problem::Unverified { .. }) => Outcome::Stale(problem),
             Err(problem) => Outcome::Failed(problem),
         });
-        (self.answered)(outcomes.collect(), connection.deaf_for());
+        let outcomes = outcomes.collect();
+        let throttle = connection.deaf_for();
+        (self.answered)(outcomes, throttle);
     }
 }
 
@@ -285,8 +289,9 @@ fn problem_of_batch(
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Problem::TooLarge { bytes, error },
         // Brokers before 2.4 report an invalid record as corrupt.
         ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp | ErrorCode::CorruptMessage => {
-            let usual = "check the record's timestamp, and that it has a key if the topic is compacted";
-            let why = message.unwrap_or(usual).to_owned();
+            let usual_causes =
+                "check the record's timestamp, and that it has a key if the topic is compacted";
+            let why = message.unwrap_or(usual_causes).to_owned();
             Problem::Rejected { broker: broker.to_owned(), error, why }
         }
         // Kafka gives a failed verification this code, because old clients retry it.

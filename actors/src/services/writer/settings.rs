@@ -21,7 +21,8 @@ impl Settings {
         Self { partitioner: Partitioner::default(), codec, backoff, batch_bytes: BATCH_BYTES }
     }
 
-    /// Validates the properties that a configuration may also hold for another producer.
+    /// Reads the settings. Fails if `compression.type` or `partitioner` is invalid: a configuration may hold those for
+    /// another producer, so they are validated here.
     pub(crate) fn of(config: &ConsumerConfig) -> Result<Self, String> {
         Ok(Self {
             codec: codec(config)?,
@@ -31,7 +32,8 @@ impl Settings {
         })
     }
 
-    /// For a member without an `Output`, which must start whatever those properties say.
+    /// The settings of a member without an `Output`. It must start even if `compression.type` or `partitioner` is
+    /// invalid, so those fall back to their defaults.
     pub(crate) fn for_letters(config: &ConsumerConfig) -> Self {
         Self {
             partitioner: partitioner(config).unwrap_or_default(),
@@ -55,9 +57,9 @@ fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, String> {
 fn codec(config: &ConsumerConfig) -> Result<Compression, String> {
     let name = config.compression_type.trim();
     let mut codecs = (0..).map_while(|number| Compression::from_attributes(number).ok());
-    let named = codecs.find(|codec| codec.to_string().eq_ignore_ascii_case(name));
+    let configured = codecs.find(|codec| codec.to_string().eq_ignore_ascii_case(name));
 
-    match named {
+    match configured {
         // Compressing nothing shows whether the codec is part of this build.
         Some(codec) if codec == Compression::None || compress(codec, &[]).is_some() => Ok(codec),
         Some(codec) => Err(format!("compression.type: {}", CompressionError::NotBuilt(codec))),

@@ -39,7 +39,8 @@ impl Task {
                 Some(failure) => Err(failure),
                 None => {
                     let limit = self.time_to_connect(&jobs, &role);
-                    self.coordinator.open(None, limit).await
+                    let no_required_broker = None;
+                    self.coordinator.open(no_required_broker, limit).await
                 }
             };
 
@@ -54,12 +55,12 @@ impl Task {
                 Err(failure) => Err(failure),
             };
 
-            if self.stamps && answered.as_ref().is_ok_and(Outcomes::has_too_much_metadata) {
+            if self.sends_stamps && answered.as_ref().is_ok_and(Outcomes::has_too_much_metadata) {
                 tracing::warn!(
                     "the broker's offset.metadata.max.bytes leaves no room for the stamp of an offset; commits go \
                      without it, so the next owner cannot detect an added partition or a recreated topic"
                 );
-                self.stamps = false;
+                self.sends_stamps = false;
                 for job in jobs {
                     self.commits.push(job);
                 }
@@ -79,7 +80,7 @@ impl Task {
         is_sent: bool,
     ) {
         let is_unanswered = is_sent && answered.is_err();
-        let policy = self.retry_policy(self.flush_until());
+        let policy = self.retry_policy(self.drain_deadline());
         let mut result_of = self.end_attempt(answered, OffsetAccess::CommitToKafka);
 
         self.commits.settle(jobs, policy, |job| {
@@ -106,16 +107,16 @@ impl Task {
     /// Sends one request, and reports the response to the group session if the request carried a member identity.
     async fn send_commit(&mut self, jobs: &[CommitJob], role: &Role) -> Result<Outcomes<()>, FailedAttempt> {
         for job in jobs {
-            job.detail.sending();
+            job.detail.note_sending();
         }
-        let request = requests::commit(Arc::clone(&self.settings.group), jobs, role, self.stamps);
+        let request = requests::commit(Arc::clone(&self.settings.group), jobs, role, self.sends_stamps);
 
         let (Some(identity), Some(member)) = (role.identity(), self.member.clone()) else {
             let response = self.ask_while_allowed(&request, jobs, self.settings.timeout()).await?;
             return Ok(requests::committed(response, role));
         };
 
-        // A later response could not renew the lease.
+        // A response that took longer than this could not renew the lease.
         let limit = self.settings.timeout().min(identity.session_timeout * 2 / 3);
         let sent_on_lease_clock = BootInstant::now();
         let sent = Instant::now();
@@ -148,7 +149,7 @@ impl Task {
     /// The connect timeout for a commit, capped by the lease and the drain deadline.
     fn time_to_connect(&self, jobs: &[CommitJob], role: &Role) -> Duration {
         let limit = time_left(jobs, role).min(self.settings.timeout());
-        let Some(drain_deadline) = self.flush_until() else { return limit };
+        let Some(drain_deadline) = self.drain_deadline() else { return limit };
 
         let drain_left = drain_deadline.saturating_duration_since(Instant::now());
         limit.min(drain_left.max(MIN_CONNECT_TIMEOUT))
@@ -206,7 +207,7 @@ fn prepare_all(jobs: Vec<CommitJob>, role: &Role) -> Vec<CommitJob> {
     prepared
 }
 
-/// Ends the retries that only a reset or a seek needs.
+/// Turns a failed attempt into the result of its job. Two kinds of failure are retried only for a reset or a seek.
 fn result_of_failure(commit: &Commit, failure: FailedAttempt) -> Result<WriteOutcome, FailedAttempt> {
     if commit.repositions() {
         return Err(failure);

@@ -23,10 +23,11 @@ pub(super) struct GroupCoordinator {
     broker: Option<BrokerAddress>,
     /// Held from [`Self::open`] to [`Self::release`].
     connection: Option<Connection>,
-    /// Whether the attempt before this one kept its coordinator. Only then is a lost connection retried at once.
-    has_served: bool,
+    /// Whether the previous attempt connected to a coordinator and did not [leave](Self::leave) it. Only then is a lost
+    /// connection retried at once, so that a second such failure in a row backs off.
+    had_coordinator: bool,
     /// The last coordinator that was connected, for messages.
-    last: Option<String>,
+    last_connected: Option<String>,
     /// No attempt is made before this time.
     pub(super) backoff_until: Instant,
     /// For the status: the coordinator's address, unless the last attempt lost it.
@@ -48,8 +49,8 @@ impl GroupCoordinator {
             client: ClusterClient::new(cluster, options),
             broker: None,
             connection: None,
-            has_served: false,
-            last: None,
+            had_coordinator: false,
+            last_connected: None,
             backoff_until: Instant::now(),
             address,
         }
@@ -69,7 +70,7 @@ impl GroupCoordinator {
     /// Ends an attempt, and returns a description of its broker.
     pub(super) fn release(&mut self) -> String {
         self.connection = None;
-        match (&self.broker, &self.last) {
+        match (&self.broker, &self.last_connected) {
             (Some(broker), _) => format!("coordinator {}", broker.address()),
             (None, Some(last)) => format!("last known coordinator {last}"),
             (None, None) => "coordinator not found yet".to_owned(),
@@ -82,11 +83,12 @@ impl GroupCoordinator {
         required: Option<BrokerAddress>,
         limit: Duration,
     ) -> Result<(), FailedAttempt> {
-        self.has_served = lock(&self.address).is_some();
+        self.had_coordinator = lock(&self.address).is_some();
         self.broker = required;
         self.connection = None;
 
-        let connected = timeout(limit, Box::pin(self.connect())).await.unwrap_or_else(|_| Err(unreached()));
+        let connected =
+            timeout(limit, Box::pin(self.connect())).await.unwrap_or_else(|_| Err(connect_timeout()));
         let connection = match connected {
             Ok(connection) => connection,
             Err(failure) => {
@@ -96,18 +98,21 @@ impl GroupCoordinator {
         };
 
         let address = Some(connection.address().to_owned());
-        if self.last != address {
-            tracing::info!(group = %self.group, coordinator = connection.address(), old = ?self.last, "connected to the group coordinator that stores the offsets");
+        if self.last_connected != address {
+            tracing::info!(group = %self.group, coordinator = connection.address(), old = ?self.last_connected, "connected to the group coordinator that stores the offsets");
         }
 
-        self.last.clone_from(&address);
+        self.last_connected.clone_from(&address);
         *lock(&self.address) = address;
         self.connection = Some(connection);
         Ok(())
     }
 
     fn connect_failed(&mut self, FailedAttempt { why, retry }: &FailedAttempt) {
-        if *retry != Retry::AtOnce && self.client.cluster.is_news("coordinator", why, MEMORY) {
+        let quiet_period = MEMORY;
+        let deserves_warning =
+            *retry != Retry::AtOnce && self.client.cluster.is_news("coordinator", why, quiet_period);
+        if deserves_warning {
             tracing::warn!(group = %self.group, why, "cannot reach the group coordinator that stores the offsets");
         }
         self.leave(*retry);
@@ -120,7 +125,7 @@ impl GroupCoordinator {
         };
 
         // A coordinator that served the last attempt may have stopped since, and its successor may be ready.
-        let retry = if self.has_served { Retry::AtOnce } else { Retry::Later };
+        let retry = if self.had_coordinator { Retry::AtOnce } else { Retry::Later };
 
         let broker = self.broker.insert(broker);
         let connected = self.client.connect(broker).await;
@@ -131,6 +136,7 @@ impl GroupCoordinator {
         CoordinatorKey::Group(Arc::clone(&self.group))
     }
 
+    /// The failure of a coordinator lookup. It is retried unless a broker has refused it with a fatal error.
     fn not_found(&self, errors: Unanswered) -> FailedAttempt {
         let Some((address, error)) = errors.refusal() else { return FailedAttempt::later(errors.into()) };
 
@@ -152,7 +158,7 @@ impl GroupCoordinator {
         };
 
         let retry =
-            if self.has_served && connection.was_stale(&error) { Retry::AtOnce } else { Retry::Later };
+            if self.had_coordinator && connection.was_stale(&error) { Retry::AtOnce } else { Retry::Later };
         self.leave(retry);
         Err(FailedAttempt { why: error.problem.to_string(), retry })
     }
@@ -187,7 +193,7 @@ impl GroupCoordinator {
 }
 
 /// The connect timeout error. It omits the varying time limit, so that repeats are logged only once.
-fn unreached() -> FailedAttempt {
+fn connect_timeout() -> FailedAttempt {
     let why = "offsets.channel.socket.timeout.ms, or less during a rebalance or near the end of the lease";
     FailedAttempt::later(format!("not reached in time ({why})"))
 }

@@ -27,7 +27,7 @@ const MIN_REBALANCE_WAIT: Duration = Duration::from_secs(1);
 /// margin.
 const UNSTABLE_WAIT: Duration = Duration::from_secs(25);
 
-/// The shortest delay before such a read is repeated.
+/// The shortest delay before a read that has met an open transaction is repeated.
 const MIN_UNSTABLE_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The transaction that offsets are committed in.
@@ -53,8 +53,8 @@ pub(in crate::actors::offset_committer) struct Commit {
     /// The incarnation of the topic that `offset` belongs to. If the topic is recreated while the commit is queued, an
     /// offset of 500 would skip the first 500 records of the new log.
     incarnation: u64,
-    /// What a refresh writes back unchanged.
-    pub(super) kept: Option<InKafka>,
+    /// For a refresh of the offset that Kafka holds: what was read, so that its metadata and leader epoch stay the same.
+    pub(super) unchanged: Option<InKafka>,
     /// Identifies the topic in the metadata of the commit. Set before each attempt.
     pub(super) stamp: Option<Stamp>,
 }
@@ -72,7 +72,7 @@ impl Commit {
             purpose,
             transaction: None,
             incarnation,
-            kept: None,
+            unchanged: None,
             stamp: None,
         }
     }
@@ -81,14 +81,14 @@ impl Commit {
         Self { transaction: Some(Arc::clone(transaction)), ..self }
     }
 
-    pub(in crate::actors::offset_committer) fn keeping(self, kept: Option<InKafka>) -> Self {
-        Self { kept, ..self }
+    pub(in crate::actors::offset_committer) fn keeping(self, unchanged: Option<InKafka>) -> Self {
+        Self { unchanged, ..self }
     }
 
     /// The leader epoch of the record before the offset.
     pub(super) fn epoch(&self) -> Option<i32> {
-        match (&self.kept, self.purpose) {
-            (Some(kept), _) => kept.epoch,
+        match (&self.unchanged, self.purpose) {
+            (Some(stored), _) => stored.epoch,
             (None, Purpose::Reset { .. }) => self.claim.evidence.epoch_of_reset(self.offset),
             (None, Purpose::Seek) => None,
             (None, _) => self.claim.evidence.epoch_before(self.offset),
@@ -96,7 +96,7 @@ impl Commit {
     }
 
     /// Records that an ordinary commit may be stored from now on, so that later commits do not write less.
-    pub(super) fn sending(&self) {
+    pub(super) fn note_sending(&self) {
         if self.purpose == Purpose::Commit && self.transaction.is_none() {
             self.claim.commits.sending_to_kafka(self.offset);
         }
@@ -153,7 +153,8 @@ impl Commit {
 
 /// The offset that a proof of the membership can send for `claim` right now, or `None` if the claim is unsuitable.
 ///
-/// Proofs bypass the commit lock, so this offset must move nothing.
+/// A proof is a commit whose purpose is to renew the lease. It bypasses the commit lock, so it must not change where the
+/// next owner starts.
 pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) -> Option<i64> {
     let commits = &claim.commits;
 
@@ -185,7 +186,7 @@ pub(in crate::actors::offset_committer) fn proof_offset(claim: &OwnedPartition) 
     (stored >= 0).then_some(stored)
 }
 
-/// A pending read or commit for one partition.
+/// A pending read or commit for one partition. `D` is what its request needs besides the partition, and `T` its result.
 pub(super) struct Job<D, T> {
     pub(super) partition: TopicPartition,
     pub(super) detail: D,
@@ -194,7 +195,7 @@ pub(super) struct Job<D, T> {
     failures: u32,
     /// The earliest time of the next attempt.
     due: Instant,
-    /// When the group coordinator first refused the job because of the group's state.
+    /// Set while the job waits for a rebalance, a join or the end of an open transaction: when that wait began.
     refused_since: Option<Instant>,
     last_error: String,
 }
@@ -247,7 +248,7 @@ pub(super) struct RetryPolicy {
     pub(super) max_retries: u32,
     pub(super) backoff: Duration,
     /// The earliest drain deadline, if it applies to these jobs.
-    pub(super) until: Option<Instant>,
+    pub(super) drain_deadline: Option<Instant>,
 }
 
 /// Reads an offset.
@@ -380,7 +381,7 @@ impl<D, T> Queue<D, T> {
             Retry::Rebalanced(limit) => {
                 let since = *job.refused_since.get_or_insert(now);
                 let mut end = since + limit;
-                if let Some(drain_deadline) = policy.until {
+                if let Some(drain_deadline) = policy.drain_deadline {
                     // A slow handler may have used up the drain time before the first attempt.
                     end = end.min(drain_deadline.max(since + MIN_REBALANCE_WAIT));
                 }
@@ -396,7 +397,7 @@ impl<D, T> Queue<D, T> {
                 job.failures += 1;
                 job.due = now + policy.backoff;
 
-                let is_too_late = policy.until.is_some_and(|until| job.due > until);
+                let is_too_late = policy.drain_deadline.is_some_and(|until| job.due > until);
                 if job.failures > policy.max_retries || is_too_late {
                     return job.fail(why);
                 }

@@ -14,8 +14,8 @@
 //!   that. After a release it would rewind the next owner instead, unless its generation fences it. So commits are sent
 //!   and awaited only while their claims [allow it](super::member), and a release waits for them. A timeout resets the
 //!   connection, so that the kernel does not deliver the request when the network recovers.
-//! - While partitions are being revoked ([`OffsetsChannel::flush_until`]), all commit retries end at the drain
-//!   deadline. A commit in flight is awaited, but a read is cancelled.
+//! - While partitions are being revoked ([`OffsetsChannel::add_drain_deadline`]), all commit retries end at the
+//!   drain deadline. A commit in flight is awaited, but a read is cancelled.
 //!
 //! ## Delays when the group coordinator is unavailable
 //! An *attempt* connects and awaits the response, each for up to `offsets.channel.socket.timeout.ms` (10 s), and for a
@@ -99,9 +99,9 @@ enum Command {
     Read(ReadJob),
     Commit(CommitJob),
     /// Adds a deadline for commit retries, because partitions are being revoked.
-    Flushing(Instant),
-    /// Removes that deadline.
-    Flushed(Instant),
+    AddDrainDeadline(Instant),
+    /// Removes a deadline, because its final commit has ended.
+    RemoveDrainDeadline(Instant),
 }
 
 /// A commit with a member identity that the group coordinator has accepted.
@@ -172,9 +172,9 @@ impl OffsetsChannel {
     }
 
     /// Limits commit retries to `until` while the guard is held, because other members are waiting for partitions.
-    pub(super) fn flush_until(&self, until: Instant) -> FlushDeadline {
-        self.send(Command::Flushing(until));
-        FlushDeadline { channel: self.clone(), until }
+    pub(super) fn add_drain_deadline(&self, until: Instant) -> DrainDeadlineGuard {
+        self.send(Command::AddDrainDeadline(until));
+        DrainDeadlineGuard { channel: self.clone(), until }
     }
 
     fn send(&self, command: Command) {
@@ -183,14 +183,14 @@ impl OffsetsChannel {
     }
 }
 
-/// See [`OffsetsChannel::flush_until`].
-pub(super) struct FlushDeadline {
+/// Removes a drain deadline from the channel when it is dropped.
+pub(super) struct DrainDeadlineGuard {
     channel: OffsetsChannel,
     until: Instant,
 }
 
-impl Drop for FlushDeadline {
+impl Drop for DrainDeadlineGuard {
     fn drop(&mut self) {
-        self.channel.send(Command::Flushed(self.until));
+        self.channel.send(Command::RemoveDrainDeadline(self.until));
     }
 }

@@ -29,6 +29,7 @@ pub(super) struct Outcomes<T> {
     by_partition: OrderedMap<TopicPartition, Result<T, ErrorCode>>,
     /// The top-level error code.
     error: ErrorCode,
+    /// The permission that the request needs, which the message of an authorization error names.
     acl: Acl,
     /// How to retry errors that are caused by the state of the broker group.
     on_rebalance: Retry,
@@ -39,10 +40,10 @@ impl<T> Outcomes<T> {
     pub(super) fn coordinator_is_lost(&self) -> bool {
         // A former coordinator that is cut off from its cluster times out waiting for replicas. A member that stayed
         // with it would lose its lease.
-        let is_member = matches!(self.on_rebalance, Retry::Rebalanced(_));
+        let has_member_identity = matches!(self.on_rebalance, Retry::Rebalanced(_));
         let means_lost = |error: &ErrorCode| {
             error.disposition() == Disposition::Reconnect
-                || (is_member && *error == ErrorCode::RequestTimedOut)
+                || (has_member_identity && *error == ErrorCode::RequestTimedOut)
         };
 
         let errors = self.by_partition.values().filter_map(|outcome| outcome.as_ref().err());
@@ -139,16 +140,21 @@ pub(super) fn split(group: &str, jobs: Vec<CommitJob>) -> Vec<Vec<CommitJob>> {
     requests
 }
 
-/// Builds an OffsetCommit request. `stamps` says whether the metadata of its offsets may hold their stamps.
-pub(super) fn commit(group: Arc<str>, jobs: &[CommitJob], role: &Role, stamps: bool) -> MemberCommitRequest {
-    // Earlier releases recognise a bridge's commit only if the tag is all of its metadata.
+/// Builds an OffsetCommit request. With `sends_stamps`, the metadata of its offsets may hold their stamps.
+pub(super) fn commit(
+    group: Arc<str>,
+    jobs: &[CommitJob],
+    role: &Role,
+    sends_stamps: bool,
+) -> MemberCommitRequest {
+    // The tag marks a commit as a bridge's. Earlier releases recognise it only if it is all of the metadata.
     let unstamped = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
 
     let mut topics: OrderedMap<Arc<str>, Vec<CommitPartition>> = OrderedMap::new();
     for Job { partition: TopicPartition { topic, partition }, detail, .. } in jobs {
-        let metadata = match (&detail.kept, detail.stamp) {
-            (Some(kept), _) => Arc::clone(&kept.metadata),
-            (None, Some(stamp)) if stamps => stamp.to_string().into(),
+        let metadata = match (&detail.unchanged, detail.stamp) {
+            (Some(stored), _) => Arc::clone(&stored.metadata),
+            (None, Some(stamp)) if sends_stamps => stamp.to_string().into(),
             (None, _) => Arc::clone(&unstamped),
         };
         let entry = CommitPartition { partition: *partition, offset: detail.offset, metadata };
@@ -188,6 +194,7 @@ pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes
     Outcomes { by_partition: outcomes.collect_tree(), error: ErrorCode::None, acl: Acl::Read, on_rebalance }
 }
 
+/// Builds an OffsetFetch request.
 pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
     let mut topics: OrderedMap<Arc<str>, Vec<i32>> = OrderedMap::new();
     for Job { partition: TopicPartition { topic, partition }, .. } in jobs {
@@ -196,6 +203,7 @@ pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
     OffsetFetchRequest { group, topics: Some(topics.into_iter().collect()) }
 }
 
+/// Splits an OffsetFetch response by partition.
 pub(super) fn fetched(response: OffsetFetchResponse) -> Outcomes<InKafka> {
     let outcomes = response.topics.into_iter().flat_map(|topic| {
         let name = topic.topic;

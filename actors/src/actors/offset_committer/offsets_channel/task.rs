@@ -1,4 +1,7 @@
 //! The channel's task: queues commands and sends the due jobs, one request at a time.
+//!
+//! A *drain deadline* is the time at which a revocation stops retrying commits, because other members are waiting for
+//! its partitions. Revocations can overlap, and the earliest deadline applies.
 
 use std::future::pending;
 use std::ops::ControlFlow;
@@ -39,17 +42,19 @@ pub(super) struct Task {
     cluster: Arc<Cluster>,
     brokers: watch::Receiver<Vec<BrokerAddress>>,
     pub(super) settings: ChannelSettings,
+    /// `None` in a ZooKeeper group.
     pub(super) member: Option<GroupMember>,
     pub(super) identities: Identities,
     pub(super) last_accepted: Arc<Mutex<Option<AcceptedCommit>>>,
+    /// Whether a read has shown that the offsets do not expire while the group has members. The handles share this.
     keeps_offsets: Arc<AtomicBool>,
     /// Whether commits carry a stamp: not those of a bridge, and none after the broker has refused one as too large.
-    pub(super) stamps: bool,
+    pub(super) sends_stamps: bool,
     pub(super) coordinator: GroupCoordinator,
     reads: Queue<(), InKafka>,
     pub(super) commits: Queue<Commit, WriteOutcome>,
-    /// The retry deadlines of the revocations in progress.
-    flush_deadlines: Vec<Instant>,
+    /// The drain deadlines of the revocations in progress.
+    drain_deadlines: Vec<Instant>,
 }
 
 impl Task {
@@ -67,13 +72,13 @@ impl Task {
             coordinator: GroupCoordinator::new(&settings, cluster, Arc::clone(&handle.coordinator)),
             last_accepted: Arc::clone(&handle.last_accepted),
             keeps_offsets: Arc::clone(&handle.keeps_offsets),
-            stamps: member.as_ref().is_none_or(|member| !member.bridge),
+            sends_stamps: member.as_ref().is_none_or(|member| !member.bridge),
             identities: member.as_ref().map(|member| member.membership.watch()),
             member,
             settings,
             reads: Queue::default(),
             commits: Queue::default(),
-            flush_deadlines: Vec::new(),
+            drain_deadlines: Vec::new(),
         }
     }
 
@@ -89,7 +94,7 @@ impl Task {
             }
 
             // Revocations do not wait for reads.
-            if reads_first && self.flush_until().is_none() {
+            if reads_first && self.drain_deadline().is_none() {
                 self.read_due().await;
             }
             reads_first = false;
@@ -129,13 +134,13 @@ impl Task {
         match command {
             Command::Read(read) => self.reads.push(read),
             Command::Commit(commit) => self.commits.push(commit),
-            Command::Flushing(until) => {
-                self.flush_deadlines.push(until);
+            Command::AddDrainDeadline(until) => {
+                self.drain_deadlines.push(until);
                 self.commits.abandon_after(until);
             }
-            Command::Flushed(until) => {
-                if let Some(index) = self.flush_deadlines.iter().position(|deadline| *deadline == until) {
-                    self.flush_deadlines.swap_remove(index);
+            Command::RemoveDrainDeadline(until) => {
+                if let Some(index) = self.drain_deadlines.iter().position(|deadline| *deadline == until) {
+                    self.drain_deadlines.swap_remove(index);
                 }
             }
         }
@@ -144,12 +149,12 @@ impl Task {
     /// The end of the backoff, capped by the earliest drain deadline.
     fn backoff_until(&self) -> Instant {
         let backoff = self.coordinator.backoff_until;
-        self.flush_until().map_or(backoff, |until| backoff.min(until))
+        self.drain_deadline().map_or(backoff, |until| backoff.min(until))
     }
 
     /// The earliest drain deadline, if partitions are being revoked.
-    pub(super) fn flush_until(&self) -> Option<Instant> {
-        self.flush_deadlines.iter().min().copied()
+    pub(super) fn drain_deadline(&self) -> Option<Instant> {
+        self.drain_deadlines.iter().min().copied()
     }
 
     fn is_backing_off(&self) -> bool {
@@ -168,29 +173,34 @@ impl Task {
         // The read asks for stable offsets. The previous owner may have sent 50 in a transaction that is still open,
         // and starting at the older 40 would repeat its output if it commits.
         let request = StableOffsetFetchRequest(requests::fetch(Arc::clone(&self.settings.group), &due));
-        let answered = self.ask_unless_flushing(&request).await;
+        let answered = self.ask_until_drain_deadline(&request).await;
 
         if let Some(connection) = self.coordinator.connection()
             && let Ok(version) = connection.version_of::<StableOffsetFetchRequest>()
         {
-            let is_member = self.member.as_ref().is_some_and(|member| !member.bridge);
-            self.keeps_offsets.store(is_member && version >= KEEPS_OFFSETS_VERSION, Relaxed);
+            // A bridge may be outside the broker group, which then may have no members.
+            let is_broker_coordinated = self.member.as_ref().is_some_and(|member| !member.bridge);
+            self.keeps_offsets.store(is_broker_coordinated && version >= KEEPS_OFFSETS_VERSION, Relaxed);
         }
 
         let mut result_of = self.end_attempt(answered.map(requests::fetched), OffsetAccess::ReadFromKafka);
-        let policy = self.retry_policy(None);
+        let no_drain_deadline = None;
+        let policy = self.retry_policy(no_drain_deadline);
         self.reads.settle(due, policy, |job| result_of(&job.partition));
     }
 
     /// Connects and sends a read. A drain deadline cancels it, because a read can be repeated and must not delay a
     /// release.
-    async fn ask_unless_flushing<R: Request>(&mut self, request: &R) -> Result<R::Response, FailedAttempt> {
+    async fn ask_until_drain_deadline<R: Request>(
+        &mut self,
+        request: &R,
+    ) -> Result<R::Response, FailedAttempt> {
         let began = Instant::now();
         let limit = self.settings.timeout();
 
         // Commands that arrive meanwhile are applied afterwards. Only their drain deadlines count at once.
         let mut deferred = Vec::new();
-        let mut deadlines = self.flush_deadlines.clone();
+        let mut deadlines = self.drain_deadlines.clone();
 
         // The error of this block says why the request was abandoned.
         let finished = {
@@ -211,8 +221,8 @@ impl Task {
                     finished = &mut asked => break finished,
                     Some(command) = inbox.recv() => {
                         match &command {
-                            Command::Flushing(until) => deadlines.push(*until),
-                            Command::Flushed(until) => deadlines.retain(|deadline| deadline != until),
+                            Command::AddDrainDeadline(until) => deadlines.push(*until),
+                            Command::RemoveDrainDeadline(until) => deadlines.retain(|deadline| deadline != until),
                             _ => {}
                         }
                         deferred.push(command);
@@ -268,8 +278,8 @@ impl Task {
         }
     }
 
-    pub(super) fn retry_policy(&self, until: Option<Instant>) -> RetryPolicy {
-        RetryPolicy { max_retries: self.settings.max_retries, backoff: self.settings.backoff, until }
+    pub(super) fn retry_policy(&self, drain_deadline: Option<Instant>) -> RetryPolicy {
+        RetryPolicy { max_retries: self.settings.max_retries, backoff: self.settings.backoff, drain_deadline }
     }
 }
 

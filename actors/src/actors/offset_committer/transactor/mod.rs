@@ -5,7 +5,7 @@
 //!
 //! - The writer adds each claim's output to the open transaction as fast as the brokers store it. The transactor then
 //!   *seals* the transaction: it makes a last cut of all claims, and commits the positions of those cuts. It does so at
-//!   every interval, for every request, and for a letter that later records wait for.
+//!   every interval, for every request, and for a dead letter or retry that later records wait for.
 //! - Every write of an offset is such a request: commits, resets, seeks and the commits that renew the lease. Suppose that
 //!   a transaction has sent offset 50, and a plain commit repeats 40 before the commit marker arrives. The broker would
 //!   keep 40, although the output up to 50 is committed.
@@ -64,9 +64,11 @@ pub(crate) struct TransactorSetup {
     pub(crate) shared: Arc<Transacting>,
     pub(crate) client: ClusterClient,
     pub(crate) group: Arc<str>,
+    /// How long a transaction stays open for output, unless it is sealed early.
     pub(crate) interval: Duration,
+    /// `transaction.timeout.ms`.
     pub(crate) timeout: Duration,
-    /// Another process may have taken over the transactional id.
+    /// The member is static, so another process may have taken over its transactional id.
     pub(crate) is_static: bool,
     pub(crate) rewind: Inbox<Rewind>,
 }
@@ -161,6 +163,7 @@ impl Transactor {
         }
     }
 
+    /// Runs `step` with the writer's state and the open transaction locked.
     fn with<T>(&self, step: impl FnOnce(&mut WriterState, &mut OpenTransaction) -> T) -> T {
         self.setup.shared.with(step)
     }
@@ -226,7 +229,7 @@ impl Transactor {
         }
     }
 
-    /// Gives up what an earlier instance has left.
+    /// Aborts the transaction that the transactor had before a restart of the committer, if there was one.
     fn restart(&mut self) {
         let claims = self.with(|_, open| open.claims.clone());
         self.offsets = claims.values().map(PendingOffset::of_last_cut).collect();
@@ -342,6 +345,7 @@ impl Transactor {
                 open.claims.clear();
             }
 
+            // This drops the transaction's unstored output.
             writer.producer.transactional();
             open.failure = None;
             open.began.take().is_some()
@@ -359,7 +363,8 @@ impl Transactor {
             let is_decided = |claim: &OwnedPartition| !open.claims.contains_key(&claim.topic_partition);
 
             let mut claims = self.registry.matching(OwnedPartition::has_uncommitted_cut);
-            claims.extend(self.registry.unflushed());
+            let awaiting_final_commit = self.registry.unflushed();
+            claims.extend(awaiting_final_commit);
             claims.retain(|claim| claim.has_uncommitted_cut() && is_decided(claim));
             claims
         });
@@ -381,7 +386,9 @@ impl Transactor {
 
     /// Shows a failed attempt in the status of the partitions that wait for a commit.
     fn report_delay(&self, why: &str) {
-        if self.setup.client.cluster.is_news("transaction", why, MEMORY) {
+        let quiet_period = MEMORY;
+        let deserves_warning = self.setup.client.cluster.is_news("transaction", why, quiet_period);
+        if deserves_warning {
             tracing::warn!(why, "a request to the transaction coordinator has failed; retrying");
         }
 

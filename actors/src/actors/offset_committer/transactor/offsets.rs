@@ -16,6 +16,9 @@ use crate::base::tasks;
 use crate::data::registry::OwnedPartition;
 use crate::services::writer::WriterState;
 
+/// The limit of a cut that is made for its position, and not to take output.
+const NO_OUTPUT_BYTES: usize = 0;
+
 /// How a transaction has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TransactionOutcome {
@@ -84,9 +87,9 @@ impl Transactor {
 
         open.fill(writer, claims.clone());
 
-        // Inputs without output need no room.
+        // Even if the transaction has no room left, a cut can pass the inputs that have no output.
         for claim in &claims {
-            open.cut(writer, claim, 0);
+            open.cut(writer, claim, NO_OUTPUT_BYTES);
         }
     }
 
@@ -101,7 +104,7 @@ impl Transactor {
                 continue;
             }
 
-            let is_cut = open.cut(writer, claim, 0).is_some();
+            let is_cut = open.cut(writer, claim, NO_OUTPUT_BYTES).is_some();
             if is_cut {
                 admitted.push(request);
             } else if open.claims.contains_key(&claim.topic_partition) && self.is_current(claim) {

@@ -21,12 +21,14 @@ use crate::services::writer::{
 /// Once this many bytes are added, the producer's queues are looked at again.
 const MAX_STEP_BYTES: usize = 1 << 20;
 /// The fewest bytes that a claim may add at a time, if there is room for them.
-const MIN_SHARE_BYTES: usize = 4 << 10;
+const MIN_CLAIM_BYTES: usize = 4 << 10;
 /// A transaction with less indivisible output has timed out because of an outage, and not because of its size.
 const SMALL_OVERRUN_BYTES: usize = 64 << 10;
 
-/// The source of a transactional writer. It survives the restarts of the writer and of the committer.
+/// The open transaction, as the source of a transactional writer. It survives the restarts of the writer and of the
+/// committer.
 pub(crate) struct Transacting {
+    /// The transactional id.
     pub(super) id: Arc<str>,
     pub(super) collector: Arc<Collector>,
     writer_state: Arc<Mutex<WriterState>>,
@@ -162,17 +164,17 @@ impl OpenTransaction {
                 break;
             }
 
-            let share = (room / waiting.len()).max(MIN_SHARE_BYTES).min(room);
+            let claim_limit = (room / waiting.len()).max(MIN_CLAIM_BYTES).min(room);
             let mut added = 0;
             while added < room
                 && let Some(claim) = waiting.pop_front()
             {
-                let bytes = self.cut(writer, &claim, share).unwrap_or(0);
+                let bytes = self.cut(writer, &claim, claim_limit).unwrap_or(0);
                 added += bytes;
                 self.last_served = Some(claim.topic_partition.clone());
 
-                // A claim that has used its whole share may have more.
-                if bytes >= share {
+                // A claim that has reached its limit may have more.
+                if bytes >= claim_limit {
                     waiting.push_back(claim);
                 }
             }
@@ -185,6 +187,7 @@ impl OpenTransaction {
         self.has_backlog = !waiting.is_empty();
     }
 
+    /// The bytes of output that may be added now.
     fn room(&self, writer: &WriterState) -> usize {
         if !self.machine.is_open() {
             return 0;
@@ -266,6 +269,7 @@ impl OpenTransaction {
             let records = claim.credit.unit_limit.records();
             tracing::warn!(%partition, records, "the output of a batch or a window has outlasted transaction.timeout.ms; the stream forms smaller ones");
         } else if (1..bytes).contains(&self.stored_bytes) {
+            // The brokers work, because they have stored something, but less than this output alone.
             claim.output_failed(number, topic, &OutputProblem::exceeds_transaction(bytes, timeout));
         }
     }
@@ -285,7 +289,8 @@ impl OpenTransaction {
 /// left out.
 impl Source for Transacting {
     fn collect(&self, writer: &mut WriterState) -> Option<Duration> {
-        let mut claims = self.collector.review(drop);
+        let ignore_ended = drop;
+        let mut claims = self.collector.review(ignore_ended);
         let collect_again = (!claims.is_empty()).then_some(REVIEW_INTERVAL);
 
         claims.retain(|claim| claim.gate.is_leased());

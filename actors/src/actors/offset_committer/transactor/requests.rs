@@ -58,8 +58,8 @@ impl Transactor {
 
     /// Gets a new producer epoch, which ends the last transaction and fences its requests.
     async fn fence(&mut self) -> Result<(), StepError> {
-        let is_first = !self.setup.shared.acceptance.borrow().is_decided();
-        if is_first {
+        let is_first_fence = !self.setup.shared.acceptance.borrow().is_decided();
+        if is_first_fence {
             self.check_broker_version().await?;
         } else if self.setup.is_static && self.member.membership.identity().is_none() {
             // The new epoch would abort a transaction of the process that has replaced this one.

@@ -2,6 +2,10 @@
 //!
 //! Callers encode their records into shared blocks, so the writer gets a message per linger and not per record. A record
 //! fails when its topic refuses it, or at its delivery timeout. It then leaves the producer, unless a broker may have it.
+//!
+//! Records are numbered in the order of their arrival, and are *open* until they have an outcome. An *orphan* has failed
+//! or was cancelled, but is still in the producer. A *straggler* is an orphan that could not be taken out, because a
+//! broker may have its batch.
 
 mod delivery;
 mod relay;
@@ -40,7 +44,7 @@ const MAX_LINGERING_BLOCKS: usize = 9;
 const MAX_SPARE_BLOCKS: usize = 4 * MAX_LINGERING_BLOCKS;
 /// Callers end the linger only if at most this many earlier records for each of them are unanswered.
 const UNANSWERED_PER_CALLER: u64 = 4;
-/// After a linger has run out, at most this many callers are expected for each that came, not counting the first.
+/// When a linger runs out, `expected_callers` is capped at this many for each caller that came, not counting the first.
 const EXPECTED_PER_CALLER: usize = 4;
 /// How long a record waits for a new topic or partition to appear in the metadata.
 const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
@@ -51,7 +55,7 @@ pub(crate) struct Limits {
     pub(crate) linger: Duration,
     pub(crate) max_bytes: usize,
     pub(crate) delivery_timeout: Duration,
-    /// What the error of a record says after that time.
+    /// What the error of a record says after the delivery timeout.
     pub(crate) expiry: &'static str,
 }
 
@@ -94,6 +98,7 @@ struct State {
     given_up_end: u64,
     /// The topics whose last attempt has failed.
     topic_failures: OrderedMap<Arc<str>, TopicFailure>,
+    /// All records that have failed.
     failed: Undelivered,
     /// The failed records whose [`Delivery`] has returned the error. `last_error` is not kept.
     observed: Undelivered,
@@ -140,8 +145,8 @@ impl Buffer {
         &self.writer
     }
 
-    /// Queues a record that has passed its check, or returns `None` if the buffer is full. A caller that says that the
-    /// record `is_awaited` spares the writer a message.
+    /// Queues a record that has passed its check, or returns `None` if the buffer is full. With `is_awaited`, the caller
+    /// counts as waiting at once, instead of when it first polls the [`Delivery`].
     #[inline]
     pub(crate) fn try_enqueue(
         self: &Arc<Self>,
@@ -151,7 +156,7 @@ impl Buffer {
         let state = lock(&self.state);
         if state.closed.is_none() && !state.unsettled.has_room(record.encoded_limit(), self.limits.max_bytes)
         {
-            self.hurry(state);
+            self.end_linger(state);
             return None;
         }
 
@@ -160,7 +165,8 @@ impl Buffer {
 
     /// Queues an encoded record, whatever the limit of bytes.
     pub(crate) fn enqueue(self: &Arc<Self>, record: &[u8]) -> Result<Delivery, OutputProblem> {
-        self.append(lock(&self.state), true, |out| out.extend_from_slice(record))
+        let is_awaited = true;
+        self.append(lock(&self.state), is_awaited, |out| out.extend_from_slice(record))
     }
 
     #[inline]
@@ -179,7 +185,7 @@ impl Buffer {
         if blocks.last().is_none_or(|block| block.len() >= FULL_BLOCK_BYTES) {
             let block = spare.pop().unwrap_or_else(|| Vec::with_capacity(BLOCK_CAPACITY));
             blocks.push(block);
-            unsettled.stamp(Instant::now());
+            unsettled.note_time(Instant::now());
         }
 
         let last = blocks.len() - 1;
@@ -192,7 +198,7 @@ impl Buffer {
 
         let is_last_caller = is_awaited && state.count_caller(delivery.number);
         if is_last_caller || last >= MAX_LINGERING_BLOCKS || self.limits.linger.is_zero() {
-            self.hurry(state);
+            self.end_linger(state);
         } else if is_first {
             drop(state);
             self.writer.do_send(Announced { linger: self.limits.linger });
@@ -201,8 +207,8 @@ impl Buffer {
         Ok(delivery)
     }
 
-    /// Ends the linger.
-    fn hurry(&self, mut state: MutexGuard<'_, State>) {
+    /// Tells the writer to collect now, unless it was told so since the last collection.
+    fn end_linger(&self, mut state: MutexGuard<'_, State>) {
         if state.gathered.is_urgent {
             return;
         }
@@ -217,7 +223,7 @@ impl Buffer {
         let mut state = lock(&self.state);
         let is_last_caller = state.count_caller(number);
         if is_last_caller {
-            self.hurry(state);
+            self.end_linger(state);
         }
     }
 
@@ -228,7 +234,7 @@ impl Buffer {
 
         state.has_orphans = true;
         state.given_up_end = state.given_up_end.max(number + 1);
-        self.hurry(state);
+        self.end_linger(state);
     }
 
     /// Notes a failure that its [`Delivery`] has returned.
@@ -250,7 +256,7 @@ impl Buffer {
     pub(crate) fn flush(&self) -> u64 {
         let state = lock(&self.state);
         let end = state.unsettled.next();
-        self.hurry(state);
+        self.end_linger(state);
         end
     }
 
@@ -284,7 +290,7 @@ impl Buffer {
     }
 }
 
-/// Questions.
+/// What others ask about the buffer.
 impl Buffer {
     pub(crate) fn is_closed(&self) -> bool {
         lock(&self.state).closed.is_some()
@@ -417,6 +423,7 @@ impl Buffer {
         self.wake(wakers);
     }
 
+    /// Wakes the callers whose records have got outcomes, and expects them back with further records.
     fn publish(&self, mut state: MutexGuard<'_, State>, wakers: Vec<Waker>) {
         state.expected_callers += wakers.len();
         drop(state);
@@ -613,7 +620,8 @@ impl Source for Buffer {
         };
 
         let failed = affected.filter(|number| *number < end).collect();
-        self.fail(writer, failed, topic, problem, None);
+        let no_retry_limit = None;
+        self.fail(writer, failed, topic, problem, no_retry_limit);
     }
 
     fn polled(&self, _: &mut WriterState) -> Option<Duration> {

@@ -11,11 +11,11 @@ use super::delivery::{Delivery, Outcome, PAGE_RECORDS, Page};
 use crate::base::sync::lock;
 
 /// The bytes that the producer needs to track a record.
-const OVERHEAD: usize = 40;
+const RECORD_OVERHEAD_BYTES: usize = 40;
 /// The memory of a page. It is counted when the page gets its last record, and until all its records have outcomes.
 const PAGE_BYTES: usize = size_of::<Page>() + size_of::<OpenPage>();
 /// Records that are enqueued within this time count as equally old.
-const GRANULARITY: Duration = Duration::from_millis(10);
+const AGE_GRANULARITY: Duration = Duration::from_millis(10);
 
 /// The buffer's side of a [`Page`].
 struct OpenPage {
@@ -91,7 +91,7 @@ impl Unsettled {
     fn cost(&self, size: usize) -> usize {
         let fills_page = (self.next + 1).is_multiple_of(PAGE_RECORDS);
         let page_bytes = if fills_page { PAGE_BYTES } else { 0 };
-        size + OVERHEAD + page_bytes
+        size + RECORD_OVERHEAD_BYTES + page_bytes
     }
 
     pub(super) fn is_open(&self, number: u64) -> bool {
@@ -109,8 +109,8 @@ impl Unsettled {
     }
 
     /// Notes the time of the records that follow.
-    pub(super) fn stamp(&mut self, now: Instant) {
-        if self.times.back().is_none_or(|last| last.at + GRANULARITY <= now) {
+    pub(super) fn note_time(&mut self, now: Instant) {
+        if self.times.back().is_none_or(|last| last.at + AGE_GRANULARITY <= now) {
             self.times.push_back(EnqueueTime { first: self.next, at: now });
         }
     }
@@ -167,7 +167,7 @@ impl Unsettled {
             for (number, outcome) in of_page.filter(|(number, _)| was_open & bit(*number) != 0) {
                 let slot = (number % PAGE_RECORDS) as usize;
                 entry.open &= !bit(number);
-                self.bytes -= entry.sizes[slot] as usize + OVERHEAD;
+                self.bytes -= entry.sizes[slot] as usize + RECORD_OVERHEAD_BYTES;
                 settled.records += 1;
 
                 match std::mem::replace(&mut slots[slot], outcome) {

@@ -1,4 +1,6 @@
 //! The output of a share group's records. It has no offset to hold back, so it goes through the buffer of `Output::send`.
+//!
+//! Such an input is *locked*: the broker has acquired it for this member until it is acknowledged or its lock expires.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -38,7 +38,8 @@ struct Shared {
     /// Takes the records of `send`.
     buffer: Arc<Buffer>,
     record_max_bytes: usize,
-    /// The value that an input's claim must have in its field of this name.
+    /// With transactions, the collector's id. An input's claim must have the same value, so that its offset and its
+    /// output are committed in the transactions of one member.
     transactional_writer: Option<u32>,
 }
 
