@@ -1,5 +1,7 @@
 //! How many records a subscription acquires.
 //!
+//! A *place* is the capacity for one handler call: 4 streams with 8 concurrent calls each have 32 places.
+//!
 //! A record that waits in one member is kept from all others, and a partition has only 2,000 locks by default. A
 //! subscription therefore holds as many records as its handlers have places, or as they have finished within the last
 //! *horizon* if that is more. At an even pace, each record is then finished within one horizon.
@@ -18,7 +20,7 @@ const SHORTEST_HORIZON: Duration = Duration::from_millis(200);
 const LONGEST_HORIZON: Duration = Duration::from_secs(1);
 const MILLISECOND: Duration = Duration::from_millis(1);
 /// How long a silent broker keeps its reservation from the others, beyond the wait that its request allows.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SILENCE_TOLERANCE: Duration = Duration::from_secs(1);
 /// How long a probe waits for a record. Only those that are already available matter.
 const PROBE_WAIT: Duration = Duration::from_millis(20);
 /// The default limit of a subscription with few places.
@@ -36,16 +38,20 @@ pub struct Portion {
 /// Divides a subscription's room for records among its brokers, in the order in which they ask.
 #[derive(Debug, Default)]
 pub struct Demand {
+    /// The calls that the handlers can have at once, up to `limit`.
     places: usize,
+    /// The most records to hold, however quick the handlers are.
     limit: usize,
+    /// How long a fetch may wait for records.
     max_wait: Duration,
+    /// The number of brokers that lead assigned partitions, or 1 if none does.
     brokers: usize,
     /// The records that were finished within the horizon, the oldest first.
     finished: VecDeque<FinishedRecords>,
     /// The sum of `finished`.
     finished_sum: usize,
     last_finished: Duration,
-    /// A moving average.
+    /// The moving average of how long requests took beyond the wait that they allowed.
     round_trip: Duration,
     /// The fetch in flight of each broker.
     reserved: BTreeMap<i32, Reservation>,
@@ -155,7 +161,7 @@ impl Demand {
     /// Says whether the next fetch from `broker` must be a probe. A `true` expires unless it is repeated.
     pub fn set_probing(&mut self, broker: i32, needs_probe: bool, now: Duration) {
         if needs_probe {
-            self.probing.insert(broker, now + PATIENCE);
+            self.probing.insert(broker, now + SILENCE_TOLERANCE);
         } else {
             self.probing.remove(&broker);
         }
@@ -197,7 +203,8 @@ impl Demand {
         self.waiting.retain(|other| *other != broker);
 
         if self.probing.contains_key(&broker) {
-            self.reserved.insert(broker, Reservation { records: 1, until: now + PROBE_WAIT + PATIENCE });
+            self.reserved
+                .insert(broker, Reservation { records: 1, until: now + PROBE_WAIT + SILENCE_TOLERANCE });
             return Some(Portion { records: 1, wait: PROBE_WAIT });
         }
 
@@ -210,7 +217,7 @@ impl Demand {
         let wait = if keeps_others_waiting { short_wait.max(MILLISECOND) } else { self.max_wait };
 
         let records = room.for_fetch;
-        self.reserved.insert(broker, Reservation { records, until: now + wait + PATIENCE });
+        self.reserved.insert(broker, Reservation { records, until: now + wait + SILENCE_TOLERANCE });
         Some(Portion { records, wait })
     }
 

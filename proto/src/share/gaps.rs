@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::kafka::share_fetch::PartitionId;
 
-/// Usual fetches cross a shorter gap.
+/// A gap of fewer offsets gets no gap fetch, and is left to the usual fetches.
 const SHORTEST_GAP: usize = 4;
 /// Beside other members, a fetch crosses one of this many parts of a gap.
 const PARTS: usize = 8;

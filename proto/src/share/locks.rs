@@ -140,7 +140,8 @@ impl Locks {
     /// Begins a request that renews locks, if one is due. Those that are nearly due join it. Slow renewals alternate
     /// with acknowledgements, which would otherwise never be sent.
     pub fn renew(&mut self, now: Duration) -> Option<Acknowledgements> {
-        if self.is_slow && self.has_acknowledgements(now, |_| true) {
+        let all_partitions = |_: &PartitionId| true;
+        if self.is_slow && self.has_acknowledgements(now, all_partitions) {
             return None;
         }
 
@@ -152,7 +153,8 @@ impl Locks {
         // A doubtful lock would displace the others of its partition, so it joins only when it is due itself.
         let soon = now + self.duration / 6;
         let is_ready = |lock: &Lock| is_due(lock, if lock.is_doubtful { now } else { soon });
-        Some(self.begin(now, true, is_ready))
+        let is_renewal = true;
+        Some(self.begin(now, is_renewal, is_ready))
     }
 
     /// Whether [`acknowledge`](Self::acknowledge) would name any offset.
@@ -162,7 +164,8 @@ impl Locks {
 
     /// Begins a fetch or an acknowledgement, with the finished offsets of the partitions that it `admits`.
     pub fn acknowledge(&mut self, now: Duration, admits: impl Fn(&PartitionId) -> bool) -> Acknowledgements {
-        self.begin(now, false, |lock| lock.can_acknowledge(now) && admits(&lock.partition))
+        let is_renewal = false;
+        self.begin(now, is_renewal, |lock| lock.can_acknowledge(now) && admits(&lock.partition))
     }
 
     /// Makes the request in flight from the locks that are ready, and returns what it names.
@@ -255,7 +258,7 @@ impl Locks {
 
     /// Applies the refusal of one partition, whose locks in the request were `ids`.
     fn refused(&mut self, ids: &[LockId], refusal: Refusal, now: Duration, changes: &mut Changes) {
-        // The second code is for offsets that a reloaded partition has not delivered yet.
+        // The broker answers `InvalidRequest` for offsets that a reloaded partition has not delivered yet.
         let is_not_held = matches!(refusal.error, ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest);
 
         for id in ids {
@@ -322,7 +325,8 @@ impl Locks {
     /// Loses all locks, because the session or its connection has ended.
     pub fn end(&mut self, why: &str, changes: &mut Changes) {
         self.request = Request::default();
-        self.lose(|_, _| true, &Loss::SessionEnded(why.to_owned()), changes);
+        let all_locks = |_, _: &Lock| true;
+        self.lose(all_locks, &Loss::SessionEnded(why.to_owned()), changes);
     }
 
     fn lose(&mut self, is_lost: impl Fn(LockId, &Lock) -> bool, why: &Loss, changes: &mut Changes) {

@@ -3,25 +3,31 @@
 use crate::config::{ConsumerConfig, OffsetReset};
 use crate::kafka::describe_configs::DescribeConfigsResponse;
 
-const START: &str = "share.auto.offset.reset";
-const ISOLATION: &str = "share.isolation.level";
-const RENEWAL: &str = "share.renew.acknowledge.enable";
-const LETTERS: &str = "errors.deadletterqueue.topic.name";
-const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
-const DELIVERIES: &str = "share.delivery.count.limit";
-const LOCKS: &str = "share.partition.max.record.locks";
-const BROKER_DELIVERIES: &str = "group.share.delivery.count.limit";
-const BROKER_LOCKS: &str = "group.share.partition.max.record.locks";
+// The keys of a group's settings.
+const OFFSET_RESET_KEY: &str = "share.auto.offset.reset";
+const ISOLATION_LEVEL_KEY: &str = "share.isolation.level";
+const RENEWAL_ENABLED_KEY: &str = "share.renew.acknowledge.enable";
+const DEAD_LETTER_TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
+const COPY_RECORDS_KEY: &str = "errors.deadletterqueue.copy.record.enable";
+const DELIVERY_LIMIT_KEY: &str = "share.delivery.count.limit";
+const LOCK_LIMIT_KEY: &str = "share.partition.max.record.locks";
+
+// The keys of a broker's settings.
+const BROKER_DELIVERY_LIMIT_KEY: &str = "group.share.delivery.count.limit";
+const BROKER_LOCK_LIMIT_KEY: &str = "group.share.partition.max.record.locks";
+/// Bounds the lock limit that a group may set for itself.
+const BROKER_MAX_LOCK_LIMIT_KEY: &str = "group.share.max.partition.max.record.locks";
 /// The settings of a broker that apply to a group without its own. Kafka 4.2 has the limits only there.
-pub const BROKER_KEYS: [&str; 2] = [BROKER_DELIVERIES, BROKER_LOCKS];
+pub const BROKER_KEYS: [&str; 2] = [BROKER_DELIVERY_LIMIT_KEY, BROKER_LOCK_LIMIT_KEY];
+
 /// The brokers' default of `group.share.delivery.count.limit`.
-const USUAL_LIMIT: u16 = 5;
+const DEFAULT_DELIVERY_LIMIT: u16 = 5;
 /// The brokers' default of `group.share.partition.max.record.locks`.
-const USUAL_LOCKS: u64 = 2_000;
-/// The brokers' bound on a group's own limit of locks, and its default.
-const MOST_LOCKS: &str = "group.share.max.partition.max.record.locks";
-const USUAL_MOST_LOCKS: u64 = 4_000;
-const UNREADABLE: &str = "the settings of the share group cannot be read; grant DescribeConfigs on the group to this client's principal";
+const DEFAULT_LOCK_LIMIT: u64 = 2_000;
+/// The brokers' default of `group.share.max.partition.max.record.locks`.
+const DEFAULT_MAX_LOCK_LIMIT: u64 = 4_000;
+
+const UNREADABLE_ADVICE: &str = "the settings of the share group cannot be read; grant DescribeConfigs on the group to this client's principal";
 
 /// How near a delivery is to the limit at which the broker gives up its record. With the default limit of five, these are
 /// the deliveries 1 and 2, the delivery 3, and the deliveries 4 and 5.
@@ -37,14 +43,19 @@ pub enum Risk {
 /// What DescribeConfigs reports of a group. The default stands for a group whose settings cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSettings {
-    start: Option<String>,
+    /// Where the group begins a new partition. Brokers also report the default, so `None` stands for settings that
+    /// cannot be read.
+    offset_reset: Option<String>,
     isolation: Option<String>,
     forbids_renewal: bool,
+    /// A dead letter that the brokers write has the record's key and value, and not just its position.
     copies_records: bool,
+    /// The deliveries after which the brokers give up a record, if known.
     pub delivery_limit: Option<u16>,
     lock_limit: Option<u64>,
     /// The group has its own limits, which Kafka 4.2 does not allow.
     has_own_limits: bool,
+    /// Where the brokers keep the records that they give up.
     pub dead_letter_topic: Option<String>,
 }
 
@@ -54,18 +65,18 @@ impl From<&DescribeConfigsResponse> for GroupSettings {
         let is = |key, word| value(key).is_some_and(|text| text.eq_ignore_ascii_case(word));
 
         Self {
-            start: value(START),
-            isolation: value(ISOLATION),
-            forbids_renewal: is(RENEWAL, "false"),
-            copies_records: is(COPIES, "true"),
-            delivery_limit: value(DELIVERIES).and_then(|limit| limit.parse().ok()),
-            lock_limit: value(LOCKS).and_then(|limit| limit.parse().ok()),
+            offset_reset: value(OFFSET_RESET_KEY),
+            isolation: value(ISOLATION_LEVEL_KEY),
+            forbids_renewal: is(RENEWAL_ENABLED_KEY, "false"),
+            copies_records: is(COPY_RECORDS_KEY, "true"),
+            delivery_limit: value(DELIVERY_LIMIT_KEY).and_then(|limit| limit.parse().ok()),
+            lock_limit: value(LOCK_LIMIT_KEY).and_then(|limit| limit.parse().ok()),
             has_own_limits: response
                 .results
                 .iter()
                 .flat_map(|result| &result.configs)
-                .any(|(key, _)| &**key == LOCKS),
-            dead_letter_topic: value(LETTERS),
+                .any(|(key, _)| &**key == LOCK_LIMIT_KEY),
+            dead_letter_topic: value(DEAD_LETTER_TOPIC_KEY),
         }
     }
 }
@@ -74,23 +85,25 @@ impl GroupSettings {
     /// Whether a limit must be read from a broker's settings, the [`BROKER_KEYS`]. Those say nothing about a group whose
     /// own settings are unreadable.
     pub fn lacks_limits(&self) -> bool {
-        self.start.is_some() && (self.delivery_limit.is_none() || self.lock_limit.is_none())
+        let is_readable = self.offset_reset.is_some();
+        is_readable && (self.delivery_limit.is_none() || self.lock_limit.is_none())
     }
 
     /// Takes the limits that the group lacks from a broker's settings.
     pub fn complete(&mut self, broker: &DescribeConfigsResponse) {
-        self.delivery_limit = self.delivery_limit.or_else(|| broker.value(BROKER_DELIVERIES)?.parse().ok());
-        self.lock_limit = self.lock_limit.or_else(|| broker.value(BROKER_LOCKS)?.parse().ok());
+        self.delivery_limit =
+            self.delivery_limit.or_else(|| broker.value(BROKER_DELIVERY_LIMIT_KEY)?.parse().ok());
+        self.lock_limit = self.lock_limit.or_else(|| broker.value(BROKER_LOCK_LIMIT_KEY)?.parse().ok());
     }
 
     /// The most offsets of a partition between its first unfinished record and its last delivered one.
     pub fn lock_limit(&self) -> u64 {
-        self.lock_limit.unwrap_or(USUAL_LOCKS)
+        self.lock_limit.unwrap_or(DEFAULT_LOCK_LIMIT)
     }
 
     /// Whether the group is known to read a new partition from its first record.
     pub fn starts_at_beginning(&self) -> bool {
-        self.start() == Some(OffsetReset::Smallest)
+        self.parsed_offset_reset() == Some(OffsetReset::Smallest)
     }
 
     /// Whether the brokers may hide aborted records from the group.
@@ -101,16 +114,19 @@ impl GroupSettings {
     /// The likely cause of a partition's [standstill](super::Standstill) under `read_committed`, with the remedy.
     pub fn explain_standstill(&self, config: &ConsumerConfig, lag: u64) -> String {
         let locks = self.lock_limit();
-        let raised =
-            if locks < USUAL_MOST_LOCKS { USUAL_MOST_LOCKS.min(2 * locks) } else { locks.saturating_mul(2) };
-        let remedy = if self.has_own_limits {
-            format!("run {}", command(config, &format!("{LOCKS}={raised}")))
+        let raised = if locks < DEFAULT_MAX_LOCK_LIMIT {
+            DEFAULT_MAX_LOCK_LIMIT.min(2 * locks)
         } else {
-            format!("set {BROKER_LOCKS}={raised} on the brokers, and restart them")
+            locks.saturating_mul(2)
+        };
+        let remedy = if self.has_own_limits {
+            format!("run {}", alter_command(config, &format!("{LOCK_LIMIT_KEY}={raised}")))
+        } else {
+            format!("set {BROKER_LOCK_LIMIT_KEY}={raised} on the brokers, and restart them")
         };
 
-        let preparation = if raised > USUAL_MOST_LOCKS {
-            format!("restart the brokers with {MOST_LOCKS}={raised} or more, and then ")
+        let preparation = if raised > DEFAULT_MAX_LOCK_LIMIT {
+            format!("restart the brokers with {BROKER_MAX_LOCK_LIMIT_KEY}={raised} or more, and then ")
         } else {
             String::new()
         };
@@ -124,7 +140,7 @@ impl GroupSettings {
 
     /// How near the delivery with this number is to the limit. The first has the number 1.
     pub fn risk(&self, delivery: u16) -> Risk {
-        let deliveries_left = self.delivery_limit.unwrap_or(USUAL_LIMIT).saturating_sub(delivery);
+        let deliveries_left = self.delivery_limit.unwrap_or(DEFAULT_DELIVERY_LIMIT).saturating_sub(delivery);
 
         match deliveries_left {
             0 => Risk::High,
@@ -138,22 +154,24 @@ impl GroupSettings {
 
     /// Whether the broker may give up a record unless this delivery succeeds.
     pub fn is_last(&self, delivery: u16) -> bool {
-        delivery >= self.delivery_limit.unwrap_or(USUAL_LIMIT)
+        delivery >= self.delivery_limit.unwrap_or(DEFAULT_DELIVERY_LIMIT)
     }
 
     /// Why a member with this configuration must not read in the group, with the remedy.
     pub fn conflict(&self, config: &ConsumerConfig) -> Option<String> {
-        let set = |key, value: &str| command(config, &format!("{key}={value}"));
+        let set = |key, value: &str| alter_command(config, &format!("{key}={value}"));
         if self.forbids_renewal {
             return Some(format!(
-                "the share group has {RENEWAL}=false, so each slow or retried call would use up a delivery; run {}",
-                set(RENEWAL, "true")
+                "the share group has {RENEWAL_ENABLED_KEY}=false, so each slow or retried call would use up a delivery; run {}",
+                set(RENEWAL_ENABLED_KEY, "true")
             ));
         }
 
         let differs = |property: &str, wanted: &str, key, found: &Option<String>| match found {
             None => {
-                format!("{property}={wanted} cannot be checked, because {UNREADABLE}, or remove the property")
+                format!(
+                    "{property}={wanted} cannot be checked, because {UNREADABLE_ADVICE}, or remove the property"
+                )
             }
             Some(found) => format!(
                 "{property} is {wanted}, but the share group decides that, and has {key}={found}; remove the property, \
@@ -162,8 +180,8 @@ impl GroupSettings {
             ),
         };
 
-        let (start, isolation) = config.expectations();
-        if let Some(start) = start.filter(|start| Some(*start) != self.start()) {
+        let (expected_reset, expected_isolation) = config.expectations();
+        if let Some(start) = expected_reset.filter(|start| Some(*start) != self.parsed_offset_reset()) {
             let wanted = match start {
                 OffsetReset::Smallest => "earliest".to_owned(),
                 OffsetReset::Largest => "latest".to_owned(),
@@ -175,44 +193,48 @@ impl GroupSettings {
                     ));
                 }
             };
-            return Some(differs("auto.offset.reset", &wanted, START, &self.start));
+            return Some(differs("auto.offset.reset", &wanted, OFFSET_RESET_KEY, &self.offset_reset));
         }
 
-        let wanted = isolation?.to_string();
+        let wanted = expected_isolation?.to_string();
         let agrees = self.isolation.as_ref().is_some_and(|level| level.eq_ignore_ascii_case(&wanted));
-        (!agrees).then(|| differs("isolation.level", &wanted, ISOLATION, &self.isolation))
+        (!agrees).then(|| differs("isolation.level", &wanted, ISOLATION_LEVEL_KEY, &self.isolation))
     }
 
-    fn start(&self) -> Option<OffsetReset> {
-        self.start.as_ref()?.parse().ok()
+    fn parsed_offset_reset(&self) -> Option<OffsetReset> {
+        self.offset_reset.as_ref()?.parse().ok()
     }
 
     /// The ways in which these settings let the brokers drop records, each with its remedy.
     pub fn warnings(&self, config: &ConsumerConfig) -> Vec<String> {
         let deliveries = match self.delivery_limit {
             Some(limit) => format!("{limit} deliveries"),
-            None => format!("an unknown number of deliveries ({USUAL_LIMIT} by default)"),
+            None => format!("an unknown number of deliveries ({DEFAULT_DELIVERY_LIMIT} by default)"),
         };
-        if self.start.is_none() {
+        let is_readable = self.offset_reset.is_some();
+        if !is_readable {
             return vec![format!(
-                "the brokers may skip existing records and drop others after {deliveries}, because {UNREADABLE}"
+                "the brokers may skip existing records and drop others after {deliveries}, because {UNREADABLE_ADVICE}"
             )];
         }
 
         let mut warnings = Vec::new();
         if self.delivery_limit.is_none() {
             warnings.push(format!(
-                "the brokers' {BROKER_DELIVERIES} is unknown, so the member assumes {USUAL_LIMIT}, and can neither \
+                "the brokers' {BROKER_DELIVERY_LIMIT_KEY} is unknown, so the member assumes \
+                 {DEFAULT_DELIVERY_LIMIT}, and can neither \
                  announce nor protect an earlier last delivery; grant DescribeConfigs on the cluster to this client's \
                  principal"
             ));
         }
 
-        if self.start() == Some(OffsetReset::Largest) && config.expectations().0.is_none() {
+        // An application that has set `auto.offset.reset` itself needs no warning.
+        let (expected_reset, _) = config.expectations();
+        if self.parsed_offset_reset() == Some(OffsetReset::Largest) && expected_reset.is_none() {
             warnings.push(format!(
                 "the share group skips the records that a partition has before the group first fetches it, also in a new \
                  partition; set auto.offset.reset=latest to accept that, or for the partitions that are still to come run {}",
-                command(config, &format!("{START}=earliest"))
+                alter_command(config, &format!("{OFFSET_RESET_KEY}=earliest"))
             ));
         }
 
@@ -221,11 +243,11 @@ impl GroupSettings {
                 "the brokers drop a record after {deliveries}, and each crash or lost connection uses up one; to keep such \
                  records on Kafka 4.4 or later, create the topic dlq.share with errors.deadletterqueue.group.enable=true, \
                  and run {}",
-                command(config, &format!("{LETTERS}=dlq.share,{COPIES}=true"))
+                alter_command(config, &format!("{DEAD_LETTER_TOPIC_KEY}=dlq.share,{COPY_RECORDS_KEY}=true"))
             )),
             Some(topic) if !self.copies_records => warnings.push(format!(
                 "the brokers write only the position of a dropped record to {topic}, without its key and value; run {}",
-                command(config, &format!("{COPIES}=true"))
+                alter_command(config, &format!("{COPY_RECORDS_KEY}=true"))
             )),
             Some(_) => {}
         }
@@ -235,7 +257,7 @@ impl GroupSettings {
 }
 
 /// The shell command that changes settings of the member's group.
-fn command(config: &ConsumerConfig, settings: &str) -> String {
+fn alter_command(config: &ConsumerConfig, settings: &str) -> String {
     let server = config.bootstrap_servers.addresses().first().map(ToString::to_string).unwrap_or_default();
     let server = quoted(&server);
     let group = quoted(&config.group_id);
@@ -260,7 +282,7 @@ mod tests {
 
     fn group(start: &str) -> GroupSettings {
         GroupSettings {
-            start: Some(start.into()),
+            offset_reset: Some(start.into()),
             isolation: Some("read_committed".into()),
             ..Default::default()
         }
@@ -317,7 +339,8 @@ mod tests {
     #[test]
     fn the_name_of_a_group_stays_text_in_a_command() {
         assert!(
-            command(&config("group.id=a'; $(b)"), "x=y").contains(r" --group='a'\''; $(b)' --add-config")
+            alter_command(&config("group.id=a'; $(b)"), "x=y")
+                .contains(r" --group='a'\''; $(b)' --add-config")
         );
     }
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 /// The time over which brokers average a client's rate by default.
 const WINDOW: Duration = Duration::from_secs(10);
-/// The time in which the limit doubles. It exceeds five default locks, so that a record does not meet the quota on each
-/// delivery.
+/// The time in which the limit doubles. It exceeds five times the default lock duration, so that a record does not meet
+/// the quota on each of its five deliveries.
 const RECOVERY: Duration = Duration::from_secs(180);
 /// The lowest limit, in bytes per second.
-const SLOWEST: f64 = 4096.0;
+const MIN_RATE: f64 = 4096.0;
 /// What a request counts as in bytes, because a quota can also limit the time that requests take.
-const REQUEST: usize = 256;
+const REQUEST_COST_BYTES: usize = 256;
 
 /// The rate limit of one session. There is none until a fetch is throttled.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ struct RateLimit {
 impl Throttle {
     /// Counts the response to a fetch.
     pub fn fetched(&mut self, bytes: usize, is_throttled: bool, now: Duration) {
-        let bytes = bytes + REQUEST;
+        let bytes = bytes + REQUEST_COST_BYTES;
         self.count(bytes, now.as_secs());
 
         let mut pause = match self.rate(now) {
@@ -78,7 +78,7 @@ impl Throttle {
         let recent_rate = recent_bytes / WINDOW.as_secs_f64();
         let rate = self.rate(now).unwrap_or(recent_rate).min(recent_rate);
 
-        self.limit = Some(RateLimit { bytes_per_second: SLOWEST.max(rate / 2.0), since: now });
+        self.limit = Some(RateLimit { bytes_per_second: MIN_RATE.max(rate / 2.0), since: now });
     }
 
     /// Keeps the limit from rising while fetches bring records near their delivery limit, which could not afford to meet
@@ -121,11 +121,11 @@ mod tests {
     #[test]
     fn a_throttled_session_halves_its_rate_and_recovers_slowly() {
         let (mut throttle, at) = (Throttle::default(), Duration::from_secs);
-        throttle.fetched(2_000_000 - 2 * REQUEST, false, at(1));
+        throttle.fetched(2_000_000 - 2 * REQUEST_COST_BYTES, false, at(1));
         assert_eq!((throttle.next_fetch(), throttle.max_bytes(at(1))), (at(1), u32::MAX));
         throttle.fetched(0, true, at(2));
         assert_eq!((throttle.next_fetch(), throttle.max_bytes(at(2))), (at(13), 100_000));
-        throttle.fetched(400_000 - REQUEST, false, at(182));
+        throttle.fetched(400_000 - REQUEST_COST_BYTES, false, at(182));
         assert_eq!(throttle.next_fetch(), at(184));
         throttle.fetched(1 << 20, false, at(1_000_000));
         assert_eq!((throttle.next_fetch(), throttle.max_bytes(at(1_000_000))), (at(1_000_000), u32::MAX));

@@ -1,5 +1,8 @@
 //! The acquired records of a subscription, from which all its streams take their work.
 //!
+//! A *place* is the capacity for one handler call: 4 streams with 8 concurrent calls each have 32 places. A *probe* is a
+//! fetch of a single record, which shows whether a partition's next record is near its delivery limit.
+//!
 //! A partition is *held back* while it is stopped, or has as many [stalled records](StalledRecord) as the handlers have
 //! places. It is then neither fetched nor delivered, and its records leave their room to the other partitions. A pause
 //! only ends the fetches, because a record that stays locked would block its partition for the whole group.
@@ -31,7 +34,7 @@ use crate::data::record::{Record, SharedBatch};
 use crate::data::registry::{Halt, HaltReason, TopicRegistry};
 
 /// How long the other subscriptions wait for the response to a probe.
-const PROBE_TIME: Duration = Duration::from_secs(1);
+const PROBE_PERMIT_TIME: Duration = Duration::from_secs(1);
 /// A count of held records that leaves no room for a fetch, and to which the reserved records can still be added.
 const NO_ROOM: usize = usize::MAX / 2;
 
@@ -58,6 +61,7 @@ pub(super) struct Job {
 #[derive(Default)]
 pub(super) struct History {
     pub(super) failures: u32,
+    /// What the errors so far mean for the failure policy, such as how many were transient.
     pub(super) marks: Marks,
     /// The record's key among the stalled records of its partition, once it has been reported.
     ///
@@ -135,10 +139,14 @@ struct State {
     streams: usize,
     /// The most calls that all streams together have at once.
     places: usize,
+    /// Fetching stops while the deliverable `runs` have this many bytes.
     max_queued_bytes: usize,
+    /// No driver gets work while `unstored_bytes` is at least this.
     max_unstored_bytes: usize,
     partitions: BTreeMap<TopicPartition, PartitionState>,
+    /// The records that have had no call yet, except for the isolated ones.
     runs: VecDeque<RecordRun>,
+    /// The records that have returned for another call.
     retries: VecDeque<Job>,
     isolation: Isolation,
     probe_permit: ProbePermit,
@@ -147,15 +155,18 @@ struct State {
     /// Counts an equal part of the queued records as waiting for each stream's handler.
     waiting: Vec<Stay>,
     demand: Demand,
+    /// By broker id.
     fetchers: BTreeMap<i32, Outlet<RoomFreed>>,
     /// The drivers that have asked for work in vain, by stream.
     idle_drivers: BTreeMap<u32, Waker>,
     /// The number of running handlers. Nothing is fetched while there is none.
     drivers: usize,
     last_stall_id: u64,
+    /// The output of successful calls that the brokers have yet to store.
     unstored_bytes: usize,
     /// A record has stopped the whole subscription.
     is_stopped: bool,
+    /// A shutdown has begun: nothing more is fetched, and the acquired records are still handled.
     is_draining: bool,
     finished: FinishedCount,
 }
@@ -201,7 +212,7 @@ impl State {
     }
 
     /// The records that count against the demand, or [`NO_ROOM`] if nothing may be fetched.
-    fn held(&self) -> usize {
+    fn held_records(&self) -> usize {
         let deliverable = self.runs.iter().filter(|run| self.delivers(&run.lock.partition));
         let queued_bytes: usize = deliverable.map(|run| run.batch.batch.payload.len()).sum();
         if queued_bytes >= self.max_queued_bytes || self.is_isolating() {
@@ -226,7 +237,7 @@ impl State {
     }
 
     /// Whether the streams have no record other than stalled ones, and no fetch can bring any.
-    fn is_quiet(&self) -> bool {
+    fn is_idle(&self) -> bool {
         let unfinished: usize = self.partitions.values().map(|partition| partition.unfinished).sum();
         let stalled = self.all_stalled().filter(|stalled| !stalled.is_unreadable()).count();
         let queued: usize = self.runs.iter().map(|run| run.records.len()).sum();
@@ -281,7 +292,7 @@ impl State {
         }
 
         if let Some(index) = self.isolation.next(|key| self.delivers(key)) {
-            let is_alone = self.is_quiet();
+            let is_alone = self.is_idle();
             return self.isolation.begin(index, is_alone, now()).map(Work::New);
         }
 
@@ -323,7 +334,7 @@ impl State {
             self.wake_drivers();
         }
 
-        let held = self.held();
+        let held = self.held_records();
         let next_broker = self.demand.next(held, now());
         if let Some(fetcher) = next_broker.and_then(|broker| self.fetchers.get(&broker)) {
             fetcher.do_send(RoomFreed);
@@ -424,11 +435,11 @@ impl Backlog {
             return None;
         }
 
-        let held = state.held();
+        let held = state.held_records();
         let now = now();
 
         if state.demand.needs_probe(broker) && !state.is_isolating() {
-            let has_permit = state.probe_permit.take(now, PROBE_TIME);
+            let has_permit = state.probe_permit.take(now, PROBE_PERMIT_TIME);
             if !has_permit {
                 return None;
             }
@@ -538,6 +549,7 @@ impl Backlog {
         Some(work)
     }
 
+    /// Adds `change` to the number of running handlers.
     pub(super) fn count_drivers(&self, change: isize) {
         let mut state = self.state();
         state.drivers = state.drivers.saturating_add_signed(change);

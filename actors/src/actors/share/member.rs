@@ -49,6 +49,7 @@ pub(crate) struct MemberParts {
     pub(crate) client: ClusterClient,
     /// Has the paused topics, the partition counts and the counts of given-up records, but no claim.
     pub(crate) registry: Arc<TopicRegistry>,
+    /// The thread on which the fetchers run.
     pub(crate) fetching: ArbiterHandle,
     /// The subscription's first topic.
     pub(crate) name: String,
@@ -67,7 +68,7 @@ pub(crate) struct Member {
     /// The result of the first join.
     pub(crate) joined: watch::Sender<Option<Result<(), Refused>>>,
     /// Asks the session to look up the leaders, and to assign the partitions to fetchers again.
-    pub(super) misplaced: Notify,
+    pub(super) placement_due: Notify,
     pub(super) log: FailureLog,
     phase: Arc<SharedPhase>,
     state: Mutex<MemberState>,
@@ -84,10 +85,11 @@ struct SharedPhase {
 pub(crate) struct MemberState {
     /// 0 while the member is not in the group.
     pub(crate) epoch: i32,
+    /// How often the member has joined the group.
     pub(crate) joins: u64,
     pub(crate) coordinator: Option<BrokerAddress>,
     pub(crate) assignment: Vec<PartitionId>,
-    /// The leaders have been looked up once.
+    /// The leaders have been looked up, and the partitions given to their fetchers, at least once.
     pub(super) is_placed: bool,
     pub(crate) settings: GroupSettings,
     pub(crate) lock_duration: Option<Duration>,
@@ -166,7 +168,7 @@ impl Member {
             parts,
             window,
             joined: watch::Sender::new(None),
-            misplaced: Notify::new(),
+            placement_due: Notify::new(),
             log: FailureLog::default(),
             phase: Arc::new(SharedPhase { current: Mutex::new(Phase::Running), changed: Notify::new() }),
             state: Mutex::default(),
@@ -207,13 +209,13 @@ impl Member {
         }
     }
 
-    /// Changes the figures of a partition, and adds it to the status if it is new.
+    /// Changes the counts and other figures of a partition, and adds it to the status if it is new.
     pub(super) fn count(&self, partition: &TopicPartition, count: impl FnOnce(&mut SharePartitionStatus)) {
         count(self.state().partitions.entry(partition.clone()).or_default());
     }
 
-    /// Notes the latest outcome of `subject`, and logs a failure that is new.
-    pub(super) fn note(&self, subject: Subject, failure: Option<String>) {
+    /// Records why `subject` has failed, or ends its problem if `failure` is `None`. Logs a failure that lasts.
+    pub(super) fn set_problem(&self, subject: Subject, failure: Option<String>) {
         let Some(why) = failure else {
             self.state().failing.remove(&subject);
             return;
@@ -222,7 +224,10 @@ impl Member {
 
         // A new cluster, a new group and a leader election each cause a short failure, which is not worth a warning.
         let tolerated = if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
-        if since.elapsed() >= tolerated && self.parts.client.cluster.is_news(&subject, &why, MEMORY) {
+        // The same cause is logged again once it has been absent for `MEMORY`.
+        let deserves_warning =
+            since.elapsed() >= tolerated && self.parts.client.cluster.is_news(&subject, &why, MEMORY);
+        if deserves_warning {
             tracing::warn!(group = self.parts.config.group_id, why, "{subject}; retrying");
         }
 

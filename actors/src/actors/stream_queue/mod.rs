@@ -208,6 +208,7 @@ pub struct StreamQueue {
     /// The number of the current handler instance.
     instance: u64,
     budget: RestartBudget,
+    /// The actor has received [`Stop`]. A stop by the failure policy is in `failed` instead.
     stopped: bool,
     report: StreamReport,
 }
@@ -268,7 +269,12 @@ impl StreamQueue {
 
     /// The number of records handled from the stream's current partitions.
     fn delivered(&self) -> u64 {
-        self.assigned_partitions().iter().map(|claim| self.parts.registry.counted_of(claim).0).sum()
+        let records_of = |claim: &Arc<OwnedPartition>| {
+            let (records, _bytes) = self.parts.registry.counted_of(claim);
+            records
+        };
+
+        self.assigned_partitions().iter().map(records_of).sum()
     }
 
     /// Requests the missing records once. Chunks past the gap are dropped until they arrive.
@@ -359,6 +365,7 @@ impl Handler<FetchedChunk> for StreamQueue {
         }
 
         self.partitions.insert(claim.topic_partition.clone(), Arc::clone(&claim));
+        // The chunk either continues at the partition's fetched position, lies before it, or leaves a gap after it.
         match chunk.take_in() {
             Joint::Next => {}
             Joint::Repeated => return,
@@ -403,7 +410,8 @@ impl Handler<ChunkFailed> for StreamQueue {
         // the handler, passing an unreadable batch from 8 to 20 would acknowledge 7 too.
         let positions = &claim.positions;
         let is_reached = positions.acked() == positions.delivered() && !claim.gate.is_halted();
-        if let Some(next) = claim.omits(error.offset)
+        let end_of_given_up = claim.omits(error.offset);
+        if let Some(next) = end_of_given_up
             && is_reached
             && positions.acked() < next
         {
@@ -411,8 +419,8 @@ impl Handler<ChunkFailed> for StreamQueue {
         }
 
         self.report.lock().status.last_error = Some(error.to_string());
-        let known = self.report.lock().unreadable.failed(&claim, error, &self.parts.name, self.group());
-        let Unreadable { error, since, attempts } = known;
+        let unreadable = self.report.lock().unreadable.failed(&claim, error, &self.parts.name, self.group());
+        let Unreadable { error, since, attempts } = unreadable;
         let input = claim.blocking_input(error.offset..error.resume_at, &error.why, attempts);
         claim.remember_named(input);
 

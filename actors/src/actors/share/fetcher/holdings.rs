@@ -27,9 +27,10 @@ use crate::data::record::{ConsumeError, ReadOptions, why_unreadable};
 pub(super) struct HeldLocks {
     pub(super) machine: Locks,
     pub(super) gaps: Gaps,
-    /// The streams' view of each lock of the `machine`.
-    gates: BTreeMap<LockId, Arc<Lock>>,
+    /// Each lock of the `machine` as the streams see it. They check its deadline before a call.
+    shared_locks: BTreeMap<LockId, Arc<Lock>>,
     member: Arc<Member>,
+    /// The fetcher's own inbox. Each lock gets a copy, through which its records are acknowledged.
     inbox: Inbox<Finished>,
     options: DecodeOptions,
     decompressor: Decompressor,
@@ -40,7 +41,7 @@ fn count(offsets: &Range<i64>) -> u64 {
 }
 
 /// The offsets as the log shows them.
-fn listed(ranges: &[Range<i64>]) -> String {
+fn format_offsets(ranges: &[Range<i64>]) -> String {
     let show = |range: &Range<i64>| match count(range) {
         1 => range.start.to_string(),
         _ => format!("{}-{}", range.start, range.end - 1),
@@ -54,7 +55,7 @@ impl HeldLocks {
         Self {
             machine: Locks::default(),
             gaps: Gaps::default(),
-            gates: BTreeMap::new(),
+            shared_locks: BTreeMap::new(),
             member,
             inbox,
             options: read.decode,
@@ -68,7 +69,7 @@ impl HeldLocks {
         let result = step(&mut self.machine, &mut changes);
 
         for (id, change) in changes {
-            let Some(lock) = self.gates.get(&id) else { continue };
+            let Some(lock) = self.shared_locks.get(&id) else { continue };
             match change {
                 Change::Renewed { until, records } => {
                     lock.set_deadline(until);
@@ -79,7 +80,7 @@ impl HeldLocks {
                 Change::Lost { records, unfinished, why } => self.lost(lock, records, &unfinished, &why),
                 Change::Ended => {
                     lock.set_deadline(Duration::ZERO);
-                    self.gates.remove(&id);
+                    self.shared_locks.remove(&id);
                 }
             }
         }
@@ -87,6 +88,7 @@ impl HeldLocks {
         result
     }
 
+    /// Counts and logs an acknowledgement that the broker has confirmed.
     fn settled(&self, lock: &Arc<Lock>, offsets: Range<i64>, ack: Ack) {
         if lock.is_isolated() {
             self.member.backlog.confirmed(lock, &offsets);
@@ -107,7 +109,7 @@ impl HeldLocks {
             return;
         }
 
-        let offsets = listed(&[offsets]);
+        let offsets = format_offsets(&[offsets]);
         if lock.is_last {
             let kept_in = self.brokers_dead_letter_topic();
             tracing::error!(%partition, offsets, kept_in, "records were released on their last delivery, so the broker gives them up");
@@ -117,9 +119,10 @@ impl HeldLocks {
         }
     }
 
+    /// Ends a lost lock for the streams, and counts and logs its records.
     fn lost(&self, lock: &Lock, records: u64, unfinished: &[Range<i64>], why: &Loss) {
         let partition = &lock.partition;
-        let offsets = listed(unfinished);
+        let offsets = format_offsets(unfinished);
         let why = why.to_string();
 
         // The deadline comes first, because the jobs that `locks_lost` wakes check it.
@@ -174,7 +177,7 @@ impl HeldLocks {
                 until: clock::nanos(until).into(),
                 fetcher: Arc::clone(&self.inbox),
             });
-            self.gates.insert(id, Arc::clone(&lock));
+            self.shared_locks.insert(id, Arc::clone(&lock));
             acquired.push(LockedRange { offsets, lock });
         }
 
@@ -219,7 +222,7 @@ impl HeldLocks {
         });
 
         if lock.is_last {
-            let offsets = listed(&[offsets]);
+            let offsets = format_offsets(&[offsets]);
             let kept_in = self.brokers_dead_letter_topic();
             tracing::warn!(%partition, offsets, lock.delivery, kept_in, "records are on their last delivery; the broker gives them up unless this member finishes them");
         }

@@ -177,7 +177,7 @@ pub(crate) struct ShareFetcher {
     largest_partition_bytes: usize,
     /// When a fetch last brought records.
     acquired_at: Duration,
-    /// Until when the next fetch waits for the acknowledgements of the last.
+    /// Until then, unfinished records delay the next fetch, so that it can carry their acknowledgements.
     gathers_until: Duration,
     /// When the first unsent acknowledgement was seen.
     finished_at: Option<Duration>,
@@ -268,14 +268,15 @@ impl ShareFetcher {
         };
 
         ctx.spawn(exchange.into_actor(self).map(move |(open, request, response), this, ctx| {
-            // Only `answered` keeps the connection.
+            // `answered` puts `open` back. The other arms drop it, which closes the connection.
             match response {
                 _ if open.session.epoch == ShareSession::CLOSE => {
                     this.update_status(|status| status.connected = false);
                 }
                 Err(error) => this.disconnected(error.to_string()),
                 Ok(ShareResponse { result: Err(refusal), .. }) => {
-                    this.disconnected(this.explain(&refusal, ""));
+                    let no_topic = "";
+                    this.disconnected(this.explain(&refusal, no_topic));
                 }
                 Ok(response) => this.answered(open, &request, response, now),
             }
@@ -325,7 +326,7 @@ impl ShareFetcher {
         }));
 
         // The problem ends here and not with the first response, because handlers without room cause no fetch.
-        self.member.note(Subject::Connection(self.id), None);
+        self.member.set_problem(Subject::Connection(self.id), None);
     }
 
     /// Chooses the request that is due: a renewal, the end of the session, a fetch or an acknowledgement, in that order.
@@ -354,7 +355,8 @@ impl ShareFetcher {
             return None;
         }
 
-        // A deadline counts from when the fetch is sent, so the wait for a muted connection would shorten the new locks.
+        // A throttling broker reads no request for a while. A lock's deadline counts from when its fetch is sent, so a
+        // fetch that is sent during that time would get shorter locks.
         let is_throttled = now < self.throttle.next_fetch() || !open.connection.deaf_for().is_zero();
         let wanted = if is_throttled { BTreeSet::new() } else { self.wanted(now) };
         let plan = self.plan(wanted, now);
@@ -372,7 +374,8 @@ impl ShareFetcher {
             return Some(Request::Fetch(fetch, plan.purpose));
         }
 
-        if !self.locks.machine.has_acknowledgements(now, |_| true) {
+        let all_partitions = |_: &PartitionId| true;
+        if !self.locks.machine.has_acknowledgements(now, all_partitions) {
             return None;
         }
 
@@ -388,7 +391,8 @@ impl ShareFetcher {
     }
 
     fn acknowledge_all(&mut self, open: &mut SessionConnection, now: Duration) -> Request {
-        let partitions = self.locks.machine.acknowledge(now, |_| true);
+        let all_partitions = |_: &PartitionId| true;
+        let partitions = self.locks.machine.acknowledge(now, all_partitions);
         Request::Acknowledge(open.acknowledge_request(partitions))
     }
 
@@ -506,7 +510,7 @@ impl ShareFetcher {
         self.apply_acknowledgements(request, &response, lock_duration, now);
 
         if self.failures.remove(&FailureScope::Connection).is_some() {
-            self.member.note(Subject::Broker(self.id), None);
+            self.member.set_problem(Subject::Broker(self.id), None);
         }
 
         if let Request::Fetch(fetch, purpose) = request {
@@ -542,13 +546,15 @@ impl ShareFetcher {
         self.locks.step(|locks, changes| locks.answered(now, lock_duration, result_of, changes));
 
         if self.locks.machine.is_empty() {
-            self.member.note(Subject::Acknowledgements(self.id), None);
+            self.member.set_problem(Subject::Acknowledgements(self.id), None);
         } else if !results.is_empty() && !matches!(request, Request::Renew(_)) {
             // A refusal is a lasting problem only while acknowledgements remain to be sent, also after a backoff.
-            let has_unsent = self.locks.machine.has_acknowledgements(Duration::MAX, |_| true);
+            let after_all_backoffs = Duration::MAX;
+            let all_partitions = |_: &PartitionId| true;
+            let has_unsent = self.locks.machine.has_acknowledgements(after_all_backoffs, all_partitions);
             let refusal = results.iter().find_map(|result| result.as_ref().err());
             let problem = if has_unsent { refusal.map(ToString::to_string) } else { None };
-            self.member.note(Subject::Acknowledgements(self.id), problem);
+            self.member.set_problem(Subject::Acknowledgements(self.id), problem);
         }
     }
 
@@ -615,8 +621,8 @@ impl ShareFetcher {
             log_failure!(self.member.log, warn, message, "", broker = self.id, response.throttle_ms);
         }
 
-        // An exact fetch can bring a whole batch for one record, and each call in flight could keep a response of its
-        // own. Copies keep less memory alive in both cases.
+        // An exact fetch locks just the records that it asks for, but can bring a whole batch for one of them. And each
+        // call in flight could keep a response of its own. Copies keep less memory alive in both cases.
         let memory =
             if request.is_exact || self.member.window > 1 { Memory::Copied } else { Memory::InPlace };
         let mut runs = Vec::new();
@@ -669,17 +675,18 @@ impl ShareFetcher {
             }
 
             if self.failures.remove(&scope).is_some() {
-                self.member.note(Subject::Fetch(self.id, key.clone()), None);
+                self.member.set_problem(Subject::Fetch(self.id, key.clone()), None);
             }
         }
     }
 
     fn disconnected(&mut self, why: String) {
         self.locks.step(|locks, changes| locks.end(&why, changes));
-        self.member.backlog.set_probing(self.id, false);
+        let needs_probe = false;
+        self.member.backlog.set_probing(self.id, needs_probe);
         self.member.backlog.withdraw(self.id);
 
-        self.member.note(Subject::Acknowledgements(self.id), None);
+        self.member.set_problem(Subject::Acknowledgements(self.id), None);
         self.connection_failed(Subject::Broker(self.id), why);
     }
 
@@ -702,11 +709,12 @@ impl ShareFetcher {
         // A single failure is not reported. If the handlers have no room, no request would end the problem for a long
         // time.
         if streak.count > 1 {
-            self.member.note(subject, Some(why));
+            self.member.set_problem(subject, Some(why));
         }
-        self.member.misplaced.notify_one();
+        self.member.placement_due.notify_one();
     }
 
+    /// Whether `scope` has no backoff running.
     fn may_try(&self, scope: FailureScope, now: Duration) -> bool {
         self.failures.get(&scope).is_none_or(|streak| streak.retry_at <= now)
     }
@@ -768,7 +776,7 @@ impl Drop for ShareFetcher {
     fn drop(&mut self) {
         self.member.backlog.withdraw(self.id);
         self.member.forget_problems(|subject| subject.broker() == Some(self.id));
-        self.member.misplaced.notify_one();
+        self.member.placement_due.notify_one();
     }
 }
 

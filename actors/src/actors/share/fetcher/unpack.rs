@@ -53,6 +53,7 @@ pub(super) struct Unpacked {
     pub(super) next_record: i64,
     /// The offsets that are not accounted for yet, the last first.
     open: Vec<LockedRange>,
+    /// Whether the runs copy their records, or refer to the response.
     memory: Memory,
     /// The consecutive records of the next run. All belong to the lock of the last entry of `open`.
     run: Vec<RawRecord>,
@@ -119,6 +120,7 @@ impl Unpacked {
         self.next_record = batch.next_offset;
 
         while let Some(open) = self.open.last() {
+            // `next_usual` is the fast path. `next` reads the records that it declines, and reports errors.
             let raw = match cursor.next_usual() {
                 Some(raw) => raw,
                 None => match cursor.next() {

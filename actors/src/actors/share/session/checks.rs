@@ -12,14 +12,15 @@ use crate::base::tasks::Erase as _;
 use crate::clients::brokers::{BrokerAddress, Connection, MEMORY, Topics, check_security};
 
 const STATE_TOPIC: &str = "__share_group_state";
-const REPLICATION: &str = "share.coordinator.state.topic.replication.factor";
+const STATE_REPLICATION_KEY: &str = "share.coordinator.state.topic.replication.factor";
 /// The resource type of a broker in DescribeConfigs.
-const BROKER: i8 = 4;
+const BROKER_RESOURCE: i8 = 4;
 
 /// What to do if the brokers cannot create the topic in which they keep share groups.
 pub(super) fn state_topic_advice(brokers: usize) -> String {
     format!(
-        "the topic {STATE_TOPIC} needs {REPLICATION} live brokers; start more, or set {REPLICATION}={brokers} and \
+        "the topic {STATE_TOPIC} needs {STATE_REPLICATION_KEY} live brokers; start more, or set \
+         {STATE_REPLICATION_KEY}={brokers} and \
          share.coordinator.state.topic.min.isr=1 on the brokers and restart them"
     )
 }
@@ -82,8 +83,8 @@ pub(super) async fn before_joining(member: &Member) -> Result<(), MembershipFail
 
 /// The replication factor with which the brokers would create the state topic.
 async fn replication(member: &Member, brokers: &[BrokerAddress]) -> Option<usize> {
-    let response = describe_broker(member, brokers, &[REPLICATION]).await;
-    response.ok()?.value(REPLICATION)?.parse().ok()
+    let response = describe_broker(member, brokers, &[STATE_REPLICATION_KEY]).await;
+    response.ok()?.value(STATE_REPLICATION_KEY)?.parse().ok()
 }
 
 /// Reads settings of any of these brokers. A broker describes only itself.
@@ -96,7 +97,7 @@ async fn describe_broker(
 
     for broker in brokers {
         let request = DescribeConfigsRequest {
-            resource_type: BROKER,
+            resource_type: BROKER_RESOURCE,
             name: broker.id.to_string().into(),
             keys: Some(keys.iter().map(|key| (*key).into()).collect()),
         };
@@ -139,7 +140,8 @@ pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Mem
     let conflict = settings.conflict(config);
     if conflict.is_none() && (has_changed || member.joined.borrow().is_none()) {
         for warning in settings.warnings(config) {
-            if client.cluster.is_news("settings", &warning, MEMORY) {
+            let is_new_warning = client.cluster.is_news("settings", &warning, MEMORY);
+            if is_new_warning {
                 tracing::warn!(group = config.group_id, "{warning}");
             }
         }

@@ -50,8 +50,8 @@ impl LagWatch {
             let progress = known.get(&key).copied().unwrap_or_default();
             member.count(&key, |figures| figures.lag = progress.lag.map(i64::unsigned_abs));
 
-            let cause = self.judge(member, &key, progress);
-            member.note(Subject::Progress(key), cause);
+            let cause = self.standstill_cause(member, &key, progress);
+            member.set_problem(Subject::Progress(key), cause);
         }
     }
 
@@ -89,7 +89,12 @@ impl LagWatch {
     }
 
     /// Returns the likely cause, if the partition has stood still for longer than a job may take.
-    fn judge(&mut self, member: &Member, key: &TopicPartition, progress: ShareProgress) -> Option<String> {
+    fn standstill_cause(
+        &mut self,
+        member: &Member,
+        key: &TopicPartition,
+        progress: ShareProgress,
+    ) -> Option<String> {
         let Some(observation) = observe(member, key, progress) else {
             self.standstills.remove(key);
             return None;

@@ -35,7 +35,7 @@ use crate::clients::brokers::{Acl, Connection};
 /// The first pause after a failure, and while the member waits for its first partitions.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// How often the group's lag and settings are read.
-const REFRESH: Duration = Duration::from_secs(10);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Requests an empty reply, which shows that the actor responds.
 #[derive(Message)]
@@ -90,7 +90,7 @@ impl Actor for ShareSession {
                     tokio::join!(Box::pin(placement::keep_placed(&member)), Box::pin(refresh(&member)));
                 }
             };
-            tokio::join!(Box::pin(stay(&member)), reading);
+            tokio::join!(Box::pin(send_heartbeats(&member)), reading);
         }));
 
         let ended = self.member.reached(Phase::Ended);
@@ -130,7 +130,7 @@ impl Handler<Leave> for ShareSession {
 }
 
 /// Joins the group, and sends heartbeats. Returns only if the first join is refused.
-async fn stay(member: &Member) {
+async fn send_heartbeats(member: &Member) {
     // The attempts in a row that have failed or brought no partitions.
     let mut fruitless = 0_u32;
 
@@ -145,7 +145,7 @@ async fn stay(member: &Member) {
         };
 
         let (interval, problem) = match attempt.await {
-            Ok(response) => (apply(member, response), None),
+            Ok(response) => (apply_heartbeat(member, response), None),
             Err(MembershipFailure::Lasting(refused)) if is_starting => {
                 member.joined.send_replace(Some(Err(refused)));
                 return;
@@ -158,7 +158,7 @@ async fn stay(member: &Member) {
 
         let is_assigned = !member.state().assignment.is_empty();
         fruitless = if problem.is_none() && is_assigned { 0 } else { fruitless.saturating_add(1) };
-        member.note(Subject::Membership, problem);
+        member.set_problem(Subject::Membership, problem);
 
         let pause = if fruitless == 0 { interval } else { backoff(FIRST_PAUSE, fruitless / 2, interval) };
         sleep(pause).await;
@@ -166,7 +166,7 @@ async fn stay(member: &Member) {
 }
 
 /// Takes the epoch and the assignment of a response, and returns the time until the next heartbeat.
-fn apply(member: &Member, response: ConsumerGroupHeartbeatResponse) -> Duration {
+fn apply_heartbeat(member: &Member, response: ConsumerGroupHeartbeatResponse) -> Duration {
     let mut state = member.state();
     let group = &member.parts.config.group_id;
 
@@ -189,7 +189,7 @@ fn apply(member: &Member, response: ConsumerGroupHeartbeatResponse) -> Duration 
             topics.iter().flat_map(|(topic, numbers)| numbers.iter().map(|number| (*topic, *number)));
         let previous = std::mem::replace(&mut state.assignment, partitions.collect());
         if previous != state.assignment {
-            member.misplaced.notify_one();
+            member.placement_due.notify_one();
         }
     }
 
@@ -268,7 +268,7 @@ fn refused(member: &Member, refusal: Refusal) -> MembershipFailure {
 /// Keeps the lag and the group's settings current.
 async fn refresh(member: &Member) {
     let mut lag = lag::LagWatch::new(member);
-    sleep(REFRESH / 10).await;
+    sleep(REFRESH_INTERVAL / 10).await;
 
     loop {
         lag.update(member).await;
@@ -276,8 +276,8 @@ async fn refresh(member: &Member) {
 
         // An error is ignored here, because the heartbeats report brokers that do not respond.
         if let Ok(conflict) = checks::read_settings(member).await {
-            member.note(Subject::Settings, conflict);
+            member.set_problem(Subject::Settings, conflict);
         }
-        sleep(REFRESH).await;
+        sleep(REFRESH_INTERVAL).await;
     }
 }

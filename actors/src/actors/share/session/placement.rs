@@ -29,6 +29,7 @@ pub(super) async fn keep_placed(member: &Arc<Member>) {
             .filter(|(_, fetcher)| !fetcher.status.connected)
             .map(|(id, _)| *id)
             .collect();
+        // Brokers without a connected fetcher are asked last.
         let leaders = parts.client.routine().leaders(parts.topics.clone(), disconnected).await;
 
         let problem = match leaders {
@@ -36,12 +37,12 @@ pub(super) async fn keep_placed(member: &Arc<Member>) {
             Err(why) => Some(why),
         };
         failures = if problem.is_some() { failures.saturating_add(1) } else { 0 };
-        member.note(Subject::Leaders, problem);
+        member.set_problem(Subject::Leaders, problem);
 
         // Nothing shortens the first part of the wait, which limits the rate of lookups.
         sleep(pause).await;
         let longest = if failures == 0 { max_age } else { backoff(pause, failures, max_age) };
-        let _ = timeout(longest.saturating_sub(pause), member.misplaced.notified()).await;
+        let _ = timeout(longest.saturating_sub(pause), member.placement_due.notified()).await;
     }
 }
 
@@ -54,7 +55,7 @@ fn place(member: &Arc<Member>, leaders: &Leaders) -> Result<(), String> {
     }
 
     let is_left_out = assignment.is_empty() && topics.iter().any(|topic| leaders.partitions_of(topic) > 0);
-    member.note(Subject::Assignment, is_left_out.then(|| why_left_out(leaders)));
+    member.set_problem(Subject::Assignment, is_left_out.then(|| why_left_out(leaders)));
 
     let mut by_broker = BTreeMap::<i32, Assign>::new();
     let mut assigned = BTreeSet::new();

@@ -188,7 +188,8 @@ impl FollowUp {
     /// No policy applies, so this can repeat forever.
     pub(super) fn interrupted(mut self) {
         let why = "the handler ended while it had this and other records".to_owned();
-        self.report(why, self.attempts(), None);
+        let no_stop = None;
+        self.report(why, self.attempts(), no_stop);
     }
 
     /// Skips the record, or sends its letter to `letter_topic`. Stops the partition instead, if that would exceed the
@@ -229,7 +230,8 @@ impl FollowUp {
         let stream = &self.stream.name;
         log_failure!(handling.log, error, "the stream is stopped", ACTOR_ENDED, stream, why = ACTOR_ENDED);
 
-        self.report(ACTOR_ENDED.to_owned(), 0, Some(Stop::ActorEnded));
+        let attempts = 0;
+        self.report(ACTOR_ENDED.to_owned(), attempts, Some(Stop::ActorEnded));
 
         // The replacement may have overtaken this record: the call fails, `ActorReplaced` finds no stop to lift, and only
         // then is the stop reported. Without a second look, the record would wait for an actor that it already has.
@@ -249,6 +251,7 @@ impl FollowUp {
         Step::Wait(until_retry)
     }
 
+    /// Lists the record as stalled in the backlog, from which the status reads it.
     fn report(&mut self, why: String, attempts: u32, stop: Option<Stop>) {
         let stalled = self.as_stalled(why, attempts);
         self.report_stalled(StalledRecord { stop, ..stalled });
@@ -297,6 +300,7 @@ impl FollowUp {
         format!("{partition}@{offset}, tried {}: {why}", times(self.attempts()))
     }
 
+    /// The record as the status shows a skipped or dead-lettered one.
     fn passed_over(&self) -> PassedOver {
         PassedOver {
             partition: self.job.locked().lock.partition.clone(),

@@ -31,6 +31,7 @@ const NO_SLICE: u64 = 0;
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Driver {
+    /// The calls that have begun and not answered yet.
     pending: Pending<Job>,
     /// The record whose call is being made. If the driver is dropped with one, that call has ended the handler.
     current: Option<Job>,
@@ -67,7 +68,7 @@ struct JobBuffer {
     finished: Vec<FinishedRange>,
     /// The end of the time slice on the lease's clock, or [`NO_SLICE`].
     slice_ends: u64,
-    /// Ends the time slice while all places are taken.
+    /// Ends the time slice while the driver waits, and still has records that have not begun.
     slice_timer: Option<Pin<Box<Sleep>>>,
     /// The handler has started, and the backlog counts its driver.
     is_counted: bool,
@@ -249,6 +250,7 @@ impl Driver {
             self.buffer.answered(&mut Some(job), result);
         }
 
+        // A place is the capacity for one call, and the stream has `window` of them.
         let free_places = self.buffer.handler.stream.member.window - self.pending.calls();
         let is_slice_over = has_polled && self.pending.timer.now() >= self.buffer.slice_ends;
         if free_places == 0 || is_slice_over || callee.is_waiting() {
@@ -271,6 +273,7 @@ impl Driver {
         let job_id = JobId::of(job);
         match callee.call_with(&job.record, self.pending.traced()) {
             Ok(answer) => {
+                // A call that has answered at once yields its result. Any other moves from `current` to `pending`.
                 if let Some(result) = self.pending.continue_in_place(&mut self.current, answer, callee) {
                     self.pending.timer.end_at_once();
                     self.buffer.answered(&mut self.current, result);
@@ -407,6 +410,7 @@ impl Drop for Driver {
 
         let calls = &self.buffer.handler.stream.calls;
         calls.set_busy(NOT_BUSY, 0);
+        // A review without calls clears the overdue ones.
         calls.review(std::iter::empty(), Duration::ZERO);
     }
 }

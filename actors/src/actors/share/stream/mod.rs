@@ -51,6 +51,7 @@ impl fmt::Debug for Launch {
 }
 
 impl Launch {
+    /// For a handler that the stream creates itself.
     pub(crate) fn creating(host: RecordHost) -> Self {
         Self(Arc::new(move |instance| {
             host.start(Box::new(Driver::new(instance)));
@@ -58,6 +59,7 @@ impl Launch {
         }))
     }
 
+    /// For an actor that the application has started.
     pub(crate) fn attaching(actor: Arc<dyn ExistingActor>) -> Self {
         Self(Arc::new(move |instance| {
             actor.attach(Box::new(move || Box::new(Driver::new(instance))));
@@ -86,7 +88,7 @@ impl Stream {
 
         StreamStatus {
             name: self.name.clone(),
-            handler_ending: reported.endings.now(handled),
+            handler_ending: reported.endings.restart_loop(handled),
             in_flight: self.calls.running(),
             ..reported.status.clone()
         }

@@ -19,7 +19,8 @@ pub(crate) struct ActorEnded(pub(crate) Arc<OwnedPartition>);
 #[rtype(result = "()")]
 pub(crate) struct ActorReplaced;
 
-/// The driver that answered for an actor that had ended has seen the new actor, and has ended.
+/// The *stand-in* has ended, because the application has supplied a new actor. A stand-in is the driver that answers in
+/// place of an actor that has ended.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct StandInRelieved;

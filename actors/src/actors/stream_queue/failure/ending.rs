@@ -93,7 +93,7 @@ impl Endings {
     }
 
     /// The current restart loop, which is over once a handler survives for [`GRACE`] or handles a record.
-    pub(crate) fn now(&self, delivered: u64) -> Option<HandlerEnding> {
+    pub(crate) fn restart_loop(&self, delivered: u64) -> Option<HandlerEnding> {
         if self.current.is_some_and(|handler| handler.has_done_well(delivered)) {
             return None;
         }

@@ -350,7 +350,8 @@ impl Handler<HandlerGone> for StreamQueue {
         self.waiting = None;
 
         let delay = restart_delay(&self.known, &failed, &mut self.budget);
-        self.note_restart(failed, delay, false);
+        let is_explained = false;
+        self.note_restart(failed, delay, is_explained);
         ctx.run_later(delay, |this, ctx| {
             this.refetch(ctx);
             this.launch_handler(ctx);

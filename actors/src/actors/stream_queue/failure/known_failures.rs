@@ -34,6 +34,7 @@ pub(crate) struct FailedWith {
     pub(crate) records: u32,
     /// Consecutive failures, counted across handler restarts.
     pub(crate) failures: u32,
+    /// What the errors so far mean for the failure policy, such as how many were transient.
     pub(crate) marks: Marks,
     /// The last attempt ended the handler, so the policy must decide before the next delivery.
     pub(crate) ended_handler: bool,
@@ -51,7 +52,8 @@ pub(crate) struct LastFailure {
 }
 
 impl FailedWith {
-    /// The first failure of the records in `offset..next`, which has ended the handler unless the policy sees it.
+    /// The first failure of the records in `offset..next`. It starts as one that has ended the handler for an
+    /// unknown cause.
     pub(crate) fn new(claim: Arc<OwnedPartition>, offset: i64, next: i64, records: u32) -> Self {
         let resets = claim.positions.resets();
         let epoch = claim.evidence.epoch_before(next);
@@ -117,7 +119,8 @@ impl fmt::Display for FailedWith {
 #[derive(Clone, Default)]
 pub(crate) struct KnownFailures(BTreeMap<RecordKey, FailedWith>);
 
-/// Includes the offset, because records that are in flight together would otherwise erase each other's counts forever.
+/// The key of a failure. It includes the offset, because records that are in flight together would otherwise erase
+/// each other's counts forever.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct RecordKey {
     partition: TopicPartition,

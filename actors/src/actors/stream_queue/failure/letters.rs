@@ -1,4 +1,5 @@
-//! Makes a dead letter or a retry the output of its failed record.
+//! Makes a dead letter or a retry the output of its failed record, so that the record's commit waits until it is stored.
+//! A *letter* is either: the copy of a failed record for a dead-letter topic or for a retry topic.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -20,7 +21,7 @@ use crate::services::dead_letters::{
     DeadLetterError, DeadLetters, EncodedLetter, LetterAddress, MAX_REASON_BYTES, Route,
 };
 
-/// The time between attempts at a letter that is no output of its record.
+/// The time between attempts at a letter that is written outside its claim's output.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The dead-letter or retry topic that the failure policy has chosen.
@@ -45,7 +46,7 @@ impl Destination {
         self.route.delay.is_some()
     }
 
-    /// Fails if no topic could store the letter.
+    /// Encodes the letter of a failed record. Fails if no topic could store it.
     pub(crate) fn letter(
         &self,
         record: &Record,

@@ -24,7 +24,7 @@ const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between attempts while the actix system is stopping.
 const SYSTEM_STOPPED_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the marks of a record's errors, such as transient or permanent, have said so far.
+/// What the errors of a record mean for the failure policy. An error's *mark* is its kind: transient or permanent.
 ///
 /// It is kept wherever the number of failures is, because the policy decides again from both after a handler restart.
 #[derive(Clone, Copy, Default)]
@@ -52,6 +52,7 @@ pub(crate) struct MarkedDecision {
 }
 
 impl MarkedDecision {
+    /// A decision that reports no stop.
     fn plain(decision: Decision) -> Self {
         Self { decision, reports_stop: false }
     }
@@ -305,7 +306,8 @@ impl Marks {
                 MarkedDecision::plain(Decision::RetryAfter(policy.pause_after(attempts)))
             }
             Some(MarkedAttempt::Undecodable(attempt)) if attempt == attempts => {
-                MarkedDecision::plain(policy.decide(counted, true))
+                let is_undecodable = true;
+                MarkedDecision::plain(policy.decide(counted, is_undecodable))
             }
             _ if self.is_permanent => MarkedDecision::plain(policy.give_up()),
             _ => decide_by_count(handling, counted),
@@ -317,7 +319,9 @@ impl Marks {
     pub(crate) fn limits_retries(&self, handling: &Handling, attempts: u32) -> bool {
         let is_transient =
             matches!(self.last, Some(MarkedAttempt::Transient(attempt)) if attempt == attempts);
-        let retries_forever = matches!(handling.on_failure.decide(u32::MAX, false), Decision::RetryAfter(_));
+        let is_undecodable = false;
+        let final_decision = handling.on_failure.decide(u32::MAX, is_undecodable);
+        let retries_forever = matches!(final_decision, Decision::RetryAfter(_));
 
         !is_transient && !retries_forever
     }
@@ -326,7 +330,8 @@ impl Marks {
 /// Decides on a record without a mark: the retries in place come first, then the next retry topic, then the policy's end.
 fn decide_by_count(handling: &Handling, counted_attempts: u32) -> MarkedDecision {
     let policy = &handling.on_failure;
-    let decision = policy.decide(counted_attempts, false);
+    let is_undecodable = false;
+    let decision = policy.decide(counted_attempts, is_undecodable);
     if matches!(decision, Decision::RetryAfter(_)) {
         return MarkedDecision::plain(decision);
     }

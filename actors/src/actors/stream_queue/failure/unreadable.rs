@@ -13,9 +13,9 @@ use crate::base::retry::backoff;
 use crate::data::record::ConsumeError;
 use crate::data::registry::OwnedPartition;
 
-/// The first backoff before a refetch, which doubles up to [`RETRY_MOST`]. Another replica may have an intact copy.
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MOST: Duration = Duration::from_secs(30);
+/// The first backoff before a refetch, which doubles up to [`LONGEST_BACKOFF`]. Another replica may have an intact copy.
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const LONGEST_BACKOFF: Duration = Duration::from_secs(30);
 
 /// A partition that is blocked by an unreadable record.
 #[derive(Clone, Debug)]
@@ -66,7 +66,7 @@ impl UnreadablePartitions {
     }
 
     /// The partitions that are still claimed and still blocked.
-    pub(crate) fn now(&mut self) -> Vec<Unreadable> {
+    pub(crate) fn still_blocked(&mut self) -> Vec<Unreadable> {
         self.0.retain(|_, BlockedClaim { claim, unreadable }| {
             !claim.gate.is_closed() && claim.positions.delivered() <= unreadable.error.offset
         });
@@ -77,5 +77,5 @@ impl UnreadablePartitions {
 
 /// The backoff before the next refetch.
 pub(crate) fn pause_after(attempts: u32) -> Duration {
-    backoff(RETRY_FIRST, attempts, RETRY_MOST)
+    backoff(FIRST_BACKOFF, attempts, LONGEST_BACKOFF)
 }

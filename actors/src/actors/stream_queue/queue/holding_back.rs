@@ -18,7 +18,7 @@ use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::registry::{Delayed, KnownEnd, OwnedPartition};
 
-/// Stands for a record that is later than the first unfinished one, whatever that is.
+/// An offset past the first unfinished record, so that [`lacks_room`] makes no exception for it.
 const ANY_LATER_RECORD: i64 = i64::MAX;
 
 /// Whether the record at `offset` must wait because its partition has too much output.
@@ -41,7 +41,8 @@ pub(crate) async fn room_for_output(claim: Arc<OwnedPartition>, offset: i64) {
 impl StreamQueue {
     /// Returns the part of `chunk` that may be delivered now, and puts the rest back.
     pub(crate) fn admit(&mut self, chunk: FetchedChunk, ctx: &mut Context<Self>) -> Option<FetchedChunk> {
-        if chunk.partition.positions.is_full() {
+        let has_too_much_output = chunk.partition.positions.is_full();
+        if has_too_much_output {
             let room = room_for_output(Arc::clone(&chunk.partition), ANY_LATER_RECORD);
             self.hold_back(&chunk, room, ctx);
             return None;

@@ -1,4 +1,7 @@
 //! The stream's side of scheduling: granting turns, and sharing `troupe.queued.max.bytes` among partitions.
+//!
+//! A partition's *share* is its part of those bytes, which limits the size of its fetches. It has nothing to do with share
+//! groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,7 +100,9 @@ impl StreamQueue {
     ) -> Option<Request> {
         while let Some(chunk) = next(&mut self.queues) {
             let Some(chunk) = self.admit(chunk, ctx) else { continue };
-            chunk.count_backlog(1);
+            // The first record is about to begin, so only the others count as waiting for the handler.
+            let starting_records = 1;
+            chunk.count_backlog(starting_records);
 
             // The consumer may already be gone.
             if let Err(Some(chunk)) = request.send(Some(chunk)) {
@@ -261,7 +266,8 @@ impl Handler<TurnEnded> for StreamQueue {
 
     fn handle(&mut self, TurnEnded(chunk): TurnEnded, ctx: &mut Self::Context) {
         if chunk.is_current() && chunk.partition.positions.acked() < chunk.next_offset {
-            chunk.count_backlog(0);
+            let starting_records = 0;
+            chunk.count_backlog(starting_records);
             self.queues.put_back(chunk);
             self.make_room(ctx);
         }

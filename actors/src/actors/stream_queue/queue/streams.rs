@@ -49,7 +49,7 @@ struct NamedStreams {
 #[derive(Default)]
 pub struct Streams {
     by_key: BTreeMap<StreamKey, StreamEntry>,
-    /// Has each topic that is subscribed to by name.
+    /// The topics that are subscribed to by name, and not by a topic filter.
     named: BTreeMap<Arc<str>, NamedStreams>,
 }
 

@@ -1,4 +1,7 @@
 //! Counts and times the calls of a stream's handler.
+//!
+//! The *precise clock* is `clock::lease_nanos`. The *coarse clock* is `clock::tick`, which is cheaper to read, and
+//! advances in ticks that are longer than a quick call.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -11,14 +14,14 @@ use crate::base::clock::{self, Tick};
 use crate::data::record::HandlerError;
 
 /// The upper bounds of the histogram's buckets, in microseconds.
-const BOUNDS: [u64; 15] = [
+const BUCKET_BOUNDS: [u64; 15] = [
     1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
     10_000_000, 30_000_000, 60_000_000,
 ];
 
-/// A call that waits for less than this many nanoseconds costs little more than reading the precise clock.
-const BRIEF: u64 = 10_000;
-/// The polls after such a call in which waiting calls stay on the coarse clock.
+/// A call that waits for less than this is *brief*: it costs little more than reading the precise clock.
+const BRIEF_NANOS: u64 = 10_000;
+/// The polls after a brief call in which waiting calls stay on the coarse clock.
 const COARSE_POLLS: u8 = 15;
 
 /// The calls of one stream's handler since the member started. A call handles one record or one batch.
@@ -46,9 +49,9 @@ pub(crate) struct Meter(Arc<Counters>);
 
 #[derive(Debug, Default)]
 struct Counters {
-    /// The calls in each bucket alone. The last bucket has no bound.
-    buckets: [AtomicU64; BOUNDS.len() + 1],
-    /// Nanoseconds would overflow after three weeks with 10,000 calls in flight.
+    /// The calls in each bucket, not cumulative. The last bucket has no bound.
+    buckets: [AtomicU64; BUCKET_BOUNDS.len() + 1],
+    /// The total duration of the calls. Nanoseconds would overflow after three weeks with 10,000 calls in flight.
     micros: AtomicU64,
     errors: AtomicU64,
     retries: AtomicU64,
@@ -92,7 +95,7 @@ impl Meter {
     #[inline]
     fn observe(&self, nanos: u64) {
         let micros = nanos.saturating_add(500) / 1_000;
-        let bucket = BOUNDS.iter().take_while(|bound| **bound < micros).count();
+        let bucket = BUCKET_BOUNDS.iter().take_while(|bound| **bound < micros).count();
 
         add(&self.0.buckets[bucket], 1);
         add(&self.0.micros, micros);
@@ -100,10 +103,10 @@ impl Meter {
 
     pub(crate) fn describe(&self, stream: &str) -> HandlerStatus {
         let mut calls = 0;
-        let mut buckets = Vec::with_capacity(BOUNDS.len());
+        let mut buckets = Vec::with_capacity(BUCKET_BOUNDS.len());
         for (index, bucket) in self.0.buckets.iter().enumerate() {
             calls += bucket.load(Relaxed);
-            if let Some(&bound) = BOUNDS.get(index) {
+            if let Some(&bound) = BUCKET_BOUNDS.get(index) {
                 buckets.push((Duration::from_micros(bound), calls));
             }
         }
@@ -128,7 +131,7 @@ fn add(counter: &AtomicU64, more: u64) {
 /// How many polls stay on the coarse clock after a call that took this many nanoseconds.
 #[inline]
 fn coarse_polls_after(took: u64) -> u8 {
-    if took < BRIEF { COARSE_POLLS } else { 0 }
+    if took < BRIEF_NANOS { COARSE_POLLS } else { 0 }
 }
 
 /// Times calls that overlap, on the precise clock.
@@ -177,8 +180,8 @@ impl CallTimer {
         self.ended = Some(self.meter.ended(began));
     }
 
-    /// Counts a call that began at [`now`](Self::now), and has answered at once. While such calls are [brief](BRIEF),
-    /// only a sample of them reads the precise clock, and takes the time of the others.
+    /// Counts a call that began at [`now`](Self::now), and has answered at once. While such calls are
+    /// [brief](BRIEF_NANOS), only a sample of them reads the precise clock, and takes the time of the others.
     #[cfg(feature = "share")]
     #[inline]
     pub(crate) fn end_at_once(&mut self) {
@@ -207,7 +210,7 @@ impl CallTimer {
 /// A call lasts from the coarse time of its gate check to that of the next call, or to the end of the poll. Most short
 /// calls therefore count as zero, and a few as a whole tick, which leaves the sum unbiased. A call that outlasts its
 /// poll continues on the precise clock, and begins where the previous call has ended if it directly follows another
-/// such call. While such calls are [brief](BRIEF), only a sample of them reads the precise clock.
+/// such call. While such calls are [brief](BRIEF_NANOS), only a sample of them reads the precise clock.
 pub(crate) struct Stopwatch {
     meter: Meter,
     tick: Tick,
@@ -237,7 +240,8 @@ impl Stopwatch {
     #[inline(always)]
     pub(crate) fn called(&mut self, began: Tick) {
         if began != self.tick {
-            self.report(began, false);
+            let is_pending = false;
+            self.report(began, is_pending);
         }
         self.calls += 1;
     }
@@ -308,6 +312,7 @@ impl Stopwatch {
 
 impl Drop for Stopwatch {
     fn drop(&mut self) {
-        self.rest(false);
+        let is_pending = false;
+        self.rest(is_pending);
     }
 }

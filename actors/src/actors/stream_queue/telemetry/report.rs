@@ -106,7 +106,8 @@ impl StreamReport {
     ) -> StreamStatus {
         let own_claims = || claims.iter().filter(|claim| Arc::ptr_eq(&claim.credit, credit));
         let held = own_claims().filter(|claim| claim.gate.is_held()).count();
-        let delivered = own_claims().map(|claim| registry.counted_of(claim).0).sum();
+        let delivered =
+            own_claims().map(|claim| registry.counted_of(claim)).map(|(records, _bytes)| records).sum();
         let (queued_chunks, queued_bytes) = credit.used();
 
         let mut reported = self.lock();
@@ -116,8 +117,8 @@ impl StreamReport {
             queued_chunks,
             queued_bytes,
             in_flight: held.max(reported.running.load(Relaxed) as usize),
-            unreadable: reported.unreadable.now(),
-            handler_ending: reported.endings.now(delivered),
+            unreadable: reported.unreadable.still_blocked(),
+            handler_ending: reported.endings.restart_loop(delivered),
             ..reported.status.clone()
         }
     }

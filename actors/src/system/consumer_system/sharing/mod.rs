@@ -89,6 +89,8 @@ impl Share {
         state.partitions.iter().map(|(key, figures)| (key.clone(), count(figures))).collect()
     }
 
+    /// Lets the handlers finish, closes the share sessions and leaves the group. Each step is bound by one of the
+    /// shutdown's deadlines in `life`, and `cut_off` records what has not finished in time.
     async fn leave(&self, life: &Life) {
         let returned_before = self.count_by_partition(|figures| figures.released + figures.lost);
 
@@ -181,6 +183,7 @@ async fn first_join(member: &Member, life: &Life) -> Result<(), JoinError> {
             Some(Ok(())) => return Ok(()),
             Some(Err(Refused::Group(why))) => return Err(JoinError::Group(why)),
             Some(Err(Refused::Security(why))) => return Err(JoinError::Security(why)),
+            // No caller waits for the join, so the outage has nobody to fail.
             None if life.awaited.receiver_count() == 0 => {}
             None => {
                 let problem = member.state().membership_problem().map(str::to_owned);

@@ -93,6 +93,7 @@ impl Share {
         self.find_stalled(key, |stalled| stalled.offsets.start == offset).ok_or_else(|| not_blocking(offset))
     }
 
+    /// Skips a record on request, and logs and counts that.
     fn reject(&self, stalled: &StalledRecord) {
         let record = passed_over(stalled);
         let next = stalled.next();

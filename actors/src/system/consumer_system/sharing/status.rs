@@ -152,6 +152,7 @@ impl Share {
     fn waiting(&self, stalled: &StalledRecord, taken_ms: i64) -> Fault {
         let retry_limit = self.member.parts.config.handler_stuck;
         let waited = stalled.since.instant.elapsed();
+        // A record without attempts waits for its decoder or for a write.
         let is_overdue = match stalled.attempts {
             0 => waited >= GRACE,
             _ => !retry_limit.is_zero() && waited >= retry_limit,
