@@ -69,7 +69,7 @@ pub(super) trait Backend: Any + Send + Sync {
     /// Called when brokers report that the partitions of any topic have changed.
     fn partitions_changed(&mut self, _: &mut Core, _: &mut Ctx) {}
 
-    /// Corrects what the stores have returned for a starting partition.
+    /// Corrects the offsets that ZooKeeper and Kafka have returned for a starting partition, before its position is chosen.
     fn correct_evidence(&self, _: &Core, _: &PartitionStart, _: &mut Evidence) {}
 
     /// Called when a partition has entered the registry.

@@ -42,7 +42,7 @@ pub(super) struct BrokerGroup {
     pub(super) topics: Option<BTreeSet<Arc<str>>>,
     /// Why the member cannot join or renew its lease.
     pub(super) failing: Option<String>,
-    /// Eagerly revoked partitions. They keep their pause if the next grant returns them.
+    /// Eagerly revoked partitions. One that the application has paused stays paused if the next grant returns it.
     returnable: BTreeSet<TopicPartition>,
     /// Copies of the previous instance's claims, until each is started again or released.
     adopted: OrderedMap<TopicPartition, OwnedPartition>,
@@ -55,6 +55,7 @@ pub(super) fn source(parts: &CoordinatorParts) -> TopicSource {
     TopicSource::Metadata { ids: TopicIdStore::Memory(Arc::default()), metadata: parts.metadata.clone() }
 }
 
+/// The machine's number for a session. In a broker group it is the number that the lease uses, and no ZooKeeper id.
 fn session_number(session: SessionEpoch) -> SessionNumber {
     SessionNumber(session.0.cast_signed())
 }
@@ -84,6 +85,7 @@ pub(super) fn read(core: &Core) -> impl Future<Output = Result<GroupRead, String
         if let TopicReader::Metadata { snapshot, .. } = &reader
             && let Some(id) = &snapshot.cluster_id
         {
+            // New broker connections check this id.
             parts.client.options.cluster.set(Arc::clone(id));
         }
 
@@ -167,7 +169,9 @@ impl Backend for BrokerGroup {
                 Effect::ReadGroup { generation } => Self::read_topics(core, generation, ctx),
                 Effect::Start { generation, session, partition, thread, appeared } => {
                     let start = PartitionStart { generation, session, partition, thread, appeared };
-                    core.start(start, false, async |survey, _| Ok(survey), ctx);
+                    let is_bridge_under_grant = false;
+                    let unchanged_survey = async |survey, _| Ok(survey);
+                    core.start(start, is_bridge_under_grant, unchanged_survey, ctx);
                 }
                 Effect::Release { partition, .. } => self.released(core, partition),
                 Effect::Revoked { grant } => {
@@ -234,6 +238,7 @@ impl Backend for BrokerGroup {
 
     fn partition_started(&mut self, core: &Core, partition: &TopicPartition) {
         self.adopted.remove(partition);
+        // A lease can need an accepted commit as well as heartbeats, so the committer is asked for one.
         if !core.parts.lease.is_live_in(core.session) {
             core.parts.committer.do_send(ProveMembership);
         }
@@ -269,6 +274,7 @@ impl BrokerGroup {
         });
     }
 
+    /// Sends the subscription to the group session, if it has changed.
     fn subscribe(&mut self, core: &Core, topics: BTreeSet<Arc<str>>) {
         let previous = self.topics.replace(topics.clone());
         if previous.as_ref() != Some(&topics) {
@@ -286,7 +292,7 @@ impl BrokerGroup {
                 Ok(read) => {
                     let snapshot = core.apply(read);
                     this.subscribe(core, allowed_topics(&core.topics));
-                    if let Some(partition) = this.poll_unknown(core, ctx) {
+                    if let Some(partition) = this.poll_missing_partitions(core, ctx) {
                         tracing::warn!(
                             %partition,
                             "an assigned partition is not among those of the subscribed topics; waiting for metadata"
@@ -301,7 +307,7 @@ impl BrokerGroup {
     }
 
     /// Polls metadata for as long as the grant has a partition that the metadata lacks. Returns the first such partition.
-    pub(super) fn poll_unknown(&mut self, core: &Core, ctx: &mut Ctx) -> Option<TopicPartition> {
+    pub(super) fn poll_missing_partitions(&mut self, core: &Core, ctx: &mut Ctx) -> Option<TopicPartition> {
         replace_task(&mut self.poll_timer, None, ctx);
 
         let is_known = |partition: &TopicPartition| {
@@ -314,14 +320,14 @@ impl BrokerGroup {
         core.parts.metadata.do_send(PollNow);
         let pause = sleep(core.parts.config.rebalance_backoff.max(BOOTSTRAP_RETRY));
         let timer = Self::after(pause, ctx, |this, core, (), ctx| {
-            this.poll_unknown(core, ctx);
+            this.poll_missing_partitions(core, ctx);
         });
         self.poll_timer = Some(timer);
 
         Some(unknown)
     }
 
-    /// Loses all partitions unless they were claimed in the `current` session.
+    /// Loses all partitions unless they were claimed in the `current` session. `None` stands for no session, and loses all.
     fn lose_unless_claimed_in(&mut self, core: &mut Core, current: Option<SessionEpoch>, ctx: &mut Ctx) {
         if core.machine.session().is_some() && current != Some(core.session) {
             self.step(core, Input::SessionExpired, ctx);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::{Effect, Generation, Input, Phase, Progress};
+use kafka_troupe_proto::group::{Effect, Generation, Input, Phase, Progress as RebalanceProgress};
 use tokio::time::Instant;
 
 use super::{CoordinatorParts, Core, Ctx, spawn};
@@ -32,8 +32,8 @@ impl Core {
                 ctx.run_later(delay, move |this, ctx| this.step(Input::TimerRang { generation }, ctx));
             }
             Effect::Report(progress) => {
-                self.traces.note(&progress);
-                if matches!(progress, Progress::Settled { .. }) {
+                self.traces.record(&progress);
+                if matches!(progress, RebalanceProgress::Settled { .. }) {
                     self.prune_failing_starts();
                 }
             }
@@ -85,6 +85,7 @@ impl Core {
         self.close(partitions, DeliveryGate::close);
 
         for partition in partitions {
+            // This also ends a final commit that has already begun.
             self.parts.registry.forget(partition);
         }
         for partition in partitions {
@@ -146,8 +147,8 @@ impl CoordinatorParts {
             self.fetchers.do_send(StopFetching(partitions));
         }
 
-        // Flush even with no partitions: the previous instance's final commit may still be queued, and must finish
-        // before any position is read or any partition released.
+        // Ask for a final commit even with no partitions: that of the previous instance may still be queued, and must
+        // finish before any position is read or any partition released.
         self.hand_over(claims, call, ReleaseReason::Restarted, drain_deadline, Deadline::new()).await;
 
         generation
@@ -172,7 +173,7 @@ impl CoordinatorParts {
         };
 
         let time_left = earliest_deadline().saturating_duration_since(Instant::now());
-        let handler_limit = call.share_of_handlers(time_left);
+        let handler_limit = call.time_for_handlers(time_left);
         let drains = tasks::join_all(claims.iter().map(|claim| drain(claim, handler_limit)));
         if shutdown_deadline.bound(drains).await.is_none() {
             tracing::warn!(why = "the shutdown deadline passed", "stopped waiting for handlers");
@@ -184,8 +185,9 @@ impl CoordinatorParts {
         let until = earliest_deadline();
         call.ask(&claims, why, until.saturating_duration_since(Instant::now())).await;
 
-        // If the committer is restarting, nothing is committed and the records are redelivered.
+        // This leaves out the claims that were lost during the waits above.
         let claims = self.registry.settle(claims);
+        // The final commit. If the committer is restarting, nothing is committed and the records are redelivered.
         let _ = self.committer.send(FlushGeneration { partitions: claims.clone(), until }).await;
         for claim in &claims {
             claim.leave_transactions();

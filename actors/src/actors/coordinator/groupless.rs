@@ -24,6 +24,7 @@ const SESSION: SessionNumber = SessionNumber(1);
 pub(crate) struct Selection {
     /// The topics of which only these partitions are read.
     pub(crate) partitions: OrderedMap<Arc<str>, BTreeSet<i32>>,
+    /// The offsets at which these partitions start.
     pub(crate) offsets: OrderedMap<TopicPartition, i64>,
     /// The first grant. Every other partition was added while the member ran.
     first_grant: OnceLock<BTreeSet<TopicPartition>>,
@@ -35,7 +36,7 @@ impl Selection {
         self.partitions.get(&key.topic).is_none_or(|chosen| chosen.contains(&key.partition))
     }
 
-    /// The partitions that the application has named.
+    /// The partitions that the application has listed, or has given a start offset. One with both occurs twice.
     pub(crate) fn named(&self) -> impl Iterator<Item = TopicPartition> {
         let listed = self.partitions.iter().flat_map(|(topic, numbers)| {
             numbers.iter().map(|number| TopicPartition::new(Arc::clone(topic), *number))
@@ -71,6 +72,7 @@ impl Selection {
     }
 }
 
+/// The back end of a member without a group.
 #[derive(Default)]
 pub(super) struct NoGroup {
     /// Describes a chosen partition that does not exist.
@@ -87,7 +89,8 @@ impl Backend for NoGroup {
             core.recovering = false;
             if core.parts.selection.first_grant.get().is_some() {
                 // No other member waits for a release, so the claims need not be adopted.
-                core.machine.adopt_claims(SESSION, generation, Default::default());
+                let no_claims = Default::default();
+                core.machine.adopt_claims(SESSION, generation, no_claims);
             }
             this.step(core, Input::SessionStarted, ctx);
         });
@@ -191,6 +194,7 @@ impl NoGroup {
         // An application with offsets has read before, so a reset that skips records is a warning.
         let has_history = !selection.offsets.is_empty();
         let complete_survey = async move |survey, _| Ok(Survey { has_history, ..survey });
-        core.start(start, false, complete_survey, ctx);
+        let is_bridge_under_grant = false;
+        core.start(start, is_bridge_under_grant, complete_survey, ctx);
     }
 }

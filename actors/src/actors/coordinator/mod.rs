@@ -32,7 +32,7 @@
 //!   brokers (the group's offsets), the application's [listener](crate::rebalance_listener). With rebalance closures, a
 //!   partition starts halted, and the `ConsumerSystem` ends that halt when `on_assigned` has succeeded.
 //! - *The back ends talk to*: `ZkSession` (all znodes), `GroupSession` (subscription, completed revocations),
-//!   `OffsetCommitter` (proofs of membership, a bridge's tags), `TopicMetadata` (which topics to poll); brokers (log
+//!   `OffsetCommitter` (a bridge's tags, commits for the lease), `TopicMetadata` (which topics to poll); brokers (log
 //!   ends, to verify the cluster of a group that has recorded none; for a bridge, the members of the broker group).
 
 mod backend;
@@ -162,17 +162,20 @@ pub(crate) struct CoordinatorParts {
     /// The name of this member's node under `ids`.
     pub(crate) consumer_id: ConsumerId,
     pub(crate) subscription: Subscription,
+    /// The topics whose granted partitions share a stream if they have the same number.
     pub(crate) co_partitioned: BTreeSet<Arc<str>>,
-    /// Empty in a group.
+    /// The partitions and offsets that the application has chosen for a member without a group. Empty in a group.
     pub(crate) selection: Arc<Selection>,
     pub(crate) registry: Arc<TopicRegistry>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) streams: Arc<Streams>,
-    /// Empty without ZooKeeper.
+    /// The actor of the ZooKeeper session. Empty without ZooKeeper.
     pub(crate) session: Slot<ZkSession>,
     /// Empty if only ZooKeeper coordinates the group.
     pub(crate) group_session: Slot<GroupSession>,
+    /// The member's identity in a broker group, as the group session publishes it.
     pub(crate) membership: Arc<Membership>,
+    /// Receives a refusal by the group coordinator that comes after the member has started.
     pub(crate) refused: Inbox<MemberRefused>,
     /// The source of topics and brokers; empty without `bootstrap.servers`.
     pub(crate) metadata: Slot<TopicMetadata>,
@@ -219,9 +222,9 @@ struct Core {
     failing_starts: OrderedMap<TopicPartition, Instant>,
     /// Partitions to include in the next call to the listener. While there are any, an `AskListener` is on its way.
     ready_for_listener: Vec<ReadyStart>,
-    /// The read of the group's offsets in Kafka, which all starts of one rebalance share.
+    /// The read of the group's offsets in Kafka, which all starts of one rebalance share. It needs no key.
     offsets_in_kafka: SharedReads<(), GroupOffsets>,
-    /// The relevant topics as of the last group read.
+    /// The topics that affect this member's assignment, as of the last group read.
     topics: Topics,
     /// Those of `topics` that this member subscribes to; `None` before the first group read.
     subscribed: Option<BTreeSet<Arc<str>>>,
@@ -266,7 +269,9 @@ impl RebalanceCoordinator {
             parts: Arc::new(parts),
         };
 
-        Self { core, backend, events: ActorMeter::current().kept() }
+        // The actor's meter outlives a restart, and gives each instance the same counter.
+        let events = ActorMeter::current().kept();
+        Self { core, backend, events }
     }
 
     /// Passes an input to the back end, which steps the machine.
@@ -296,6 +301,7 @@ impl Core {
         Duration::from_millis(time.saturating_sub(self.now()))
     }
 
+    /// Runs `operation` as a task of its own, which is cancelled if this actor stops.
     fn spawn_operation(&mut self, operation: impl Future<Output = ()> + 'static) {
         // The set keeps a finished task until it is joined.
         while self.operations.try_join_next().is_some() {}
@@ -303,6 +309,7 @@ impl Core {
         self.operations.spawn_local(Box::pin(operation) as ResponseFuture<()>);
     }
 
+    /// Replies to the pending [`WaitRegistered`] requests.
     fn answer_registered(&mut self, outcome: &Result<SessionNumber, String>) {
         for waiter in self.registration_waiters.drain(..) {
             // The caller may have stopped waiting.
@@ -395,12 +402,12 @@ impl Handler<DescribeGroup> for RebalanceCoordinator {
 
     fn handle(&mut self, _: DescribeGroup, _: &mut Self::Context) -> Self::Result {
         let Self { core, backend, .. } = self;
-        let failure = backend.failing().or(core.traces.failing());
+        let failure = backend.failing().or(core.traces.failure());
 
         MessageResult(GroupStatus {
             phase: core.machine.phase(),
             generation: core.machine.generation(),
-            rebalances: core.traces.totals.settled.get(),
+            rebalances: core.traces.totals.completed.get(),
             took: Duration::from_micros(core.traces.totals.micros.get()),
             traces: core.traces.past.iter().cloned().collect(),
             failing: failure.map(str::to_owned).or_else(|| core.denials()),

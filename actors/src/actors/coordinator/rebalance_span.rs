@@ -4,7 +4,7 @@ use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
 use tracing::{Span, field};
 
 /// Closes the span when dropped.
-pub(super) struct RebalanceSpan(pub(super) Span);
+pub(super) struct RebalanceSpan(Span);
 
 /// Opens the span of a new rebalance.
 pub(super) fn new(group: &str, consumer_id: &str, trace: &RebalanceTrace) -> RebalanceSpan {
@@ -27,13 +27,18 @@ pub(super) fn new(group: &str, consumer_id: &str, trace: &RebalanceTrace) -> Reb
 }
 
 impl RebalanceSpan {
+    /// Another handle of the span, in which to log the rebalance's events.
+    pub(super) fn tracing_span(&self) -> Span {
+        self.0.clone()
+    }
+
     /// Records that the rebalance restarted before it settled.
-    pub(super) fn begin(&self, trace: &RebalanceTrace) {
+    pub(super) fn record_restart(&self, trace: &RebalanceTrace) {
         self.0.record("generation", trace.generation).record("why", trace.reasons.join(","));
     }
 
     /// Records the partition counts and the outcome.
-    pub(super) fn end(&self, trace: &RebalanceTrace) {
+    pub(super) fn record_outcome(&self, trace: &RebalanceTrace) {
         let outcome = trace.outcome().as_str_name().trim_start_matches("OUTCOME_").to_lowercase();
         self.0
             .record("kept", trace.kept)

@@ -110,19 +110,19 @@ impl Core {
         partition: &TopicPartition,
         validated: Option<Incarnation>,
     ) -> PositionTopic {
-        let known = self.incarnation(&partition.topic);
-        if known.is_some() && validated > known {
+        let last_read = self.incarnation(&partition.topic);
+        if last_read.is_some() && validated > last_read {
             // The read of the position saw the recreation first.
             self.parts.registry.history.topic_recreated(&partition.topic);
         }
 
-        if validated.is_some() && known > validated {
+        if validated.is_some() && last_read > validated {
             // The group read saw the recreation first.
-            self.incarnations.insert(partition.clone(), known);
+            self.incarnations.insert(partition.clone(), last_read);
             return PositionTopic::Deleted;
         }
 
-        self.incarnations.insert(partition.clone(), validated.or(known));
+        self.incarnations.insert(partition.clone(), validated.or(last_read));
         PositionTopic::Current
     }
 
@@ -155,6 +155,7 @@ impl Core {
                 && let Some(identity) = *identity
             {
                 let is_granted = !self.parts.membership.grant_excludes(Some(identity));
+                // The stamps of the claim's further commits name this topic.
                 registry.identify(partition, identity, is_granted);
             }
         }
@@ -169,6 +170,7 @@ impl Core {
     pub(super) fn suppress_final_commit_if_deleted(&self, claim: &OwnedPartition) {
         let exists = self.topics.get(&claim.topic_partition.topic).is_some_and(|topic| topic.exists);
         if !exists {
+            // A deletion is marked like a recreation: nothing is committed until the next reset.
             claim.topic_recreated();
         }
     }

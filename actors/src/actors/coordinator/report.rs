@@ -1,10 +1,10 @@
-//! Logs and traces of rebalances.
+//! Turns the machine's reports of a rebalance into log lines, a span, and the traces that the status lists.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::group::{Generation, Progress};
+use kafka_troupe_proto::group::{Generation, Progress as RebalanceProgress};
 use kafka_troupe_proto::schemas::rebalance::v1::{Outcome, Partition, RebalanceTrace, WaitedFor};
 use tokio::time::Instant;
 use tracing::Span;
@@ -21,21 +21,22 @@ const KEPT_TRACES: usize = 32;
 pub(super) struct Traces {
     group: String,
     consumer_id: String,
+    /// The latest finished rebalances, oldest first.
     pub(super) past: VecDeque<RebalanceTrace>,
     current: Option<CurrentRebalance>,
     pub(super) totals: Arc<Totals>,
     /// Why assigned partitions have remained unclaimed for too long.
-    unowned: Option<String>,
+    claim_failure: Option<String>,
     /// Why a claimed partition has failed to start for too long.
-    unstarted: Option<String>,
+    start_failure: Option<String>,
 }
 
-/// The rebalances of all instances of the rebalance coordinator.
+/// The count and duration of a member's rebalances, across restarts of its rebalance coordinator.
 #[derive(Default)]
 pub(super) struct Totals {
     /// The number of completed rebalances.
-    pub(super) settled: Counter,
-    /// The total duration of all finished rebalances.
+    pub(super) completed: Counter,
+    /// The total duration of all finished rebalances, including failed ones.
     pub(super) micros: Counter,
 }
 
@@ -48,77 +49,80 @@ struct CurrentRebalance {
 
 impl Traces {
     pub(super) fn new(group: &str, consumer_id: &str) -> Self {
+        // The actor's meter outlives a restart, and gives each instance the same `Totals`.
         let totals = ActorMeter::current().kept();
         Self { group: group.to_owned(), consumer_id: consumer_id.to_owned(), totals, ..Self::default() }
     }
 
-    pub(super) fn failing(&self) -> Option<&str> {
-        self.unowned.as_deref().or(self.unstarted.as_deref())
+    /// Why partitions have remained unclaimed or unable to start for too long, if any have.
+    pub(super) fn failure(&self) -> Option<&str> {
+        self.claim_failure.as_deref().or(self.start_failure.as_deref())
     }
 
     /// Reports that a claimed partition has failed to start for too long.
     pub(super) fn report_start_failure(&mut self, generation: Generation, why: &str) {
-        let what = "a partition keeps failing to start; still retrying";
-        report_failure(&mut self.unstarted, generation, why, what);
+        let message = "a partition keeps failing to start; still retrying";
+        report_failure(&mut self.start_failure, generation, why, message);
     }
 
     pub(super) fn clear_start_failure(&mut self) {
-        self.unstarted = None;
+        self.start_failure = None;
     }
 
-    pub(super) fn note(&mut self, progress: &Progress) {
-        if let Progress::Started { generation, reasons } = progress {
+    /// Logs a step of the rebalance and adds it to the current trace.
+    pub(super) fn record(&mut self, progress: &RebalanceProgress) {
+        if let RebalanceProgress::Started { generation, reasons } = progress {
             let reasons = reasons.iter().map(|reason| reason.as_str().to_owned()).collect();
             self.begin(generation.0, reasons);
         }
 
         let span = match &self.current {
-            Some(current) => current.span.0.clone(),
+            Some(current) => current.span.tracing_span(),
             None => Span::none(),
         };
         span.in_scope(|| self.log(progress));
     }
 
     /// Logs `progress` and updates the trace. Called inside the rebalance's span.
-    fn log(&mut self, progress: &Progress) {
+    fn log(&mut self, progress: &RebalanceProgress) {
         match progress {
-            Progress::Started { generation, reasons } => {
+            RebalanceProgress::Started { generation, reasons } => {
                 let reasons: Vec<_> = reasons.iter().map(|reason| reason.as_str()).collect();
                 tracing::info!(%generation, why = reasons.join(","), "rebalance begins");
             }
-            Progress::Planned { generation, kept, released, claimed, moved } => {
+            RebalanceProgress::Planned { generation, kept, released, claimed, moved } => {
                 tracing::info!(%generation, kept, released, claimed, moved, "rebalance planned");
                 if let Some(trace) = self.current_trace() {
-                    trace.kept = count(*kept);
-                    trace.released = count(*released);
-                    trace.claimed = count(*claimed);
-                    trace.moved = count(*moved);
+                    trace.kept = saturating_u32(*kept);
+                    trace.released = saturating_u32(*released);
+                    trace.claimed = saturating_u32(*claimed);
+                    trace.moved = saturating_u32(*moved);
                 }
             }
-            Progress::Waiting { generation, holders } => {
+            RebalanceProgress::Waiting { generation, holders } => {
                 tracing::info!(%generation, ?holders, "waiting for owners to release partitions");
                 if let Some(trace) = self.current_trace() {
                     trace.waited_for =
                         holders.iter().map(|(partition, holder)| waited_for(partition, holder)).collect();
                 }
             }
-            Progress::Settled { generation, owned } => {
+            RebalanceProgress::Settled { generation, owned } => {
                 tracing::info!(%generation, owned, "rebalance done");
-                self.unowned = None;
-                self.totals.settled.add(1);
+                self.claim_failure = None;
+                self.totals.completed.add(1);
                 self.end(Outcome::Stable, "");
             }
-            Progress::Failing { generation, why } => {
-                let what = "assigned partitions have remained unclaimed for too long; still retrying";
-                report_failure(&mut self.unowned, *generation, why, what);
+            RebalanceProgress::Failing { generation, why } => {
+                let message = "assigned partitions have remained unclaimed for too long; still retrying";
+                report_failure(&mut self.claim_failure, *generation, why, message);
             }
-            Progress::Lost { partitions, why } => {
+            RebalanceProgress::Lost { partitions, why } => {
                 tracing::warn!(partitions = partitions.len(), why, "partitions lost");
                 if let Some(trace) = self.current_trace() {
                     trace.error.clone_from(why);
                 }
             }
-            Progress::Retrying { generation, why } => {
+            RebalanceProgress::Retrying { generation, why } => {
                 tracing::warn!(
                     %generation,
                     why,
@@ -137,7 +141,7 @@ impl Traces {
                 trace.generation = generation;
                 trace.reasons.extend(reasons);
                 trace.reasons.dedup();
-                span.begin(trace);
+                span.record_restart(trace);
             }
             None => {
                 let started_ms = clock::millis(clock::now());
@@ -152,6 +156,7 @@ impl Traces {
         self.current.as_mut().map(|current| &mut current.trace)
     }
 
+    /// Moves the current trace to `past`, and closes its span. `error` is empty if the rebalance has succeeded.
     fn end(&mut self, outcome: Outcome, error: &str) {
         let Some(CurrentRebalance { mut trace, began, span }) = self.current.take() else { return };
 
@@ -161,7 +166,7 @@ impl Traces {
         trace.duration_ms = super::millis(took);
         trace.set_outcome(outcome);
         error.clone_into(&mut trace.error);
-        span.end(&trace);
+        span.record_outcome(&trace);
 
         if self.past.len() == KEPT_TRACES {
             self.past.pop_front();
@@ -171,14 +176,14 @@ impl Traces {
 }
 
 /// Logs the first of consecutive failures and keeps the latest reason.
-fn report_failure(failure: &mut Option<String>, generation: Generation, why: &str, what: &str) {
+fn report_failure(failure: &mut Option<String>, generation: Generation, why: &str, message: &str) {
     if failure.is_none() {
-        tracing::error!(%generation, why, "{what}");
+        tracing::error!(%generation, why, "{message}");
     }
     *failure = Some(why.to_owned());
 }
 
-fn count(number: usize) -> u32 {
+fn saturating_u32(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 

@@ -8,10 +8,11 @@ use kafka_troupe_proto::kafka::produce::{ProduceRequest, magic_of};
 use tokio::time::timeout;
 
 use super::{CoordinatorParts, TopicSource};
+use crate::actors::zk_session::NO_WATCH;
 use crate::clients::brokers::{BrokerAddress, ClusterClient, Connection};
 
-/// The longest that one round of questions delays a start. Detecting Kafka 0.9 takes a second.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(4);
+/// The time limit for learning one broker's version. The check asks up to twice. Detecting Kafka 0.9 takes a second.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The first record format that has headers.
 const MAGIC_WITH_HEADERS: i8 = 2;
@@ -19,14 +20,14 @@ const MAGIC_WITH_HEADERS: i8 = 2;
 /// What a member needs from its brokers, and whether they have it.
 #[derive(Default)]
 pub(crate) struct Requirements {
-    /// Why the start must be refused if the brokers have no record headers.
-    without_headers: Option<String>,
+    /// Why the start must be refused if the brokers have no record headers. `None` if the member needs none.
+    refusal_without_headers: Option<String>,
     outcome: OnceLock<Result<(), String>>,
 }
 
 impl Requirements {
-    pub(crate) fn new(without_headers: Option<String>) -> Self {
-        Self { without_headers, outcome: OnceLock::new() }
+    pub(crate) fn new(refusal_without_headers: Option<String>) -> Self {
+        Self { refusal_without_headers, outcome: OnceLock::new() }
     }
 
     /// Why the check has failed, if it has.
@@ -37,8 +38,8 @@ impl Requirements {
 
 /// Runs the check, or repeats its outcome. Only a response fails it, because a broker that is down may be of any version.
 pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) -> Result<(), String> {
-    let Requirements { without_headers, outcome } = &*parts.requirements;
-    let Some(refusal) = without_headers else { return Ok(()) };
+    let Requirements { refusal_without_headers, outcome } = &*parts.requirements;
+    let Some(refusal) = refusal_without_headers else { return Ok(()) };
     if let Some(outcome) = outcome.get() {
         return outcome.clone();
     }
@@ -47,7 +48,7 @@ pub(super) async fn check(parts: &CoordinatorParts, source: &TopicSource) -> Res
         TopicSource::Metadata { .. } => parts.client.candidates(),
         // ZooKeeper's errors are reported when the member registers.
         TopicSource::ZooKeeper { znodes, protocol } => {
-            znodes.brokers(*protocol, false).await.unwrap_or_default().usable
+            znodes.brokers(*protocol, NO_WATCH).await.unwrap_or_default().usable
         }
     };
     let checked = match broker_without_headers(&parts.client, brokers).await {
@@ -69,14 +70,14 @@ async fn broker_without_headers(
         Ok(magic_of(version) >= MAGIC_WITH_HEADERS)
     };
 
-    let first_answer = timeout(ROUND_TIMEOUT, client.ask_any(brokers.clone(), has_headers)).await;
+    let first_answer = timeout(VERSION_TIMEOUT, client.ask_any(brokers.clone(), has_headers)).await;
     let Ok(Ok((first, first_has_headers))) = first_answer else { return None };
     if first_has_headers {
         return None;
     }
 
     brokers.retain(|broker| !broker.is_at(&first));
-    let second_answer = timeout(ROUND_TIMEOUT, client.ask_any(brokers, has_headers)).await;
+    let second_answer = timeout(VERSION_TIMEOUT, client.ask_any(brokers, has_headers)).await;
     let second_has_headers = matches!(second_answer, Ok(Ok((_, true))));
     if second_has_headers { None } else { Some(first) }
 }

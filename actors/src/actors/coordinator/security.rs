@@ -4,6 +4,7 @@
 use kafka_troupe_proto::zk::broker::BrokerError;
 
 use super::{CoordinatorParts, TopicSource};
+use crate::actors::zk_session::NO_WATCH;
 use crate::clients::broker_connection::ExpectedCluster;
 use crate::clients::brokers::check_security;
 
@@ -17,17 +18,18 @@ pub(super) async fn check(
         return outcome.clone();
     }
 
-    let mut connect = parts.client.options.clone();
-    connect.cluster = ExpectedCluster::default();
+    let mut options = parts.client.options.clone();
+    // The connections of this check accept any cluster id.
+    options.cluster = ExpectedCluster::default();
 
     let outcome = match source {
         TopicSource::Metadata { .. } if has_metadata => Ok(()),
-        TopicSource::Metadata { .. } => check_security(&parts.client.cluster.seeds(), &connect).await,
+        TopicSource::Metadata { .. } => check_security(&parts.client.cluster.seeds(), &options).await,
         // A member without security settings waits for a usable broker, and reports that it has none.
-        TopicSource::ZooKeeper { .. } if connect.is_plain() => Ok(()),
-        TopicSource::ZooKeeper { znodes, protocol } => match znodes.brokers(*protocol, false).await {
+        TopicSource::ZooKeeper { .. } if options.is_plain() => Ok(()),
+        TopicSource::ZooKeeper { znodes, protocol } => match znodes.brokers(*protocol, NO_WATCH).await {
             Ok(brokers) if brokers.usable.is_empty() => check_listeners(&brokers.unusable),
-            Ok(brokers) => check_security(&brokers.usable, &connect).await,
+            Ok(brokers) => check_security(&brokers.usable, &options).await,
             // ZooKeeper's errors are reported when the member registers or reads the group.
             Err(_) => Ok(()),
         },

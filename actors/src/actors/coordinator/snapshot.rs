@@ -51,6 +51,7 @@ pub(super) fn own_member(parts: &CoordinatorParts, names: &[String]) -> Result<M
         );
     }
 
+    // The topics that are subscribed to by name, each with its number of streams.
     member.topics.extend(parts.streams.named());
     Ok(member)
 }

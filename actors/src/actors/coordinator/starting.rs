@@ -34,7 +34,7 @@ pub(super) struct PartitionStart {
     pub(super) appeared: bool,
 }
 
-/// What the stores hold for a starting partition.
+/// What the stores, which are ZooKeeper and Kafka, hold for a starting partition.
 struct StoredOffsets {
     found: Found,
     /// The topic incarnation against which the offsets were validated.
@@ -45,6 +45,7 @@ struct StoredOffsets {
 pub(super) struct ReadyStart {
     start: PartitionStart,
     position: Position,
+    /// Where the position comes from, with the stamp and the leader epoch that the claim takes over.
     decided: start::Start,
     /// The topic incarnation against which the position was validated.
     incarnation: Option<Incarnation>,
@@ -73,7 +74,7 @@ impl Core {
     pub(super) fn start(
         &mut self,
         start: PartitionStart,
-        is_granted: bool,
+        is_bridge_under_grant: bool,
         complete_survey: impl AsyncFnOnce(Survey, Option<i64>) -> Result<Survey, String> + 'static,
         ctx: &mut Ctx,
     ) {
@@ -82,7 +83,7 @@ impl Core {
         let topic_nodes = self.source.topic_nodes();
         let known_incarnation = self.incarnation(&start.partition.topic);
         let read = ReadPosition { partition: start.partition.clone(), topics: topic_nodes };
-        let reply = self.parts.committer.send(ReadStores { read, is_granted });
+        let reply = self.parts.committer.send(ReadStores { read, is_granted: is_bridge_under_grant });
         let survey = self.survey(&start);
         let actor = Address::of(ctx);
 
@@ -91,11 +92,13 @@ impl Core {
                 let found = reply.await.map_err(|_| "the offset committer is not running".to_owned())?;
                 let mut found = found.map_err(|error| error.to_string())?;
 
+                // Without a survey, a partition whose own offsets decide nothing looks like one of a new group.
                 if start::decide(&found.evidence).origin == Origin::NewGroup {
                     let survey = survey.await?;
                     found.evidence.survey = complete_survey(survey, found.since).await?;
                 }
 
+                // `since` is the ZooKeeper transaction that recorded the topic, if znodes record topics.
                 let incarnation = match topic_nodes {
                     Some(_) => found.since.map(Incarnation),
                     None => known_incarnation,
@@ -127,7 +130,7 @@ impl Core {
         let StoredOffsets { mut found, incarnation } = stored;
         let partition = &start.partition;
 
-        found.evidence.now = self.stamp_now(&partition.topic);
+        found.evidence.now = self.current_stamp(&partition.topic);
         if incarnation > self.incarnation(&partition.topic) {
             // The last group read found an earlier topic of this name, so the identity in the stamp is outdated.
             found.evidence.now.topic = None;
@@ -191,7 +194,7 @@ impl Core {
         let start = &ready.start;
         let partition = &start.partition;
 
-        let topic_identity = self.stamp_now(&partition.topic).topic;
+        let topic_identity = self.current_stamp(&partition.topic).topic;
         if self.parts.membership.grant_excludes(topic_identity) {
             self.parts.metadata.do_send(PollNow);
             let why = "the topic was recreated: the assignment and the metadata have different topic ids";
@@ -199,7 +202,7 @@ impl Core {
         }
 
         let listener_choice = match &self.parts.listener {
-            Some(listener) => listener.pending.start(partition),
+            Some(listener) => listener.pending.on_partition_start(partition),
             None => Default::default(),
         };
 
@@ -208,7 +211,7 @@ impl Core {
         if self.record_start_incarnation(partition, ready.incarnation) == PositionTopic::Deleted {
             // Offset 0 skips nothing, so it is valid in the new topic too.
             position.earlier_topic |= position.offset.is_some_and(|offset| offset > 0);
-            let stamp = Stamp { partitions: 0, ..self.stamp_now(&partition.topic) };
+            let stamp = Stamp { partitions: 0, ..self.current_stamp(&partition.topic) };
             decided = start::Start { origin: Origin::Recreated, epoch: None, stamp, ..decided };
         }
 
@@ -230,13 +233,14 @@ impl Core {
         };
         let claim = OwnedPartition::new(terms, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let mut claim = claim.starting_as(&decided);
+        // The listener's answer, which may still be outstanding, reaches the claim through this shared state.
         claim.start = listener_choice.start;
         if self.parts.listener.as_ref().is_some_and(|listener| listener.halts_partitions()) {
             claim.gate.halt(HaltReason::Starting, Halt::now("the partition waits for on_assigned"));
         }
         claim.follows_recreation |= self.parts.registry.history.is_new_log(partition);
 
-        let mut seek = listener_choice.target;
+        let mut seek = listener_choice.seek_target;
         if let Some(offset) = seek
             && claim.may_be_of_old_log(offset)
         {
@@ -255,6 +259,7 @@ impl Core {
             thread = %start.thread,
             "partition starts"
         );
+        // After a seek, a copy of the claim at that offset takes its place.
         let claim = Arc::new(seek.map(|offset| claim.sought(offset)).unwrap_or(claim));
 
         self.parts.registry.insert(Arc::clone(&claim));
@@ -315,6 +320,7 @@ impl RebalanceCoordinator {
             return;
         }
 
+        // Without a grant the listener gets the plan of the whole group, which the check of the peers has computed.
         let assignment = match (self.core.machine.grant(), self.backend.peers()) {
             (None, Some(peers)) => Arc::clone(peers.plan()),
             _ => Arc::new(self.core.machine.plan().clone()),
@@ -328,6 +334,7 @@ impl RebalanceCoordinator {
         });
     }
 
+    /// Begins to fetch a ready partition, unless its start was cancelled meanwhile.
     fn finish_start(&mut self, ready: ReadyStart, ctx: &mut Ctx) {
         let core = &mut self.core;
         if !core.is_starting(&ready.start) {

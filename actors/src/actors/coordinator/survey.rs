@@ -1,4 +1,5 @@
 //! Reads what the group has stored for other partitions, which decides where a partition without an offset starts.
+//! Such a read is a *survey*. It tells a partition that was added to a running group from one of a new group.
 //!
 //! | Offsets in | Evidence that a partition was added |
 //! |---|---|
@@ -80,8 +81,8 @@ impl Core {
         })
     }
 
-    /// Describes a topic as of the last group read.
-    pub(super) fn stamp_now(&self, topic: &str) -> Stamp {
+    /// The stamp for a topic as of the last group read: its partition count, its identity and its cluster.
+    pub(super) fn current_stamp(&self, topic: &str) -> Stamp {
         let topic = self.topics.get(topic);
         let last_partition = topic.and_then(|topic| topic.partitions.last());
         let count = last_partition.map_or(UNKNOWN_PARTITION_COUNT, |last| last.saturating_add(1));
@@ -96,7 +97,7 @@ async fn group_offsets(parts: Arc<CoordinatorParts>) -> Result<GroupOffsets, Str
     let config = &parts.config;
     let mut offsets = GroupOffsets::new();
 
-    // If both settings start at the beginning, it does not matter whether a partition was added.
+    // If both reset settings start at the beginning, it does not matter whether a partition was added.
     let always_starts_at_beginning = config.auto_offset_reset == OffsetReset::Smallest
         && config.new_partitions_reset == OffsetReset::Smallest;
     let is_in_kafka = config.has_group() && config.offsets_storage == OffsetsStorage::Kafka;

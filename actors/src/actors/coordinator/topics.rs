@@ -17,6 +17,7 @@ use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
 use super::zookeeper::{IdRecord, Znodes};
 use super::{Core, RebalanceCoordinator};
 use crate::actors::offset_committer::TopicNodes;
+use crate::actors::zk_session::WATCH;
 use crate::base::supervise::Slot;
 use crate::clients::brokers::{BrokerAddress, topic_denial};
 use crate::data::lease::SessionEpoch;
@@ -41,7 +42,8 @@ pub(super) struct Topic {
     pub(super) node: Arc<[u8]>,
     /// `None` if the topic does not exist, or if metadata comes from brokers before 2.8.
     pub(super) incarnation: Option<Incarnation>,
-    /// Known whenever the incarnation is, but independent of the group's own nodes.
+    /// The topic's id, or the transaction that created its node in Kafka's ZooKeeper. Stamps name the topic by this. It is
+    /// known whenever the incarnation is, but independent of the group's own nodes.
     pub(super) identity: Option<TopicIdentity>,
     /// Another member has recorded a newer topic id. The other fields keep their previous values.
     pub(super) is_outdated: bool,
@@ -54,7 +56,7 @@ pub(super) struct Topic {
 #[derive(Clone)]
 pub(super) enum TopicIdStore {
     Znodes(Znodes),
-    /// Counts the ids that the member has seen.
+    /// Without ZooKeeper. Counts the ids that the member has seen, and that count is the next id's [`Incarnation`].
     Memory(Arc<AtomicI64>),
 }
 
@@ -110,7 +112,8 @@ impl TopicSource {
                 Ok(TopicReader::ZooKeeper { znodes: znodes.clone(), protocol: *protocol })
             }
             Self::Metadata { ids, metadata } => {
-                let snapshot = read(metadata, Some(BTreeSet::new())).await?;
+                let no_further_topics = Some(BTreeSet::new());
+                let snapshot = read(metadata, no_further_topics).await?;
                 Ok(TopicReader::Metadata { ids: ids.clone(), session, snapshot, metadata: metadata.clone() })
             }
         }
@@ -118,7 +121,7 @@ impl TopicSource {
 }
 
 impl TopicReader {
-    /// Makes this read and the member's polls of metadata cover `scope`.
+    /// Makes this read and the member's polls of metadata cover `scope`: the named topics, or all for `None`.
     pub(super) async fn follow(&mut self, scope: Scope) -> Result<(), String> {
         if let Self::Metadata { snapshot, metadata, .. } = self {
             metadata.do_send(Follow(scope.clone()));
@@ -133,7 +136,7 @@ impl TopicReader {
     pub(super) async fn brokers(&self) -> Result<Vec<BrokerAddress>, String> {
         match self {
             Self::ZooKeeper { znodes, protocol } => {
-                let brokers = znodes.brokers(*protocol, true).await?;
+                let brokers = znodes.brokers(*protocol, WATCH).await?;
                 for error in &brokers.unusable {
                     tracing::warn!(%error, "broker cannot be used");
                 }
@@ -148,7 +151,7 @@ impl TopicReader {
     pub(super) async fn names(&self, config: &ConsumerConfig) -> Result<Vec<String>, String> {
         match self {
             Self::ZooKeeper { znodes, .. } => {
-                znodes.children(paths::BROKER_TOPICS, true).await.map_err(|error| error.to_string())
+                znodes.children(paths::BROKER_TOPICS, WATCH).await.map_err(|error| error.to_string())
             }
             Self::Metadata { snapshot, .. } => {
                 let is_left_out = |name: &str, is_internal| {
@@ -169,6 +172,7 @@ impl TopicReader {
         previous: &Topics,
     ) -> Result<Topics, String> {
         if let Self::Metadata { metadata, .. } = self {
+            // If one of these topics is absent from the metadata, the actor checks whether an ACL denies it.
             metadata.do_send(Watch(wanted.clone()));
         }
 
@@ -240,8 +244,9 @@ impl TopicReader {
 impl Core {
     /// Describes the denied topics that this member subscribes to by name. A filter is meant to skip such topics.
     pub(super) fn denials(&self) -> Option<String> {
-        let named = self.parts.streams.named();
-        let denied = named.filter(|(name, _)| self.topics.get(name).is_some_and(|topic| topic.is_denied));
+        let subscribed = self.parts.streams.named();
+        let denied =
+            subscribed.filter(|(name, _)| self.topics.get(name).is_some_and(|topic| topic.is_denied));
         denied.map(|(name, _)| topic_denial(&name)).reduce(|all, next| all + "; " + &next)
     }
 }

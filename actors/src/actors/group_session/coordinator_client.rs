@@ -64,7 +64,7 @@ impl CoordinatorClient {
         let outcome = tokio::select! {
             biased;
             outcome = Box::pin(exchange.perform(request)) => outcome,
-            () = Box::pin(self.moved_from(&broker)) => Ok(ErrorCode::NotCoordinator.into()),
+            () = Box::pin(self.wait_until_moved_from(&broker)) => Ok(ErrorCode::NotCoordinator.into()),
         };
 
         match outcome {
@@ -73,6 +73,7 @@ impl CoordinatorClient {
         }
     }
 
+    /// Finds the group coordinator and connects to it.
     async fn open(&self, timeout: Duration) -> Result<Connection, Unanswered> {
         let mut client = self.client.clone();
         client.options.socket_timeout = client.options.socket_timeout.min(timeout.max(MIN_TIMEOUT));
@@ -84,7 +85,7 @@ impl CoordinatorClient {
 
     /// Returns once the coordinator is another broker or has another address. A JoinGroup at a host that has lost power
     /// would otherwise wait for the whole rebalance timeout.
-    async fn moved_from(&self, broker: &BrokerAddress) {
+    async fn wait_until_moved_from(&self, broker: &BrokerAddress) {
         loop {
             sleep(RECHECK_INTERVAL).await;
 
@@ -104,6 +105,7 @@ fn failure_input(track: Track, errors: Unanswered) -> Input {
         return Input::Answered { lane: track, coordinator: address.into(), response: error.into() };
     }
 
+    // These problems need an operator, so the machine reports them without a delay.
     let is_urgent = errors.0.iter().any(|error| {
         matches!(error.problem, Security(_) | OtherCluster { .. } | NoCommonVersion { .. } | Wire(_))
     });

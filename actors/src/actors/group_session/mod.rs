@@ -57,7 +57,7 @@ pub(crate) struct GroupSession {
     session: Option<SessionEpoch>,
     /// The address of the broker that the machine takes for its group coordinator. The client may have moved on to another.
     session_coordinator: Option<BrokerAddress>,
-    /// The latest request of each request sequence, indexed by [`Track`].
+    /// Cancels the latest request of each [`Track`]. Heartbeats have their own, because JoinGroup blocks its connection.
     requests: [Option<AbortHandle>; 2],
     timer: Option<TickTimer>,
     /// The callers of [`Leave`], which wait until these senders are dropped.
@@ -163,6 +163,7 @@ impl GroupSession {
                     request.abort();
                 }
             }
+            // The lookup itself is made by the next request.
             Effect::FindCoordinator => self.client.forget_coordinator(),
             Effect::Joined => {
                 let session = self.parts.membership.next_session();

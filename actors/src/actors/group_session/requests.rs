@@ -28,7 +28,7 @@ use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
 use crate::clients::brokers::metadata_request;
 
 /// The group's setting for the session timeout of KIP-848 members.
-const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+const SESSION_TIMEOUT_KEY: &str = "consumer.session.timeout.ms";
 
 type Outcome = Result<Response, ConnectionError>;
 
@@ -42,7 +42,7 @@ pub(super) struct Exchange<'a> {
 impl Exchange<'_> {
     pub async fn perform(mut self, request: Request) -> Outcome {
         let group = self.group();
-        let instance = self.instance();
+        let instance = self.instance_id();
 
         match request {
             Request::Capabilities => self.capabilities().await,
@@ -88,7 +88,7 @@ impl Exchange<'_> {
         self.config.group_id.as_str().into()
     }
 
-    fn instance(&self) -> Option<Arc<str>> {
+    fn instance_id(&self) -> Option<Arc<str>> {
         self.config.group_instance_id.as_deref().map(Arc::from)
     }
 
@@ -97,10 +97,11 @@ impl Exchange<'_> {
     }
 
     /// Turns a failure to encode or decode into an error of this connection.
-    fn checked<T>(&self, coded: Result<T, WireError>) -> Result<T, ConnectionError> {
-        coded.map_err(|error| ConnectionError::new(self.connection.address(), error.into()))
+    fn or_connection_error<T>(&self, result: Result<T, WireError>) -> Result<T, ConnectionError> {
+        result.map_err(|error| ConnectionError::new(self.connection.address(), error.into()))
     }
 
+    /// Finds out which group protocols the broker supports and, under KIP-848, the group's session timeout.
     async fn capabilities(&mut self) -> Outcome {
         let join_version = self.connection.version_of::<JoinGroupRequest>().ok();
         let has_consumer_protocol = self.connection.version_of::<ConsumerGroupHeartbeatRequest>().is_ok();
@@ -120,11 +121,11 @@ impl Exchange<'_> {
             let request = DescribeConfigsRequest {
                 resource_type: DescribeConfigsRequest::GROUP,
                 name: self.group(),
-                keys: Some(vec![SESSION_TIMEOUT.into()]),
+                keys: Some(vec![SESSION_TIMEOUT_KEY.into()]),
             };
             let response = self.call(&request).await?;
 
-            if let Some(Ok(timeout @ 1..)) = response.value(SESSION_TIMEOUT).map(str::parse::<u32>) {
+            if let Some(Ok(timeout @ 1..)) = response.value(SESSION_TIMEOUT_KEY).map(str::parse::<u32>) {
                 return Ok(Some(timeout.into()));
             }
             error = response.results.first().map_or(ErrorCode::None, |result| result.error);
@@ -134,7 +135,7 @@ impl Exchange<'_> {
         tracing::warn!(
             group = self.config.group_id,
             %error,
-            "cannot read the group's {SESSION_TIMEOUT}, so the lease assumes session.timeout.ms; grant \
+            "cannot read the group's {SESSION_TIMEOUT_KEY}, so the lease assumes session.timeout.ms; grant \
              DescribeConfigs on the group, or set session.timeout.ms no higher than the group's timeout"
         );
         Ok(None)
@@ -163,6 +164,7 @@ impl Exchange<'_> {
         Ok(Response::Metadata { existing, denied })
     }
 
+    /// Reads which partitions are assigned to any member. The response has none unless the group is stable.
     async fn describe(&mut self) -> Outcome {
         let request = DescribeGroupsRequest { groups: vec![self.group()] };
         let response = self.call(&request).await?;
@@ -196,7 +198,8 @@ impl Exchange<'_> {
         };
         let protocols = assignors.iter().map(|assignor| {
             let name = assignor.protocol_name().into();
-            let metadata = subscription.encode(!assignor.is_eager())?;
+            let is_cooperative = !assignor.is_eager();
+            let metadata = subscription.encode(is_cooperative)?;
             Ok((name, metadata))
         });
 
@@ -206,7 +209,7 @@ impl Exchange<'_> {
             rebalance_timeout_ms: wire_millis(rebalance_timeout),
             member: member.id,
             instance: member.instance_id,
-            protocols: self.checked(protocols.collect())?,
+            protocols: self.or_connection_error(protocols.collect())?,
             reason: None,
         };
         let response = self.call(&request).await?;
@@ -234,20 +237,20 @@ impl Exchange<'_> {
         assignments: BTreeMap<Arc<str>, Partitions>,
     ) -> Outcome {
         let encoded = assignments.into_iter().map(|(member, share)| Ok((member, encode_assignment(&share)?)));
-        let assignments = self.checked(encoded.collect())?;
+        let assignments = self.or_connection_error(encoded.collect())?;
 
         let request = SyncGroupRequest {
             group: self.group(),
             generation,
             member,
-            instance: self.instance(),
+            instance: self.instance_id(),
             assignments,
         };
         let response = self.call(&request).await?;
 
         Ok(match response.error {
             ErrorCode::None => {
-                let assignment = self.checked(ConsumerAssignment::decode(response.assignment))?;
+                let assignment = self.or_connection_error(ConsumerAssignment::decode(response.assignment))?;
                 Response::Synced(assignment.partitions.into_iter().collect_tree())
             }
             error => error.into(),

@@ -4,6 +4,8 @@
 //! isolated follower can answer a read. The heartbeat runs on the client's runtime and extends the lease directly, so
 //! no mailbox delays it.
 //!
+//! Here the *leader* is that of the ZooKeeper ensemble, and a *tick* is its `tickTime`.
+//!
 //! A reply does not prove that the leader restarted the session's timer. The leader learns of a follower's live clients
 //! only from ping replies, every half tick, and not from their writes. After a pause it may thus answer a heartbeat and
 //! still count from before the pause. So a reply only confirms earlier heartbeats: those answered at least a quarter of
@@ -96,6 +98,7 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
         // A reconnect may have shortened the timeout. Connections are opened on this thread, so no handshake begins
         // between here and the extension of the lease.
         let granted = live.client.session_timeout();
+        // When a reconnect last shortened the lease of this session, if one has.
         let negotiated_at = holder.lease.shortened_at(live.session);
         if granted < session_timeout {
             if let Err(why) = check_granted(granted) {
@@ -125,7 +128,7 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
                 if negotiated_at >= Some(sent) {
                     // A reply from the previous connection proves nothing about the new timeout. So it does not extend
                     // the lease, and another heartbeat follows at once.
-                    live.wake.notify_one();
+                    live.beat_now.notify_one();
                 } else {
                     let deadline = history.lease_deadline(sent, BootInstant::now());
                     if extend_lease(&live, &holder, deadline).is_break() {
@@ -153,7 +156,7 @@ pub(super) async fn beat(live: Arc<LiveSession>, opened: BootInstant, holder: We
         // Sleep until the next heartbeat is due or requested.
         let interval = session_timeout / BEATS_PER_TIMEOUT;
         let pause = interval.saturating_sub(BootInstant::now().since(sent));
-        let _ = timeout(pause, live.wake.notified()).await;
+        let _ = timeout(pause, live.beat_now.notified()).await;
     }
 }
 
@@ -170,7 +173,7 @@ struct WaitStage {
 /// After a third of the session timeout it switches servers, with at least a sixth left on the lease. With a single address,
 /// which may stand for several servers, it reconnects after two thirds, when the lease has expired anyway.
 async fn send_heartbeat(live: &LiveSession, time_left: Duration) -> HeartbeatOutcome {
-    let path = live.registered().unwrap_or_else(|| ROOT.to_owned());
+    let path = live.registration_path().unwrap_or_else(|| ROOT.to_owned());
     let _request = live.meter.begin_request();
     let mut answer = live.client.beat(&path);
 
@@ -226,7 +229,7 @@ fn extend_lease(live: &LiveSession, holder: &ClientHolder, deadline: BootInstant
         return ControlFlow::Break(());
     }
 
-    let is_first_reply = live.verify();
+    let is_first_reply = live.mark_verified();
     if is_first_reply {
         holder.notify(live.session, News::Verified);
     }

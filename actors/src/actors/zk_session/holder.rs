@@ -22,6 +22,7 @@ pub(super) const NO_OWNER: i64 = 0;
 pub struct ClientHolder {
     pub(super) lease: Arc<Lease>,
     pub(super) watches: Watches,
+    /// The connections after the first on which a heartbeat was answered, in the same session or a new one.
     pub(super) reconnects: AtomicU64,
     /// The sessions that have expired, or were given up because they may have.
     pub(crate) lost_sessions: Counter,
@@ -57,10 +58,12 @@ impl ClientHolder {
         lock(&self.inner)
     }
 
+    /// Makes `actor` the one that receives the session's events.
     pub(super) fn attach(&self, actor: WeakAddress<ZkSession>) {
         self.inner().actor = Some(actor);
     }
 
+    /// The current session. It may have ended without having been replaced yet.
     pub(super) fn live(&self) -> Option<Arc<LiveSession>> {
         self.inner().live.clone()
     }
@@ -157,7 +160,7 @@ pub(super) struct LiveSession {
     /// Set when the session ends, so that a restarted actor notices.
     pub(super) has_ended: AtomicBool,
     /// Requests an immediate heartbeat.
-    pub(super) wake: Notify,
+    pub(super) beat_now: Notify,
     /// Wakes a registration that waits for another session's node to be deleted.
     pub(super) retry_registration: Notify,
     /// The number of owner nodes that are being claimed or released.
@@ -196,7 +199,7 @@ impl LiveSession {
             session,
             client,
             has_ended: AtomicBool::new(false),
-            wake: Notify::new(),
+            beat_now: Notify::new(),
             retry_registration: Notify::new(),
             meter: ActorMeter::current(),
             claims: AtomicUsize::new(0),
@@ -224,7 +227,7 @@ impl LiveSession {
         match event {
             ZkEvent::Connected => {
                 self.facts().connection = Connection::Unverified;
-                self.wake.notify_one();
+                self.beat_now.notify_one();
                 self.retry_registration.notify_one();
             }
             ZkEvent::Suspended | ZkEvent::Expired | ZkEvent::Broken { .. } => {
@@ -240,7 +243,7 @@ impl LiveSession {
     }
 
     /// Marks an unverified connection as verified, and returns whether there was one.
-    pub(super) fn verify(&self) -> bool {
+    pub(super) fn mark_verified(&self) -> bool {
         let connection = &mut self.facts().connection;
         let is_first_reply = *connection == Connection::Unverified;
         if is_first_reply {
@@ -253,6 +256,7 @@ impl LiveSession {
         self.facts().connection == Connection::Verified
     }
 
+    /// The ZooKeeper session id, once it has been read from one of our ephemeral nodes.
     pub(super) fn id(&self) -> Option<i64> {
         self.facts().id
     }
@@ -261,7 +265,7 @@ impl LiveSession {
         self.facts().id = Some(id);
     }
 
-    pub(super) fn registered(&self) -> Option<String> {
+    pub(super) fn registration_path(&self) -> Option<String> {
         self.facts().registered.clone()
     }
 

@@ -25,8 +25,8 @@
 //! * Every connection logs in before it carries any other request, including those that restore watches.
 //! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `zookeeper::negotiation`.
 //! * After a lost reply, another request through the leader determines the outcome; see `operations`.
-//! * At most 32 operations and 8 heartbeats are submitted to the library, including those that timed out but have not
-//!   completed. A full request channel would block the library's ping.
+//! * At most 32 operations and 8 heartbeats are submitted to the client library, including those that timed out but have
+//!   not completed. A full request channel would block the library's ping.
 mod heartbeat;
 mod holder;
 mod messages;
@@ -59,6 +59,11 @@ pub use crate::clients::zookeeper::{
 use crate::data::lease::BootInstant;
 pub use crate::data::lease::{Lease, SessionEpoch};
 
+/// The `watch` argument of a read that also sets a watch on its node.
+pub(crate) const WATCH: bool = true;
+/// The `watch` argument of a read that sets no watch.
+pub(crate) const NO_WATCH: bool = false;
+
 /// The delay before a failed connect is retried.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// The time limit for each step of closing a session.
@@ -84,14 +89,15 @@ struct SessionNews {
     news: News,
 }
 
+/// What the client, the heartbeat and the rereads of watches tell the actor from the client's runtime.
 enum News {
     Client(ZkEvent),
     /// The first heartbeat on a new connection was answered.
     Verified,
     RegistrationMissing,
-    /// A problem to log, from the client's thread, which has no subscriber.
+    /// A problem to log, from the client's thread, which has no tracing subscriber.
     Warning(String),
-    /// The client is unusable.
+    /// The client is unusable, so the session is given up.
     Lost {
         why: String,
     },

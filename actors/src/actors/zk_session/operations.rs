@@ -6,14 +6,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::holder::{LiveSession, NO_OWNER};
 use super::watches::{WatchKey, WatchKind, Watches};
-use super::{Claim, Registered};
+use super::{Claim, NO_WATCH, Registered, WATCH};
 use crate::clients::zookeeper::port::{NodeMode, Stat, ZkFuture};
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
 /// The delay before a retry after a lost reply.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Longest pause before a refused step is retried; the next refusal fails the operation.
-const LAST_BACKOFF: Duration = Duration::from_millis(400);
+const MAX_REFUSAL_BACKOFF: Duration = Duration::from_millis(400);
 /// The number of attempts when a node is created or deleted between two operations.
 const ATTEMPTS: usize = 8;
 
@@ -30,7 +30,7 @@ pub(super) async fn read_children(
         }
 
         // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is read again.
-        let stat = live.client.exists(path, true).await?;
+        let stat = live.client.exists(path, WATCH).await?;
         if stat.is_none() {
             return read;
         }
@@ -51,7 +51,7 @@ pub(super) async fn read_data(
         }
 
         // Only `exists` can watch a missing node. If it finds one, the node was created meanwhile, and is read again.
-        let stat = live.client.exists(path, true).await?;
+        let stat = live.client.exists(path, WATCH).await?;
         if stat.is_none() {
             return read;
         }
@@ -114,7 +114,7 @@ async fn own_id(live: &LiveSession, path: &str, data: &[u8]) -> Result<Option<i6
         return Ok(Some(id));
     }
 
-    match retry_until_answered(|| live.client.data(path, false)).await {
+    match retry_until_answered(|| live.client.data(path, NO_WATCH)).await {
         Ok((stored, stat)) if stored == data => {
             live.learn_id(stat.ephemeral_owner);
             Ok(Some(stat.ephemeral_owner))
@@ -159,7 +159,7 @@ async fn retry_until_answered<T>(operation: impl Fn() -> ZkFuture<T>) -> Result<
     let mut backoff = RETRY_DELAY;
     loop {
         match operation().await {
-            Err(ZkError::Refused(_)) if backoff <= LAST_BACKOFF => {
+            Err(ZkError::Refused(_)) if backoff <= MAX_REFUSAL_BACKOFF => {
                 sleep(backoff).await;
                 backoff *= 2;
             }
@@ -207,7 +207,7 @@ impl Drop for CreateGuard<'_> {
 async fn make_parents(live: &LiveSession, path: &str) -> Result<(), ZkError> {
     let mut missing = Vec::new();
     for parent in parents(path).into_iter().rev() {
-        match retry_until_answered(|| live.client.exists(parent, false)).await {
+        match retry_until_answered(|| live.client.exists(parent, NO_WATCH)).await {
             // Recent servers apply the ACL of an existing node to `exists`.
             Ok(Some(_)) | Err(ZkError::NoAuth(_)) => break,
             Ok(None) => missing.push(parent),
@@ -263,7 +263,7 @@ async fn delete_until_answered(live: &LiveSession, path: &str, version: Option<i
             Some(id) if stat.ephemeral_owner == id => {}
             // Another session has created the node anew.
             Some(_) if stat.ephemeral_owner != NO_OWNER => return Ok(()),
-            // A persistent node, or one whose session may be ours, does not show it.
+            // A persistent node, or one whose session may be ours, does not show whether the delete has run.
             _ => return Err(error),
         }
     }
@@ -279,7 +279,7 @@ async fn stat_at_leader(live: &LiveSession, path: &str) -> Result<Option<Stat>, 
         Err(error) => return Err(error),
     }
 
-    retry_until_answered(|| live.client.exists(path, false)).await
+    retry_until_answered(|| live.client.exists(path, NO_WATCH)).await
 }
 
 /// Creates this member's node under `ids`.
@@ -290,7 +290,9 @@ async fn stat_at_leader(live: &LiveSession, path: &str) -> Result<Option<Stat>, 
 pub(super) async fn register(live: &LiveSession, path: &str, data: &[u8]) -> Result<Registered, ZkError> {
     let deadline = Instant::now() + register_wait(live.client.session_timeout());
     loop {
-        let holder = match create_ephemeral(live, path, data, None).await? {
+        // A conflicting node is watched below, for this wait alone, and is not reported to the subscribers.
+        let no_watches = None;
+        let holder = match create_ephemeral(live, path, data, no_watches).await? {
             Claim::Created { owner } => return confirm_registration(live, path, owner).await,
             Claim::Exists { stat, .. } if live.id() == Some(stat.ephemeral_owner) => {
                 live.client.set_data(path, data.to_vec(), Some(stat.version)).await?;
@@ -299,7 +301,7 @@ pub(super) async fn register(live: &LiveSession, path: &str, data: &[u8]) -> Res
             Claim::Exists { stat, .. } => stat.ephemeral_owner,
         };
 
-        let stat = retry_until_answered(|| live.client.exists(path, true)).await?;
+        let stat = retry_until_answered(|| live.client.exists(path, WATCH)).await?;
         if stat.is_none() {
             continue;
         }
@@ -319,7 +321,7 @@ pub(super) fn register_wait(session_timeout: Duration) -> Duration {
 /// Makes the heartbeat monitor a new registration, and watches the node.
 async fn confirm_registration(live: &LiveSession, path: &str, id: i64) -> Result<Registered, ZkError> {
     live.set_registered(path);
-    live.wake.notify_one();
+    live.beat_now.notify_one();
 
     match check_registration(live).await? {
         RegistrationCheck::Unchanged => Ok(Registered { session: live.session, id }),
@@ -338,9 +340,9 @@ pub(super) enum RegistrationCheck {
 /// Watches our registration, if any, and checks that it is still ours. The heartbeat alone cannot detect that another
 /// session's node has replaced it.
 pub(super) async fn check_registration(live: &LiveSession) -> Result<RegistrationCheck, ZkError> {
-    let Some(path) = live.registered() else { return Ok(RegistrationCheck::Unchanged) };
+    let Some(path) = live.registration_path() else { return Ok(RegistrationCheck::Unchanged) };
 
-    let stat = retry_until_answered(|| live.client.exists(&path, true)).await?;
+    let stat = retry_until_answered(|| live.client.exists(&path, WATCH)).await?;
     let is_ours = stat.is_some_and(|stat| Some(stat.ephemeral_owner) == live.id());
     if is_ours {
         return Ok(RegistrationCheck::Unchanged);

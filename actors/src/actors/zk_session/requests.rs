@@ -1,7 +1,7 @@
 //! The session actor's request handlers. Each runs its operation on the client's runtime.
 //!
-//! A watched read is recorded as seen here, where the reply is returned, and not on the client's runtime. If an actor
-//! restart loses the reply, the change must still be reported.
+//! The state of a watched node is recorded here, where the reply is returned, and not on the client's runtime. If an actor
+//! restart loses the reply, the next reread must still find a difference and report the change.
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::messages::{
     Unwatch, WaitConnected,
 };
 use super::watches::{NodeState, WatchKey, WatchKind};
-use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations};
+use super::{CLOSE_TIMEOUT, Closed, NO_WATCH, ZkSession, operations};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::port::Stat;
@@ -76,7 +76,7 @@ impl Handler<ReadStat> for ZkSession {
 
     fn handle(&mut self, ReadStat { path }: ReadStat, _: &mut Self::Context) -> Self::Result {
         self.run(ZkCall::new("stat", &path), Duration::ZERO, |live| async move {
-            live.client.exists(&path, false).await
+            live.client.exists(&path, NO_WATCH).await
         })
     }
 }
@@ -275,9 +275,10 @@ enum Unregistration {
 /// Deletes the registration before the session is closed. If the close is lost, other members would otherwise assign us
 /// partitions until the session expires.
 async fn unregister(live: &LiveSession) -> Unregistration {
-    let Some(path) = live.registered() else { return Unregistration::NotRegistered };
+    let Some(path) = live.registration_path() else { return Unregistration::NotRegistered };
 
-    match timeout(CLOSE_TIMEOUT, live.client.delete(&path, None)).await {
+    let any_version = None;
+    match timeout(CLOSE_TIMEOUT, live.client.delete(&path, any_version)).await {
         Ok(Ok(()) | Err(ZkError::NoNode(_))) => Unregistration::Deleted,
         _ => {
             tracing::warn!(path, "registration not deleted: it stays until the session ends");

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use futures_util::StreamExt as _;
 use futures_util::stream;
 
-use super::News;
 use super::holder::{ClientHolder, LiveSession};
 use super::operations::{self, RegistrationCheck};
+use super::{News, WATCH};
 use crate::base::sync::lock;
 use crate::clients::zookeeper::ZkError;
 use crate::clients::zookeeper::port::{NodeChange, Stat};
@@ -155,8 +155,8 @@ pub(super) async fn reread(live: Arc<LiveSession>, holder: Arc<ClientHolder>) {
 
 async fn reread_one(live: &LiveSession, holder: &ClientHolder, key: WatchKey) {
     let state = match key.kind {
-        WatchKind::Children => NodeState::children(&operations::read_children(live, &key.path, true).await),
-        WatchKind::Data => NodeState::data(&operations::read_data(live, &key.path, true).await),
+        WatchKind::Children => NodeState::children(&operations::read_children(live, &key.path, WATCH).await),
+        WatchKind::Data => NodeState::data(&operations::read_data(live, &key.path, WATCH).await),
     };
 
     let has_changed = match state {

@@ -14,7 +14,7 @@ use kafka_troupe_proto::schemas::status::v1 as status;
 use tokio::time::timeout;
 
 use super::closures::{Assign, ClosureListener, ListenerParts, RebalanceClosures, Reports};
-use super::replies::{Flush, PendingStarts};
+use super::replies::{ALL_PARTITIONS, Flush, PendingStarts};
 use super::{
     AssignedPartitions, BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost, ReleaseReason,
 };
@@ -24,9 +24,9 @@ use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
 /// The capacity with which an actix mailbox has no limit.
 const UNBOUNDED: usize = 0;
-const FAILED: &str = "the listener panicked or stopped";
+const LISTENER_FAILED: &str = "the listener panicked or stopped";
 /// What health advises for a listener that has failed.
-const RESTART: &str = "unless a Supervisor restarts the listener, restart the process";
+const RESTART_ADVICE: &str = "unless a Supervisor restarts the listener, restart the process";
 
 /// A member's listener and its call history, which survive a restart of the rebalance coordinator.
 pub(crate) struct RebalanceListener {
@@ -38,6 +38,7 @@ pub(crate) struct RebalanceListener {
     /// How long a start waits for the listener.
     start_limit: Duration,
     history: Mutex<CallHistory>,
+    /// The announced partitions in which the listener can still seek.
     pub(crate) pending: Arc<PendingStarts>,
 }
 
@@ -131,7 +132,7 @@ impl RebalanceListener {
         matches!(self.kind, ListenerKind::Closures { .. })
     }
 
-    /// Sets the start timeout.
+    /// Sets how long a start waits for the listener.
     pub(crate) fn waiting_for(self, start_limit: Duration) -> Self {
         Self { start_limit, ..self }
     }
@@ -239,6 +240,8 @@ impl RebalanceListener {
     }
 
     /// Waits up to `limit` for the listener's reply, and records the call. Returns whether the listener has replied in time.
+    ///
+    /// `step` is "start" or "release", for the log and the status.
     async fn wait_for_reply(
         self: &Arc<Self>,
         step: &'static str,
@@ -264,7 +267,7 @@ impl RebalanceListener {
             }
             Ok(Err(_)) => {
                 calls.failed += 1;
-                FAILED.to_owned()
+                LISTENER_FAILED.to_owned()
             }
         };
 
@@ -273,7 +276,7 @@ impl RebalanceListener {
         let error = format!("before the {step} of {partitions}: {why}");
         calls.last_error = error.clone();
         // A late listener may still reply, so a restart is advised only for one that has failed.
-        calls.failing = if is_late { error.clone() } else { format!("{error}; {RESTART}") };
+        calls.failing = if is_late { error.clone() } else { format!("{error}; {RESTART_ADVICE}") };
         drop(history);
 
         if is_late {
@@ -298,8 +301,11 @@ impl RebalanceListener {
         let calls = &mut self.history().calls;
 
         if calls.failing == error {
-            calls.failing =
-                if answered { String::new() } else { format!("{error}, and then {FAILED}; {RESTART}") };
+            calls.failing = if answered {
+                String::new()
+            } else {
+                format!("{error}, and then {LISTENER_FAILED}; {RESTART_ADVICE}")
+            };
         }
     }
 
@@ -360,9 +366,9 @@ impl ReleaseCall {
         Self { listener, call_context, started }
     }
 
-    /// The handlers' share of `limit`, which bounds the whole revocation (rule 6). A quarter is reserved if the listener will
+    /// The handlers' part of `limit`, which bounds the whole revocation (rule 6). A quarter is reserved if the listener will
     /// be called.
-    pub(crate) fn share_of_handlers(&self, limit: Duration) -> Duration {
+    pub(crate) fn time_for_handlers(&self, limit: Duration) -> Duration {
         if self.started.is_empty() { limit } else { limit * 3 / 4 }
     }
 
@@ -390,7 +396,7 @@ impl ReleaseCall {
         let has_replied = listener.wait_for_reply("release", &names, limit, answer).await;
         if !has_replied && matches!(listener.kind, ListenerKind::Closures { has_on_revoked: true, .. }) {
             let why = "on_revoked has not finished in time (troupe.drain.timeout.ms)".to_owned();
-            lock(&flush).fail(|_| true, why);
+            lock(&flush).fail(ALL_PARTITIONS, why);
         }
 
         // This failure does not set `failing`: the records are redelivered, and no later call may come that would clear it.

@@ -111,7 +111,7 @@ use crate::base::sync::lock;
 pub use assigned::{AssignedPartitions, StartOffsets};
 pub(crate) use calls::{CallContext, RebalanceListener, ReleaseCall};
 pub(crate) use closures::{Closure, RebalanceClosures};
-use replies::{Flush, PendingStarts};
+use replies::{ALL_PARTITIONS, Flush, PendingStarts};
 pub(crate) use replies::{LateSeek, ListeningMember};
 
 /// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the listener
@@ -145,7 +145,7 @@ impl BeforeReleasingPartitions {
     /// `auto.commit.enable=false` and commit after each flush.
     pub fn fail(&self, why: impl Display) {
         let why = format!("{why:#}");
-        lock(&self.flush).fail(|_| true, why);
+        lock(&self.flush).fail(ALL_PARTITIONS, why);
     }
 
     /// Like [`fail`](Self::fail), for one partition of this message. The others are committed as usual.

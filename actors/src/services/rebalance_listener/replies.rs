@@ -1,4 +1,6 @@
 //! What the application decides during a listener call: where partitions start, and whether their flush failed.
+//!
+//! A *flush* is here the listener's write of its own state before a release, and not the message of a partition's actor.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +26,7 @@ pub(crate) struct LateSeek {
 
 /// What the listener's calls need to know of their member.
 pub(crate) struct ListeningMember {
+    /// With manual commits, an offset reset waits for the listener even if it skips no records.
     pub(crate) has_manual_commits: bool,
     pub(crate) late_seeks: Inbox<LateSeek>,
 }
@@ -43,9 +46,10 @@ pub(crate) struct PendingStarts {
 struct PendingStart {
     /// The number of the call that has announced the partition.
     call: u64,
+    /// The listener's answer so far, which the partition's claim shares.
     start: Arc<ListenerStart>,
     /// The target of the last seek before the partition started.
-    target: Option<i64>,
+    seek_target: Option<i64>,
     has_replied: bool,
     has_started: bool,
 }
@@ -53,7 +57,8 @@ struct PendingStart {
 /// How a partition starts, as far as the listener has decided that.
 #[derive(Default)]
 pub(crate) struct ChosenStart {
-    pub(crate) target: Option<i64>,
+    /// The offset of the last seek before the start, if there was one.
+    pub(crate) seek_target: Option<i64>,
     pub(crate) start: Arc<ListenerStart>,
 }
 
@@ -80,7 +85,8 @@ impl PendingStarts {
         let mut starts = lock(&self.starts);
         for (partition, position) in positions {
             let start = Arc::new(ListenerStart::awaited(listener, has_manual_commits, *position));
-            let pending = PendingStart { call, start, target: None, has_replied: false, has_started: false };
+            let pending =
+                PendingStart { call, start, seek_target: None, has_replied: false, has_started: false };
             starts.insert(partition.clone(), pending);
         }
         call
@@ -112,7 +118,7 @@ impl PendingStarts {
         };
 
         if !pending.has_started {
-            pending.target = Some(offset);
+            pending.seek_target = Some(offset);
             return true;
         }
 
@@ -123,7 +129,12 @@ impl PendingStarts {
     }
 
     /// Takes the result of `on_assigned` for one partition, which is claimed and waits for it.
-    pub(super) fn choose(&self, partition: TopicPartition, start: Arc<ListenerStart>, offset: Option<i64>) {
+    pub(super) fn on_assigned_succeeded(
+        &self,
+        partition: TopicPartition,
+        start: Arc<ListenerStart>,
+        offset: Option<i64>,
+    ) {
         match offset {
             Some(offset) => start.set_answer(ListenerAnswer::Seeking(offset)),
             None => start.replace_answer(ListenerAnswer::Awaited, ListenerAnswer::NoSeek),
@@ -141,21 +152,21 @@ impl PendingStarts {
             return false;
         };
 
-        pending.target = Some(offset);
+        pending.seek_target = Some(offset);
         true
     }
 
     /// Notes that the partition starts now. If the listener has not replied, it can still seek.
-    pub(crate) fn start(&self, partition: &TopicPartition) -> ChosenStart {
+    pub(crate) fn on_partition_start(&self, partition: &TopicPartition) -> ChosenStart {
         let mut starts = lock(&self.starts);
         let Some(pending) = starts.get_mut(partition) else { return ChosenStart::default() };
 
         pending.has_started = true;
-        if pending.target.is_some() {
+        if pending.seek_target.is_some() {
             pending.start.set_answer(ListenerAnswer::Sought);
         }
 
-        let chosen = ChosenStart { target: pending.target, start: Arc::clone(&pending.start) };
+        let chosen = ChosenStart { seek_target: pending.seek_target, start: Arc::clone(&pending.start) };
         if pending.has_replied {
             starts.remove(partition);
         }
@@ -167,6 +178,9 @@ impl PendingStarts {
         lock(&self.starts).remove(partition);
     }
 }
+
+/// Makes [`Flush::fail`] apply to every claim of the release.
+pub(super) const ALL_PARTITIONS: fn(&TopicPartition) -> bool = |_| true;
 
 /// The claims of one release, and the last failure that the listener reported for them.
 #[derive(Debug, Default)]

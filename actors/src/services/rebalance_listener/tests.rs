@@ -111,9 +111,9 @@ async fn a_pending_release_omits_a_partition_that_was_lost_and_restarted() {
 async fn handlers_leave_a_quarter_of_the_time_to_a_listener_that_is_asked() {
     let (listener, _) = listener();
     start(&listener, 1, &[0]).await;
-    assert_eq!(call(&listener, 2, &[0]).share_of_handlers(Duration::from_secs(4)), Duration::from_secs(3));
+    assert_eq!(call(&listener, 2, &[0]).time_for_handlers(Duration::from_secs(4)), Duration::from_secs(3));
     let unasked = [call(&listener, 2, &[1]), ReleaseCall::about(None, in_rebalance(2), &[tp(0)].into())];
     for call in unasked {
-        assert_eq!(call.share_of_handlers(Duration::from_secs(4)), Duration::from_secs(4));
+        assert_eq!(call.time_for_handlers(Duration::from_secs(4)), Duration::from_secs(4));
     }
 }

@@ -29,9 +29,9 @@ pub(super) struct BridgeGroup {
     bridge: Bridge,
     /// The path of this member's node under `bridges`.
     node_path: String,
-    /// Whether the last read of the group found [`Mode::Blocked`].
+    /// Whether the last read of the group found [`Mode::Blocked`]: an outsider is, or may be, in the broker group.
     is_blocked: bool,
-    /// Why the ZooKeeper plan is not safe.
+    /// Why the ZooKeeper plan is not safe: an [outsider](outsiders) may read the same partitions.
     failing: Option<String>,
     /// The task of the latest [`Action::Commit`].
     committing: Option<SpawnHandle>,
@@ -146,7 +146,7 @@ impl BridgeGroup {
                 Action::Join => {
                     tracing::info!("the group is moving to the brokers; joining their group");
                     self.subscribe(core);
-                    self.zookeeper.forget_peers(core, ctx);
+                    self.zookeeper.stop_checking_peers(core, ctx);
                 }
                 Action::Revoked { session, grant } => {
                     group_session.do_send(Revoked { session: SessionEpoch(session), grant });
@@ -155,6 +155,7 @@ impl BridgeGroup {
                 Action::RequireLease(session) => {
                     let assigned_by = if session.is_some() { "kafka" } else { "zookeeper" };
                     tracing::info!(assigned_by, "the bridge follows the group's assignment");
+                    // With a session, the ZooKeeper lease is live only while the brokers' lease is. `None` lifts that.
                     core.parts.membership.bridge_lease.limit(&core.parts.lease, session.map(SessionEpoch));
                 }
                 Action::Acknowledge(marker) => self.acknowledge(core, marker, ctx),
@@ -167,7 +168,7 @@ impl BridgeGroup {
         }
     }
 
-    /// Reads the group and its mode, and passes both to the bridge.
+    /// Reads the group and its [`Mode`], which tells whether the marker exists, and passes both to the bridge.
     fn read_mode(&mut self, core: &Core, generation: Generation, ctx: &mut Ctx) {
         let read_group = self.zookeeper.read(core);
         let parts = Arc::clone(&core.parts);
@@ -200,7 +201,7 @@ impl BridgeGroup {
     fn apply_read(&mut self, core: &mut Core, read: GroupRead, mode: Mode, ctx: &mut Ctx) {
         let snapshot = core.apply(read);
         if mode == Mode::Unmarked {
-            self.zookeeper.expect_of_peers(core, &snapshot, ctx);
+            self.zookeeper.check_peers_against(core, &snapshot, ctx);
         }
 
         if let Some(own) = snapshot.member(core.parts.consumer_id.as_str())
@@ -219,7 +220,7 @@ impl BridgeGroup {
         }
 
         self.step_bridge(core, Event::GroupRead(core.machine.generation(), snapshot, mode), ctx);
-        self.brokers.poll_unknown(core, ctx);
+        self.brokers.poll_missing_partitions(core, ctx);
     }
 
     /// Sends the subscription to the group session, if the member belongs in the broker group.
@@ -239,7 +240,8 @@ impl BridgeGroup {
             let backoff = parts.config.rebalance_backoff;
 
             parts.committer.do_send(ProveMembership);
-            // The committer reports its own failures.
+            // This rewrites the positions that Kafka lacks, or holds without the bridge's tag. The committer reports its
+            // own failures.
             while !matches!(parts.committer.send(TagOffsets).await, Ok(Ok(()))) {
                 sleep(backoff).await;
             }

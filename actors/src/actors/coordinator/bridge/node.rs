@@ -1,4 +1,5 @@
-//! The ephemeral node that identifies a member as a bridge and holds its acknowledgement.
+//! The ephemeral node that identifies a member as a bridge and holds its acknowledgement: the marker, if any, under
+//! which the member follows the brokers' grants.
 
 use std::time::Duration;
 
@@ -6,6 +7,7 @@ use kafka_troupe_proto::group::SessionNumber;
 use tokio::time::sleep;
 
 use crate::actors::coordinator::zookeeper::Znodes;
+use crate::actors::zk_session::NO_WATCH;
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
 /// The contents of a bridge's node.
@@ -21,10 +23,10 @@ pub(super) async fn create(
     path: &str,
     session: SessionNumber,
 ) -> Result<BridgeNode, ZkError> {
-    let mut read = znodes.data(path, false).await;
+    let mut read = znodes.data(path, NO_WATCH).await;
     if let Err(ZkError::NoNode(_)) = read {
         znodes.create_ephemeral(path, "").await?;
-        read = znodes.data(path, false).await;
+        read = znodes.data(path, NO_WATCH).await;
     }
 
     let (data, stat) = read?;

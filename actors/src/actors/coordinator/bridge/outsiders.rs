@@ -1,4 +1,5 @@
-//! Looks for outsiders: members of the broker group that owner nodes do not exclude.
+//! Looks for outsiders: members of the broker group that are not bridges. They ignore owner nodes, so they may read a
+//! partition that ZooKeeper's plan gives to a bridge.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -35,6 +35,7 @@ pub(super) async fn verify(
     let group = GroupCluster::read(&nodes).await.map_err(|error| error.to_string())?;
 
     let TopicReader::Metadata { snapshot, metadata, .. } = reader else {
+        // `recorded` is the id in the group's own node, and `local` that in Kafka's `/cluster/id`.
         expect_cluster(parts, group.recorded.as_ref().or(group.local.as_ref()));
         return match group.refusal_by_id(group.local.as_deref()) {
             Some(why) => Err(why),
@@ -46,6 +47,7 @@ pub(super) async fn verify(
     expect_cluster(parts, group.recorded.as_ref());
 
     let names = reader.names(&parts.config).await?;
+    // Only the topics of the result are used, so it needs no consumer id.
     let own = Member::expand("", &parts.subscription, &names, parts.config.kept_out_topics())
         .map_err(|error| error.to_string())?;
     let considered = own.topics.into_keys().chain(extra_topics.iter().cloned());
@@ -76,7 +78,7 @@ pub(super) async fn verify(
 }
 
 /// Verifies the brokers before `topics` are read from them, and records their cluster if the group has none.
-pub(super) async fn bind(
+pub(super) async fn verify_and_record(
     parts: &CoordinatorParts,
     reader: &TopicReader,
     topics: &BTreeSet<Arc<str>>,

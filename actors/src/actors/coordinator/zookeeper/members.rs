@@ -15,7 +15,7 @@ use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
 use super::{MarkerPolicy, Znodes, ZooKeeperGroup, cluster};
 use crate::actors::coordinator::snapshot::{GroupRead, own_member};
 use crate::actors::coordinator::{Core, Ctx, requirements, security, spawn};
-use crate::actors::zk_session::Registered;
+use crate::actors::zk_session::{NO_WATCH, Registered, WATCH};
 use crate::base::clock;
 use crate::clients::zookeeper::ZkError;
 
@@ -47,7 +47,7 @@ struct IdNode {
 }
 
 impl ZooKeeperGroup {
-    /// Creates this member's node under `ids`, unless a check shows that it could not read its share. `complete` runs
+    /// Creates this member's node under `ids`, unless a check shows that it could not read its partitions. `complete` runs
     /// afterwards, before the machine learns of the registration.
     pub fn register(
         &self,
@@ -69,12 +69,13 @@ impl ZooKeeperGroup {
             requirements::check(&parts, &source).await?;
             // Brokers that do not answer yet are verified when the group is read.
             if let Ok(reader) = reader {
-                cluster::verify(&parts, &reader, &BTreeSet::new()).await?;
+                let no_extra_topics = BTreeSet::new();
+                cluster::verify(&parts, &reader, &no_extra_topics).await?;
             }
 
             // With a filter in the group that it cannot evaluate, this member cannot compute the assignment. If it
             // registered anyway, the others would leave it partitions that it never claims.
-            let registrations = read_registrations(&znodes, false, marker_policy).await?;
+            let registrations = read_registrations(&znodes, NO_WATCH, marker_policy).await?;
             for member in registrations.members {
                 if let Some(Err(error)) = member.subscription.topic_filter() {
                     return Err(unsupported_filter(&znodes, &member.id, &error));
@@ -118,7 +119,7 @@ impl ZooKeeperGroup {
             let mut reader = source.open(session).await?;
             let brokers = reader.brokers().await?;
             let Registrations { members: registered, marker } =
-                read_registrations(&znodes, true, marker_policy).await?;
+                read_registrations(&znodes, WATCH, marker_policy).await?;
 
             // Under range, another member's filter matters only where it matches one of this member's topics.
             let has_topic_filter =
@@ -127,7 +128,8 @@ impl ZooKeeperGroup {
             let needs_all_topics =
                 parts.subscription.topic_filter().is_some() || (has_topic_filter && !is_range);
             if needs_all_topics {
-                reader.follow(None).await?;
+                let all_topics = None;
+                reader.follow(all_topics).await?;
             }
 
             let names = if has_topic_filter { reader.names(&parts.config).await? } else { Vec::new() };
@@ -144,7 +146,7 @@ impl ZooKeeperGroup {
                 reader.follow(Some(wanted.clone())).await?;
             }
 
-            cluster::bind(&parts, &reader, &wanted, &znodes).await?;
+            cluster::verify_and_record(&parts, &reader, &wanted, &znodes).await?;
             let topics = reader.topics(wanted, &previous_topics).await?;
 
             Ok(ZooKeeperRead { group: GroupRead { members, brokers, topics, has_topic_filter }, marker })
@@ -160,11 +162,12 @@ async fn read_registrations(
     marker_policy: MarkerPolicy,
 ) -> Result<Registrations, String> {
     let names = znodes.children(&znodes.paths.ids(), watch).await.map_err(|error| error.to_string())?;
-    let reads = names.into_iter().map(async |name| match znodes.data(&znodes.paths.id(&name), false).await {
-        Ok((data, stat)) => Ok(Some(IdNode { name, data, czxid: stat.czxid })),
-        Err(ZkError::NoNode(_)) => Ok(None),
-        Err(error) => Err(error.to_string()),
-    });
+    let reads =
+        names.into_iter().map(async |name| match znodes.data(&znodes.paths.id(&name), NO_WATCH).await {
+            Ok((data, stat)) => Ok(Some(IdNode { name, data, czxid: stat.czxid })),
+            Err(ZkError::NoNode(_)) => Ok(None),
+            Err(error) => Err(error.to_string()),
+        });
     let mut nodes: Vec<_> = try_join_all(reads).await?.into_iter().flatten().collect();
 
     let marker_node = nodes.extract_if(.., |node| node.name == MARKER).next();

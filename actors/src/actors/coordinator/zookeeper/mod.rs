@@ -52,6 +52,7 @@ pub(super) struct ZooKeeperGroup {
     surveys: survey::Surveys,
     /// Checks that other members follow the assignment.
     peers: PeerCheck,
+    /// The timer of the next check of the other members.
     peer_timer: Option<SpawnHandle>,
 }
 
@@ -82,24 +83,28 @@ impl ZooKeeperGroup {
     /// Runs an effect of the machine.
     pub fn run(&mut self, core: &mut Core, effect: Effect, ctx: &mut Ctx) {
         match effect {
-            Effect::Register { generation } => self.register(core, generation, async |_, _| Ok(()), ctx),
+            Effect::Register { generation } => {
+                let no_further_step = async |_, _| Ok(());
+                self.register(core, generation, no_further_step, ctx);
+            }
             Effect::ReadGroup { generation } => self.read_group(core, generation, ctx),
             Effect::Claim { session, partition, thread } => {
-                self.on_node(core, partition, ctx, async move |znodes, partition| {
+                self.on_owner_node(core, partition, ctx, async move |znodes, partition| {
                     let answer = znodes.claim(&partition, &thread).await;
                     Input::Claimed { session, partition, answer }
                 });
             }
             Effect::Rethread { session, partition, thread } => {
-                self.on_node(core, partition, ctx, async move |znodes, partition| {
+                self.on_owner_node(core, partition, ctx, async move |znodes, partition| {
                     let answer = znodes.rethread(session, &partition, &thread).await;
                     let answer = answer.unwrap_or_else(|error| ClaimAnswer::Unknown(error.to_string()));
                     Input::Claimed { session, partition, answer }
                 });
             }
             Effect::Release { session, partition } => {
+                // The application's pause ends with the ownership.
                 core.parts.registry.released(&partition);
-                self.on_node(core, partition, ctx, async move |znodes, partition| {
+                self.on_owner_node(core, partition, ctx, async move |znodes, partition| {
                     let outcome =
                         znodes.release(session, &partition).await.map_err(|error| error.to_string());
                     Input::Released { session, partition, outcome }
@@ -108,7 +113,8 @@ impl ZooKeeperGroup {
             Effect::ReadOwner { partition, .. } => self.read_owner(core, partition, ctx),
             Effect::Start { generation, session, partition, thread, appeared } => {
                 let start = PartitionStart { generation, session, partition, thread, appeared };
-                self.start(core, start, false, ctx);
+                let is_bridge_under_grant = false;
+                self.start(core, start, is_bridge_under_grant, ctx);
             }
             effect => core.run(effect, ctx),
         }
@@ -120,7 +126,7 @@ impl ZooKeeperGroup {
             Ok(read) if generation != core.machine.generation() => core.set_brokers(read.group.brokers),
             Ok(read) => {
                 let snapshot = core.apply(read.group);
-                this.expect_of_peers(core, &snapshot, ctx);
+                this.check_peers_against(core, &snapshot, ctx);
                 this.step(core, Input::GroupRead { generation, outcome: Ok(snapshot) }, ctx);
             }
             Err(why) => this.step(core, Input::GroupRead { generation, outcome: Err(why) }, ctx),

@@ -12,12 +12,13 @@ use tokio::sync::OwnedMutexGuard;
 use super::{Znodes, ZooKeeperGroup};
 use crate::actors::coordinator::backend::find;
 use crate::actors::coordinator::{Core, Ctx, RebalanceCoordinator};
+use crate::actors::zk_session::WATCH;
 use crate::base::mailbox::Address;
 
 impl ZooKeeperGroup {
     /// Runs `operation` under the lock of the partition's node. The lock makes results reach the machine in ZooKeeper's
     /// order: a read that preceded a create must not be reported after it.
-    pub(super) fn on_node(
+    pub(super) fn on_owner_node(
         &mut self,
         core: &mut Core,
         partition: TopicPartition,
@@ -42,8 +43,8 @@ impl ZooKeeperGroup {
             return;
         }
 
-        self.on_node(core, partition, ctx, async move |znodes, partition| {
-            let outcome = znodes.owner(&partition, true).await.map_err(|error| error.to_string());
+        self.on_owner_node(core, partition, ctx, async move |znodes, partition| {
+            let outcome = znodes.owner(&partition, WATCH).await.map_err(|error| error.to_string());
             Input::OwnerRead { session, partition, outcome }
         });
     }

@@ -5,9 +5,10 @@
 //! when the group changes, not at each rebalance: members with filters also rebalance for irrelevant topics.
 //!
 //! If every member read every owner node, each change would cost members x partitions requests. So a member lists the
-//! nodes, and reads the first and the last of each other member's share. It reads all if a node is missing, unplanned or
-//! wrongly owned, or if it lacks a partition itself. A foreign node in the middle of a share is thus reported only by the
-//! Troupe member that waits for it. A Scala member in that position releases its whole share, which all members notice.
+//! nodes, and reads the first and the last of each other member's planned partitions, its *share*.
+//! It reads all if a node is missing, unplanned or wrongly owned, or if it lacks a partition itself. A foreign node in the
+//! middle of a share is thus reported only by the Troupe member that waits for it. A Scala member in that position releases
+//! its whole share, which all members notice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +25,7 @@ use super::{Znodes, ZooKeeperGroup};
 use crate::actors::coordinator::{
     Backend, CoordinatorParts, Core, Ctx, machine_settings, millis, replace_task,
 };
+use crate::actors::zk_session::NO_WATCH;
 use crate::clients::zookeeper::ZkError;
 
 /// The limit on concurrent reads. It is low because the check is not urgent.
@@ -44,13 +46,13 @@ pub(super) fn new_check(parts: &CoordinatorParts) -> PeerCheck {
 
 impl ZooKeeperGroup {
     /// Checks other members against `snapshot` from now on.
-    pub fn expect_of_peers(&mut self, core: &Core, snapshot: &GroupSnapshot, ctx: &mut Ctx) {
+    pub fn check_peers_against(&mut self, core: &Core, snapshot: &GroupSnapshot, ctx: &mut Ctx) {
         self.peers.group_read(core.now(), snapshot);
         self.schedule_peer_check(core, ctx);
     }
 
     /// Ends the check, because the brokers assign the partitions from now on.
-    pub fn forget_peers(&mut self, core: &Core, ctx: &mut Ctx) {
+    pub fn stop_checking_peers(&mut self, core: &Core, ctx: &mut Ctx) {
         self.peers = new_check(&core.parts);
         self.schedule_peer_check(core, ctx);
     }
@@ -111,7 +113,7 @@ async fn find_owners(
     let mut wanted = match look {
         Look::These(partitions) => partitions,
         Look::All => {
-            let listed = znodes.owned(|topic| check.concerns(topic)).await?;
+            let listed = znodes.owned_partitions(|topic| check.concerns(topic)).await?;
             let plan = check.plan();
             let own_share = plan
                 .iter()
@@ -164,7 +166,7 @@ fn as_planned(plan: &Plan) -> Owners {
 
 async fn read_owners(znodes: &Znodes, wanted: BTreeSet<TopicPartition>) -> Result<Owners, ZkError> {
     let reads = wanted.into_iter().map(async |partition| {
-        let owner = znodes.owner(&partition, false).await?;
+        let owner = znodes.owner(&partition, NO_WATCH).await?;
         Ok(owner.map(|owner| (partition, owner)))
     });
 

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::{Znodes, ZooKeeperGroup};
 use crate::actors::coordinator::{Backend, CoordinatorParts, Core, Ctx, machine_settings};
-use crate::actors::zk_session::Describe;
+use crate::actors::zk_session::{Describe, NO_WATCH, WATCH};
 use crate::clients::zookeeper::ZkError;
 use crate::data::lease::SessionEpoch;
 
@@ -82,14 +82,15 @@ async fn owned_nodes(znodes: &Znodes, id: SessionNumber) -> Result<Vec<(TopicPar
     let is_ours = |owner: &Owner| owner.session == id;
 
     let mut nodes = Vec::new();
-    for partition in znodes.owned(|_| true).await? {
-        let owner = znodes.owner(&partition, false).await?;
+    let every_topic = |_: &str| true;
+    for partition in znodes.owned_partitions(every_topic).await? {
+        let owner = znodes.owner(&partition, NO_WATCH).await?;
         if !owner.as_ref().is_some_and(is_ours) {
             continue;
         }
 
         // Our own nodes are read again with a watch, so that a change before the next rebalance is noticed.
-        let owner = znodes.owner(&partition, true).await?;
+        let owner = znodes.owner(&partition, WATCH).await?;
         if let Some(owner) = owner.filter(is_ours) {
             nodes.push((partition, owner));
         }

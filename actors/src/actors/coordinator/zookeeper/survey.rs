@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::{PartitionStart, Znodes, ZooKeeperGroup};
 use crate::actors::coordinator::{CoordinatorParts, Core, Ctx, SharedReads};
+use crate::actors::zk_session::NO_WATCH;
 use crate::clients::zookeeper::ZkError;
 use crate::services::admin::KafkaAdmin;
 
@@ -23,6 +24,7 @@ const KAFKA_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// The reads of the group's znodes that starting partitions share.
 #[derive(Default)]
 pub(super) struct Surveys {
+    /// Whether the group has offsets for any topic.
     has_offsets: SharedReads<(), bool>,
     topics: SharedReads<Arc<str>, GroupTopicNodes>,
     /// The topics whose node this member has checked for a stamp.
@@ -36,13 +38,20 @@ struct GroupTopicNodes {
     first_claim: Option<i64>,
     /// The ZooKeeper transaction of the group's first offset, which created `offsets/<topic>`. `None` without offsets.
     first_offset: Option<i64>,
+    /// The stamp in the data of `owners/<topic>`. `None` without offsets.
     stamp: Option<Stamp>,
 }
 
 impl ZooKeeperGroup {
-    /// Starts a claimed partition; `is_granted` if a bridge has claimed it under a grant. Znodes are read only if the
-    /// partition has no offset, except that a topic's node gets its stamp at the first claim.
-    pub fn start(&mut self, core: &mut Core, start: PartitionStart, is_granted: bool, ctx: &mut Ctx) {
+    /// Starts a claimed partition. The survey reads znodes only if the partition has no offset, except that a topic's node
+    /// gets its stamp at the first claim.
+    pub fn start(
+        &mut self,
+        core: &mut Core,
+        start: PartitionStart,
+        is_bridge_under_grant: bool,
+        ctx: &mut Ctx,
+    ) {
         let parts = Arc::clone(&core.parts);
         let config = Arc::clone(&parts.config);
         let znodes = self.znodes.in_session(core.session);
@@ -57,7 +66,7 @@ impl ZooKeeperGroup {
         let has_offsets =
             surveys.has_offsets.get(start.generation, (), || has_offsets(parts, znodes.clone()));
         let nodes = surveys.topics.get(start.generation, Arc::clone(topic), || {
-            let stamp = if stamps_topics { Some(core.stamp_now(topic)) } else { None };
+            let stamp = if stamps_topics { Some(core.current_stamp(topic)) } else { None };
             read_topic_nodes(znodes.clone(), Arc::clone(topic), stamp).map_err(|error| error.to_string())
         });
 
@@ -87,13 +96,14 @@ impl ZooKeeperGroup {
             }
             Ok(survey)
         };
-        core.start(start, is_granted, complete_survey, ctx);
+        core.start(start, is_bridge_under_grant, complete_survey, ctx);
     }
 }
 
 /// Whether the group has offsets in ZooKeeper, or in Kafka although this member does not use them.
 async fn has_offsets(parts: Arc<CoordinatorParts>, znodes: Znodes) -> Result<bool, String> {
-    let topics = znodes.children(&znodes.paths.offsets(), false).await.map_err(|error| error.to_string())?;
+    let topics =
+        znodes.children(&znodes.paths.offsets(), NO_WATCH).await.map_err(|error| error.to_string())?;
     if !topics.is_empty() || parts.config.offsets_storage != OffsetsStorage::Zookeeper {
         return Ok(!topics.is_empty());
     }
@@ -139,7 +149,7 @@ async fn read_topic_nodes(
     let first_offset = offsets.filter(|stat| stat.num_children > 0).map(|stat| stat.czxid);
 
     let path = znodes.paths.owner_topic(&topic);
-    let (data, stat) = znodes.data(&path, false).await?;
+    let (data, stat) = znodes.data(&path, NO_WATCH).await?;
     let written = Stamp::parse(&String::from_utf8_lossy(&data));
     let stamp = if first_offset.is_some() { written } else { None };
 

@@ -10,6 +10,7 @@ use kafka_troupe_proto::zk::{paths, topic};
 
 use super::Znodes;
 use crate::actors::coordinator::topics::{Incarnation, Topic};
+use crate::actors::zk_session::{NO_WATCH, WATCH};
 use crate::base::tasks;
 use crate::clients::brokers::BrokerAddress;
 use crate::clients::zookeeper::ZkError;
@@ -36,7 +37,7 @@ pub(in crate::actors::coordinator) enum IdRecord {
 impl Znodes {
     /// Reads and watches a topic's node. An invalid node yields no partitions, so that other topics are not affected.
     pub async fn topic(&self, name: &Arc<str>, previous: Option<&Topic>) -> Result<Topic, String> {
-        let (data, stat) = match self.data(&paths::topic(name), true).await {
+        let (data, stat) = match self.data(&paths::topic(name), WATCH).await {
             Ok(node) => node,
             Err(ZkError::NoNode(_)) => {
                 tracing::warn!(
@@ -75,7 +76,7 @@ impl Znodes {
     ) -> Result<RegisteredBrokers, String> {
         let ids = self.children(paths::BROKER_IDS, watch).await.map_err(|error| error.to_string())?;
         let ids = ids.iter().filter_map(|id| id.parse::<i32>().ok());
-        let reads = ids.map(async |id| (id, self.data(&paths::broker(id), false).await));
+        let reads = ids.map(async |id| (id, self.data(&paths::broker(id), NO_WATCH).await));
 
         let mut brokers = RegisteredBrokers::default();
         for (id, read) in tasks::join_all(reads).await {
@@ -98,7 +99,7 @@ impl Znodes {
         let path = self.paths.topic(name);
 
         for _ in 0..ATTEMPTS {
-            let written = match self.data(&path, true).await {
+            let written = match self.data(&path, WATCH).await {
                 Ok((data, stat)) => {
                     let known = TopicIds::parse(&data);
                     match known.standing(id.0) {

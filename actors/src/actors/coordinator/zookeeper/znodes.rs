@@ -9,8 +9,8 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use crate::actors::coordinator::CoordinatorParts;
 use crate::actors::zk_session::{
-    Claim, CreateEphemeral, CreatePersistent, Delete, ReadChildren, ReadData, ReadStat, Register, Registered,
-    SetData, Unwatch, ZkSession,
+    Claim, CreateEphemeral, CreatePersistent, Delete, NO_WATCH, ReadChildren, ReadData, ReadStat, Register,
+    Registered, SetData, Unwatch, WATCH, ZkSession,
 };
 use crate::base::supervise::Slot;
 use crate::clients::zookeeper::{ZkCall, ZkError, port::Stat};
@@ -32,6 +32,7 @@ impl Znodes {
         Self { paths, actor: parts.session.clone(), epoch: SessionEpoch::default() }
     }
 
+    /// Returns access whose writes run in the session `epoch`, and fail once that has ended.
     pub fn in_session(&self, epoch: SessionEpoch) -> Self {
         Self { epoch, ..self.clone() }
     }
@@ -62,11 +63,14 @@ impl Znodes {
     }
 
     /// Lists the partitions that have an owner node, in the topics that `is_wanted` accepts.
-    pub async fn owned(&self, is_wanted: impl Fn(&str) -> bool) -> Result<BTreeSet<TopicPartition>, ZkError> {
+    pub async fn owned_partitions(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<BTreeSet<TopicPartition>, ZkError> {
         let mut found = BTreeSet::new();
-        for topic in self.children(&self.paths.owners(), false).await? {
+        for topic in self.children(&self.paths.owners(), NO_WATCH).await? {
             if is_wanted(&topic) {
-                let nodes = self.children(&self.paths.owner_topic(&topic), false).await?;
+                let nodes = self.children(&self.paths.owner_topic(&topic), NO_WATCH).await?;
                 let numbers = nodes.iter().filter_map(|node| node.parse().ok());
                 found.extend(numbers.map(|number| TopicPartition::new(topic.as_str(), number)));
             }
@@ -114,6 +118,7 @@ impl Znodes {
         }
     }
 
+    /// Creates the partition's owner node for `thread`. A conflicting node is read and watched.
     pub async fn claim(&self, partition: &TopicPartition, thread: &ConsumerThreadId) -> ClaimAnswer {
         match self.create_ephemeral(&self.paths.owner(partition), thread.as_str()).await {
             Ok(Claim::Created { .. }) => ClaimAnswer::Created,
@@ -130,10 +135,10 @@ impl Znodes {
         thread: &ConsumerThreadId,
     ) -> Result<ClaimAnswer, ZkError> {
         let path = self.paths.owner(partition);
-        let (_, stat) = self.data(&path, false).await?;
+        let (_, stat) = self.data(&path, NO_WATCH).await?;
         if stat.ephemeral_owner != session.0 {
             // Watch another session's node, as a failed claim does.
-            let (data, stat) = self.data(&path, true).await?;
+            let (data, stat) = self.data(&path, WATCH).await?;
             return Ok(ClaimAnswer::Held(parse_owner(&data, &stat)));
         }
 
@@ -146,7 +151,7 @@ impl Znodes {
         let path = self.paths.owner(partition);
         self.unwatch(path.clone());
 
-        match self.data(&path, false).await {
+        match self.data(&path, NO_WATCH).await {
             Ok((_, stat)) if stat.ephemeral_owner == session.0 => {
                 let delete = Delete { session: self.epoch, path: path.clone(), version: Some(stat.version) };
                 self.actor.send(delete).await.unwrap_or_else(|_| Err(session_gone("delete", &path)))

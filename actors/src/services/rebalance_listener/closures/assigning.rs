@@ -14,7 +14,7 @@ use crate::services::rebalance_listener::{AssignedPartitions, StartOffsets};
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// How often a call that waits for the lease checks whether its partitions are still owned.
-const OWNERSHIP_CHECK: Duration = Duration::from_secs(1);
+const OWNERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Partitions that wait for one call of `on_assigned`.
 pub(super) struct Assignment {
@@ -29,6 +29,7 @@ impl Assignment {
         Self { shared, assigned, report }
     }
 
+    /// Waits for `earlier_calls`, and then repeats the call until it succeeds or none of its partitions is owned any more.
     pub(super) async fn run(mut self, earlier_calls: LocalBoxFuture<'static, ()>) {
         earlier_calls.await;
 
@@ -53,7 +54,7 @@ impl Assignment {
             self.assigned.retain_owned();
             let Some(claim) = self.assigned.unleased() else { return };
 
-            let _ = timeout(OWNERSHIP_CHECK, claim.gate.lease_renewed()).await;
+            let _ = timeout(OWNERSHIP_CHECK_INTERVAL, claim.gate.lease_renewed()).await;
         }
     }
 
@@ -78,7 +79,7 @@ impl Assignment {
 
         for (partition, start) in self.assigned.starts {
             let offset = offsets.0.get(&partition).copied();
-            self.shared.parts.pending.choose(partition, start, offset);
+            self.shared.parts.pending.on_assigned_succeeded(partition, start, offset);
         }
     }
 

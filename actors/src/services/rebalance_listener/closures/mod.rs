@@ -109,7 +109,7 @@ impl SharedState {
 /// The task of one call, with its retries.
 struct CallTask {
     partitions: BTreeSet<TopicPartition>,
-    /// Set for a call of `on_assigned`, unless that is cancelled.
+    /// The argument of a call of `on_assigned`, for repeating it after a cancellation. `None` for other and cancelled calls.
     assignment: Option<AssignedPartitions>,
     abort: AbortHandle,
     ended: TaskEnded,

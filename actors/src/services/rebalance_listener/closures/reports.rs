@@ -29,6 +29,7 @@ struct ReportState {
 
 /// A call of `on_assigned` that has not succeeded yet, over all its attempts.
 struct WaitingCall {
+    /// Their names, joined by commas.
     partitions: String,
     since: Instant,
     failures: u32,
@@ -55,6 +56,7 @@ impl WaitingCall {
 }
 
 impl Reports {
+    /// Reports that `partitions` wait for `on_assigned`, until the result is dropped.
     pub(super) fn begin_wait<'a>(
         self: &Arc<Self>,
         partitions: impl Iterator<Item = &'a TopicPartition>,
