@@ -17,7 +17,7 @@ use crate::data::record::HandlerResult;
 
 /// A handler's result, ready or pending.
 pub(crate) enum Answer {
-    /// `type Result = HandlerResult`.
+    /// The handler has returned its result directly, as an actor with `type Result = HandlerResult` does.
     Now(HandlerResult),
     /// The handler is still running.
     Later(Later),
@@ -26,7 +26,7 @@ pub(crate) enum Answer {
 /// A pending result. The driver polls the futures itself, which saves a task and a channel.
 pub(crate) enum Later {
     Future(ResponseFuture<HandlerResult>),
-    /// A `ResponseActFuture`, or the call of a closure that is made in place.
+    /// A call that only its handler can poll: a `ResponseActFuture`, or a closure's call that reuses the last one's memory.
     Own(OwnCall),
     /// Any other response, such as `AtomicResponse`.
     Channel(oneshot::Receiver<HandlerResult>),
@@ -72,7 +72,7 @@ impl Later {
                 let later = later.limited(limit);
                 Self::InSpan(Box::new(Traced { span, later }))
             }
-            // The call would keep running beside its retry.
+            // Dropping the channel would not end the call, which would keep running beside its retry.
             Self::Channel(_) => self,
             _ => {
                 let timer = Box::pin(sleep(limit));
@@ -93,7 +93,7 @@ impl Later {
         }
     }
 
-    /// Like [`poll`](Self::poll), without a call for a plain future.
+    /// Like [`poll`](Self::poll), but inlined for the two common kinds of call.
     #[inline(always)]
     pub(crate) fn poll_inline(
         &mut self,

@@ -55,6 +55,7 @@ impl CommitAfter {
         self.records
     }
 
+    /// Counts the records that a stream reports, and requests a commit if one is due.
     pub(crate) fn add(&self, records: u32) {
         self.acknowledged.fetch_add(records.into(), AcqRel);
         if self.request_if_due() {
@@ -88,7 +89,7 @@ impl CommitAfter {
 #[derive(Default)]
 pub(crate) struct Tally {
     count: u32,
-    /// 0 if `commit_after` is disabled.
+    /// The count at which the stream reports, or 0 if `commit_after` is disabled.
     report_every: u32,
     after: Option<Arc<CommitAfter>>,
 }
@@ -104,7 +105,7 @@ impl Tally {
     pub(crate) fn add(&mut self) {
         self.count = self.count.wrapping_add(1);
         if self.count == self.report_every {
-            self.flush();
+            self.report();
         }
     }
 
@@ -113,11 +114,11 @@ impl Tally {
     pub(crate) fn add_all(&mut self, records: u32) {
         self.count = self.count.saturating_add(records);
         if self.report_every > 0 && self.count >= self.report_every {
-            self.flush();
+            self.report();
         }
     }
 
-    fn flush(&mut self) {
+    fn report(&mut self) {
         let count = std::mem::take(&mut self.count);
         if let Some(after) = &self.after
             && count > 0
@@ -130,7 +131,7 @@ impl Tally {
 impl Drop for Tally {
     fn drop(&mut self) {
         // The stream's next tally starts at zero.
-        self.flush();
+        self.report();
     }
 }
 

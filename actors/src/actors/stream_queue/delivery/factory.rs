@@ -1,4 +1,7 @@
 //! Starts a subscription's handlers with the driver of its mode.
+//!
+//! A [`Host`] is the application's closure, or its factory of actors. A handler is *cancellable* if dropping the future
+//! of a call ends that call, which a timeout requires.
 
 use std::any::TypeId;
 use std::fmt;
@@ -32,26 +35,29 @@ use crate::data::record::{Gathered, HandlerError, HandlerResult, ReadOptions, Re
 use crate::data::registry::{Credit, OwnedPartition, TopicRegistry};
 use crate::services::dead_letters::DeadLetters;
 
-/// Creates a handler actor in the current arbiter and starts delivering records to it.
+/// Starts instances of a subscription's handler, each with its driver. Hides the types of the handler and its decoder.
 #[derive(Clone)]
 pub struct HandlerFactory {
     launch: Arc<Launch>,
+    /// The subscription's settings for its handler, such as the mode, the timeout and the failure policy.
     handling: Arc<Handling>,
 }
 
+/// Starts one instance of the handler with a driver that is made of these parts.
 type Launch = dyn Fn(DriverParts) + Send + Sync;
 
 /// The inputs of the driver for one handler instance.
 pub(crate) struct DriverParts {
     pub(crate) queue: Address<StreamQueue>,
     pub(crate) options: ReadOptions,
-    pub(crate) tally: Tally,
+    /// Counts acknowledged records towards the commit that `commit_after` triggers.
+    pub(crate) commit_tally: Tally,
     /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
     pub(crate) instance: u64,
     /// Failures inherited from earlier instances of the handler.
-    pub(crate) known: KnownFailures,
+    pub(crate) known_failures: KnownFailures,
     /// Set if a subscription names a dead-letter topic.
-    pub(super) letters: Option<DeadLetters>,
+    pub(super) dead_letters: Option<DeadLetters>,
     pub(crate) handling: Arc<Handling>,
     /// The number of records being handled. The sequential driver leaves it at zero.
     pub(crate) running: Arc<AtomicU32>,
@@ -59,12 +65,14 @@ pub(crate) struct DriverParts {
     pub(crate) registry: Arc<TopicRegistry>,
     /// The only partition of a handler that has one actor per partition.
     pub(crate) claim: Option<Arc<OwnedPartition>>,
+    /// The buffers that the stream's partition actors share. Other drivers have their own.
     pub(crate) decompressor: SharedDecompressor,
 }
 
 impl DriverParts {
+    /// Creates the executor of the subscription's failure policy.
     pub(super) fn executor(&self) -> Executor {
-        Executor::new(Arc::clone(&self.handling), self.queue.clone(), self.letters.clone())
+        Executor::new(Arc::clone(&self.handling), self.queue.clone(), self.dead_letters.clone())
     }
 }
 
@@ -75,6 +83,7 @@ impl fmt::Debug for HandlerFactory {
 }
 
 impl HandlerFactory {
+    /// For a handler that receives one record per call. The mode decides whether its calls overlap.
     pub(crate) fn one_by_one(host: RecordHost, handling: Handling) -> Self {
         let is_cancellable = host.is_cancellable;
         let mode = handling.mode;
@@ -86,6 +95,7 @@ impl HandlerFactory {
         Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
+    /// For a handler that receives up to `max_records` consecutive records of one partition per call.
     pub(crate) fn in_batches<D: Decoder>(
         decoder: D,
         max_records: usize,
@@ -101,6 +111,7 @@ impl HandlerFactory {
         Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
+    /// For a handler whose batches are gathered from all partitions of its stream.
     pub(crate) fn gathered<D: Decoder>(
         decoder: D,
         gather: Gather,
@@ -119,11 +130,13 @@ impl HandlerFactory {
         Self::new(Arc::new(launch), handling, is_cancellable)
     }
 
+    /// For an actor that the application has started itself, in whose context the driver runs.
     pub(crate) fn attached(actor: Arc<dyn ExistingActor>, handling: Handling) -> Self {
         let is_cancellable = actor.is_cancellable();
         Self::new(Arc::new(move |parts| attach(&actor, parts)), handling, is_cancellable)
     }
 
+    /// For one actor per partition, which the application's `load` creates.
     pub(crate) fn per_partition<D: Decoder, H, E: Into<HandlerError>>(
         decoder: D,
         handling: Handling,
@@ -154,10 +167,11 @@ impl HandlerFactory {
             loading.boxed_local()
         };
 
-        Self::loading(Arc::new(load_actor), handling, is_cancellable)
+        Self::with_loader(Arc::new(load_actor), handling, is_cancellable)
     }
 
-    fn loading(load: Arc<Load>, handling: Handling, is_cancellable: bool) -> Self {
+    /// The part of [`per_partition`](Self::per_partition) that is not generic. Each instance loads in its own task.
+    fn with_loader(load: Arc<Load>, handling: Handling, is_cancellable: bool) -> Self {
         let launch = move |parts| {
             tasks::spawn_local(load_and_run(parts, Arc::clone(&load)));
         };
@@ -181,7 +195,7 @@ impl HandlerFactory {
         Self { handling: Arc::new(handling), ..self.clone() }
     }
 
-    /// A factory for the streams of the subscription's retry topic with this number, from 1.
+    /// A factory for the streams of one of the subscription's retry topics. `stage` is that topic's number, from 1.
     pub(crate) fn at_stage(&self, stage: usize) -> Self {
         let handling = Handling { stage, ..(*self.handling).clone() };
         Self { handling: Arc::new(handling), ..self.clone() }
@@ -191,20 +205,22 @@ impl HandlerFactory {
         &self.handling
     }
 
+    /// The inputs of a driver for the whole stream. For a partition's actor, the caller then sets `claim` and
+    /// `decompressor`.
     pub(crate) fn parts(
         &self,
         queue: Address<StreamQueue>,
         stream: &StreamParts,
         instance: u64,
-        known: KnownFailures,
+        known_failures: KnownFailures,
     ) -> DriverParts {
         DriverParts {
             queue,
             options: stream.options,
-            tally: Tally::new(stream.commit_after.clone()),
+            commit_tally: Tally::new(stream.commit_after.clone()),
             instance,
-            known,
-            letters: stream.letters.clone(),
+            known_failures,
+            dead_letters: stream.letters.clone(),
             handling: Arc::clone(&self.handling),
             running: Arc::default(),
             credit: Arc::clone(&stream.credit),
@@ -214,6 +230,7 @@ impl HandlerFactory {
         }
     }
 
+    /// Starts one instance of the handler with its driver.
     pub(crate) fn launch(&self, parts: DriverParts) {
         (self.launch)(parts);
     }

@@ -35,13 +35,15 @@ pub(crate) struct GateGuard {
     claim: Arc<OwnedPartition>,
     /// The round of the chunk being read.
     round: Round,
-    held: bool,
+    /// The gate is entered, and must be left.
+    is_entered: bool,
+    /// The last check of the lease, which spares the next record another while the coarse clock stands still.
     checked: LeaseCheck,
 }
 
 impl GateGuard {
     pub(crate) fn new(claim: Arc<OwnedPartition>, round: Round) -> Self {
-        Self { claim, round, held: false, checked: LeaseCheck::default() }
+        Self { claim, round, is_entered: false, checked: LeaseCheck::default() }
     }
 
     /// Checks whether the next record may be delivered. The previous record must have finished.
@@ -53,17 +55,18 @@ impl GateGuard {
     /// Whether the gate is still open, and [`opened_at`](Self::opened_at) is still the time.
     #[inline(always)]
     pub(crate) fn is_unchanged(&self) -> bool {
-        self.held && self.claim.gate.is_unchanged(self.round, &self.checked)
+        self.is_entered && self.claim.gate.is_unchanged(self.round, &self.checked)
     }
 
+    /// The slow path of [`open`](Self::open). Enters the gate if necessary, and leaves it unless it is open.
     #[inline(never)]
     fn check(&mut self) -> Gate {
-        if !self.held {
+        if !self.is_entered {
             let gate = self.claim.gate.enter(self.round);
             if gate != Gate::Open {
                 return gate;
             }
-            self.held = true;
+            self.is_entered = true;
         }
 
         let gate = self.claim.gate.recheck(self.round, &mut self.checked);
@@ -81,8 +84,8 @@ impl GateGuard {
 
     /// Leaves the gate. No record may still be with the handler.
     pub(crate) fn release(&mut self) {
-        let was_held = std::mem::take(&mut self.held);
-        if was_held {
+        let was_entered = std::mem::take(&mut self.is_entered);
+        if was_entered {
             self.claim.gate.leave();
         }
     }

@@ -7,6 +7,9 @@
 //! | `pull` | A pulled stream | `reader`, in place |
 //! | `concurrent` | Several records in flight | `in_flight`, as copies |
 //! | `gathering` | Gathered batches | `in_flight`, as copies |
+//!
+//! In these modules, a *letter* is the copy of a failed record that goes to a dead-letter or retry topic. A driver *rests*
+//! at the end of a poll, when it leaves the gates of the partitions that have no record with the handler.
 
 pub(super) mod answer;
 pub(super) mod cancelling;
@@ -26,5 +29,5 @@ pub(super) mod target;
 
 use std::ops::Range;
 
-/// Selects every record of a claim, where a step of its `Progress` takes a range of inputs.
+/// Selects every record of a claim, where a method of its `Progress` takes a range of offsets.
 const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;

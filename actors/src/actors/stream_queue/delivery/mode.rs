@@ -37,7 +37,7 @@ impl Mode {
         matches!(self, Self::Batches | Self::Gathered(_) | Self::PerPartition { .. })
     }
 
-    /// Why the mode cannot work with its own limits, or with these settings of its subscription.
+    /// Why the mode cannot work with its own limits, or with these settings of its subscription. `None` if it can.
     pub(crate) fn refusal(self, in_flight: InFlight, flush_after: Option<Duration>) -> Option<&'static str> {
         let is_concurrent = !in_flight.is_one();
 

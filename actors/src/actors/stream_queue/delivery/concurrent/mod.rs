@@ -1,5 +1,6 @@
 //! Drives a handler that has several records in flight. `windows.rs` decides which record starts next.
 //!
+//! A partition's *window* is its records in flight. A *lane* is those of them that must stay in order because of their key.
 //! Until the result of a call arrives, its record occupies its window and lane, even if its claim has ended.
 
 mod taken;
@@ -40,21 +41,24 @@ pub(super) struct ConcurrentDriver {
     limit: InFlight,
     intake: Intake,
     run: Option<CurrentRun>,
+    /// The most that is copied out of a chunk at once.
     run_size: Size,
     /// Ends the turn if the partition's window stays full.
     window_timeout: Option<Pin<Box<Sleep>>>,
     windows: Windows,
-    /// The next review of the windows, while they have records.
+    /// The timer for the next [`Windows::review`], while the windows have records.
     review: Option<Pin<Box<Sleep>>>,
     /// How many free places go to new records, if there are any, before the next ready one.
     ///
     /// Each ready record that starts adds one. Otherwise, each time a record finished, the next one of its key would take
     /// the place, and the keys of one partition could shut out all others for as long as they have records.
     owed_to_new: usize,
+    /// Lets the thread's other tasks run between ready records, which start without a turn from the stream.
     ready_turns: OwnTurns,
     /// The last step may have freed a place, which is filled before the next answer is read. The new call then reuses
     /// memory that is still in the processor's cache, and does not wait for thousands of other answers.
     should_refill: bool,
+    /// The records that are with the handler, or wait for something other than their key or a place.
     pending: Pending<Box<Taken>>,
 }
 
@@ -244,7 +248,7 @@ impl ConcurrentDriver {
             return None;
         }
 
-        if let Some(known) = self.intake.known.take_at(&run.claim, offset) {
+        if let Some(known) = self.intake.known_failures.take_at(&run.claim, offset) {
             taken.attempts = Attempts::inherit(&known);
         }
 
@@ -331,6 +335,7 @@ impl ConcurrentDriver {
         self.retire(&taken);
     }
 
+    /// Applies the failure policy. `error` is absent if the record has ended an earlier handler instance.
     #[cold]
     fn failed(&mut self, mut taken: Box<Taken>, error: Option<&HandlerError>) {
         taken.copy_for_next_attempt();
@@ -408,7 +413,8 @@ impl Drop for ConcurrentDriver {
             note(cancelled.records, cancelled.blame == Blame::Cause);
         }
         while let Some(taken) = self.windows.next_ready() {
-            note(taken, false);
+            let is_cause = false;
+            note(taken, is_cause);
         }
 
         self.intake.close(failed);

@@ -10,7 +10,7 @@ use crate::data::registry::OwnedPartition;
 pub(super) struct Taken {
     pub(super) record: Record,
     pub(super) origin: Origin,
-    /// The key of its partition's window.
+    /// The index of its partition's window in `Windows`.
     pub(super) window: usize,
     /// The number that is derived from its key, if records of one key must stay in order.
     pub(super) lane: Option<u64>,

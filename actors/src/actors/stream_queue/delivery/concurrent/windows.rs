@@ -13,13 +13,14 @@ use crate::actors::stream_queue::delivery::in_flight::{Extent, HeldBytes, Memory
 use crate::actors::stream_queue::queue::turn::Wait;
 use crate::data::registry::OwnedPartition;
 
+/// The windows of a stream's partitions, and the memory that they share.
 pub(super) struct Windows {
     limit: InFlight,
     /// The windows that have records, and the current one.
     windows: Slab<Window>,
-    /// The key of each partition's window. A window outlives a claim, because a record must also wait for one with the same
-    /// key that the handler still has under an earlier claim.
-    keys: BTreeMap<TopicPartition, usize>,
+    /// The index of each partition's window. A window outlives a claim, because a record must also wait for one with the
+    /// same key that the handler still has under an earlier claim.
+    indices: BTreeMap<TopicPartition, usize>,
     /// The window of the partition that has had the last turn.
     current: usize,
     /// Records that begin when the handler has room.
@@ -27,7 +28,9 @@ pub(super) struct Windows {
     memory: Memory,
 }
 
+/// The records of one partition that have been taken and are not retired.
 struct Window {
+    /// Counts the records, and keeps those that wait for an earlier one of their key.
     lanes: Lanes<Box<Taken>>,
     /// Records with the handler.
     unanswered: usize,
@@ -40,7 +43,7 @@ struct Window {
     waits: Vec<Wait>,
     /// While more bytes than this are held, only a review ends the waits. Otherwise each finished record would cause a turn,
     /// and each turn decodes its first producer batch again.
-    resume_at: usize,
+    resume_at_bytes: usize,
 }
 
 impl Window {
@@ -52,7 +55,7 @@ impl Window {
             claim: Arc::clone(claim),
             origin,
             waits: Vec::new(),
-            resume_at: 0,
+            resume_at_bytes: 0,
         }
     }
 
@@ -79,13 +82,14 @@ impl Windows {
         Self {
             limit,
             windows: Slab::new(),
-            keys: BTreeMap::new(),
+            indices: BTreeMap::new(),
             current: 0,
             ready: VecDeque::new(),
             memory,
         }
     }
 
+    /// Whether no window has a record.
     pub(super) fn is_empty(&self) -> bool {
         self.memory.is_empty()
     }
@@ -94,8 +98,8 @@ impl Windows {
     pub(super) fn begin_turn(&mut self, claim: &Arc<OwnedPartition>, origin: Origin) -> Vec<Extent> {
         self.remove_if_empty(self.current);
 
-        let key = self.keys.entry(claim.topic_partition.clone());
-        self.current = *key.or_insert_with(|| self.windows.insert(Window::new(self.limit, claim, origin)));
+        let entry = self.indices.entry(claim.topic_partition.clone());
+        self.current = *entry.or_insert_with(|| self.windows.insert(Window::new(self.limit, claim, origin)));
 
         let window = &mut self.windows[self.current];
         window.claim = Arc::clone(claim);
@@ -103,13 +107,14 @@ impl Windows {
         if earlier == origin { Vec::new() } else { window.take_waiting(&mut self.memory) }
     }
 
-    fn remove_if_empty(&mut self, key: usize) {
-        if self.windows.get(key).is_some_and(|window| window.lanes.in_flight() == 0) {
-            let window = self.windows.remove(key);
-            self.keys.remove(&window.claim.topic_partition);
+    fn remove_if_empty(&mut self, index: usize) {
+        if self.windows.get(index).is_some_and(|window| window.lanes.in_flight() == 0) {
+            let window = self.windows.remove(index);
+            self.indices.remove(&window.claim.topic_partition);
         }
     }
 
+    /// The index of the window of the partition that has had the last turn.
     pub(super) fn current(&self) -> usize {
         self.current
     }
@@ -132,7 +137,7 @@ impl Windows {
 
         // A window that lacks only a place resumes at any load. One that lacks memory waits until its load has halved.
         let has_memory = self.memory.admits(window.load);
-        window.resume_at = if has_memory { usize::MAX } else { window.load.held / 2 };
+        window.resume_at_bytes = if has_memory { usize::MAX } else { window.load.held / 2 };
         window.waits.extend(wait);
     }
 
@@ -154,7 +159,10 @@ impl Windows {
             self.ready.push_back(next);
         }
 
-        if !window.waits.is_empty() && window.load.held <= window.resume_at && window.has_room(&self.memory) {
+        if !window.waits.is_empty()
+            && window.load.held <= window.resume_at_bytes
+            && window.has_room(&self.memory)
+        {
             window.waits.clear();
         }
 

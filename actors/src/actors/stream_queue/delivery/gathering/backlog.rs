@@ -56,7 +56,7 @@ struct Blocked {
     by: BlockedBy,
     runs: VecDeque<QueuedRun>,
     size: Size,
-    /// The partition sits out its turns.
+    /// While one of these guards lives, the partition gets no turn.
     waits: Vec<Wait>,
 }
 
@@ -128,6 +128,7 @@ impl Backlog {
             BlockedBy::Batch => {
                 // All partitions together gather at most one further batch for each that can be in flight.
                 let limit_of_all = self.size_of_batches(self.limits.most_in_flight());
+                // Return `None` if they have reached that limit.
                 limit_of_all.after(self.blocked_sizes.by_batch)?;
                 self.room_after(blocked.size)
             }
@@ -233,7 +234,7 @@ impl Backlog {
         *self.blocked_sizes.get_mut(by) -= size;
 
         match by {
-            // The records behind a lone record have waited long enough.
+            // The records behind one that was handled alone have waited long enough.
             BlockedBy::Record => self.put_back(runs.into_iter()),
             BlockedBy::Batch => {
                 for mut queued in runs {

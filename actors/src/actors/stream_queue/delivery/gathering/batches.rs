@@ -92,7 +92,7 @@ impl Batches {
         };
 
         // A known failure is looked up by a run's first offset, so its record must have a run of its own.
-        if self.intake.known.has_undelivered(turn.claim) {
+        if self.intake.known_failures.has_undelivered(turn.claim) {
             room.records = 1;
         }
 
@@ -110,7 +110,7 @@ impl Batches {
             return;
         }
 
-        let known = self.intake.known.take_at(&run.claim, run.range().start);
+        let known = self.intake.known_failures.take_at(&run.claim, run.range().start);
         let deadline = Instant::now() + self.limits.longest_wait().min(LONGEST_WAIT);
         let mut queued = QueuedRun::new(run, deadline);
         if let Some(known) = known {
@@ -169,6 +169,7 @@ impl Batches {
         while let Some(mut queued) = self.backlog.pop() {
             // The limit of any run applies to the whole batch.
             let limit = if self.is_behind_letter(&queued) { 1 } else { queued.limit };
+            // After a batch has outlasted its transaction, the stream forms shorter ones for a while.
             let unit_limit = queued.run.claim.credit.unit_limit.records();
             max_size.records = max_size.records.min(limit).min(unit_limit);
 
@@ -316,11 +317,13 @@ impl Batches {
                 queued.limit = count.div_ceil(2);
             }
 
-            let failure = failure(&batch[0], format!("{error:#}"), 0);
+            let attempts = 0;
+            let failure = failure(&batch[0], format!("{error:#}"), attempts);
             let message = "a batch could not be handled; splitting it";
             let why = &failure.why;
             log_failure!(self.intake.handling.log, warn, message, why, records = count, why);
-            self.intake.handling.meter.failed(Cause::Error(&error), true);
+            let is_retried = true;
+            self.intake.handling.meter.failed(Cause::Error(&error), is_retried);
         }
 
         self.backlog.put_back(batch.into_iter());
@@ -355,8 +358,13 @@ impl Batches {
             }
         }
 
-        let outcome =
-            self.intake.policy.execute(failure, Cause::Error(error), &mut Marks::default(), &mut Vec::new);
+        let mut no_records_to_give_up = Vec::new;
+        let outcome = self.intake.policy.execute(
+            failure,
+            Cause::Error(error),
+            &mut Marks::default(),
+            &mut no_records_to_give_up,
+        );
         if let FailureOutcome::RetryAfter(delay) = outcome {
             self.delay = Some(Box::pin(sleep(delay)));
         }

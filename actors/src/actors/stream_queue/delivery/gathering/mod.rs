@@ -30,9 +30,10 @@ const WORK_PER_POLL: usize = 256;
 pub(super) struct GatheringDriver {
     batches: Batches,
     pending: Pending<Work>,
-    /// A lone record has begun since the last batch. The two take turns, or the retries of a few slow records would
-    /// stop every partition.
+    /// A record has begun alone since the last batch. Such records and batches alternate, or the retries of a few slow
+    /// records would stop every partition.
     is_batch_owed: bool,
+    /// Lets the thread's other tasks run between records that are handled alone, which need no turn from the stream.
     ready_turns: OwnTurns,
 }
 
@@ -189,6 +190,7 @@ impl GatheringDriver {
         }
     }
 
+    /// Applies the failure policy. `error` is absent if the record has ended an earlier handler instance.
     fn failed(&mut self, mut alone: Box<QueuedRun>, error: Option<&HandlerError>) {
         match self.batches.record_failed(&mut alone, error) {
             Some(awaited) => self.pending.wait(Work::Alone(alone), awaited),

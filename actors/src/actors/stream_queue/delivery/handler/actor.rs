@@ -13,7 +13,7 @@ use crate::actors::stream_queue::delivery::answer::{Answer, Later};
 use crate::actors::stream_queue::failure::panicking::spawn_handler;
 use crate::data::record::HandlerResult;
 
-/// A factory of handler actors.
+/// The application's function that creates an actor for each instance of the handler.
 pub(crate) struct Actors<F>(pub(crate) F);
 
 impl<M, F, H> Host<M> for Actors<F>

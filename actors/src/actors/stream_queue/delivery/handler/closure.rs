@@ -17,6 +17,7 @@ use crate::data::record::{HandlerError, HandlerResult};
 /// An async closure that all streams of a subscription share.
 pub(crate) struct SharedClosure<F> {
     function: Arc<F>,
+    /// See [`in_place`](Self::in_place).
     calls_in_place: bool,
 }
 
@@ -60,7 +61,7 @@ struct Closure<B, C> {
     /// Creates the future of a call.
     begin: B,
     in_place: bool,
-    /// The latest call, if calls are made in place.
+    /// The latest call, if all calls reuse this memory (`in_place`).
     current: Pin<Box<Option<C>>>,
 }
 

@@ -176,6 +176,7 @@ impl ChunkCursor {
     }
 }
 
+/// The slow path, which also reads what [`RecordCursor::next_usual`] does not, such as legacy formats and errors.
 #[inline(never)]
 fn next_unusual(cursor: &mut RecordCursor) -> Option<Result<RawRecord, RecordsError>> {
     cursor.next()

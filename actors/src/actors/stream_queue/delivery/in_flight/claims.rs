@@ -16,7 +16,7 @@ use crate::data::lease::LeaseCheck;
 use crate::data::record::ConsumeError;
 use crate::data::registry::{FetchedChunk, Gate, OwnedPartition, Round};
 
-/// The source of a record: the key of its claim in [`Claims`], and the round of its chunk.
+/// The source of a record: the key of its claim in the slab of [`Claims`], and the round of its chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
     key: u32,
@@ -137,10 +137,10 @@ impl TrackedClaim {
 
     /// Opens the gate for gathered records, also during a drain under the lease.
     fn open_to_finish(&mut self) -> Gate {
-        let usual = self.open();
+        let normal_gate = self.open();
         let gate = &self.claim.gate;
-        if usual != Gate::Closed || self.has_gap || gate.is_halted() {
-            return usual;
+        if normal_gate != Gate::Closed || self.has_gap || gate.is_halted() {
+            return normal_gate;
         }
 
         let is_open = if self.entered {
@@ -215,8 +215,8 @@ impl Claims {
             return None;
         }
 
-        let known = self.claims.iter().find(|(_, tracked)| Arc::ptr_eq(&tracked.claim, claim));
-        let key = match known {
+        let registered = self.claims.iter().find(|(_, tracked)| Arc::ptr_eq(&tracked.claim, claim));
+        let key = match registered {
             Some((key, _)) => key,
             None => {
                 self.last_number = self.last_number.wrapping_add(1);
@@ -281,7 +281,7 @@ impl Claims {
         is_next
     }
 
-    /// Tracks the records from `offset` on apart from `kept`, with which they were taken.
+    /// Divides records that were taken together into `kept` and those from `offset` on, which can then finish separately.
     pub(crate) fn split(&mut self, kept: Extent, offset: i64) {
         if let Some(tracked) = self.touch(kept.origin)
             && tracked.round == kept.origin.round

@@ -19,6 +19,7 @@ use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 #[derive(Clone, Default)]
 pub(crate) struct Attempts {
     pub(crate) failures: u32,
+    /// What the record's errors have said about themselves, such as being transient or permanent.
     marks: Marks,
     /// The last attempt ended the handler, so the policy must decide before the next delivery.
     pub(crate) ended_handler: bool,

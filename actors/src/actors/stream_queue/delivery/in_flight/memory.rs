@@ -35,7 +35,7 @@ pub(crate) struct Memory {
     /// Computed on demand, because counting the stream's partitions visits all those of the member.
     share: OnceCell<usize>,
     total: HeldBytes,
-    /// What calls may keep of records that have finished.
+    /// The bytes set aside for finished records whose run another call still keeps in memory.
     reserved: usize,
 }
 
@@ -75,34 +75,34 @@ impl Memory {
         let held = self.total.held + self.reserved;
         let left = self.credit.max_bytes().saturating_sub(self.total.waiting());
         let may_wait = load.waiting() < left || load.waiting() < self.share();
-        if may_wait && held < self.half().saturating_mul(3) {
+        if may_wait && held < self.half_of_max_bytes().saturating_mul(3) {
             return true;
         }
 
         // Even a share is subject to the limit of 2 B. Shares shrink when partitions are added, but what the others already
         // hold does not.
-        load.held < self.share() && held < self.half().saturating_mul(4)
+        load.held < self.share() && held < self.half_of_max_bytes().saturating_mul(4)
     }
 
     /// Whether waiting records take half of the stream's bytes.
     pub(crate) fn is_crowded_by(&self, waiting: usize) -> bool {
-        waiting >= self.half()
+        waiting >= self.half_of_max_bytes()
     }
 
     /// The bytes that each partition may hold whatever the others do.
     pub(crate) fn share(&self) -> usize {
         *self.share.get_or_init(|| {
             let partitions = self.registry.matching(|claim| Arc::ptr_eq(&claim.credit, &self.credit)).len();
-            self.half() / partitions.max(1)
+            self.half_of_max_bytes() / partitions.max(1)
         })
     }
 
-    /// Lets the share follow the stream's assignment.
+    /// Drops the cached share, so that the next use computes it from the stream's current partitions.
     pub(crate) fn forget_share(&mut self) {
         self.share.take();
     }
 
-    fn half(&self) -> usize {
+    fn half_of_max_bytes(&self) -> usize {
         self.credit.max_bytes() / 2
     }
 }

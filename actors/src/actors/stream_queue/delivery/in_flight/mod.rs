@@ -45,13 +45,14 @@ pub(super) struct Intake {
     pub(super) handling: Arc<Handling>,
     pub(super) claims: Claims,
     /// Failures inherited from earlier instances of the handler.
-    pub(super) known: KnownFailures,
+    pub(super) known_failures: KnownFailures,
     pub(super) policy: Executor,
     queue: Address<StreamQueue>,
     /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
     instance: u64,
     options: ReadOptions,
-    tally: Tally,
+    /// Counts acknowledged records towards the commit that `commit_after` triggers.
+    commit_tally: Tally,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
     source: Source,
@@ -77,18 +78,19 @@ pub(super) struct CurrentTurn<'a> {
 impl Intake {
     pub(super) fn new(parts: DriverParts) -> Self {
         let policy = parts.executor();
-        let DriverParts { queue, options, tally, instance, known, handling, running, .. } = parts;
+        let DriverParts { queue, options, commit_tally, instance, known_failures, handling, running, .. } =
+            parts;
 
         Self {
             handling,
             claims: Claims::new(running),
-            known,
+            known_failures,
             policy,
             source: Source::Asking(queue.send(NextChunk)),
             queue,
             instance,
             options,
-            tally,
+            commit_tally,
             decompressor: options.decompressor(),
             fenced: None,
         }
@@ -197,7 +199,7 @@ impl Intake {
     #[inline]
     pub(super) fn finish(&mut self, extent: Extent, bytes: u64) {
         let acknowledged = self.claims.finish(extent, bytes);
-        self.tally.add_all(acknowledged);
+        self.commit_tally.add_all(acknowledged);
     }
 
     /// Removes records from their claim. Unless they have finished, they are fetched again.

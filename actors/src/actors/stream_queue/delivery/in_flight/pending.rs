@@ -21,7 +21,7 @@ use crate::data::registry::{OwnedPartition, Round};
 pub(crate) enum Awaited {
     /// A backoff, the lease, the decoder or room for output. The record is delivered afterwards.
     Time(LocalBoxFuture<'static, ()>),
-    /// The write of the record's letter, if later records must wait for that.
+    /// The write of the record's letter, if later records must wait for that. The letter is *safe* once they no longer must.
     Letter(LocalBoxFuture<'static, ()>),
 }
 
@@ -42,6 +42,7 @@ impl Awaited {
         }))
     }
 
+    /// Waits for `delay`, or until the round ends.
     pub(crate) fn after(delay: Duration, claim: &Arc<OwnedPartition>, round: Round) -> Self {
         Self::event(sleep(delay), claim, round)
     }
@@ -113,7 +114,9 @@ impl Drop for HeldKey {
 /// How a call or a wait has ended.
 pub(crate) enum PendingOutcome {
     Answer(HandlerResult),
+    /// An [`Awaited::Time`] is over, so the record is to be delivered.
     Time,
+    /// An [`Awaited::Letter`] is over, so the record is to be retired.
     Letter,
 }
 
@@ -139,7 +142,9 @@ enum EntryState {
 pub(crate) struct Pending<T> {
     slots: Slots<Entry<T>>,
     handling: Arc<Handling>,
+    /// Measures the calls for the stream's meter. A driver interrupts it when other work may precede the next call.
     pub(crate) timer: CallTimer,
+    /// How many calls the handler has not answered yet.
     calls: usize,
     /// The slot whose call is being made or polled, which is at fault if the handler ends now.
     active: Option<usize>,

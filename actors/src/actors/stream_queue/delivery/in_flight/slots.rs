@@ -21,6 +21,7 @@ pub(super) struct Slots<S> {
     shared: Arc<Shared>,
 }
 
+/// What the slots' wakers share with their owner.
 #[derive(Default)]
 struct Shared {
     woken: Mutex<Woken>,

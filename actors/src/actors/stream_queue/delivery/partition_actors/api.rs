@@ -22,6 +22,7 @@ pub struct PartitionClaim {
     topic_id: Option<TopicId>,
     offset: Option<i64>,
     is_sought: bool,
+    /// The offset that the factory has passed to [`start_at`](Self::start_at).
     start: Arc<Mutex<Option<i64>>>,
     /// The claim, while the actor runs.
     running: Arc<Mutex<Weak<OwnedPartition>>>,
@@ -92,6 +93,7 @@ impl PartitionClaim {
         *lock(&self.start)
     }
 
+    /// Sets the claim through which [`emit`](Self::emit) writes. An empty `Weak` means that the actor has ended.
     pub(crate) fn set_running(&self, claim: Weak<OwnedPartition>) {
         *lock(&self.running) = claim;
     }

@@ -47,7 +47,7 @@ pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
     let LoadedActor { start_actor, handle, start } = match loaded {
         Ok(loaded) => loaded,
         Err(why) => {
-            report(&parts.handling.log, &claim, why);
+            report_failed_start(&parts.handling.log, &claim, why);
             parts.queue.do_send(HandlerGone::new(instance, Vec::new()));
             return;
         }
@@ -59,7 +59,7 @@ pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
     claim.actor.succeeded(ActorStep::Load);
 
     parts.claim = Some(Arc::clone(&claim));
-    parts.known = known;
+    parts.known_failures = known;
     start_actor(Box::new(move |actor| Hosted::new(parts, claim, handle, actor)));
 }
 
@@ -122,7 +122,7 @@ async fn load_actor(claim: &Arc<OwnedPartition>, load: &Load) -> Result<LoadedAc
 }
 
 /// Reports in the log and the status that the claim's actor did not start.
-pub(super) fn report(log: &FailureLog, claim: &OwnedPartition, why: String) {
+pub(super) fn report_failed_start(log: &FailureLog, claim: &OwnedPartition, why: String) {
     let message = "the partition's actor did not start; retrying";
     log_failure!(log, error, message, &why, partition = %claim.topic_partition, why);
 

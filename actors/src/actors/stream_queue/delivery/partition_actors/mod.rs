@@ -33,12 +33,13 @@ pub(crate) struct PartitionActorEntry {
     pub(crate) claim: Arc<OwnedPartition>,
     /// The number of the actor's current instance, which no other actor of the stream has.
     pub(crate) instance: u64,
-    /// The actor's request, while no chunk is ready.
+    /// The actor's request for its next turn, while no chunk is ready.
     pub(crate) waiting: Option<Request>,
     /// The claim is being replaced by one at the offset that the actor has chosen.
     is_seeking: bool,
     /// Keeps the partition from being fetched while it has no actor.
     loading: Option<Wait>,
+    /// The actor's recent restarts, from which the backoff before the next one follows.
     budget: RestartBudget,
 }
 
@@ -92,6 +93,7 @@ impl StreamQueue {
         self.partition_actors.remove(partition);
 
         if let Some(claim) = self.parts.registry.get(partition)
+            // Each stream has its own credit, so this tells whether the claim is this stream's.
             && Arc::ptr_eq(&claim.credit, &self.parts.credit)
             && !claim.gate.is_closed()
             && !claim.is_starting()
@@ -104,7 +106,8 @@ impl StreamQueue {
             self.launch_actor(partition, ctx);
         }
 
-        // Each partition gets only its share, because an actor that hangs keeps its chunks, which cannot be evicted.
+        // Each partition gets only its share of the credit, because an actor that hangs keeps its chunks, which cannot
+        // be evicted.
         self.parts.credit.divide_among(self.partition_actors.len());
     }
 
@@ -183,7 +186,7 @@ impl StreamQueue {
 
         if let Some(error) = error {
             let why = format!("the start offset {offset} was not stored: {error}");
-            loading::report(&self.failure_log(), &new, why);
+            loading::report_failed_start(&self.failure_log(), &new, why);
 
             self.last_ending = Ending::Unknown;
             self.actor_gone(instance, Vec::new(), ctx);
@@ -205,7 +208,8 @@ impl StreamQueue {
         let claim = Arc::clone(&entry.claim);
 
         let delay = restart_delay(&self.known, &failed, &mut entry.budget);
-        self.note_restart(failed, delay, claim.actor_failure().is_some());
+        let is_explained = claim.actor_failure().is_some();
+        self.note_restart(failed, delay, is_explained);
 
         let has_restarted = claim.restart_delivery();
         if has_restarted {
@@ -259,7 +263,8 @@ impl Handler<Loaded> for StreamQueue {
         entry.loading = None;
 
         let delivered = self.delivered();
-        self.report.lock().endings.made(delivered, None);
+        let factory_panic = None;
+        self.report.lock().endings.made(delivered, factory_panic);
 
         match start {
             Some(offset) if is_seeking => return self.seek_to_start(claim, offset),

@@ -80,6 +80,7 @@ impl AckToken {
         let Some(puller) = claim.credit.puller.get() else { return 0 };
 
         let closed = claim.positions.progress(|progress| progress.close(self.offsets.clone(), self.attempt));
+        // They count towards `commit_after`.
         (puller.count)(closed);
         closed
     }
@@ -123,7 +124,7 @@ impl RecordBatch {
 /// The open records of one pulled stream.
 pub(crate) struct OpenRecords {
     credit: Arc<Credit>,
-    /// The claims that may have open records. The last one has the last record.
+    /// The claims that may have open records. The last one is that of the latest pull.
     claims: Vec<Weak<OwnedPartition>>,
     last_pulled: Option<Pulled>,
 }
@@ -135,6 +136,7 @@ struct Pulled {
 }
 
 impl OpenRecords {
+    /// Registers `puller` in the stream's credit, where tokens reach it through their claims.
     pub(crate) fn new(credit: Arc<Credit>, puller: Puller) -> Self {
         credit.puller.get_or_init(|| puller);
         Self { credit, claims: Vec::new(), last_pulled: None }

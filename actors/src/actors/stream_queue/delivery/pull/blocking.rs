@@ -11,8 +11,9 @@ use tokio::time::timeout;
 use crate::actors::stream_queue::KafkaStream;
 use crate::data::record::{ConsumeError, Record};
 
-/// The least wait between two turns: a short `consumer.timeout.ms` must not expire in the middle of a backlog.
-const NEXT_TURN: Duration = Duration::from_secs(1);
+/// The least timeout of the wait between two turns: a short `consumer.timeout.ms` must not expire in the middle of
+/// a backlog.
+const MIN_WAIT_FOR_NEXT_TURN: Duration = Duration::from_secs(1);
 
 /// An error from a [`BlockingStream`]. The stream remains usable afterwards.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -97,7 +98,7 @@ impl BlockingStream {
         };
 
         let has_backlog = std::mem::take(&mut self.stream.has_backlog);
-        let longest_wait = if has_backlog { limit.max(NEXT_TURN) } else { limit };
+        let longest_wait = if has_backlog { limit.max(MIN_WAIT_FOR_NEXT_TURN) } else { limit };
 
         match self.block_on(async |stream| timeout(longest_wait, stream.next()).await) {
             Ok(item) => item.map(|item| item.map_err(PullError::from)),

@@ -56,10 +56,13 @@ const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 pub struct KafkaStream {
     queue: Slot<StreamQueue>,
     options: ReadOptions,
+    /// The unanswered request for the next chunk.
     request: Option<Reply<Option<FetchedChunk>>>,
+    /// The chunk of the current turn. `None` between turns.
     reader: Option<ChunkReader>,
-    tally: Tally,
-    /// Set with explicit acknowledgements.
+    /// Counts acknowledged records towards the commit that `commit_after` triggers.
+    commit_tally: Tally,
+    /// The records that await an explicit acknowledgement. `None` if the next pull acknowledges them.
     open: Option<OpenRecords>,
     /// Reuses its buffers for every batch.
     decompressor: Decompressor,
@@ -69,7 +72,7 @@ pub struct KafkaStream {
     pub(crate) timeout: Option<Duration>,
     /// The last turn ended with records left, so the next one needs no fetch.
     pub(crate) has_backlog: bool,
-    /// `None` without a member.
+    /// Where the stream asks its member for a seek. `None` without a member.
     seeks: Option<Inbox<StreamSeek>>,
     ended: bool,
 }
@@ -78,7 +81,7 @@ impl KafkaStream {
     pub(crate) fn new(
         queue: Slot<StreamQueue>,
         options: ReadOptions,
-        tally: Tally,
+        commit_tally: Tally,
         timeout: Option<Duration>,
     ) -> Self {
         Self {
@@ -86,7 +89,7 @@ impl KafkaStream {
             options,
             request: None,
             reader: None,
-            tally,
+            commit_tally,
             open: None,
             decompressor: options.decompressor(),
             delay: None,
@@ -109,7 +112,7 @@ impl KafkaStream {
 
     /// Makes the stream's records wait for explicit acknowledgements, which `open` counts.
     pub(crate) fn with_open_records(self, open: OpenRecords) -> Self {
-        Self { open: Some(open), tally: Tally::default(), ..self }
+        Self { open: Some(open), commit_tally: Tally::default(), ..self }
     }
 
     /// Acknowledges all records and batches that this stream has returned so far.
@@ -155,10 +158,10 @@ impl KafkaStream {
 
         let was_record = reader.ack_record();
         if was_record {
-            self.tally.add();
+            self.commit_tally.add();
         } else {
             let acked = reader.ack_batch();
-            self.tally.add_all(acked);
+            self.commit_tally.add_all(acked);
         }
     }
 
@@ -171,6 +174,7 @@ impl KafkaStream {
         }
     }
 
+    /// The slow path of [`next_ready`](Self::next_ready).
     #[inline(never)]
     fn step_ready(&mut self) -> Option<Result<Record, ConsumeError>> {
         self.ack_delivered();
@@ -258,8 +262,10 @@ impl KafkaStream {
         if let Some(reader) = self.reader.take() {
             let claim = Arc::clone(reader.claim());
 
-            // Name the input here, because the application may seek before the queue has read its mailbox.
-            let input = claim.blocking_input(error.offset..error.resume_at, &error.why, 1);
+            // Note here that this record was reported as holding up its partition, because the application may seek
+            // before the queue has read its mailbox.
+            let attempts = 1;
+            let input = claim.blocking_input(error.offset..error.resume_at, &error.why, attempts);
             claim.remember_named(input);
 
             self.queue.do_send(ChunkFailed { partition: claim, error: error.clone() });
@@ -306,7 +312,7 @@ impl KafkaStream {
         if !has_acked {
             return None;
         }
-        self.tally.add();
+        self.commit_tally.add();
 
         reader.next_usual()
     }

@@ -24,6 +24,7 @@ pub(super) struct HeldBatch {
     whole: BatchEnd,
     /// Includes the records' framing.
     bytes: u64,
+    /// The unreadable or undecodable records that the batch's iterators have met. Shared with the delivered batch.
     findings: Arc<BatchFindings>,
 }
 
@@ -65,6 +66,7 @@ impl ChunkReader {
         // Single records may have been pulled since the last batch.
         self.from = self.from.max(self.chunk.partition.positions.acked());
 
+        // After a batch has outlasted its transaction, the stream forms shorter ones for a while.
         let unit_limit = self.chunk.partition.credit.unit_limit.records();
         let max_records = unit_limit.min(max_records as usize) as u32;
         let Some(collected) = self.collect_deliverable(decompressor, max_records) else {
@@ -102,7 +104,7 @@ impl ChunkReader {
     }
 
     /// Collects a batch that contains no record that is given up. Returns `None` if the partition must first wait for
-    /// such a record's letter.
+    /// its output, such as that record's dead letter.
     ///
     /// For example, record 5 of 0 to 9 is given up. One call returns 0 to 4. The next acknowledges 5, and returns 6 to 9.
     fn collect_deliverable(

@@ -1,7 +1,10 @@
 //! Parses a chunk on the consumer's thread, and delivers its records singly or in batches.
 //!
 //! A *producer batch* is the unit in which the log stores records. A plain *batch* is what one call or pull receives. A
-//! record or batch is *held* from its delivery until it is acknowledged, skipped or rewound.
+//! record or batch is *held* from its delivery until it is acknowledged, skipped or rewound. An *omitted* record has
+//! been given up earlier, and is acknowledged without a delivery.
+//!
+//! `chunk.partition` is the claim under which the chunk was fetched.
 
 mod batch_contents;
 
@@ -43,7 +46,8 @@ pub(crate) struct ChunkReader {
     /// The next offset whose record may be given up, and so is not to be delivered.
     next_omitted: i64,
     /// The chunk may have a record that is given up or has failed before, so the fast path does not apply.
-    has_exceptions: bool,
+    has_omitted_or_failed: bool,
+    /// Limits the length of the batch that starts at its offset.
     pub(crate) failed_batch: FailedBatch,
 }
 
@@ -72,6 +76,7 @@ impl FailedBatch {
 #[derive(Clone, Copy)]
 struct HeldRecord {
     offset: i64,
+    /// The bytes of the key and the value.
     size: u64,
 }
 
@@ -116,7 +121,7 @@ impl ChunkReader {
 
         Self {
             next_omitted,
-            has_exceptions: next_omitted < chunk.next_offset,
+            has_omitted_or_failed: next_omitted < chunk.next_offset,
             chunk,
             options: *options,
             gate_guard,
@@ -154,11 +159,12 @@ impl ChunkReader {
         format!("{}@{offset}", claim.topic_partition)
     }
 
-    /// Makes the reader return [`ReadStep::FailedBefore`] once, before the record or batch at `offset`.
+    /// Makes the reader return [`ReadStep::FailedBefore`] once, before the record or batch at `offset`. `records` is the
+    /// length with which it has failed.
     pub(crate) fn stop_before(&mut self, offset: i64, records: u32) {
         self.stop_before = offset;
         self.failed_batch = FailedBatch { offset, records };
-        self.has_exceptions = true;
+        self.has_omitted_or_failed = true;
     }
 
     /// The number of records in the unacknowledged delivery.
@@ -240,11 +246,14 @@ impl ChunkReader {
     }
 
     /// The fast path of [`step`](Self::step), after a record that has been acknowledged. Returns `None` unless the next
-    /// record is a usual one of the same producer batch, and neither the gate nor the clock has changed; call `step` then.
+    /// record is in the same producer batch, and neither the gate nor the clock has changed; call `step` then.
+    ///
+    /// The record must also be *usual*: well-formed, of magic 2, and within the limits of [`RecordCursor::next_usual`].
     #[inline(always)]
     pub(crate) fn next_usual(&mut self) -> Option<Record> {
         let claim = &*self.chunk.partition;
-        if !self.gate_guard.is_unchanged() || claim.positions.is_full() || self.has_exceptions {
+        // A full claim must deliver nothing until more of its output is stored.
+        if !self.gate_guard.is_unchanged() || claim.positions.is_full() || self.has_omitted_or_failed {
             return None;
         }
 
@@ -258,6 +267,7 @@ impl ChunkReader {
         Some(Record::new(batch, raw))
     }
 
+    /// Whether the turn's time is over, or the claim must wait until more of its output is stored.
     #[inline(always)]
     fn is_turn_over(&self) -> bool {
         self.turn.is_over_at(self.gate_guard.opened_at()) || self.chunk.partition.positions.is_full()
@@ -320,7 +330,7 @@ impl ChunkReader {
         self.chunk.partition.positions.ack(next);
     }
 
-    /// Acknowledges the delivered record; returns whether there was one.
+    /// Acknowledges the delivered record, and counts it and its bytes as handled. Returns whether there was one.
     #[inline(always)]
     pub(crate) fn ack_record(&mut self) -> bool {
         let Some(record) = self.held_record.take() else { return false };
@@ -442,6 +452,7 @@ fn visit_batch(batch: &Arc<SharedBatch>, offsets: Range<i64>, visit: &mut dyn Fn
     }
 }
 
+/// Under `read_committed`, the filter that hides the producer batches of the chunk's aborted transactions.
 fn transaction_filter(chunk: &FetchedChunk, options: &ReadOptions) -> Option<TransactionFilter> {
     options.read_committed.then(|| TransactionFilter::new(chunk.aborted.clone()))
 }

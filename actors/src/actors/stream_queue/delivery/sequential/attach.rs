@@ -89,6 +89,7 @@ where
 struct Attached {
     /// `None` only while this is dropped.
     driver: Option<Box<dyn RecordDriver>>,
+    /// The panic that has unwound through the driver, if any, which explains the handler's end to the stream.
     ending: Ending,
 }
 
@@ -123,13 +124,15 @@ pub(crate) fn attach(actor: &Arc<dyn ExistingActor>, parts: DriverParts) {
 
     // The stand-in gets neither the known failures nor the decoder. Either could make the policy skip a record that no
     // actor has seen.
-    let parts = DriverParts { known: KnownFailures::default(), ..parts };
+    let parts = DriverParts { known_failures: KnownFailures::default(), ..parts };
     let stand_in = StandIn { driver: Driver::new(parts, Unit::Record), actor: Arc::clone(actor) };
     let refuse = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached.into()));
     RecordHost::new(Undecoded, refuse).start(Box::new(stand_in));
 }
 
-/// The driver of a stream whose actor has ended. It gives way to a new actor when the next chunk wakes it.
+/// The driver of a stream whose actor has ended. Its handler fails each record with [`Detached`].
+///
+/// It gives way to a new actor when the next chunk wakes it.
 struct StandIn {
     driver: Driver,
     actor: Arc<dyn ExistingActor>,

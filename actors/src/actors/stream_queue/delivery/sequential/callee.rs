@@ -105,6 +105,7 @@ impl<T: 'static> Drive for InBatches<T> {
 /// The decoder of a subscription's batches, and their size.
 pub(crate) struct BatchDecoder<T> {
     decoder: Arc<dyn Decoder<Output = T>>,
+    /// The decoder is [`Undecoded`], so no record can fail to decode.
     is_undecoded: bool,
     max_records: u32,
 }

@@ -54,10 +54,10 @@ impl Driver {
         let first_delivered = reader.first_held();
         let Some(Range { start: offset, end: next }) = self.unit.fail(reader, blamed) else { return };
 
-        // Ask first, because failing the attempt undoes what it has settled.
-        let has_closed_window = claim.positions.progress(|progress| progress.call_has_closed_window());
+        // Ask first whether the call has settled deferred records, because failing the attempt undoes that.
+        let has_settled_deferred = claim.positions.progress(|progress| progress.call_has_closed_window());
         claim.positions.fail_delivered();
-        if has_closed_window {
+        if has_settled_deferred {
             self.end_actor(FailedWith::new(claim, offset, next, records), error);
             return;
         }
@@ -67,7 +67,7 @@ impl Driver {
             && first < offset
         {
             let acked = reader.records_between(&mut self.decompressor, first, offset).records;
-            self.tally.add_all(u32::try_from(acked.len()).unwrap_or(u32::MAX));
+            self.commit_tally.add_all(u32::try_from(acked.len()).unwrap_or(u32::MAX));
         }
 
         let decode_error = stopped_at.filter(|stopped| stopped.offset == offset).map(HandlerError::from);
@@ -82,6 +82,7 @@ impl Driver {
             return;
         }
 
+        // `after` adds the earlier failures at the same offset to this one.
         let failed = FailedWith::new(claim, offset, next, records).after(self.failing.as_ref());
         self.apply_policy(Cause::Error(cause), failed, format!("{error:#}"), Instant::now());
     }
@@ -114,9 +115,9 @@ impl Driver {
     /// Redelivers the failed batch's records before an undecodable one as a shorter batch. This counts as no attempt.
     /// Returns `false` if there are no such records.
     ///
-    /// For example, a handler decodes the records itself.
-    /// It collects 0 to 4, and returns the decode error of record 5 before it has stored
-    /// them. Acknowledging 0 to 4 would lose them, so the handler must confirm them in a batch of their own.
+    /// For example, a handler decodes the records itself. It collects 0 to 4, and returns the decode error of record 5
+    /// before it has stored them. Acknowledging 0 to 4 would lose them, so the handler must confirm them in a batch of
+    /// their own.
     fn redeliver_before(&mut self, undecodable: i64) -> bool {
         let Some(reader) = &mut self.reader else { return false };
         let Some(held) = reader.offsets_held() else { return false };
@@ -132,7 +133,8 @@ impl Driver {
             return false;
         }
 
-        // The failure carries the shorter length into the partition's next turn.
+        // The failure carries the shorter length into the partition's next turn. `FailedWith::new` counts one failure,
+        // which is taken back.
         let claim = Arc::clone(reader.claim());
         let failed = FailedWith::new(claim, offset, next, records).after(self.failing.as_ref());
         self.failing = Some(FailedWith { failures: failed.failures - 1, ..failed });
@@ -147,9 +149,10 @@ impl Driver {
     pub(super) fn failed_before(&mut self) {
         let Some(reader) = &mut self.reader else { return };
         let claim = Arc::clone(reader.claim());
-        let known = self.known.take(&claim);
+        let known = self.known_failures.take(&claim);
         let records = reader.records_held();
-        let Some(offsets) = self.unit.fail(reader, None) else { return };
+        let blamed = None;
+        let Some(offsets) = self.unit.fail(reader, blamed) else { return };
 
         // No call has been made, so the number of failures stays.
         let failures = known.as_ref().map_or(1, |known| known.failures);
@@ -203,7 +206,7 @@ impl Driver {
             FailureOutcome::GivenUp => {
                 self.failing = None;
                 self.resume_at(read_until);
-                self.tally.add_all(records_read);
+                self.commit_tally.add_all(records_read);
             }
             // The queue halts the partition before it sees the next request.
             FailureOutcome::PartitionStopped(_)

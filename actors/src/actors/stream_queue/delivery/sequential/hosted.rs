@@ -29,7 +29,7 @@ use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::{ActorStep, Gate, OwnedPartition};
 
 /// The default age at which a deferred record causes a flush.
-const FLUSH_AFTER: Duration = Duration::from_secs(60);
+const DEFAULT_FLUSH_AFTER: Duration = Duration::from_secs(60);
 
 /// The buffers that the actors of a stream use in turn, so that their memory does not grow with the partitions.
 pub(crate) type SharedDecompressor = Arc<Mutex<Option<Decompressor>>>;
@@ -96,9 +96,10 @@ enum FlushOutcome {
     Abandoned,
 }
 
-/// The driver of one partition's actor.
+/// The driver of one partition's actor, which *hosts* a sequential [`Driver`] and flushes the actor between its records.
 pub(crate) struct Hosted {
     claim: Arc<OwnedPartition>,
+    /// The application's view of the claim, through which the actor defers and emits.
     handle: PartitionClaim,
     driver: Driver,
     decompressor: SharedDecompressor,
@@ -119,6 +120,7 @@ pub(crate) struct Hosted {
     holds_gate: bool,
     /// Counts the handler as busy during a flush.
     busy: Option<Stay>,
+    /// The actor answers a record with an `AtomicResponse`.
     answers_atomically: bool,
 }
 
@@ -130,13 +132,14 @@ impl Hosted {
         actor: ActorFacts,
     ) -> Self {
         handle.set_running(Arc::downgrade(&claim));
+        // A drain must wait for the actor's final flush, and not just for its running call.
         claim.gate.set_buffered(true);
         claim.actor.set_unflushed(true);
         claim.actor.set_address(Some(actor.address));
 
         let flush_after = match parts.handling.mode {
             Mode::PerPartition { flush_after: Some(age) } => age,
-            _ => FLUSH_AFTER,
+            _ => DEFAULT_FLUSH_AFTER,
         };
         let closing = Arc::clone(&claim);
         let ending = Arc::clone(&claim);
@@ -275,7 +278,7 @@ impl Hosted {
     }
 
     /// Applies the result of a flush, and returns whether the actor continues.
-    fn flushed(&mut self, mut result: HandlerResult, flush: &Flush) -> Flow {
+    fn apply_flush_result(&mut self, mut result: HandlerResult, flush: &Flush) -> Flow {
         let OwnedPartition { actor, gate, positions, topic_partition: partition, .. } = &*self.claim;
         self.flushing = None;
         self.flush_timer = None;
@@ -344,7 +347,7 @@ impl Hosted {
         }
 
         let flow = match ready!(self.poll_flush(callee, task)) {
-            FlushOutcome::Answered { result, flush } => self.flushed(result, &flush),
+            FlushOutcome::Answered { result, flush } => self.apply_flush_result(result, &flush),
             FlushOutcome::Abandoned => Flow::End,
         };
         match flow {
@@ -362,6 +365,7 @@ impl Hosted {
         let shared = lock(&self.decompressor).take().unwrap_or_else(|| self.driver.options.decompressor());
         let unused = replace(&mut self.driver.decompressor, shared);
 
+        // While this is set, what this thread emits, defers or acknowledges for the partition belongs to the running call.
         self.claim.actor.set_calling(true);
         let polled = self.deliver_and_flush(callee, task);
         let is_calling = self.flushing.is_some() || self.watch_atomic_call(callee);

@@ -85,7 +85,8 @@ pub(crate) struct Driver {
     unit: Unit,
     /// The chunk of the current turn. `None` between turns.
     reader: Option<ChunkReader>,
-    tally: Tally,
+    /// Counts acknowledged records towards the commit that `commit_after` triggers.
+    commit_tally: Tally,
     stopwatch: Stopwatch,
     /// Counts the handler as busy during a turn.
     busy: Option<Stay>,
@@ -95,7 +96,7 @@ pub(crate) struct Driver {
     /// The unresolved failure of this turn's partition.
     failing: Option<FailedWith>,
     /// Failures inherited from earlier instances of the handler.
-    known: KnownFailures,
+    known_failures: KnownFailures,
     /// The unresolved failures of the other partitions. Each becomes `failing` when its partition has a turn.
     other_failures: OrderedMap<TopicPartition, UnresolvedFailure>,
     /// The backoffs that partitions wait for.
@@ -108,7 +109,8 @@ pub(crate) struct Driver {
 impl Driver {
     pub(super) fn new(parts: DriverParts, unit: Unit) -> Self {
         let policy = parts.executor();
-        let DriverParts { queue, options, tally, instance, known, handling, claim, .. } = parts;
+        let DriverParts { queue, options, commit_tally, instance, known_failures, handling, claim, .. } =
+            parts;
 
         let consumer = match claim {
             Some(claim) => Consumer::OfPartition { partition: claim.topic_partition.clone(), instance },
@@ -126,11 +128,11 @@ impl Driver {
             handling,
             unit,
             reader: None,
-            tally,
+            commit_tally,
             decompressor: options.decompressor(),
             state: DriverState::Asking(first_turn),
             failing: None,
-            known,
+            known_failures,
             other_failures: OrderedMap::new(),
             backoffs: FuturesUnordered::new(),
             policy,
@@ -158,7 +160,7 @@ impl Driver {
 
     fn begin_turn(&mut self, chunk: FetchedChunk) {
         let mut reader = ChunkReader::new(chunk, &self.options);
-        if let Some(known) = self.known.of(reader.claim()) {
+        if let Some(known) = self.known_failures.of(reader.claim()) {
             reader.stop_before(known.offset, known.records);
         }
         self.reader = Some(reader);
@@ -191,7 +193,7 @@ impl Driver {
         if let Some(reader) = &mut self.reader {
             let has_acked = reader.ack_record();
             if has_acked {
-                self.tally.add();
+                self.commit_tally.add();
             }
         }
 
@@ -214,7 +216,7 @@ impl Driver {
 
         if let Some(reader) = &mut self.reader {
             let acked = reader.ack_batch();
-            self.tally.add_all(acked);
+            self.commit_tally.add_all(acked);
         }
 
         self.failing = None;
@@ -345,21 +347,22 @@ impl Driver {
         callee: &mut C,
         task: &mut Task<'_>,
     ) -> Poll<HandlerResult> {
-        let is_plain = |callee: &C| self.handling.timeout.is_none() && !callee.is_waiting();
+        let may_poll_directly = |callee: &C| self.handling.timeout.is_none() && !callee.is_waiting();
 
         let pending = match answer {
             Answer::Now(result) => return Poll::Ready(result),
-            Answer::Later(Later::Future(mut future)) if is_plain(callee) => {
+            Answer::Later(Later::Future(mut future)) if may_poll_directly(callee) => {
                 match future.as_mut().poll(task) {
                     Poll::Ready(result) => return Poll::Ready(result),
                     Poll::Pending => Later::Future(future),
                 }
             }
-            Answer::Later(Later::Own(mut call)) if is_plain(callee) => match callee.poll_own(&mut call, task)
-            {
-                Poll::Ready(result) => return Poll::Ready(result),
-                Poll::Pending => Later::Own(call),
-            },
+            Answer::Later(Later::Own(mut call)) if may_poll_directly(callee) => {
+                match callee.poll_own(&mut call, task) {
+                    Poll::Ready(result) => return Poll::Ready(result),
+                    Poll::Pending => Later::Own(call),
+                }
+            }
             Answer::Later(later) => return self.poll_unusual_answer(later, callee.as_callee(), task),
         };
 
@@ -388,7 +391,8 @@ impl Driver {
         Poll::Pending
     }
 
-    /// Runs one step of the state machine, and the records that follow it directly.
+    /// Runs one step of the state machine, and the records that follow it directly. Each counts against `left`, which is
+    /// what remains of [`RECORDS_PER_POLL`].
     fn advance(&mut self, left: &mut u32, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<Flow> {
         *left -= 1;
 
