@@ -58,7 +58,7 @@ use crate::base::mailbox::{Address, Outlet, metered};
 use crate::base::occupancy::Stay;
 use crate::base::supervise::ExitGuard;
 use crate::clients::broker_connection::BrokerConnection;
-use crate::clients::brokers::{BURST, BrokerAddress};
+use crate::clients::brokers::{BrokerAddress, OUTAGE_QUIET_PERIOD};
 use crate::data::registry::{Credit, CreditGranted};
 pub use budget::Budget;
 use budget::Reservation;
@@ -340,8 +340,8 @@ impl BrokerFetcher {
         let failed = self.connections[slot].rotation.fail_all(Disposition::FindLeader, why);
 
         // Both calls record the failure, so neither may be skipped. The first tells whether the member has had no such
-        // failure of this broker within `BURST`.
-        let is_new_for_broker = self.settings.cluster.is_news(self.broker.id, why, BURST);
+        // failure of this broker within `OUTAGE_QUIET_PERIOD`.
+        let is_new_for_broker = self.settings.cluster.is_new_cause(self.broker.id, why, OUTAGE_QUIET_PERIOD);
         let is_new_for_fetcher = self.stats.failed(why);
         if is_new_for_broker && is_new_for_fetcher {
             tracing::warn!(

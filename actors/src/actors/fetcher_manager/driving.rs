@@ -10,7 +10,7 @@ use crate::actors::broker_fetcher::{AddPartitions, NameNoReplica};
 use crate::actors::fetcher_manager::placements::{FailureReport, InDoubt, LookupWork};
 use crate::actors::fetcher_manager::positions::{PositionOutcome, Resolution, ResolveError, resolve};
 use crate::base::mailbox::Address;
-use crate::clients::brokers::{BURST, Led, MEMORY};
+use crate::clients::brokers::{Led, OUTAGE_QUIET_PERIOD, RETRY_QUIET_PERIOD};
 
 /// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
 /// triggers a new lookup.
@@ -104,8 +104,8 @@ impl FetcherManager {
     }
 
     fn lookup_failed(&mut self, why: &str) {
-        // Each retry during an outage comes here, so a cause is logged only if it has not occurred within `MEMORY`.
-        let should_warn = self.client.cluster.is_news("lookup", why, MEMORY);
+        // Each retry during an outage comes here, so a cause is logged only if it has not occurred within `RETRY_QUIET_PERIOD`.
+        let should_warn = self.client.cluster.is_new_cause("lookup", why, RETRY_QUIET_PERIOD);
         if should_warn {
             tracing::warn!(why, "leader lookup failed at every broker; retrying");
         }
@@ -123,8 +123,8 @@ impl FetcherManager {
             tracing::info!(%partition, partitions = work.newly_stale.len(), "metadata reports a stale leader epoch; asking other brokers");
         }
         for (partition, why) in work.leaderless {
-            // One outage reaches many partitions within `BURST`, and only the first gets a warning.
-            let should_warn = self.client.cluster.is_news("leader", &why, BURST);
+            // One outage reaches many partitions within `OUTAGE_QUIET_PERIOD`, and only the first gets a warning.
+            let should_warn = self.client.cluster.is_new_cause("leader", &why, OUTAGE_QUIET_PERIOD);
             if should_warn {
                 tracing::warn!(%partition, why, "partition waits for a leader");
             } else {
@@ -276,8 +276,8 @@ impl FetcherManager {
             tracing::debug!(partition = %key, broker, why, "the claim ended during a request");
         } else if disposition != Disposition::Fatal && retry_at > self.retry_at() {
             tracing::error!(partition = %key, why, "partition cannot be fetched now");
-        } else if !self.client.cluster.is_news(broker, why, BURST) {
-            // The same cause has occurred at this broker within `BURST`.
+        } else if !self.client.cluster.is_new_cause(broker, why, OUTAGE_QUIET_PERIOD) {
+            // The same cause has occurred at this broker within `OUTAGE_QUIET_PERIOD`.
             tracing::debug!(partition = %key, broker, why, "partition failed");
         } else if disposition == Disposition::Fatal {
             tracing::error!(partition = %key, why, "partition failed; it is retried until the cause is repaired");

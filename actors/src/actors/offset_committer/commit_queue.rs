@@ -19,7 +19,7 @@ use crate::base::clock;
 use crate::base::supervise::Inbox;
 use crate::base::sync::lock;
 use crate::base::tasks;
-use crate::clients::brokers::BURST;
+use crate::clients::brokers::OUTAGE_QUIET_PERIOD;
 use crate::data::registry::{OwnedPartition, TopicRegistry};
 
 /// The offset stores, with the commit lock and statistics.
@@ -244,8 +244,8 @@ impl CommitQueue {
         let is_new = self.count_failure(partition, &text);
 
         // One outage fails many partitions with the same cause, and the first warning stands for them all.
-        let quiet_period = BURST;
-        let deserves_warning = is_new && self.inherited.cluster.is_news("commit", &text, quiet_period);
+        let deserves_warning =
+            is_new && self.inherited.cluster.is_new_cause("commit", &text, OUTAGE_QUIET_PERIOD);
         if deserves_warning {
             tracing::warn!(%error, why, "commit failed");
         } else {

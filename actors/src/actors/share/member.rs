@@ -21,7 +21,7 @@ use crate::base::actor_meter::ActorMeter;
 use crate::base::failure_log::FailureLog;
 use crate::base::mailbox::Address;
 use crate::base::sync::lock;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, MEMORY, Topics};
+use crate::clients::brokers::{BrokerAddress, ClusterClient, RETRY_QUIET_PERIOD, Topics};
 use crate::data::registry::TopicRegistry;
 use crate::data::share_status::SharePartitionStatus;
 
@@ -224,9 +224,9 @@ impl Member {
 
         // A new cluster, a new group and a leader election each cause a short failure, which is not worth a warning.
         let tolerated = if subject == Subject::Assignment { GRACE } else { GRACE / 5 };
-        // The same cause is logged again once it has been absent for `MEMORY`.
-        let deserves_warning =
-            since.elapsed() >= tolerated && self.parts.client.cluster.is_news(&subject, &why, MEMORY);
+        // The same cause is logged again once it has been absent for `RETRY_QUIET_PERIOD`.
+        let deserves_warning = since.elapsed() >= tolerated
+            && self.parts.client.cluster.is_new_cause(&subject, &why, RETRY_QUIET_PERIOD);
         if deserves_warning {
             tracing::warn!(group = self.parts.config.group_id, why, "{subject}; retrying");
         }

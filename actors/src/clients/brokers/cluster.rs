@@ -17,10 +17,12 @@ use super::{BrokerAddress, Leaders, Topics};
 use crate::base::sync::lock;
 use crate::clients::brokers::SeedFinder;
 
-/// How long leaders are cached at most, and the longest time between two attempts during an outage.
-pub(crate) const MEMORY: Duration = Duration::from_secs(60);
-/// The time within which one outage reaches all the partitions that it affects.
-pub(crate) const BURST: Duration = Duration::from_secs(10);
+/// How long a leader lookup is cached at most.
+pub(crate) const LEADER_LIFETIME: Duration = Duration::from_secs(60);
+/// The quiet period of a failure that is reported at every attempt: the longest time between two during an outage.
+pub(crate) const RETRY_QUIET_PERIOD: Duration = Duration::from_secs(60);
+/// The quiet period of a failure that is reported once: the time in which one outage reaches all its partitions.
+pub(crate) const OUTAGE_QUIET_PERIOD: Duration = Duration::from_secs(10);
 
 /// The brokers, leaders, coordinators and idle connections that the actors of one member share. They survive restarts
 /// of the actors.
@@ -116,7 +118,7 @@ impl Cluster {
 
     pub(super) fn keep_leaders(&self, topics: Topics, leaders: &Arc<Leaders>) {
         let mut kept = lock(&self.leaders);
-        kept.retain(|_, (at, _)| at.elapsed() < MEMORY);
+        kept.retain(|_, (at, _)| at.elapsed() < LEADER_LIFETIME);
         kept.extend(topics.into_iter().map(|topic| (topic, (Instant::now(), Arc::clone(leaders)))));
     }
 
@@ -133,12 +135,14 @@ impl Cluster {
         }
     }
 
-    /// Whether a failure deserves a warning, because `subject` has had none with the same cause for `quiet`: [`BURST`]
-    /// if the caller reports only new failures, and [`MEMORY`] if it reports every attempt. The cause is the part of
-    /// `why` after its last colon, so partitions and offsets before it make no difference.
-    pub(crate) fn is_news(&self, subject: impl Display, why: &str, quiet: Duration) -> bool {
-        let (cause, mut causes) = (why.rsplit(": ").next().unwrap_or(why), lock(&self.causes));
+    /// Notes a failure, and returns whether `subject` has had none with the same cause for `quiet_period`. Only such a
+    /// failure deserves a warning. The cause is the part of `why` after its last colon, so partitions and offsets before it
+    /// make no difference.
+    pub(crate) fn is_new_cause(&self, subject: impl Display, why: &str, quiet_period: Duration) -> bool {
+        let cause = why.rsplit(": ").next().unwrap_or(why);
+
+        let mut causes = lock(&self.causes);
         causes.retain(|_, until| *until > Instant::now());
-        causes.insert(format!("{subject}: {cause}"), Instant::now() + quiet).is_none()
+        causes.insert(format!("{subject}: {cause}"), Instant::now() + quiet_period).is_none()
     }
 }

@@ -12,7 +12,7 @@
 //! * [`ClusterClient::ask`] repeats a request on a new connection if a reused one fails or is silent. The sender of
 //!   any other request decides whether to repeat it, and backs off after a second failure at the latest.
 //! * Metadata is requested by name, except where an old broker would create a named topic.
-//! * A failure is logged once per broker and cause ([`Cluster::is_news`]).
+//! * A failure is logged once per broker and cause ([`Cluster::is_new_cause`]).
 
 mod acl;
 mod client;
@@ -38,7 +38,7 @@ use kafka_troupe_proto::kafka::metadata::MetadataResponse;
 pub(crate) use acl::{Acl, denied_topics, hint, topic_denial};
 pub(crate) use client::{ClusterClient, Unanswered};
 pub use cluster::Cluster as KnownBrokers;
-pub(crate) use cluster::{BURST, Cluster, MEMORY};
+pub(crate) use cluster::{Cluster, LEADER_LIFETIME, OUTAGE_QUIET_PERIOD, RETRY_QUIET_PERIOD};
 pub(crate) use leaders::{Leaders, Led};
 pub(crate) use log_ends::{LeaderConnection, Listed};
 pub(crate) use lookups::metadata_request;

@@ -11,10 +11,7 @@ use tokio::time::Instant;
 
 use super::OutputStatus;
 use crate::base::clock;
-use crate::clients::brokers::{BrokerAddress, Cluster, MEMORY};
-
-/// A topic's failure is logged again only after its cause has not occurred for this long.
-pub(super) const QUIET_PERIOD: Duration = MEMORY;
+use crate::clients::brokers::{BrokerAddress, Cluster, RETRY_QUIET_PERIOD};
 
 /// The producer and its counters. The writer shares them with its sources and with the status, behind one lock.
 pub(crate) struct WriterState {
@@ -79,7 +76,8 @@ impl WriterState {
         // A new cluster gives this answer to the first request for a producer id.
         let is_loading =
             matches!(problem, OutputProblem::Refused { error: ErrorCode::CoordinatorLoadInProgress, .. });
-        let deserves_warning = !is_loading && self.cluster.is_news(topic, &problem.to_string(), QUIET_PERIOD);
+        let deserves_warning =
+            !is_loading && self.cluster.is_new_cause(topic, &problem.to_string(), RETRY_QUIET_PERIOD);
         if deserves_warning {
             tracing::warn!(%topic, why = %problem, "output is not stored yet; retrying");
         }
@@ -96,7 +94,7 @@ impl WriterState {
     }
 
     pub(crate) fn letter_failed(&mut self, topic: &str, error: String) {
-        let deserves_log = self.cluster.is_news(topic, &error, QUIET_PERIOD);
+        let deserves_log = self.cluster.is_new_cause(topic, &error, RETRY_QUIET_PERIOD);
         if deserves_log {
             tracing::error!(%error, "a dead letter could not be written; retrying");
         }

@@ -45,7 +45,6 @@ pub use buffer::{Delivery, Written};
 pub(crate) use collector::{Collector, REVIEW_INTERVAL};
 use error::Failed;
 pub use error::{OutputError, Undelivered};
-use ledger::QUIET_PERIOD;
 pub(crate) use ledger::WriterState;
 pub use output::Output;
 #[cfg(feature = "share")]
@@ -60,7 +59,7 @@ use crate::base::mailbox::Address;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
-use crate::clients::brokers::{ClusterClient, Topics};
+use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD, Topics};
 
 /// Stops the writer. Records that are not stored yet may be lost.
 #[derive(Clone, Copy, Debug, Message)]
@@ -341,7 +340,7 @@ impl Writer {
                 }
                 Effect::Uncompressed(topic) => {
                     let deserves_warning =
-                        self.setup.client.cluster.is_news(&topic, "compression", QUIET_PERIOD);
+                        self.setup.client.cluster.is_new_cause(&topic, "compression", RETRY_QUIET_PERIOD);
                     if deserves_warning {
                         tracing::warn!(%topic, "the broker refuses compressed records, and gets them uncompressed; check compression.type");
                     }

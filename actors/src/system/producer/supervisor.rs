@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::{ChildExited, ExitGuard, RestartBudget};
-use crate::clients::brokers::{ClusterClient, MEMORY, check_security};
+use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD, check_security};
 use crate::services::writer::{Buffer, WriterSetup};
 
 /// The time between attempts to reach a first broker.
@@ -119,7 +119,7 @@ async fn make_contact(shared: Arc<Shared>) {
             Contact::Refused(why) => (why, DELAY_AFTER_REFUSAL),
         };
         // A cause that repeats from attempt to attempt is logged once.
-        if client.cluster.is_news("bootstrap", &why, MEMORY) {
+        if client.cluster.is_new_cause("bootstrap", &why, RETRY_QUIET_PERIOD) {
             tracing::warn!(why, "the producer has not connected yet");
         }
 

@@ -12,7 +12,9 @@ use super::ChannelSettings;
 use super::jobs::{FailedAttempt, Retry};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::sync::lock;
-use crate::clients::brokers::{Acl, BrokerAddress, Cluster, ClusterClient, Connection, MEMORY, Unanswered};
+use crate::clients::brokers::{
+    Acl, BrokerAddress, Cluster, ClusterClient, Connection, RETRY_QUIET_PERIOD, Unanswered,
+};
 
 /// The channel's view of the group coordinator, and its connection during an attempt.
 pub(super) struct GroupCoordinator {
@@ -109,9 +111,8 @@ impl GroupCoordinator {
     }
 
     fn connect_failed(&mut self, FailedAttempt { why, retry }: &FailedAttempt) {
-        let quiet_period = MEMORY;
-        let deserves_warning =
-            *retry != Retry::AtOnce && self.client.cluster.is_news("coordinator", why, quiet_period);
+        let deserves_warning = *retry != Retry::AtOnce
+            && self.client.cluster.is_new_cause("coordinator", why, RETRY_QUIET_PERIOD);
         if deserves_warning {
             tracing::warn!(group = %self.group, why, "cannot reach the group coordinator that stores the offsets");
         }

@@ -35,7 +35,7 @@ use super::sink::WriteOutcome;
 use super::{CommitError, GroupMember};
 use crate::base::failure_log::FailureLog;
 use crate::base::supervise::Inbox;
-use crate::clients::brokers::{ClusterClient, MEMORY};
+use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD};
 use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
 use crate::services::writer::WriterState;
 use offsets::{PendingOffset, TransactionOutcome};
@@ -386,8 +386,7 @@ impl Transactor {
 
     /// Shows a failed attempt in the status of the partitions that wait for a commit.
     fn report_delay(&self, why: &str) {
-        let quiet_period = MEMORY;
-        let deserves_warning = self.setup.client.cluster.is_news("transaction", why, quiet_period);
+        let deserves_warning = self.setup.client.cluster.is_new_cause("transaction", why, RETRY_QUIET_PERIOD);
         if deserves_warning {
             tracing::warn!(why, "a request to the transaction coordinator has failed; retrying");
         }

@@ -9,7 +9,7 @@ use kafka_troupe_proto::{Disposition, ErrorCode};
 use super::MembershipFailure;
 use crate::actors::share::{Member, Refused};
 use crate::base::tasks::Erase as _;
-use crate::clients::brokers::{BrokerAddress, Connection, MEMORY, Topics, check_security};
+use crate::clients::brokers::{BrokerAddress, Connection, RETRY_QUIET_PERIOD, Topics, check_security};
 
 const STATE_TOPIC: &str = "__share_group_state";
 const STATE_REPLICATION_KEY: &str = "share.coordinator.state.topic.replication.factor";
@@ -140,7 +140,7 @@ pub(super) async fn read_settings(member: &Member) -> Result<Option<String>, Mem
     let conflict = settings.conflict(config);
     if conflict.is_none() && (has_changed || member.joined.borrow().is_none()) {
         for warning in settings.warnings(config) {
-            let is_new_warning = client.cluster.is_news("settings", &warning, MEMORY);
+            let is_new_warning = client.cluster.is_new_cause("settings", &warning, RETRY_QUIET_PERIOD);
             if is_new_warning {
                 tracing::warn!(group = config.group_id, "{warning}");
             }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::Ctx;
 use crate::clients::broker_connection::ConnectionError;
-use crate::clients::brokers::{BrokerAddress, ClusterClient, LeaderConnection, MEMORY};
+use crate::clients::brokers::{BrokerAddress, ClusterClient, LEADER_LIFETIME, LeaderConnection};
 use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
 
@@ -130,7 +130,9 @@ impl LagRefresh {
 
             let partition = &claim.topic_partition;
             // any leader that is still cached will do, because `refresh_leaders` replaces those in doubt
-            let Some(leaders) = self.client.cluster.leaders(&partition.topic, MEMORY) else { continue };
+            let Some(leaders) = self.client.cluster.leaders(&partition.topic, LEADER_LIFETIME) else {
+                continue;
+            };
             let Ok((_, leader)) = leaders.broker_of(partition) else { continue };
 
             let read_committed = parts.config.isolation_level == IsolationLevel::ReadCommitted

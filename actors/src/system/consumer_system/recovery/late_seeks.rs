@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::{Outcome, Reason, Recovery};
 use crate::actors::stream_queue::Claimed;
-use crate::clients::brokers::MEMORY;
+use crate::clients::brokers::RETRY_QUIET_PERIOD;
 use crate::data::registry::{ListenerAnswer, OwnedPartition};
 use crate::services::rebalance_listener::LateSeek;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -38,7 +38,8 @@ async fn apply(parts: &Parts, LateSeek { partition, start }: LateSeek) {
             let outcome = Recovery::new(parts, claim, Reason::Seek(offset)).run().await;
 
             if let Outcome::SeekFailed(error) = outcome {
-                let is_new_cause = parts.brokers.is_news(&partition, &error.to_string(), MEMORY);
+                let is_new_cause =
+                    parts.brokers.is_new_cause(&partition, &error.to_string(), RETRY_QUIET_PERIOD);
                 if is_new_cause {
                     tracing::warn!(%error, "the seek to the listener's start offset has failed; retrying");
                 }

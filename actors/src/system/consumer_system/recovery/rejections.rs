@@ -16,7 +16,7 @@ use super::{GiveUpKind, Outcome, Reason, Recovery};
 use crate::actors::stream_queue::{Destination, Failure, Handling, Letter, Skipped, StreamQueue};
 use crate::base::mailbox::Address;
 use crate::base::tasks;
-use crate::clients::brokers::MEMORY;
+use crate::clients::brokers::RETRY_QUIET_PERIOD;
 use crate::data::record::Record;
 use crate::data::registry::{OwnedPartition, Rejection};
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -51,7 +51,7 @@ impl ConsumerSystem {
                 delay = RETRY_DELAY;
 
                 let partition = &claim.topic_partition;
-                let is_new_cause = parts.brokers.is_news(partition, &why, MEMORY);
+                let is_new_cause = parts.brokers.is_new_cause(partition, &why, RETRY_QUIET_PERIOD);
                 if is_new_cause {
                     tracing::error!(%partition, why, "a record with rejected output is not given up yet; retrying");
                 }

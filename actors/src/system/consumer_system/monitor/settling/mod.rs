@@ -25,7 +25,7 @@ use super::{Ctx, Monitor};
 use crate::actors::stream_queue::Mode;
 use crate::base::clock;
 use crate::base::sync::lock;
-use crate::clients::brokers::MEMORY;
+use crate::clients::brokers::RETRY_QUIET_PERIOD;
 use crate::data::registry::{HaltReason, NO_OFFSET, OwnedPartition};
 use crate::system::consumer_system::{Parts, Status};
 use watch::{Sample, Watch};
@@ -426,8 +426,8 @@ impl Settling {
         let why = &report.why;
         // a failure is logged where it occurs
         let needs_warning = tracked.report.is_none() && !has_failure;
-        // `is_news` drops a warning whose cause was seen lately
-        if needs_warning && parts.brokers.is_news("settling", why, MEMORY) {
+        // `is_new_cause` drops a warning whose cause was seen lately
+        if needs_warning && parts.brokers.is_new_cause("settling", why, RETRY_QUIET_PERIOD) {
             tracing::warn!(%partition, offset = sample.settled, lag = claim.lag(), why, "partition makes no progress");
         }
         tracked.report = Some(report);
