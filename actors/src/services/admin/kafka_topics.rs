@@ -164,13 +164,13 @@ impl KafkaAdmin {
     }
 
     /// The metadata of all topics that the client may describe.
-    #[doc(hidden)]
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub async fn topic_metadata(&self) -> Result<Vec<Topic>, AdminError> {
         self.retry("topics", async || Ok(self.client.metadata(None).await?.topics)).await
     }
 
     /// Waits until every broker that responds reports a leader for each partition of a new topic.
-    #[doc(hidden)]
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub async fn topic_when_ready(&self, name: &Arc<str>) -> Result<Topic, AdminError> {
         self.topic_when_led(name, 1).await
     }
