@@ -106,7 +106,7 @@ fn a_share_group_uses_neither_claims_nor_their_actors() {
 fn no_driver_has_a_type_parameter() {
     let drivers = [
         ("stream_queue/delivery/sequential", "struct Driver {"),
-        ("stream_queue/delivery/sequential", "struct Hosted {"),
+        ("stream_queue/delivery/sequential", "struct PartitionDriver {"),
         ("stream_queue/delivery/concurrent", "struct ConcurrentDriver {"),
         ("stream_queue/delivery/gathering", "struct GatheringDriver {"),
         ("share/stream", "struct Driver {"),

@@ -4,6 +4,7 @@
 //! `docs/metrics.md` are generated from it.
 
 /// What Prometheus and the metrics page say about one series.
+#[derive(Clone, Copy)]
 pub(super) struct Series {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
@@ -21,8 +22,10 @@ pub(super) enum Kind {
     Histogram,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Counter(pub(super) Series);
 
+#[derive(Clone, Copy)]
 pub(super) struct Gauge(pub(super) Series);
 
 pub(super) struct Histogram(pub(super) Series);

@@ -3,6 +3,7 @@
 //! An output record is one byte, with a bit for each input that it covers.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 

@@ -215,7 +215,7 @@ impl Classic {
             Response::Described(assigned) => self.described(common, assigned),
             Response::Synced(assigned) => self.assigned(common, coordinator, assigned),
             Response::Accepted => {
-                common.renew_lease(Track::Heartbeat, coordinator, self.heartbeat_is_current)
+                common.renew_lease(Track::Heartbeat, coordinator, self.heartbeat_is_current);
             }
             Response::Capabilities(_) | Response::ConsumerHeartbeat { .. } | Response::Error { .. } => {}
         }

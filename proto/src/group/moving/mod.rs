@@ -98,7 +98,7 @@ impl Facts {
 
         match to {
             MoveTarget::Kafka if is_written => {
-                blockers.extend(self.non_bridges().chain(self.unacknowledged()))
+                blockers.extend(self.non_bridges().chain(self.unacknowledged()));
             }
             MoveTarget::ZooKeeper if is_written => {
                 blockers.extend(self.outsiders().chain(self.not_returned()));

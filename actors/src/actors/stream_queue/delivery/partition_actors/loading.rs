@@ -12,7 +12,7 @@ use super::{Admission, Loaded, PartitionClaim};
 use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::gate_guard::{GateGuard, while_fenced};
-use crate::actors::stream_queue::delivery::sequential::hosted::{Hosted, StartActor};
+use crate::actors::stream_queue::delivery::sequential::hosted::{PartitionDriver, StartActor};
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::panics::message_of;
 use crate::data::record::HandlerError;
@@ -60,7 +60,7 @@ pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
 
     parts.claim = Some(Arc::clone(&claim));
     parts.known_failures = known;
-    start_actor(Box::new(move |actor| Hosted::new(parts, claim, handle, actor)));
+    start_actor(Box::new(move |actor| PartitionDriver::new(parts, claim, handle, actor)));
 }
 
 /// Runs the application's factory under the lease, and checks the start offset that it has chosen.

@@ -35,7 +35,7 @@ const DEFAULT_FLUSH_AFTER: Duration = Duration::from_secs(60);
 pub(crate) type SharedDecompressor = Arc<Mutex<Option<Decompressor>>>;
 
 /// Starts an actor that has been loaded, with the driver that its argument creates.
-pub(crate) type StartActor = Box<dyn FnOnce(Box<dyn FnOnce(ActorFacts) -> Hosted>)>;
+pub(crate) type StartActor = Box<dyn FnOnce(Box<dyn FnOnce(ActorFacts) -> PartitionDriver>)>;
 
 /// What a driver must know about the actor of its partition.
 pub(crate) struct ActorFacts {
@@ -97,7 +97,7 @@ enum FlushOutcome {
 }
 
 /// The driver of one partition's actor, which *hosts* a sequential [`Driver`] and flushes the actor between its records.
-pub(crate) struct Hosted {
+pub(crate) struct PartitionDriver {
     claim: Arc<OwnedPartition>,
     /// The application's view of the claim, through which the actor defers and emits.
     handle: PartitionClaim,
@@ -124,7 +124,7 @@ pub(crate) struct Hosted {
     answers_atomically: bool,
 }
 
-impl Hosted {
+impl PartitionDriver {
     pub(crate) fn new(
         parts: DriverParts,
         claim: Arc<OwnedPartition>,
@@ -399,7 +399,7 @@ fn is_drain_blocked(claim: &OwnedPartition) -> bool {
 }
 
 /// The driver is dropped after this, and reports the actor's end to the stream.
-impl Drop for Hosted {
+impl Drop for PartitionDriver {
     fn drop(&mut self) {
         let OwnedPartition { actor, gate, positions, .. } = &*self.claim;
         self.flushing = None;
