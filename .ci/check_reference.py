@@ -38,6 +38,17 @@ def own_part(page: Path) -> str:
     return FOREIGN_PART.split(text_of(page), maxsplit=1)[0]
 
 
+def redirect_of(page: Path) -> Path | None:
+    """The page to which this one forwards, as rustdoc's pages at the private path of a re-exported item do."""
+    redirect = re.search(r'<meta http-equiv="refresh" content="0;URL=([^"]*)"', text_of(page))
+    return (page.parent / redirect[1]).resolve() if redirect else None
+
+
+def has_anchor(page: Path, anchor: str) -> bool:
+    is_line_range = page.name.endswith(".rs.html")
+    return is_line_range or f'id="{anchor}"' in text_of(redirect_of(page) or page)
+
+
 def dead_links(page: Path) -> Iterator[str]:
     for link in re.findall(r'<(?:a|img) [^>]*?(?:href|src)="([^"]*)"', own_part(page)):
         url = urlsplit(html.unescape(link))
@@ -45,16 +56,17 @@ def dead_links(page: Path) -> Iterator[str]:
             continue
 
         target = (page.parent / unquote(url.path)).resolve() if url.path else page
-        is_line_range = target.name.endswith(".rs.html")
         if url.scheme or not target.is_file():
             yield f"the link {link} leads to no file"
-        elif url.fragment and not is_line_range and f'id="{url.fragment}"' not in text_of(target):
+        elif url.fragment and not has_anchor(target, url.fragment):
             yield f"the link {link} leads to no heading"
 
 
 def examples(page: Path) -> Iterator[str]:
     """The visible code of each example."""
-    for block in re.findall(r'<pre class="rust rust-example-rendered">(.*?)</pre>', own_part(page), re.DOTALL):
+    for block in re.findall(
+        r'<pre class="rust rust-example-rendered">(.*?)</pre>', own_part(page), re.DOTALL
+    ):
         yield html.unescape(re.sub(r"<[^>]*>", "", block))
 
 
@@ -94,8 +106,7 @@ def problems(doc: Path) -> Iterator[str]:
 
     for crate in (FACADE, *INNER_CRATES):
         for page in sorted((doc / crate).rglob("*.html")):
-            is_redirect = '<meta http-equiv="refresh"' in text_of(page)
-            if is_redirect:
+            if redirect_of(page):
                 continue
 
             for problem in (*dead_links(page), *wrong_paths(page, facade)):

@@ -93,7 +93,10 @@
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[cfg(feature = "avro")]
+pub mod avro;
 pub mod config;
+pub mod decoder;
 pub mod error;
 pub mod files;
 // Only rustdoc reads the manual, so an edit of a page rebuilds nothing.
@@ -113,9 +116,7 @@ pub mod web;
 pub use kafka_troupe_actors as actors;
 pub use kafka_troupe_proto as proto;
 
-#[cfg(feature = "avro")]
-pub use kafka_troupe_actors::avro;
-pub use kafka_troupe_actors::{admin, decoder};
+pub use kafka_troupe_actors::admin;
 
 // The root has what a handler and its subscription need. Everything else belongs in a module.
 pub use kafka_troupe_actors::consumer_system::{Builder, Job, PendingHandle, Subscribed};

@@ -1,4 +1,4 @@
-//! Metrics as Prometheus text, or for a recorder of the [`metrics`](::metrics) crate.
+//! Metrics as Prometheus text, or for a recorder of the `metrics` crate.
 //!
 //! ```no_run
 //! # async fn route(system: kafka_troupe::ConsumerHandle) -> String {
@@ -51,13 +51,13 @@ pub async fn scrape_with_producers(
     render_with(&snapshots, &all, producers, &[])
 }
 
-/// Records a status, including its added members, with the current recorder of the [`metrics`] crate.
+/// Records a status, including its added members, with the current recorder of the `metrics` crate.
 pub fn emit_status(status: &Status) {
     record(from_ref(&status.snapshot), from_ref(status), false);
     status.members().into_iter().for_each(histogram::emit);
 }
 
-/// Records the series of `producers` with the current recorder of the [`metrics`] crate. Pass all of them in one call
+/// Records the series of `producers` with the current recorder of the `metrics` crate. Pass all of them in one call
 /// and always in the same order, because their positions are a label.
 pub fn emit_producers(producers: &[Producer]) {
     describe();

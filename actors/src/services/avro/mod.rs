@@ -1,31 +1,4 @@
-//! Avro keys and values whose schemas are in a schema registry.
-//!
-//! Requires the `avro` feature. [The guide](../../kafka_troupe/guide/avro/index.html) has the recipes, and the mapping of types.
-//!
-//! | To | Use |
-//! |---|---|
-//! | Connect to a registry | [`Registry::from_config`] |
-//! | Read records into a serde type or a [`Generic`] value | [`Avro`] |
-//! | Write records | [`Registry::subject`], which gives an [`Encoder`] |
-//!
-//! ```no_run
-//! use kafka_troupe::Subscription;
-//! use kafka_troupe::avro::{Avro, Registry};
-//!
-//! #[derive(serde::Deserialize)]
-//! struct Order {
-//!     id: i64,
-//! }
-//!
-//! # fn subscribe(config: &kafka_troupe::ConsumerConfig) -> anyhow::Result<()> {
-//! let registry = Registry::from_config(config)?; // schema.registry.url
-//! let orders = Subscription::topic("orders").decoder(Avro::<Order>::new(&registry)).handle_async(async |order| {
-//!     println!("order {}", order.decoded().id);
-//!     anyhow::Ok(())
-//! });
-//! # Ok(())
-//! # }
-//! ```
+//! Avro keys and values whose schemas are in a schema registry. The module `kafka_troupe::avro` has an example.
 
 mod decoder;
 mod encoder;
@@ -36,6 +9,7 @@ mod registry;
 mod subject;
 
 /// The Avro library, for its generic values, its schemas and its serde helpers.
+#[doc(no_inline)]
 pub use apache_avro;
 pub use decoder::{Avro, Optional};
 pub use encoder::Encoder;

@@ -121,7 +121,7 @@ impl MemoryBrokers {
         members.filter_map(|(.., registry)| registry.upgrade()).flat_map(|registry| registry.all()).collect()
     }
 
-    /// Closes the connections of a killed process, and removes its partitions from [`owned`](Self::owned).
+    /// Closes the connections of a killed process, and forgets which partitions it owned.
     pub fn vanish(&self, process: &str) {
         let mut state = self.state();
         state.cut(|connection| &*connection.process == process);

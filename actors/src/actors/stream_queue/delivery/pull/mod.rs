@@ -36,7 +36,7 @@ use seeking::StreamSeek;
 /// How long a stream waits before it asks a restarting queue again.
 const QUEUE_RESTART_DELAY: Duration = Duration::from_millis(20);
 
-/// One stream of a subscription, as [`futures::Stream`](Stream): in order per partition. Partitions with a backlog
+/// One stream of a subscription, as a `futures::Stream`: in order per partition. Partitions with a backlog
 /// take turns of 100 ms.
 ///
 /// A record is acknowledged when you request the *next* one or call [`ack`](Self::ack). Only then can an automatic
