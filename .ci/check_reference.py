@@ -49,8 +49,15 @@ def has_anchor(page: Path, anchor: str) -> bool:
     return is_line_range or f'id="{anchor}"' in text_of(redirect_of(page) or page)
 
 
+def links(page: Path) -> list[str]:
+    """The links in the page's own part, and those to a type or a trait in any signature."""
+    own = re.findall(r'<(?:a|img) [^>]*?(?:href|src)="([^"]*)"', own_part(page))
+    in_signatures = re.findall(r'<a class="(?:struct|enum|trait|type)" href="([^"]*)"', text_of(page))
+    return own + in_signatures
+
+
 def dead_links(page: Path) -> Iterator[str]:
-    for link in re.findall(r'<(?:a|img) [^>]*?(?:href|src)="([^"]*)"', own_part(page)):
+    for link in links(page):
         url = urlsplit(html.unescape(link))
         if url.scheme in ("http", "https", "data"):
             continue

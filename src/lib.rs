@@ -7,22 +7,24 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> anyhow::Result<()> {
-//!     tracing_subscriber::fmt().with_env_filter("warn").init(); // problems are reported through tracing
+//!     // Problems are reported through tracing.
+//!     tracing_subscriber::fmt().with_env_filter("warn").init();
 //!
 //!     let config = ConsumerConfig::builder()
-//!         .bootstrap_servers("localhost:9092") // or, for a ZooKeeper group: .zookeeper_connect("localhost:2181")
+//!         .bootstrap_servers("localhost:9092") // or .zookeeper_connect("localhost:2181")
 //!         .group_id("billing")
-//!         .property("auto.offset.reset", "earliest") // by default, a new group starts at the end
+//!         .property("auto.offset.reset", "earliest") // else a new group starts at the end
 //!         .build()?;
 //!
-//!     // four streams share the partitions, each on its own thread
+//!     // Four streams share the partitions, each on its own thread.
 //!     let orders = Subscription::topic("orders").streams(4).handle_async(async |record| {
-//!         println!("{}-{}@{}: {}", record.topic(), record.partition(), record.offset(), record.text());
+//!         println!("{}@{}: {}", record.partition(), record.offset(), record.text());
 //!         anyhow::Ok(()) // on Err the record is retried, and its partition waits
 //!     });
-//!
 //!     let member = ConsumerSystem::builder(config).subscription(orders).spawn().await?;
-//!     member.run_until_terminated().await?.into_result()?; // Ctrl-C or SIGTERM: commit and leave the group
+//!
+//!     // At Ctrl-C or SIGTERM, the member commits and leaves its group.
+//!     member.run_until_terminated().await?.into_result()?;
 //!     Ok(())
 //! }
 //! ```
@@ -132,7 +134,7 @@ pub use kafka_troupe_proto::{
     FailurePolicy, Gather, InFlight, LetterFormat, Origin, Then, TopicFilter, TopicPartition,
 };
 
-// Released paths, which keep working. They are not deprecated, because that would break a program with `deny(warnings)`.
+// Earlier paths, which keep working. They are not deprecated, because that would break a program with `deny(warnings)`.
 #[cfg(feature = "json")]
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use decoder::Json;

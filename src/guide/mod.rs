@@ -2,10 +2,10 @@
 //!
 //! | Subject | Guides |
 //! |---|---|
-//! | A first path | [Tutorial](self::tutorial), [Actors](self::actors), [ZooKeeper groups](self::zookeeper_groups), [For users of rdkafka](self::rdkafka), [Examples](self::examples), [Glossary](self::glossary) |
-//! | Consuming and producing | [Handlers](self::handlers), [Failures, retries and dead letters](self::failures), [Writing to a database](self::database), [State per partition](self::state), [Reading without a group, tables and jobs](self::tables), [Share groups](self::share_groups), [Avro and the schema registry](self::avro), [Producing](self::producing), [Exactly once](self::exactly_once), [Testing](self::testing) |
-//! | Guarantees | [Delivery guarantees](self::guarantees), [Groups without ZooKeeper](self::broker_groups) |
-//! | Running | [Configuration](self::configuration), [Security](self::security), [Input files](self::input_files), [Deployment](self::deployment), [Operations](self::operations), [Metrics](self::metrics), [Tools](self::tools), [Migration](self::migration), [Replacing Kafka's scripts](self::old_scripts) |
+//! | A first path | [Tutorial](self::tutorial) · [Actors](self::actors) · [ZooKeeper groups](self::zookeeper_groups) · [For users of rdkafka](self::rdkafka) · [Examples](self::examples) · [Glossary](self::glossary) |
+//! | Consuming and producing | [Handlers](self::handlers) · [Failures, retries and dead letters](self::failures) · [Writing to a database](self::database) · [State per partition](self::state) · [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) · [Avro and the schema registry](self::avro) · [Producing](self::producing) · [Exactly once](self::exactly_once) · [Testing](self::testing) |
+//! | Guarantees | [Delivery guarantees](self::guarantees) · [Groups without ZooKeeper](self::broker_groups) |
+//! | Running | [Configuration](self::configuration) · [Security](self::security) · [Input files](self::input_files) · [Deployment](self::deployment) · [Operations](self::operations) · [Metrics](self::metrics) · [Tools](self::tools) · [Migration](self::migration) · [Replacing Kafka's scripts](self::old_scripts) |
 //!
 //! # Only in the repository
 //!

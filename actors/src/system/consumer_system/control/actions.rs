@@ -145,6 +145,7 @@ fn shut_down() -> ActionError {
     ActionError::Failed("the consumer system has shut down".to_owned())
 }
 
+#[doc(hidden)]
 impl Handler<Inspect> for ConsumerSystem {
     type Result = ResponseFuture<Result<BlockingRecord, ActionError>>;
 
@@ -182,6 +183,7 @@ impl Handler<Inspect> for ConsumerSystem {
     }
 }
 
+#[doc(hidden)]
 impl Handler<Act> for ConsumerSystem {
     type Result = ResponseActFuture<Self, Result<(), ActionError>>;
 
