@@ -1,5 +1,8 @@
 //! The properties of a producer.
 
+use std::time::Duration;
+
+use kafka_troupe::config::{ProducerConfigBuilder, SaslConfig, TlsConfig, ZooKeeperSecurity};
 use kafka_troupe::proto::config::{ConsumerConfigBuilder, Parsed, ProducerConfig};
 
 fn with(text: &str) -> ConsumerConfigBuilder {
@@ -145,4 +148,42 @@ fn a_member_applies_no_producer_key_and_names_its_own() {
     assert_eq!(config, with("group.id=g").build().unwrap());
     assert_eq!(report.len(), 2);
     assert!(report[0].to_string().ends_with("use troupe.output.linger.ms"), "{report:?}");
+}
+
+#[test]
+fn the_builder_of_a_producer_applies_each_setting_without_a_group() {
+    let sasl = SaslConfig::plain("billing", "secret");
+    let builder = ProducerConfigBuilder::new()
+        .bootstrap_servers("b:9092")
+        .client_id("invoices")
+        .linger(Duration::from_millis(20))
+        .tls(TlsConfig::default())
+        .sasl(sasl.clone())
+        .property("max.block.ms", "250")
+        .properties("delivery.timeout.ms=30000");
+
+    let config = builder.build().unwrap();
+    assert_eq!(config.max_block().as_millis(), 250);
+    assert_eq!(config.delivery_timeout().as_secs(), 30);
+
+    let client = config.client();
+    assert_eq!(client.client_id, "invoices");
+    assert_eq!(client.output_linger.as_millis(), 20);
+    assert_eq!(client.security.tls, Some(TlsConfig::default()));
+    assert_eq!(client.security.sasl, Some(sasl));
+
+    let security = ZooKeeperSecurity::default().digest("billing", "secret");
+    let builder =
+        ProducerConfigBuilder::new().zookeeper_connect("z:2181").zookeeper_security(security.clone());
+    assert_eq!(ProducerConfig::try_from(builder).unwrap().client().security.zookeeper, security);
+}
+
+#[test]
+fn the_builder_of_a_producer_names_what_is_missing_or_unknown() {
+    let why = ProducerConfigBuilder::new().env("NO_SUCH").build().unwrap_err().to_string();
+    assert_eq!(why, "property `bootstrap.servers`: required; set NO_SUCH_BOOTSTRAP_SERVERS");
+
+    let misspelt = ProducerConfigBuilder::new().bootstrap_servers("b:9092").property("lingr.ms", "1");
+    assert!(misspelt.clone().build().is_ok());
+    assert!(misspelt.strict().build().unwrap_err().to_string().contains("lingr.ms"));
 }
