@@ -29,4 +29,4 @@
 
 #[doc(no_inline)]
 pub use kafka_troupe_actors::avro::apache_avro;
-pub use kafka_troupe_actors::avro::*;
+pub use kafka_troupe_actors::avro::{Avro, AvroError, Encoder, Generic, Optional, Registry, Subject};
