@@ -36,7 +36,10 @@
 //! # takes(kelvin);
 //! ```
 
-// Named on its own, so that the reference shows its feature.
 #[cfg(feature = "json")]
 pub use kafka_troupe_actors::decoder::Json;
-pub use kafka_troupe_actors::decoder::*;
+pub use kafka_troupe_actors::decoder::{
+    AsValue, DecodeError, Decoder, Framed, NotReady, Protobuf, Undecoded, Utf8, WithSchema,
+};
+#[doc(hidden)]
+pub use kafka_troupe_actors::decoder::{json_payload, protobuf_payload, schema_id_of};
