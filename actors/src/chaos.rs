@@ -40,6 +40,27 @@ pub fn crash_writer(producer: &crate::system::producer::Producer) {
     producer.writer().slot.do_send(Crash);
 }
 
+/// Kills the simulated process of a member at once, and returns it. Returns `None` if the member has no such process.
+#[cfg(feature = "testkit")]
+#[doc(hidden)]
+pub fn kill_process(member: &crate::ConsumerHandle) -> Option<crate::testkit::MemoryProcess> {
+    let process = member.ports.process.clone()?;
+
+    // A loop outside the process may still hold a chunk of a pulled stream.
+    for claim in member.registry.all() {
+        claim.gate.close();
+    }
+
+    process.kill();
+    Some(process)
+}
+
+/// Waits until a member has ended, without asking it to.
+#[doc(hidden)]
+pub async fn end_of(member: &crate::ConsumerHandle) -> crate::consumer_system::ShutdownOutcome {
+    member.life.over().await
+}
+
 /// Makes the receiving actor panic.
 #[derive(Message, Clone, Copy, Debug)]
 #[rtype(result = "()")]

@@ -46,6 +46,15 @@ pub(crate) fn tick() -> Tick {
     Tick(platform::coarse_nanos())
 }
 
+/// Whether this thread runs on the testkit's paused clock.
+pub(crate) fn is_paused() -> bool {
+    #[cfg(feature = "testkit")]
+    if paused::now().is_some() {
+        return true;
+    }
+    false
+}
+
 /// Converts a duration to nanoseconds, and saturates.
 pub(crate) fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
@@ -81,6 +90,9 @@ pub(crate) mod paused {
     thread_local! {
         static SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
         static SLEPT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+        /// The time on a thread that works for a paused one, while that waits.
+        static BORROWED: Cell<Option<Duration>> = const { Cell::new(None) };
+        static NUMBERS_DRAWN: Cell<u64> = const { Cell::new(0) };
     }
 
     /// Makes this thread's clocks follow tokio's clock until it is dropped.
@@ -101,8 +113,27 @@ pub(crate) mod paused {
     }
 
     /// Tokio's time, if this thread follows it. It starts at one second, because 0 means "never" to a lease.
-    pub(super) fn now() -> Option<Duration> {
-        Some(SINCE.get()?.elapsed() + Duration::from_secs(1))
+    pub(crate) fn now() -> Option<Duration> {
+        match SINCE.get() {
+            Some(since) => Some(since.elapsed() + Duration::from_secs(1)),
+            None => BORROWED.get(),
+        }
+    }
+
+    /// Stops this thread's clocks at a time that [`now`] has returned on another thread.
+    pub(crate) fn borrow(time: Option<Duration>) {
+        BORROWED.set(time);
+    }
+
+    /// The next number of a fixed sequence without repeats, if this thread follows tokio's clock.
+    pub(crate) fn next_number() -> Option<u64> {
+        SINCE.get()?;
+
+        let drawn = NUMBERS_DRAWN.get() + 1;
+        NUMBERS_DRAWN.set(drawn);
+
+        // An odd factor scatters the numbers, and keeps them distinct.
+        Some(drawn.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
     pub(super) fn lease_nanos() -> Option<u64> {

@@ -48,6 +48,7 @@ impl Deadline {
                 }
             };
             tokio::select! {
+                biased;
                 () = passes => return,
                 // cannot fail: `self` holds the sender
                 _ = moment.changed() => {}

@@ -249,9 +249,7 @@ fn start_on(
     meter: ActorMeter,
     create: Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>,
 ) {
-    arbiter.spawn_fn(move || {
-        tasks::spawn_local(meter.run(create));
-    });
+    tasks::spawn_in(arbiter, move || Box::pin(meter.run(create)));
 }
 
 /// A `Recipient` of events, which are counted if it comes from an [`Address`]. Outlets are equal if their actor is the same.

@@ -8,6 +8,9 @@ pub(crate) mod mailbox;
 pub(crate) mod occupancy;
 pub(crate) mod panics;
 pub(crate) mod platform;
+#[cfg(feature = "testkit")]
+pub(crate) mod process;
+pub(crate) mod random;
 pub(crate) mod retry;
 pub mod supervise;
 pub(crate) mod sync;

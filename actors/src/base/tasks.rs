@@ -7,8 +7,9 @@ use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 
+use actix::ArbiterHandle;
 use async_compat::Compat;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::runtime::Handle;
@@ -46,6 +47,22 @@ pub(crate) fn with_runtime<F: Future>(future: F) -> Compat<F> {
 /// Runs `task` on this thread's arbiter.
 pub(crate) fn spawn_local(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     actix::spawn(task.boxed_local())
+}
+
+/// Creates a task on the thread of `arbiter`, and runs it there. In the testkit it belongs to the caller's process.
+pub(crate) fn spawn_in(
+    arbiter: &ArbiterHandle,
+    create: impl FnOnce() -> LocalBoxFuture<'static, ()> + Send + 'static,
+) {
+    #[cfg(feature = "testkit")]
+    if let Some(process) = super::process::MemoryProcess::current() {
+        arbiter.spawn_fn(move || process.spawn(create()));
+        return;
+    }
+
+    arbiter.spawn_fn(move || {
+        actix::spawn(create());
+    });
 }
 
 /// Runs `task` on the current runtime.

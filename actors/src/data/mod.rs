@@ -3,6 +3,8 @@
 
 pub mod lease;
 pub(crate) mod membership;
+#[cfg_attr(not(feature = "testkit"), expect(dead_code, reason = "only the testkit reads a delivery"))]
+pub(crate) mod observed;
 pub(crate) mod record;
 pub mod registry;
 pub(crate) mod share_status;

@@ -58,3 +58,11 @@ fn is_in_async_code() -> bool {
 pub fn suspend(time: Duration) {
     paused::suspend(time);
 }
+
+/// Returns a function that stops the clocks of another thread at this thread's current time. A lease is then as valid there
+/// as it is here.
+#[doc(hidden)]
+pub fn lend() -> impl FnOnce() + Send + 'static {
+    let now = paused::now();
+    move || paused::borrow(now)
+}

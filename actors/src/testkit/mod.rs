@@ -31,7 +31,11 @@ pub use registry::MemoryRegistry;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};
 
 use crate::actors::broker_fetcher::FetchSettings;
+#[doc(hidden)]
+pub use crate::base::process::MemoryProcess;
 use crate::clients::broker_connection::ConnectOptions;
+#[doc(hidden)]
+pub use crate::data::observed::{Delivery, Place, observe, records_of_call};
 
 /// Returns the latency of the next request or response, and is called once for each. The default latency is zero.
 pub type Pace = Arc<dyn Fn() -> Duration + Send + Sync>;

@@ -1,12 +1,12 @@
 //! Creates the membership machine from the configuration.
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use kafka_troupe_proto::config::GroupProtocol;
 use kafka_troupe_proto::group::membership::{MembershipMachine, Settings};
 
 use super::{GroupSessionParts, millis};
+use crate::base::random;
 
 pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
     let config = &parts.config;
@@ -36,7 +36,5 @@ pub(super) fn machine(parts: &GroupSessionParts) -> MembershipMachine {
 /// A member id for KIP-848 or a share group. It ignores `consumer.id`, because two processes with one id would read the
 /// same partitions.
 pub(crate) fn new_member_id() -> String {
-    // `RandomState` is seeded by the operating system.
-    let random = RandomState::new();
-    format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
+    format!("{:016x}{:016x}", random::unique(), random::unique())
 }

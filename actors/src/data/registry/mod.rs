@@ -27,6 +27,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::group::start::TopicIdentity;
 
+use crate::base::clock;
 pub use chunk::FetchedChunk;
 pub use claim::{Claim, Position};
 pub(crate) use credit::QueueLoad;
@@ -223,7 +224,12 @@ impl TopicRegistry {
     /// The revoked claims whose final commit is outstanding.
     pub fn unflushed(&self) -> Vec<Arc<OwnedPartition>> {
         let mut unflushed = sorted_claims(&[&self.retired], |_| true);
-        unflushed.extend(self.in_final_commit.iter().filter_map(|claim| claim.upgrade()));
+
+        let mut committing: Vec<_> =
+            self.in_final_commit.iter().filter_map(|claim| claim.upgrade()).collect();
+        committing.shared_sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
+
+        unflushed.append(&mut committing);
         unflushed
     }
 
@@ -295,10 +301,17 @@ fn sorted_claims(
     maps: &[&DashMap<TopicPartition, Arc<OwnedPartition>>],
     test: impl Fn(&OwnedPartition) -> bool,
 ) -> Vec<Arc<OwnedPartition>> {
-    let entries = maps.iter().flat_map(|map| map.iter()).filter(|entry| test(entry));
-    let mut claims: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
+    // A test that locks a claim's progress may wake tasks. A simulation repeats only if they wake in a fixed order, so it
+    // tests the sorted claims. Otherwise the test comes first, which leaves less to sort.
+    let tests_in_order = clock::is_paused();
 
+    let entries = maps.iter().flat_map(|map| map.iter()).filter(|entry| tests_in_order || test(entry));
+    let mut claims: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
     claims.shared_sort_by(|a, b| a.topic_partition.cmp(&b.topic_partition));
+
+    if tests_in_order {
+        claims.retain(|claim| test(claim));
+    }
     claims
 }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use actix::dev::ToEnvelope;
+use actix::dev::channel::channel;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
@@ -110,10 +111,13 @@ impl RebalanceListener {
             reports: Arc::clone(&reports),
             loss_limit,
         };
-        let listener = ClosureListener::start_in_arbiter(arbiter, |ctx| {
-            // In a bounded mailbox, a release that waits for room could be overtaken by the partition's next assignment.
-            ctx.set_mailbox_capacity(UNBOUNDED);
-            ClosureListener::new(parts)
+
+        // In a bounded mailbox, a release that waits for room could be overtaken by the partition's next assignment.
+        let (sender, mailbox) = channel(UNBOUNDED);
+        let listener = Addr::new(sender);
+        tasks::spawn_in(arbiter, || {
+            let ctx = Context::with_receiver(mailbox);
+            Box::pin(ctx.into_future(ClosureListener::new(parts)))
         });
 
         Self {

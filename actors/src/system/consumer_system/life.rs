@@ -150,12 +150,12 @@ impl Life {
     }
 
     /// The outcome of the shutdown, once that is over.
-    pub(super) fn outcome(&self) -> Option<ShutdownOutcome> {
+    pub(crate) fn outcome(&self) -> Option<ShutdownOutcome> {
         self.final_outcome.borrow().clone()
     }
 
     /// Waits until the shutdown is over.
-    pub(super) async fn over(&self) -> ShutdownOutcome {
+    pub(crate) async fn over(&self) -> ShutdownOutcome {
         let mut receiver = self.final_outcome.subscribe();
 
         // cannot fail: `self` holds the sender

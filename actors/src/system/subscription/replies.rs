@@ -7,6 +7,7 @@ use futures_util::Stream;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Subscribed, Subscription};
+use crate::data::observed::{self, Delivery, Place};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 
@@ -39,7 +40,11 @@ impl<T> Stream for ReplyStream<T> {
             match ready!(self.0.poll_recv(task)) {
                 // the partition may have moved while the record waited
                 Some((record, reply)) if record.is_fenced() || reply.0.is_closed() => {}
-                item => return Poll::Ready(item),
+                Some((record, reply)) => {
+                    observed::report(Delivery::Forward, || vec![Place::of(&record)]);
+                    return Poll::Ready(Some((record, reply)));
+                }
+                None => return Poll::Ready(None),
             }
         }
     }

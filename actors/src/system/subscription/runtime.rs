@@ -12,6 +12,7 @@ use tracing::Instrument as _;
 
 use crate::actors::stream_queue::leave_to_driver;
 use crate::base::sync::lock;
+use crate::data::observed::ObservedCall;
 use crate::data::record::{HandlerError, HandlerResult};
 
 /// Makes a closure run on `runtime` instead of its stream's thread. Pass the result to
@@ -114,8 +115,9 @@ impl<'a> Call<'a> {
         let future = Arc::new(Mutex::new(Some(future)));
 
         let shared = Arc::clone(&future);
+        let call = ObservedCall::current();
         let task = runtime.spawn(poll_fn(move |task| match &mut *lock(&shared) {
-            Some(future) => future.as_mut().poll(task),
+            Some(future) => call.in_scope(|| future.as_mut().poll(task)),
             // the `Call` was dropped, and has aborted this task
             None => Poll::Pending,
         }));

@@ -128,6 +128,12 @@ impl MemoryBrokers {
         state.members.0.retain(|(_, its, _)| its.as_deref() != Some(process));
     }
 
+    /// Closes the connections of a process that keeps running.
+    #[doc(hidden)]
+    pub fn disconnect(&self, process: &str) {
+        self.state().cut(|connection| &*connection.process == process);
+    }
+
     /// Records that a member uses these brokers.
     pub(super) fn introduce(&self, group: &str, process: Option<Arc<str>>, registry: &Arc<TopicRegistry>) {
         let State { members: Members(members), .. } = &mut *self.state();

@@ -218,6 +218,7 @@ impl Task {
             loop {
                 let cancel_at = deadlines.iter().min().map(|until| (began + MIN_CONNECT_TIMEOUT).max(*until));
                 select! {
+                    biased;
                     finished = &mut asked => break finished,
                     Some(command) = inbox.recv() => {
                         match &command {

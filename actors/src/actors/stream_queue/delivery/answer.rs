@@ -13,6 +13,7 @@ use tracing::Span;
 use super::cancelling::cancel;
 use super::handler::{Callee, OwnCall};
 use crate::actors::stream_queue::telemetry::handler_span::note;
+use crate::data::observed::ObservedCall;
 use crate::data::record::HandlerResult;
 
 /// A handler's result, ready or pending.
@@ -39,6 +40,7 @@ pub(crate) enum Later {
 /// A pending result, and the span of its call.
 pub(crate) struct Traced {
     pub(crate) span: Span,
+    pub(crate) call: ObservedCall,
     pub(crate) later: Later,
 }
 
@@ -68,9 +70,9 @@ impl Later {
         match self {
             // The span records the timeout as the call's error.
             Self::InSpan(traced) => {
-                let Traced { span, later } = *traced;
+                let Traced { span, call, later } = *traced;
                 let later = later.limited(limit);
-                Self::InSpan(Box::new(Traced { span, later }))
+                Self::InSpan(Box::new(Traced { span, call, later }))
             }
             // Dropping the channel would not end the call, which would keep running beside its retry.
             Self::Channel(_) => self,
@@ -116,8 +118,8 @@ impl Later {
             Self::Future(future) => future.as_mut().poll(task),
             Self::Own(call) => callee.poll_own(call, task),
             Self::InSpan(traced) => {
-                let Traced { span, later } = &mut **traced;
-                let result = span.in_scope(|| later.poll(callee, task));
+                let Traced { span, call, later } = &mut **traced;
+                let result = span.in_scope(|| call.in_scope(|| later.poll(callee, task)));
                 if let Poll::Ready(result) = &result {
                     note(span, result);
                 }

@@ -2,12 +2,14 @@
 //!
 //! While no subscriber enables the debug level, this costs one load of a static and one comparison.
 
+use kafka_troupe_proto::TopicPartition;
 use tracing::{Span, field};
 
 use super::messaging;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later, Traced};
 use crate::actors::stream_queue::delivery::handler::Call;
+use crate::data::observed::{self, ObservedCall, Place};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::{Gathered, HandlerResult, Record};
 
@@ -18,6 +20,9 @@ const TARGET: &str = "kafka_troupe::handler";
 pub(crate) trait Spanned {
     /// Creates a span with the topic, partition and offset.
     fn span(&self) -> Span;
+
+    /// Lists the records, for a simulation.
+    fn places(&self) -> Vec<Place>;
 }
 
 impl<T> Spanned for Record<T> {
@@ -37,6 +42,10 @@ impl<T> Spanned for Record<T> {
         messaging::record(&span, self);
         span
     }
+
+    fn places(&self) -> Vec<Place> {
+        vec![Place::of(self)]
+    }
 }
 
 impl<T: 'static> Spanned for RecordBatch<T> {
@@ -53,6 +62,14 @@ impl<T: 'static> Spanned for RecordBatch<T> {
         );
         messaging::batch(&span, self.max_len() as usize, Some(self.topic()), Some(self.partition()));
         span
+    }
+
+    fn places(&self) -> Vec<Place> {
+        // Visiting the records would decode them. The inputs of a simulation have consecutive offsets.
+        let partition = TopicPartition::new(self.topic(), self.partition());
+        let offsets = (self.first_offset()..).take(self.max_len() as usize);
+
+        offsets.map(|offset| Place { partition: partition.clone(), offset }).collect()
     }
 }
 
@@ -73,12 +90,16 @@ impl<T> Spanned for Gathered<T> {
         messaging::batch(&span, self.len(), topic, None);
         span
     }
+
+    fn places(&self) -> Vec<Place> {
+        self.iter().map(Place::of).collect()
+    }
 }
 
-/// Whether a subscriber has enabled these spans.
+/// Whether a subscriber has enabled these spans, or a simulation observes the calls.
 #[inline(always)]
 pub(crate) fn is_wanted() -> bool {
-    tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG)
+    tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG) || observed::is_wanted()
 }
 
 /// Returns the settings that a span needs, if calls are to have one.
@@ -101,13 +122,14 @@ pub(crate) fn call<M: Spanned>(handler: &mut impl Call<M>, message: M, traced: O
 fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
     let span = message.span();
     messaging::operation(&span, &handling.group);
+    let call = ObservedCall::begin(|| message.places());
 
-    match span.in_scope(|| handler.call(message)) {
+    match span.in_scope(|| call.in_scope(|| handler.call(message))) {
         Answer::Now(result) => {
             note(&span, &result);
             Answer::Now(result)
         }
-        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new(Traced { span, later }))),
+        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new(Traced { span, call, later }))),
     }
 }
 

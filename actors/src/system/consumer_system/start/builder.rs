@@ -24,6 +24,7 @@ use crate::actors::zk_session::ClientHolder;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::base::platform;
+use crate::base::random;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::ClusterClient;
@@ -295,6 +296,14 @@ impl Builder {
         self
     }
 
+    /// Makes the actors and handlers of an [in-memory](Self::in_memory) member tasks of `process`.
+    #[cfg(feature = "testkit")]
+    #[doc(hidden)]
+    pub fn in_process(mut self, process: crate::base::process::MemoryProcess) -> Self {
+        self.ports.process = Some(process);
+        self
+    }
+
     /// Starts the member and waits until it is registered in its group. Call it under `#[actix::main]` or
     /// `#[tokio::main]`; either way, each handler runs on a thread of its own.
     ///
@@ -459,7 +468,8 @@ impl Builder {
         };
         self.pending.0.get_or_init(|| handle.clone());
 
-        unstarted.start(&arbiters.control, |_| ConsumerSystem::new(parts, stop_guard));
+        let start = || unstarted.start(&arbiters.control, |_| ConsumerSystem::new(parts, stop_guard));
+        handle.ports.in_process(start);
         StartGuard::begin(handle, self.parent).await
     }
 
@@ -514,7 +524,8 @@ impl Builder {
         }
 
         let arbiter = self.ports.arbiter_for("rebalance closures".to_owned(), system, life)?;
-        self.listener = Some(RebalanceListener::of_closures(closures, &arbiter, self.config.drain_timeout));
+        let start = || RebalanceListener::of_closures(closures, &arbiter, self.config.drain_timeout);
+        self.listener = Some(self.ports.in_process(start));
         Ok(())
     }
 
@@ -628,8 +639,6 @@ fn consumer_id(config: &ConsumerConfig) -> ConsumerId {
     let host = platform::host_name();
     // the real clock, even in tests that pause time, so that ids stay unique
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    // `RandomState` is seeded by the operating system
-    let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), millis);
 
-    ConsumerId::generate(group, &host, u64::try_from(millis).unwrap_or_default(), random)
+    ConsumerId::generate(group, &host, u64::try_from(millis).unwrap_or_default(), random::unique())
 }

@@ -24,6 +24,9 @@ pub(crate) struct Ports {
     pub(crate) threads: Threads,
     /// `None` if each handler's thread has a runtime of its own.
     pub(super) stream_runtime: Option<StreamRuntime>,
+    /// The simulated process that the member's tasks belong to, if any.
+    #[cfg(feature = "testkit")]
+    pub(crate) process: Option<crate::base::process::MemoryProcess>,
 }
 
 impl Default for Ports {
@@ -33,11 +36,23 @@ impl Default for Ports {
             transport: Transport::default(),
             threads: Threads::default(),
             stream_runtime: None,
+            #[cfg(feature = "testkit")]
+            process: None,
         }
     }
 }
 
 impl Ports {
+    /// Runs `start`, whose actors belong to the member's simulated process if it has one.
+    pub(super) fn in_process<T>(&self, start: impl FnOnce() -> T) -> T {
+        #[cfg(feature = "testkit")]
+        if let Some(process) = &self.process {
+            return process.enter(start);
+        }
+
+        start()
+    }
+
     /// An arbiter for code of the application, which `name` describes. Its `System::current()` is `system`.
     pub(super) fn arbiter_for(
         &self,

@@ -8,6 +8,7 @@ use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 
 use crate::actors::offset_committer::Transacting;
+use crate::base::random;
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::brokers::ClusterClient;
@@ -156,10 +157,7 @@ fn transactional_id(config: &ConsumerConfig) -> Arc<str> {
     let prefix = config.transactional_id_prefix.as_deref().unwrap_or_default();
     let instance = match &config.group_instance_id {
         Some(id) => id.clone(),
-        None => {
-            let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ());
-            format!("{random:016x}")
-        }
+        None => format!("{:016x}", random::unique()),
     };
 
     format!("{prefix}{}-{instance}", config.group_id).into()

@@ -28,6 +28,7 @@ use crate::actors::stream_queue::{
 use crate::base::mailbox::Reply;
 use crate::base::supervise::{Inbox, Slot};
 use crate::base::tasks::with_runtime;
+use crate::data::observed::{self, Delivery, Place};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
 use crate::data::record::{ConsumeError, Record};
@@ -126,7 +127,12 @@ impl KafkaStream {
     /// With explicit acknowledgements, opens the records that are about to be returned. The reader then passes them at
     /// once, because the open records keep commits back until the application acknowledges them.
     #[inline]
-    pub(crate) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl FnOnce() -> I) {
+    pub(crate) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl Fn() -> I) {
+        if let Some(reader) = &self.reader {
+            let place = |offset| Place { partition: reader.claim().topic_partition.clone(), offset };
+            observed::report(Delivery::Pull, || offsets().into_iter().map(place).collect());
+        }
+
         if let Some(open) = &mut self.open
             && let Some(reader) = &self.reader
         {
@@ -314,6 +320,10 @@ impl KafkaStream {
         }
         self.commit_tally.add();
 
+        // A simulation learns of each record in `hand_out`.
+        if observed::is_wanted() {
+            return None;
+        }
         reader.next_usual()
     }
 

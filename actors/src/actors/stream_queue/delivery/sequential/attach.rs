@@ -76,6 +76,9 @@ where
 
     fn attach(&self, new_driver: NewDriver) {
         let decoder = Arc::clone(&self.decoder);
+        #[cfg(feature = "testkit")]
+        let new_driver = until_killed::wrap(new_driver);
+
         let spawn = move |ctx: &mut Context<A>| {
             let mut records = Records { driver: Attached::boxed(new_driver()), decoder };
             spawn_in(ctx, move |actor, task| records.poll(actor, task));
@@ -165,6 +168,41 @@ impl Drop for Unattached {
     fn drop(&mut self) {
         if let Some(parts) = self.0.take() {
             parts.queue.do_send(HandlerGone::new(parts.instance, Vec::new()));
+        }
+    }
+}
+
+/// A test's actor can outlast the simulated process of its member. The kill must still drop the running call.
+#[cfg(feature = "testkit")]
+mod until_killed {
+    use futures_util::FutureExt as _;
+    use futures_util::future::LocalBoxFuture;
+
+    use super::{NewDriver, Poll, RecordCallee, RecordDriver, Task};
+    use crate::base::process::MemoryProcess;
+
+    /// Makes the driver end with the current process.
+    pub(super) fn wrap(new_driver: NewDriver) -> NewDriver {
+        let Some(process) = MemoryProcess::current() else { return new_driver };
+
+        Box::new(move || {
+            let killed = async move { process.killed().await }.boxed_local();
+            Box::new(UntilKilled { driver: new_driver(), killed })
+        })
+    }
+
+    struct UntilKilled {
+        driver: Box<dyn RecordDriver>,
+        killed: LocalBoxFuture<'static, ()>,
+    }
+
+    impl RecordDriver for UntilKilled {
+        fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+            if self.killed.poll_unpin(task).is_ready() {
+                return Poll::Ready(());
+            }
+
+            self.driver.poll(callee, task)
         }
     }
 }
