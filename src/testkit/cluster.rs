@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use kafka_troupe_actors::chaos::Vanish;
-use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper, StoredRecord};
+use kafka_troupe_actors::chaos::{Vanish, kill_process};
+use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryProcess, MemoryZooKeeper, StoredRecord};
 use kafka_troupe_actors::{ConnectOptions, Transport};
 use kafka_troupe_proto::config::{ConsumerConfig, ConsumerConfigBuilder, ProducerConfig, ServerAddress};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use kafka_troupe_proto::{Partitioner, TopicPartition};
+use tokio::sync::oneshot;
 
 use super::TestGroup;
 use super::record::TestRecord;
@@ -115,18 +116,79 @@ impl TestCluster {
     /// The first member of a share group gives the group its `auto.offset.reset` and `isolation.level`, unless the test
     /// has set them on the group.
     pub fn builder(&self, mut config: ConsumerConfig) -> Builder {
+        let name = self.name_member(&mut config);
+
+        // a member or a table that a process starts belongs to that process
+        let process = MemoryProcess::current().unwrap_or_else(|| MemoryProcess::new(&name));
+        self.builder_in(config, process)
+    }
+
+    /// Runs `start` in a new simulated process, with a builder as from [`builder`](Self::builder), and returns its result.
+    ///
+    /// [`kill`](Self::kill) then also ends the actors that `start` starts and its tasks of `actix::spawn`. Use this for
+    /// `send_to`, whose calls run in your own actor, and for a loop that pulls records.
+    ///
+    /// ```
+    /// use futures_util::StreamExt as _;
+    /// use kafka_troupe::Subscription;
+    /// use kafka_troupe::testkit::{self, TestCluster};
+    ///
+    /// testkit::run(async {
+    ///     let cluster = TestCluster::without_zookeeper(1).topic("orders", 1);
+    ///     let config = cluster.config("billing").build().unwrap();
+    ///
+    ///     let member = cluster.start_process(config, async |builder| {
+    ///         let member = builder.subscription(Subscription::topic("orders").pull()).start().await.unwrap();
+    ///         let mut orders = member.streams("orders").remove(0);
+    ///         actix::spawn(async move {
+    ///             while let Some(Ok(order)) = orders.next().await {
+    ///                 println!("{}", order.text());
+    ///             }
+    ///         });
+    ///         member
+    ///     });
+    ///
+    ///     cluster.kill(&member.await).await; // also ends the loop
+    /// });
+    /// ```
+    ///
+    /// # Panics
+    /// Panics if `start` panics, or if its process is killed before it returns.
+    pub async fn start_process<T: 'static>(
+        &self,
+        mut config: ConsumerConfig,
+        start: impl AsyncFnOnce(Builder) -> T + 'static,
+    ) -> T {
+        let process = MemoryProcess::new(&self.name_member(&mut config));
+        let builder = self.builder_in(config, process.clone());
+
+        let (sender, result) = oneshot::channel();
+        process.spawn(Box::pin(async move {
+            // the test may have stopped waiting
+            let _ = sender.send(start(builder).await);
+        }));
+
+        result.await.expect("the closure of start_process has panicked, or its process was killed")
+    }
+
+    /// Gives a member a `consumer.id` if it has none, and returns that id.
+    pub(super) fn name_member(&self, config: &mut ConsumerConfig) -> String {
+        let number = self.servers.members.fetch_add(1, Relaxed) + 1;
+        config.consumer_id.get_or_insert_with(|| format!("member-{number}")).clone()
+    }
+
+    /// Returns a builder for a member of `process`. The configuration must have a `consumer.id`.
+    pub(super) fn builder_in(&self, mut config: ConsumerConfig, process: MemoryProcess) -> Builder {
         replace_servers(&mut config);
         #[cfg(feature = "share")]
         if config.coordination == kafka_troupe_proto::config::Coordination::Share {
             self.brokers().prepare_share_group(&config);
         }
-        let number = self.servers.members.fetch_add(1, Relaxed) + 1;
-        let id = config.consumer_id.get_or_insert_with(|| format!("member-{number}")).clone();
-        let group = if config.has_group() { &config.group_id } else { "none" };
-        let brokers = self.brokers().for_process(&format!("{group}_{id}"));
-        ConsumerSystem::builder(config)
-            .connector(Arc::new(self.servers.zookeeper.connector(&id)))
-            .in_memory(brokers)
+
+        let connector = self.servers.zookeeper.connector(config.consumer_id.as_deref().unwrap_or_default());
+        let brokers = self.brokers().for_process(&name_at_brokers(&config));
+
+        ConsumerSystem::builder(config).connector(Arc::new(connector)).in_memory(brokers).in_process(process)
     }
 
     /// Makes a table read from this cluster instead of the servers in its configuration.
@@ -180,14 +242,22 @@ impl TestCluster {
     #[track_caller]
     pub fn produce(&self, topic: &str, record: impl Into<TestRecord>) -> (i32, i64) {
         let record = record.into();
-        let count = self.partitions(topic).len();
-        let partition = record.partition.unwrap_or_else(|| self.choose(topic, &record, count) as i32);
+        let partition = self.partition_for(topic, &record);
 
         let key = TopicPartition::new(topic, partition);
-        match record.with_fields(|fields| self.servers.brokers.append_record(&key, fields)) {
-            Some(offset) => (partition, offset),
-            None => panic!("topic {topic} has no partition {partition}: use one in 0..{count}"),
-        }
+        let offset = record.with_fields(|fields| self.servers.brokers.append_record(&key, fields));
+        (partition, offset.expect("the partition exists"))
+    }
+
+    /// The partition that a record goes to. A record without a key or a partition takes the next turn.
+    #[track_caller]
+    pub(super) fn partition_for(&self, topic: &str, record: &TestRecord) -> i32 {
+        let count = self.partitions(topic).len();
+        let partition = record.partition.unwrap_or_else(|| self.choose(topic, record, count) as i32);
+
+        let exists = usize::try_from(partition).is_ok_and(|number| number < count);
+        assert!(exists, "topic {topic} has no partition {partition}: use one in 0..{count}");
+        partition
     }
 
     fn choose(&self, topic: &str, record: &TestRecord, partitions: usize) -> usize {
@@ -273,6 +343,12 @@ impl TestCluster {
     /// Stops a member as `kill -9` does: it neither commits nor leaves. Other members take over its partitions once its
     /// session has timed out.
     ///
+    /// The running calls of its handlers and rebalance closures are dropped where they wait, and so are the actors and the
+    /// tasks of `actix::spawn` that they have started. Members that were [added](ConsumerHandle::subscribe) to it end too.
+    ///
+    /// Unlike after a real kill, destructors and `Actor::stopped` still run, and so do the tasks of `tokio::spawn`. So do
+    /// the test's own actors and loops, unless [`start_process`](Self::start_process) has started them.
+    ///
     /// # Panics
     /// Panics if the member has shut down.
     #[track_caller]
@@ -284,8 +360,12 @@ impl TestCluster {
             {
                 self.zookeeper().abandon(node.stat.ephemeral_owner);
             }
-            // the member may terminate before it responds
-            let _ = member.address().send(Vanish).await;
+
+            match kill_process(member) {
+                Some(process) => process.ended().await,
+                // The builder is not this cluster's. The member may terminate before it responds.
+                None => _ = member.address().send(Vanish).await,
+            }
             self.brokers().vanish(&status.consumer_id);
         }
     }
@@ -315,6 +395,12 @@ impl TestCluster {
             None => panic!("there is no topic {topic}: create it first"),
         }
     }
+}
+
+/// The name under which the brokers know the connections of a member that has a `consumer.id`.
+pub(super) fn name_at_brokers(config: &ConsumerConfig) -> String {
+    let group = if config.has_group() { &config.group_id } else { "none" };
+    format!("{group}_{}", config.consumer_id.as_deref().unwrap_or_default())
 }
 
 /// Points a configuration at the servers in memory.

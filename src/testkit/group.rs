@@ -150,7 +150,7 @@ impl TestGroup {
     /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
     #[track_caller]
     pub fn until_handled(&self, topic: &str) -> impl Future<Output = ()> + use<> {
-        self.until(topic, |it| it.lag() == 0 && !it.has_unstored_output)
+        self.until(topic, Position::is_handled)
     }
 
     /// Waits until every partition of a topic is committed up to its end.
@@ -159,7 +159,7 @@ impl TestGroup {
     /// Panics if the topic does not exist, or after five minutes of the paused clock, listing the pending partitions.
     #[track_caller]
     pub fn until_committed(&self, topic: &str) -> impl Future<Output = ()> + use<> {
-        self.until(topic, |it| it.start == it.end || it.committed >= Some(it.end))
+        self.until(topic, Position::is_committed)
     }
 
     #[track_caller]
@@ -180,7 +180,7 @@ impl TestGroup {
     }
 
     #[track_caller]
-    fn positions(&self, topic: &str) -> Vec<Position> {
+    pub(super) fn positions(&self, topic: &str) -> Vec<Position> {
         let brokers = self.cluster.brokers();
         #[cfg(feature = "share")]
         if brokers.is_share_group(&self.name) {
@@ -238,20 +238,20 @@ impl TestGroup {
 }
 
 /// A group's progress in one partition.
-struct Position {
-    partition: TopicPartition,
+pub(super) struct Position {
+    pub(super) partition: TopicPartition,
     /// The log holds the offsets `start..end`.
     start: i64,
     end: i64,
     /// The offset up to which the owner has acknowledged.
-    handled: Option<i64>,
-    committed: Option<i64>,
+    pub(super) handled: Option<i64>,
+    pub(super) committed: Option<i64>,
     /// The lag of a share group, which settles records in any order.
     unsettled: Option<i64>,
     thread: Option<String>,
     has_unstored_output: bool,
     /// The time until the next record of a retry topic is due.
-    due_in: Option<Duration>,
+    pub(super) due_in: Option<Duration>,
     /// Why the owner delivers no records.
     halted: Vec<String>,
 }
@@ -280,7 +280,15 @@ impl Position {
         self.unsettled.unwrap_or((self.end - from.max(self.start)).max(0))
     }
 
-    fn describe(&self) -> String {
+    pub(super) fn is_handled(&self) -> bool {
+        self.lag() == 0 && !self.has_unstored_output
+    }
+
+    pub(super) fn is_committed(&self) -> bool {
+        self.start == self.end || self.committed >= Some(self.end)
+    }
+
+    pub(super) fn describe(&self) -> String {
         let offset =
             |offset: Option<i64>| offset.map_or("nothing".to_owned(), |offset| format!("up to {offset}"));
         format!(

@@ -50,6 +50,16 @@ impl TestRecord {
         self
     }
 
+    /// Returns the value as text, with invalid UTF-8 replaced. A tombstone gives an empty string.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(self.value.as_deref().unwrap_or_default()).into_owned()
+    }
+
+    /// Returns the key as text, with invalid UTF-8 replaced, or `None` if the record has no key.
+    pub fn key_text(&self) -> Option<String> {
+        self.key.as_deref().map(|key| String::from_utf8_lossy(key).into_owned())
+    }
+
     /// Returns the [`Record`] that a handler would receive at `offset` of `topic`, in partition 0 unless one is set. It needs
     /// no cluster and no runtime. No member has delivered it, so it is never fenced, and `Output::emit` refuses it.
     ///

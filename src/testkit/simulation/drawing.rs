@@ -1,0 +1,138 @@
+//! Draws the faults of a story.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::chance::{Chance, hash_of};
+use super::fault::{AnyFault, Fault};
+use super::story::{AimedFault, PlannedFault, Side, Target, TimedFault};
+
+/// The most faults of a story. Few faults leave each its full consequences, and shrink quickly.
+const MOST_FAULTS: usize = 4;
+/// Choices lie below this number, to keep the line of a story short.
+const CHOICES: u64 = 10_000;
+
+/// What a story can draw from.
+pub(super) struct Menu<'a> {
+    /// The faults that are enabled, and apply to the test's members.
+    pub(super) faults: Vec<AnyFault>,
+    pub(super) targets: &'a [Target],
+    /// Timed faults begin within this time.
+    pub(super) duration: Duration,
+}
+
+/// A fault that occurs again and again.
+#[derive(Clone, Debug)]
+pub(super) struct Recurring {
+    pub(super) fault: AnyFault,
+    pub(super) mean_gap: Duration,
+}
+
+/// Draws a few faults.
+pub(super) fn draw(seed: u64, menu: &Menu<'_>) -> Vec<PlannedFault> {
+    let chance = Chance::new(seed, hash_of(0, "faults"));
+
+    // With fewer kinds in a story, two faults of one kind meet more often.
+    let possible: Vec<_> = menu.faults.iter().filter(|fault| is_possible(fault, menu.targets)).collect();
+    let mut kinds: Vec<_> = possible.iter().copied().filter(|_| chance.once_in(2)).collect();
+    if kinds.is_empty() {
+        kinds = possible;
+    }
+
+    let weighted: Vec<_> = kinds.into_iter().flat_map(|fault| vec![fault; weight(fault)]).collect();
+
+    let mut faults = Vec::new();
+    for _ in 0..chance.draw(|rng| rng.usize(1..=MOST_FAULTS)) {
+        let Some(fault) = chance.one_of(&weighted) else { break };
+
+        let planned = match aim(fault, menu.targets, &faults, &chance) {
+            Some(aimed) => PlannedFault::Aimed(aimed),
+            None => timed(fault, chance.millis(0, millis(menu.duration)), &chance),
+        };
+        faults.push(planned);
+    }
+
+    faults
+}
+
+/// Draws the occurrences of recurring faults. Each fault has its own random numbers, so adding one moves no other.
+pub(super) fn draw_recurring(seed: u64, recurring: &[Recurring], duration: Duration) -> Vec<PlannedFault> {
+    let mut faults = Vec::new();
+    for Recurring { fault, mean_gap } in recurring {
+        let chance = Chance::new(seed, hash_of(0, fault.name()));
+        let gap = || chance.millis(1, (2 * millis(*mean_gap)).max(1));
+
+        let mut at = gap();
+        while at < duration {
+            faults.push(timed(fault, at, &chance));
+            at += gap();
+        }
+    }
+
+    faults
+}
+
+fn is_possible(fault: &AnyFault, targets: &[Target]) -> bool {
+    match fault {
+        AnyFault::BuiltIn(fault) if fault.needs_effect() => {
+            targets.iter().any(|target| can_hit(*fault, target))
+        }
+        _ => true,
+    }
+}
+
+fn can_hit(fault: Fault, target: &Target) -> bool {
+    !(fault == Fault::LateEffect && target.is_blocking)
+}
+
+/// Favours the faults that expose most mistakes of an application. The others mostly test Troupe.
+fn weight(fault: &AnyFault) -> usize {
+    match fault {
+        AnyFault::BuiltIn(Fault::Kill) => 4,
+        AnyFault::BuiltIn(fault) if fault.needs_effect() => 2,
+        AnyFault::Own(_) => 2,
+        AnyFault::BuiltIn(_) => 1,
+    }
+}
+
+fn timed(fault: &AnyFault, at: Duration, chance: &Chance) -> PlannedFault {
+    let choice = chance.draw(|rng| rng.u64(..CHOICES));
+    PlannedFault::Timed(TimedFault { fault: fault.clone(), at, choice })
+}
+
+/// Aims a fault at an effect, or returns `None` if it is to be timed.
+fn aim(
+    fault: &AnyFault,
+    targets: &[Target],
+    earlier: &[PlannedFault],
+    chance: &Chance,
+) -> Option<AimedFault> {
+    let AnyFault::BuiltIn(fault) = *fault else { return None };
+    if !fault.needs_effect() && chance.once_in(3) {
+        return None;
+    }
+    let side = chance.one_of(Side::of(fault))?;
+
+    // The name is drawn first. Otherwise one "flush" among a hundred "insert"s would hardly ever be hit.
+    let mut targets: Vec<_> = targets.iter().filter(|target| can_hit(fault, target)).collect();
+    let names: BTreeSet<_> = targets.iter().map(|target| &target.effect.name).collect();
+    let name = chance.one_of(&Vec::from_iter(names))?;
+    targets.retain(|target| target.effect.name == *name);
+
+    let mut effect = chance.one_of(&targets)?.effect.clone();
+
+    // A run without faults has no repeats, so this is the only way to hit the repeat that an earlier fault causes.
+    if let Some(PlannedFault::Aimed(previous)) = earlier.last()
+        && previous.effect.name == effect.name
+        && chance.once_in(4)
+    {
+        effect = previous.effect.clone();
+        effect.ordinal += 1;
+    }
+
+    Some(AimedFault { fault, side, effect })
+}
+
+fn millis(duration: Duration) -> u64 {
+    duration.as_millis() as u64
+}

@@ -1,0 +1,116 @@
+//! The kinds of fault.
+
+/// A kind of fault that a [`Simulation`](super::Simulation) injects. Each story has a few of those that apply to its members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Fault {
+    /// A further member joins the group.
+    Join,
+    /// A member shuts down cleanly, and another process replaces it.
+    Leave,
+    /// A process is killed, also just before or after an effect, and another replaces it.
+    Kill,
+    /// A member reaches neither the brokers nor ZooKeeper for up to 90 s. Its effects still work.
+    Isolation,
+    /// The coordinator aborts the open transactions of `troupe.exactly.once`.
+    AbortedTransaction,
+    /// A commit is stored, but its response is lost.
+    LostCommitResponse,
+    /// A broker is down for up to 10 s, and its partitions move to the others.
+    BrokerOutage,
+    /// The group coordinator moves, and needs up to 5 s to load its groups.
+    CoordinatorMove,
+    /// An effect fails without being applied.
+    FailedEffect,
+    /// An effect is applied, but its caller gets an error.
+    LostEffectResponse,
+    /// An effect takes up to 40 s. It is applied even if its caller has timed out or was killed by then.
+    LateEffect,
+    /// A member is isolated while an effect is on its way. That effect is applied after the member's successor has
+    /// applied its own.
+    Zombie,
+    /// An unclean leader election deletes the newest records of an input partition. This fault needs
+    /// [`Simulation::with`](super::Simulation::with), because no application can prevent that loss.
+    Truncation,
+    /// Retention deletes the oldest records of an input partition, handled or not. This fault needs
+    /// [`Simulation::with`](super::Simulation::with).
+    Retention,
+}
+
+impl Fault {
+    pub(super) const ALL: [Self; 14] = [
+        Self::Join,
+        Self::Leave,
+        Self::Kill,
+        Self::Isolation,
+        Self::AbortedTransaction,
+        Self::LostCommitResponse,
+        Self::BrokerOutage,
+        Self::CoordinatorMove,
+        Self::FailedEffect,
+        Self::LostEffectResponse,
+        Self::LateEffect,
+        Self::Zombie,
+        Self::Truncation,
+        Self::Retention,
+    ];
+
+    pub(super) fn is_default(self) -> bool {
+        !matches!(self, Self::Truncation | Self::Retention)
+    }
+
+    /// Whether the fault exists only at an effect.
+    pub(super) fn needs_effect(self) -> bool {
+        matches!(self, Self::FailedEffect | Self::LostEffectResponse | Self::LateEffect | Self::Zombie)
+    }
+
+    /// The fault's name in reports, and in the line that replays a story. A name never changes.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Join => "join",
+            Self::Leave => "leave",
+            Self::Kill => "kill",
+            Self::Isolation => "isolation",
+            Self::AbortedTransaction => "aborted-transaction",
+            Self::LostCommitResponse => "lost-commit-response",
+            Self::BrokerOutage => "broker-outage",
+            Self::CoordinatorMove => "coordinator-move",
+            Self::FailedEffect => "failed-effect",
+            Self::LostEffectResponse => "lost-effect-response",
+            Self::LateEffect => "late-effect",
+            Self::Zombie => "zombie",
+            Self::Truncation => "truncation",
+            Self::Retention => "retention",
+        }
+    }
+}
+
+/// A built-in fault, or one that the test has added with `Run::fault`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AnyFault {
+    /// A fault of the testkit.
+    BuiltIn(Fault),
+    /// The test's fault with this name.
+    Own(String),
+}
+
+impl AnyFault {
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::BuiltIn(fault) => fault.name(),
+            Self::Own(name) => name,
+        }
+    }
+}
+
+impl From<Fault> for AnyFault {
+    fn from(fault: Fault) -> Self {
+        Self::BuiltIn(fault)
+    }
+}
+
+impl From<&str> for AnyFault {
+    fn from(name: &str) -> Self {
+        Self::Own(name.to_owned())
+    }
+}

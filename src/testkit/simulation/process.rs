@@ -1,0 +1,197 @@
+//! The handle through which an application's calls leave its simulated process.
+
+use std::cell::RefCell;
+use std::future::pending;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, SystemTime};
+
+use tokio::time::sleep;
+
+use super::chance::hash_of;
+use super::effects::{Caller, Calling, EffectError, Effects, Response};
+use super::trace::Trace;
+
+/// The time at which the testkit's clock starts, since the Unix epoch.
+const CLOCK_START: Duration = Duration::from_secs(1);
+
+/// One process of the application in a [`Simulation`](super::Simulation). Clones refer to the same process.
+///
+/// An *effect* is a call that leaves the process, such as a write to a database or a request to a service. Let your fake
+/// make each such call through [`effect`](Self::effect), so that the simulation can aim its faults at it:
+///
+/// ```
+/// use std::sync::{Arc, Mutex};
+/// use kafka_troupe::testkit::{EffectError, Process};
+///
+/// struct FakeLedger {
+///     /// Shared by all processes of a story, like a real database.
+///     bookings: Arc<Mutex<Vec<u64>>>,
+///     process: Process,
+/// }
+///
+/// impl FakeLedger {
+///     async fn book(&self, cents: u64) -> Result<(), EffectError> {
+///         let bookings = Arc::clone(&self.bookings);
+///         self.process.effect("book", move || bookings.lock().unwrap().push(cents)).await
+///     }
+/// }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Process(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    caller: Caller,
+    trace: Trace,
+    seed: u64,
+    numbers_drawn: AtomicU64,
+}
+
+thread_local! {
+    /// Handlers must be `Send` and a run is not, so a process finds the effects of its run here.
+    static EFFECTS: RefCell<Weak<Effects>> = const { RefCell::new(Weak::new()) };
+}
+
+fn effects() -> Rc<Effects> {
+    let effects = EFFECTS.with_borrow(Weak::upgrade);
+    effects.expect(
+        "an effect must begin on the thread of its story; in a simulation, call it without spawn_blocking",
+    )
+}
+
+impl Process {
+    pub(super) fn new(caller: Caller, effects: &Rc<Effects>) -> Self {
+        EFFECTS.set(Rc::downgrade(effects));
+
+        let stage = effects.stage();
+        let seed = hash_of(stage.seed, &caller.host.name);
+        Self(Arc::new(Shared { caller, trace: stage.trace.clone(), seed, numbers_drawn: 0.into() }))
+    }
+
+    pub(super) fn caller(&self) -> &Caller {
+        &self.0.caller
+    }
+
+    /// Returns the name of the process in the story, such as `member-2`. No other process of the story has that name.
+    pub fn name(&self) -> &str {
+        &self.0.caller.host.name
+    }
+
+    /// Makes a call that leaves the process. `apply` runs in one step, like a statement or a whole transaction.
+    ///
+    /// The call and its response each take a few milliseconds. A story may kill the process before or after `apply`, or
+    /// run `apply` much later. In a killed process the call is not made, and this future never completes.
+    ///
+    /// `name` appears in the story. Give each kind of call its own, because faults are spread evenly over the names.
+    ///
+    /// # Errors
+    /// Fails if the story says so. `apply` may or may not have run then.
+    ///
+    /// # Panics
+    /// Panics on any thread other than the story's, as in `spawn_blocking`.
+    pub async fn effect<T: 'static>(
+        &self,
+        name: &str,
+        apply: impl FnOnce() -> T + 'static,
+    ) -> Result<T, EffectError> {
+        self.cross_network(name).await;
+
+        let response = effects().perform(self.caller(), name, Calling::Awaits, apply);
+        let result = match response {
+            Response::Value(value) => Ok(value),
+            Response::Error => Err(EffectError::new(name)),
+            Response::Later(response) => response.await.map_err(|_| EffectError::new(name)),
+            Response::Never => pending().await,
+        };
+
+        self.cross_network(name).await;
+        result
+    }
+
+    /// Like [`effect`](Self::effect), for a handler that does not await. The call takes no simulated time.
+    ///
+    /// Code that does not await cannot be interrupted. So after a kill it continues to its end, while all its effects fail
+    /// without being applied, and nothing that it does reaches the brokers.
+    ///
+    /// # Errors
+    /// Fails if the story says so, or if the process has been killed. `apply` may or may not have run then.
+    ///
+    /// # Panics
+    /// Panics on any thread other than the story's, as in `spawn_blocking`.
+    pub fn blocking_effect<T: 'static>(
+        &self,
+        name: &str,
+        apply: impl FnOnce() -> T + 'static,
+    ) -> Result<T, EffectError> {
+        if self.is_killed() {
+            return Err(EffectError::new(name));
+        }
+
+        match effects().perform(self.caller(), name, Calling::Blocks, apply) {
+            Response::Value(value) => Ok(value),
+            Response::Error | Response::Later(_) | Response::Never => Err(EffectError::new(name)),
+        }
+    }
+
+    /// Like [`effect`](Self::effect), for a call to a real server such as a database.
+    ///
+    /// `call` runs on a second runtime, which has sockets and a real clock, while the whole story waits. It must therefore be
+    /// a whole transaction: a lock that it keeps would block the next call forever. Create its connection pool with
+    /// [`Run::outside`](super::Run::outside).
+    ///
+    /// # Errors
+    /// Fails if the story says so. `call` may or may not have run then.
+    ///
+    /// # Panics
+    /// Panics if `call` panics, or exceeds the [real time limit](super::Simulation::real_time_limit).
+    pub async fn outside<T: Send + 'static>(
+        &self,
+        name: &str,
+        call: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, EffectError> {
+        self.effect(name, move || effects().outside().block_on(call)).await
+    }
+
+    /// Returns the simulated time. Use it instead of `SystemTime::now`, which differs between the runs of a story.
+    pub fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + CLOCK_START + self.0.trace.elapsed()
+    }
+
+    /// Returns a random number. Each process has its own sequence, which is the same in each run of a story.
+    pub fn random(&self) -> u64 {
+        let drawn = self.0.numbers_drawn.fetch_add(1, Relaxed);
+        hash_of(self.0.seed.wrapping_add(drawn), "random")
+    }
+
+    /// Kills the process, as a record does that exhausts its memory. Another process replaces it.
+    #[doc(hidden)]
+    pub fn kill(&self) {
+        effects().kill(self.caller(), format!("{} is killed.", self.name()));
+    }
+
+    /// Whether the process has been killed, or has ended.
+    #[doc(hidden)]
+    pub fn is_killed(&self) -> bool {
+        self.caller().tasks.is_killed()
+    }
+
+    /// The name under which the brokers know the process, which is its member's consumer id.
+    #[doc(hidden)]
+    pub fn name_at_brokers(&self) -> &str {
+        &self.caller().host.at_brokers
+    }
+
+    /// Waits for a call or its response to arrive, which never happens in a killed process.
+    async fn cross_network(&self, name: &str) {
+        if !self.is_killed() {
+            let latency = effects().latency(name);
+            sleep(latency).await;
+        }
+
+        if self.is_killed() {
+            pending::<()>().await;
+        }
+    }
+}

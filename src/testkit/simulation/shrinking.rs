@@ -1,0 +1,172 @@
+//! Removes faults, inputs and members from a story for as long as it fails in the same way.
+
+use std::collections::BTreeSet;
+
+use super::story::{InputNumber, PlannedFault, Story};
+
+/// A story that is as small as the search could make it.
+pub(super) struct Shrunk {
+    pub(super) story: Story,
+    /// The test fails without any fault if inputs are removed, so the story has kept them all.
+    pub(super) needs_all_inputs: bool,
+}
+
+/// Shrinks a failing story. The result is the story itself, or one for which `fails` has returned `true`.
+pub(super) fn shrink(story: &Story, mut fails: impl FnMut(&Story) -> bool) -> Shrunk {
+    let mut search = Search { story: story.clone(), fails: &mut fails };
+    search.remove_faults();
+    let with_all_inputs = search.story.clone();
+
+    loop {
+        let before = search.story.clone();
+
+        search.keep_only_aimed_inputs();
+        search.remove_inputs();
+        search.remove_members();
+        search.remove_faults();
+
+        if search.story == before {
+            break;
+        }
+    }
+
+    // `assert_eq!(total, 820)` fails for any story with fewer inputs. Such a story would hide the fault that matters.
+    let needs_all_inputs = search.story.faults.is_empty() && !with_all_inputs.faults.is_empty();
+    let story = if needs_all_inputs { with_all_inputs } else { search.story };
+
+    Shrunk { story, needs_all_inputs }
+}
+
+struct Search<'a> {
+    /// The smallest failing story so far.
+    story: Story,
+    fails: &'a mut dyn FnMut(&Story) -> bool,
+}
+
+impl Search<'_> {
+    /// Continues with `candidate` if that fails too, and returns whether it does.
+    fn try_story(&mut self, candidate: Story) -> bool {
+        let is_better = candidate != self.story && (self.fails)(&candidate);
+        if is_better {
+            self.story = candidate;
+        }
+        is_better
+    }
+
+    fn remove_faults(&mut self) {
+        let faults = self.story.faults.clone();
+        remove_chunks(faults, |kept| self.try_story(Story { faults: kept.to_vec(), ..self.story.clone() }));
+    }
+
+    fn remove_inputs(&mut self) {
+        let inputs = self.story.inputs.iter().copied().collect();
+        remove_chunks(inputs, |kept| self.try_inputs(kept.iter().copied().collect()));
+    }
+
+    /// Often only these inputs matter, and one run then saves a dozen.
+    fn keep_only_aimed_inputs(&mut self) {
+        let aimed_input = |fault: &PlannedFault| match fault {
+            PlannedFault::Aimed(aimed) => aimed.effect.input,
+            PlannedFault::Timed(_) => None,
+        };
+
+        let aimed = self.story.faults.iter().filter_map(aimed_input);
+        self.try_inputs(aimed.filter(|number| self.story.inputs.contains(number)).collect());
+    }
+
+    fn try_inputs(&mut self, inputs: BTreeSet<InputNumber>) -> bool {
+        if inputs.is_empty() {
+            return false;
+        }
+
+        let candidate = Story { inputs, ..self.story.clone() };
+        if self.try_story(candidate.clone()) {
+            return true;
+        }
+
+        // An effect without an input is known only by its ordinal, and fewer inputs may cause fewer such effects.
+        let mut earlier = candidate.clone();
+        for fault in &mut earlier.faults {
+            if let PlannedFault::Aimed(aimed) = fault
+                && aimed.effect.input.is_none()
+            {
+                aimed.effect.ordinal = 1;
+            }
+        }
+        earlier != candidate && self.try_story(earlier)
+    }
+
+    fn remove_members(&mut self) {
+        for members in 1..self.story.members {
+            if self.try_story(Story { members, ..self.story.clone() }) {
+                return;
+            }
+        }
+    }
+}
+
+/// Tries to remove all items, then halves, quarters and so on. `still_fails` gets the items that would remain.
+fn remove_chunks<T: Clone>(mut items: Vec<T>, mut still_fails: impl FnMut(&[T]) -> bool) {
+    let mut size = items.len();
+
+    while size > 0 {
+        let mut start = 0;
+        while start < items.len() {
+            let end = items.len().min(start + size);
+            let remaining = [&items[..start], &items[end..]].concat();
+
+            if still_fails(&remaining) {
+                items = remaining;
+            } else {
+                start = end;
+            }
+        }
+
+        size = if size == 1 { 0 } else { size.min(items.len()).div_ceil(2) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LARGE: &str =
+        "v1 seed=1 members=3 inputs=1-40 join/at/5/1 kill/after/add/7/1 leave/at/9/2 kill/before/flush/-/6";
+
+    fn shrunk(fails: impl Fn(&Story) -> bool) -> Shrunk {
+        shrink(&LARGE.parse().unwrap(), fails)
+    }
+
+    fn has(story: &Story, fault: &str) -> bool {
+        story.faults.iter().any(|planned| planned.to_string().starts_with(fault))
+    }
+
+    #[test]
+    fn only_the_faults_inputs_and_members_that_matter_remain() {
+        let result = shrunk(|story| {
+            has(story, "kill/after") && story.inputs.is_superset(&[7, 31].into()) && story.members >= 2
+        });
+
+        assert_eq!(result.story.to_string(), "v1 seed=1 members=2 inputs=7,31 kill/after/add/7/1");
+        assert!(!result.needs_all_inputs);
+    }
+
+    #[test]
+    fn a_fault_at_an_effect_without_an_input_moves_forward_as_inputs_go() {
+        // each input causes one flush
+        let result = shrunk(|story| {
+            (1..=story.inputs.len()).any(|ordinal| has(story, &format!("kill/before/flush/-/{ordinal}")))
+        });
+
+        assert_eq!(result.story.inputs.len(), 1);
+        assert!(has(&result.story, "kill/before/flush/-/1"));
+    }
+
+    #[test]
+    fn a_test_that_expects_all_inputs_keeps_them_and_its_fault() {
+        let result = shrunk(|story| story.inputs.len() < 40 || has(story, "leave"));
+
+        assert_eq!(result.story.to_string(), "v1 seed=1 members=3 inputs=1-40 leave/at/9/2");
+        assert!(result.needs_all_inputs);
+    }
+}

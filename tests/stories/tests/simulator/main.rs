@@ -1,0 +1,3 @@
+//! The simulation itself: what it finds, what it reports, and where it runs.
+
+mod mistakes;
