@@ -58,7 +58,7 @@
 //! | Read and write Avro with a schema registry | [Avro](guide::avro) | The module `avro` |
 //! | Set properties, TLS and SASL | [Configuration](guide::configuration), [Security](guide::security) | [`config`] |
 //! | Deploy and monitor | [Deployment](guide::deployment), [Operations](guide::operations) | [`status`], and the modules `web` and `metrics` |
-//! | Test without a broker | [Testing](guide::testing) | The module `testkit` |
+//! | Test without a broker, and under crashes | [Testing](guide::testing) | The module `testkit` |
 //! | Run beside Scala members, or move a group | [ZooKeeper groups](guide::zookeeper_groups), [Migration](guide::migration) | [`config::Coordination`] |
 //! | Manage topics and groups | [Tools](guide::tools) | [`admin`] |
 //!
@@ -80,7 +80,7 @@
 //! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
 //! | `axum` | The module `web` for an axum app, without actix-web |
 //! | `cli` | The program `troupe`; in the library only `avro` and `share` |
-//! | `testkit` | The module `testkit`: in-memory servers for your application's tests |
+//! | `testkit` | The module `testkit`: in-memory servers and a simulation of faults, for your application's tests |
 //!
 //! # Design and stability
 //!
@@ -125,8 +125,8 @@ pub use kafka_troupe_actors::consumer_system::{Builder, Job, PendingHandle, Subs
 pub use kafka_troupe_actors::rebalance_listener::AssignedPartitions;
 pub use kafka_troupe_actors::{
     Attach, ConsumerHandle, ConsumerSystem, Flush, Gathered, HandlerError, HandlerResult, Header, MarkError,
-    Offsets, PartitionClaim, Receipt, Record, RecordBatch, ShutdownOutcome, StreamRuntime, Subscription,
-    Table, TableBuilder, TimestampType, on_runtime, on_runtime_cloned,
+    Offsets, PartitionClaim, Receipt, Record, RecordBatch, RecordId, ShutdownOutcome, StreamRuntime,
+    Subscription, Table, TableBuilder, TimestampType, on_runtime, on_runtime_cloned,
 };
 pub use kafka_troupe_proto::config::ConsumerConfig;
 pub use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;

@@ -45,7 +45,7 @@ pub use system::{consumer_system, subscription};
 pub use broker_connection::{ConnectOptions, Transport};
 pub use consumer_system::{ConsumerHandle, ConsumerSystem, Offsets, ShutdownOutcome, StartError};
 pub use data::record::{
-    ConsumeError, Gathered, HandlerError, HandlerResult, Header, MarkError, MarkedError, Record,
+    ConsumeError, Gathered, HandlerError, HandlerResult, Header, MarkError, MarkedError, Record, RecordId,
     TimestampType,
 };
 pub use dead_letters::{DeadLetterError, DeadLetterProblem};

@@ -2,25 +2,7 @@
 //!
 //! Without the feature `testkit` nothing can observe, and every function here compiles to nothing.
 
-use kafka_troupe_proto::TopicPartition;
-
-use crate::data::record::Record;
-
-/// Where a record is stored. For a retry, that is where its original is stored.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
-    /// The record's topic and partition.
-    pub partition: TopicPartition,
-    /// The record's offset.
-    pub offset: i64,
-}
-
-impl Place {
-    pub(crate) fn of<T>(record: &Record<T>) -> Self {
-        let origin = record.origin();
-        Self { partition: TopicPartition::new(&*origin.topic, origin.partition), offset: origin.offset }
-    }
-}
+use crate::data::record::RecordId;
 
 /// How records reach the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,16 +25,16 @@ mod enabled {
     use std::cell::Cell;
     use std::sync::Arc;
 
-    use super::{Delivery, Place};
+    use super::{Delivery, RecordId};
 
-    type Observer = fn(Delivery, &[Place]);
+    type Observer = fn(Delivery, &[RecordId]);
 
     thread_local! {
         static OBSERVER: Cell<Option<Observer>> = const { Cell::new(None) };
     }
 
     tokio::task_local! {
-        static CALL: Arc<[Place]>;
+        static CALL: Arc<[RecordId]>;
     }
 
     /// Calls `observer` for each delivery on this thread from now on. Handlers then leave their fastest path.
@@ -61,7 +43,7 @@ mod enabled {
     }
 
     /// Returns the records of the handler's call that is running, if deliveries are observed.
-    pub fn records_of_call() -> Option<Arc<[Place]>> {
+    pub fn records_of_call() -> Option<Arc<[RecordId]>> {
         CALL.try_with(Arc::clone).ok()
     }
 
@@ -71,23 +53,23 @@ mod enabled {
     }
 
     #[inline(always)]
-    pub(crate) fn report(delivery: Delivery, places: impl FnOnce() -> Vec<Place>) {
+    pub(crate) fn report(delivery: Delivery, ids: impl FnOnce() -> Vec<RecordId>) {
         if let Some(observer) = OBSERVER.get() {
-            observer(delivery, &places());
+            observer(delivery, &ids());
         }
     }
 
     /// The records of one call of a handler, if deliveries are observed.
-    pub(crate) struct ObservedCall(Option<Arc<[Place]>>);
+    pub(crate) struct ObservedCall(Option<Arc<[RecordId]>>);
 
     impl ObservedCall {
         /// Reports the delivery of a call's records.
-        pub(crate) fn begin(places: impl FnOnce() -> Vec<Place>) -> Self {
+        pub(crate) fn begin(ids: impl FnOnce() -> Vec<RecordId>) -> Self {
             let Some(observer) = OBSERVER.get() else { return Self(None) };
 
-            let places: Arc<[Place]> = places().into();
-            observer(Delivery::Call, &places);
-            Self(Some(places))
+            let ids: Arc<[RecordId]> = ids().into();
+            observer(Delivery::Call, &ids);
+            Self(Some(ids))
         }
 
         pub(crate) fn current() -> Self {
@@ -97,7 +79,7 @@ mod enabled {
         /// Runs code of the call.
         pub(crate) fn in_scope<T>(&self, work: impl FnOnce() -> T) -> T {
             match &self.0 {
-                Some(places) => CALL.sync_scope(Arc::clone(places), work),
+                Some(ids) => CALL.sync_scope(Arc::clone(ids), work),
                 None => work(),
             }
         }
@@ -106,7 +88,7 @@ mod enabled {
 
 #[cfg(not(feature = "testkit"))]
 mod disabled {
-    use super::{Delivery, Place};
+    use super::{Delivery, RecordId};
 
     #[inline(always)]
     pub(crate) fn is_wanted() -> bool {
@@ -114,12 +96,12 @@ mod disabled {
     }
 
     #[inline(always)]
-    pub(crate) fn report(_: Delivery, _: impl FnOnce() -> Vec<Place>) {}
+    pub(crate) fn report(_: Delivery, _: impl FnOnce() -> Vec<RecordId>) {}
 
     pub(crate) struct ObservedCall;
 
     impl ObservedCall {
-        pub(crate) fn begin(_: impl FnOnce() -> Vec<Place>) -> Self {
+        pub(crate) fn begin(_: impl FnOnce() -> Vec<RecordId>) -> Self {
             Self
         }
 

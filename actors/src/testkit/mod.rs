@@ -35,7 +35,7 @@ use crate::actors::broker_fetcher::FetchSettings;
 pub use crate::base::process::MemoryProcess;
 use crate::clients::broker_connection::ConnectOptions;
 #[doc(hidden)]
-pub use crate::data::observed::{Delivery, Place, observe, records_of_call};
+pub use crate::data::observed::{Delivery, observe, records_of_call};
 
 /// Returns the latency of the next request or response, and is called once for each. The default latency is zero.
 pub type Pace = Arc<dyn Fn() -> Duration + Send + Sync>;

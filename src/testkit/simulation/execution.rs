@@ -52,7 +52,9 @@ impl Outcome {
 
 /// What the thread of a story tells the one that waits for it.
 enum Progress {
-    Began(Trace),
+    Started(Trace),
+    /// The story has its inputs and faults.
+    Began(Story),
     Ended(Box<Outcome>),
 }
 
@@ -77,14 +79,16 @@ pub(super) fn execute(test: &Test, settings: &Settings, script: &Script) -> Outc
 
 /// Waits for the story's thread, and gives it up if it neither ends nor logs an event.
 fn await_outcome(progress: &Receiver<Progress>, settings: &Settings, script: &Script) -> Outcome {
-    let Ok(Progress::Began(trace)) = progress.recv() else { panic!("the thread of a story did not start") };
+    let Ok(Progress::Started(trace)) = progress.recv() else { panic!("the thread of a story did not start") };
 
     // An outside call that exceeds its own limit has a better explanation.
     let limit = settings.real_time_limit.saturating_mul(2);
 
+    let mut story = story_before_start(script);
     let message = loop {
         let events = trace.len();
         match progress.recv_timeout(limit) {
+            Ok(Progress::Began(begun)) => story = begun,
             Ok(Progress::Ended(outcome)) => return *outcome,
             Err(RecvTimeoutError::Timeout) if trace.len() == events => {
                 break format!(
@@ -98,7 +102,7 @@ fn await_outcome(progress: &Receiver<Progress>, settings: &Settings, script: &Sc
     };
 
     Outcome {
-        story: story_before_start(script),
+        story,
         violation: Some(Violation::new(Cause::Stall, BLOCKED, message)),
         report: Report::default(),
         targets: Vec::new(),
@@ -120,7 +124,7 @@ fn story_before_start(script: &Script) -> Story {
 async fn run_story(test: &Test, settings: Settings, script: Script, progress: &Sender<Progress>) -> Outcome {
     let unbegun = story_before_start(&script);
     let stage = Stage::new(script.seed(), settings);
-    let _ = progress.send(Progress::Began(stage.trace.clone()));
+    let _ = progress.send(Progress::Started(stage.trace.clone()));
 
     let watched = Rc::downgrade(&stage);
     panics::watch(stage.settings.prints_panics, move |panic| {
@@ -129,7 +133,10 @@ async fn run_story(test: &Test, settings: Settings, script: Script, progress: &S
         }
     });
 
-    let run = Run::new(&stage, script);
+    let progress = progress.clone();
+    let on_begin = move |story: &Story| _ = progress.send(Progress::Began(story.clone()));
+
+    let run = Run::new(&stage, script, Box::new(on_begin));
     let mut testing = test(run.clone());
     let testing = poll_fn(|task| match panics::catch(|| testing.as_mut().poll(task)) {
         Ok(polled) => polled.map(Ok),

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_troupe_actors::testkit::{Delivery, Place, records_of_call};
+use kafka_troupe_actors::testkit::{Delivery, records_of_call};
 use kafka_troupe_proto::TopicPartition;
 use tokio::task;
 
 use super::chance::{Chance, hash_of};
 use super::stage::Stage;
 use super::story::InputNumber;
+use crate::RecordId;
 use crate::testkit::TestRecord;
 
 /// The most characters of a key or a value in a sentence.
@@ -52,7 +53,7 @@ pub(super) fn draw_arrivals(
 /// Follows the inputs from the brokers to the application.
 pub(super) struct Inputs {
     stage: Rc<Stage>,
-    written: RefCell<BTreeMap<Place, InputNumber>>,
+    written: RefCell<BTreeMap<RecordId, InputNumber>>,
     /// The inputs that each group has received.
     received: RefCell<BTreeMap<String, BTreeSet<InputNumber>>>,
     /// The inputs that each task has pulled last.
@@ -77,22 +78,23 @@ impl Inputs {
 
     pub(super) fn write(&self, input: &Input) {
         let (partition, offset) = self.stage.cluster().produce(&input.topic, input.record.clone());
+        let id = RecordId::new(&input.topic, partition, offset);
         let partition = TopicPartition::new(input.topic.as_str(), partition);
 
         let key = input.record.key_text().map(|key| format!("key {}, ", quoted(&key))).unwrap_or_default();
         let value = quoted(&input.record.text());
         self.stage.tell(format!("Input {} ({key}value {value}) is written to {partition}.", input.number));
 
-        self.written.borrow_mut().insert(Place { partition, offset }, input.number);
+        self.written.borrow_mut().insert(id, input.number);
     }
 
-    fn numbers(&self, places: &[Place]) -> Vec<InputNumber> {
+    fn numbers(&self, ids: &[RecordId]) -> Vec<InputNumber> {
         let written = self.written.borrow();
-        places.iter().filter_map(|place| written.get(place).copied()).collect()
+        ids.iter().filter_map(|id| written.get(id).copied()).collect()
     }
 
-    pub(super) fn note_delivery(&self, receiver: &Receiver<'_>, delivery: Delivery, places: &[Place]) {
-        let numbers = self.numbers(places);
+    pub(super) fn note_delivery(&self, receiver: &Receiver<'_>, delivery: Delivery, ids: &[RecordId]) {
+        let numbers = self.numbers(ids);
 
         if delivery != Delivery::Call
             && let Some(task) = task::try_id()
@@ -119,8 +121,8 @@ impl Inputs {
 
     /// The inputs for which the running code works: those of its handler's call, or those that its task has pulled last.
     pub(super) fn current(&self) -> Vec<InputNumber> {
-        if let Some(places) = records_of_call() {
-            return self.numbers(&places);
+        if let Some(ids) = records_of_call() {
+            return self.numbers(&ids);
         }
 
         let pulled = task::try_id().and_then(|task| self.pulled.borrow().get(&task).cloned());

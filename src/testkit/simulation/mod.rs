@@ -81,7 +81,7 @@ pub mod internals {
 ///         let database = Arc::clone(&shared);
 ///         builder.subscription(Subscription::topic("orders").handle_async(async move |order| {
 ///             let database = Arc::clone(&database);
-///             let insert = move || database.lock().unwrap().insert(order.origin(), order.text().into_owned());
+///             let insert = move || database.lock().unwrap().insert(order.id(), order.text().into_owned());
 ///             process.effect("insert", insert).await.map(drop)
 ///         }))
 ///     });

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use kafka_troupe_actors::testkit::{Delivery, Fate, MemoryProcess, Place, ScriptedRequest, observe};
+use kafka_troupe_actors::testkit::{Delivery, Fate, MemoryProcess, ScriptedRequest, observe};
 use tokio::sync::mpsc;
 
 use super::completion::Completion;
@@ -28,7 +28,7 @@ use super::story::{InputNumber, PlannedFault, Script, Story, Target};
 use super::trace::Trace;
 use crate::config::ConsumerConfigBuilder;
 use crate::testkit::{TestCluster, TestRecord};
-use crate::{Builder, ConsumerConfig, ConsumerHandle};
+use crate::{Builder, ConsumerConfig, ConsumerHandle, RecordId};
 
 /// Inputs are written within this time.
 const INPUT_DURATION: Duration = Duration::from_secs(10);
@@ -53,15 +53,19 @@ struct State {
     fault_duration: Cell<Duration>,
     /// The story, once it has begun.
     story: RefCell<Option<Story>>,
+    on_begin: OnBegin,
     unique_name: String,
 }
+
+/// Is told the story when that begins.
+type OnBegin = Box<dyn Fn(&Story)>;
 
 thread_local! {
     /// Where the observer of deliveries finds its run.
     static OBSERVED: RefCell<Weak<Scheduler>> = const { RefCell::new(Weak::new()) };
 }
 
-fn note_delivery(delivery: Delivery, places: &[Place]) {
+fn note_delivery(delivery: Delivery, ids: &[RecordId]) {
     let Some(scheduler) = OBSERVED.with_borrow(Weak::upgrade) else { return };
 
     let member = MemoryProcess::current().and_then(|process| scheduler.fleet.find(process.name()));
@@ -71,11 +75,11 @@ fn note_delivery(delivery: Delivery, places: &[Place]) {
         Some(member) => Receiver { name: member.name(), group: &member.program.config.group_id },
         None => Receiver { name: "A task", group: "" },
     };
-    scheduler.inputs.note_delivery(&receiver, delivery, places);
+    scheduler.inputs.note_delivery(&receiver, delivery, ids);
 }
 
 impl Run {
-    pub(super) fn new(stage: &Rc<Stage>, script: Script) -> Self {
+    pub(super) fn new(stage: &Rc<Stage>, script: Script, on_begin: OnBegin) -> Self {
         static RUNS: AtomicU64 = AtomicU64::new(0);
 
         let network = Network::new(stage);
@@ -102,6 +106,7 @@ impl Run {
             recurring: RefCell::default(),
             fault_duration: Cell::new(FAULT_DURATION),
             story: RefCell::default(),
+            on_begin,
             unique_name: format!("story_{}_{}", std::process::id(), RUNS.fetch_add(1, Relaxed)),
         }))
     }
@@ -339,6 +344,7 @@ impl Run {
 
         let story = self.write_story();
         self.0.story.replace(Some(story.clone()));
+        (self.0.on_begin)(&story);
         self.prepare_inputs();
 
         let mut timed_faults = Vec::new();

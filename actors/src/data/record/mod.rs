@@ -5,6 +5,7 @@ pub mod decoder;
 pub(crate) mod findings;
 mod gathered;
 mod handler_result;
+mod id;
 mod key;
 #[cfg(feature = "share")]
 pub(crate) mod locked;
@@ -25,6 +26,7 @@ use crate::data::registry::OwnedPartition;
 pub use gathered::Gathered;
 pub(crate) use handler_result::Detached;
 pub use handler_result::{HandlerError, HandlerResult};
+pub use id::RecordId;
 pub(crate) use marks::ErrorKind;
 pub use marks::{MarkError, MarkedError};
 pub use read_options::ReadOptions;
@@ -245,8 +247,17 @@ impl<T> Record<T> {
         last.value
     }
 
+    /// The key by which to recognize a repeat of this record: the topic, partition and offset of its [origin](Self::origin).
+    ///
+    /// The record's own offset is no such key, because each partition has it, and it changes in a retry topic. Nor is the
+    /// whole `Origin`, which also counts the attempts.
+    pub fn id(&self) -> RecordId {
+        let origin = self.origin();
+        RecordId::new(&origin.topic, origin.partition, origin.offset)
+    }
+
     /// Where the record was first consumed, if it has come through a retry topic or has the headers of a Spring dead
-    /// letter. Any other record is its own origin. Use the origin instead of the offset to recognise a repeated record.
+    /// letter. Any other record is its own origin. To recognize a repeated record, use its [`id`](Self::id).
     pub fn origin(&self) -> Origin {
         let headers: Vec<_> = self.headers().collect();
         letters::origin(&headers, self.topic(), self.partition(), self.offset(), self.timestamp())

@@ -7,7 +7,7 @@ use futures_util::Stream;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Subscribed, Subscription};
-use crate::data::observed::{self, Delivery, Place};
+use crate::data::observed::{self, Delivery};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, HandlerResult, Record};
 
@@ -41,7 +41,7 @@ impl<T> Stream for ReplyStream<T> {
                 // the partition may have moved while the record waited
                 Some((record, reply)) if record.is_fenced() || reply.0.is_closed() => {}
                 Some((record, reply)) => {
-                    observed::report(Delivery::Forward, || vec![Place::of(&record)]);
+                    observed::report(Delivery::Forward, || vec![record.id()]);
                     return Poll::Ready(Some((record, reply)));
                 }
                 None => return Poll::Ready(None),

@@ -2,16 +2,15 @@
 //!
 //! While no subscriber enables the debug level, this costs one load of a static and one comparison.
 
-use kafka_troupe_proto::TopicPartition;
 use tracing::{Span, field};
 
 use super::messaging;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later, Traced};
 use crate::actors::stream_queue::delivery::handler::Call;
-use crate::data::observed::{self, ObservedCall, Place};
+use crate::data::observed::{self, ObservedCall};
 use crate::data::record::batch::RecordBatch;
-use crate::data::record::{Gathered, HandlerResult, Record};
+use crate::data::record::{Gathered, HandlerResult, Record, RecordId};
 
 /// The spans' target. Users name it in filters, so it is independent of the module path.
 const TARGET: &str = "kafka_troupe::handler";
@@ -22,7 +21,7 @@ pub(crate) trait Spanned {
     fn span(&self) -> Span;
 
     /// Lists the records, for a simulation.
-    fn places(&self) -> Vec<Place>;
+    fn ids(&self) -> Vec<RecordId>;
 }
 
 impl<T> Spanned for Record<T> {
@@ -43,8 +42,8 @@ impl<T> Spanned for Record<T> {
         span
     }
 
-    fn places(&self) -> Vec<Place> {
-        vec![Place::of(self)]
+    fn ids(&self) -> Vec<RecordId> {
+        vec![self.id()]
     }
 }
 
@@ -64,12 +63,11 @@ impl<T: 'static> Spanned for RecordBatch<T> {
         span
     }
 
-    fn places(&self) -> Vec<Place> {
+    fn ids(&self) -> Vec<RecordId> {
         // Visiting the records would decode them. The inputs of a simulation have consecutive offsets.
-        let partition = TopicPartition::new(self.topic(), self.partition());
         let offsets = (self.first_offset()..).take(self.max_len() as usize);
 
-        offsets.map(|offset| Place { partition: partition.clone(), offset }).collect()
+        offsets.map(|offset| RecordId::new(self.topic(), self.partition(), offset)).collect()
     }
 }
 
@@ -91,8 +89,8 @@ impl<T> Spanned for Gathered<T> {
         span
     }
 
-    fn places(&self) -> Vec<Place> {
-        self.iter().map(Place::of).collect()
+    fn ids(&self) -> Vec<RecordId> {
+        self.iter().map(Record::id).collect()
     }
 }
 
@@ -122,7 +120,7 @@ pub(crate) fn call<M: Spanned>(handler: &mut impl Call<M>, message: M, traced: O
 fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
     let span = message.span();
     messaging::operation(&span, &handling.group);
-    let call = ObservedCall::begin(|| message.places());
+    let call = ObservedCall::begin(|| message.ids());
 
     match span.in_scope(|| call.in_scope(|| handler.call(message))) {
         Answer::Now(result) => {

@@ -28,7 +28,8 @@ use crate::actors::stream_queue::{
 use crate::base::mailbox::Reply;
 use crate::base::supervise::{Inbox, Slot};
 use crate::base::tasks::with_runtime;
-use crate::data::observed::{self, Delivery, Place};
+use crate::data::observed::{self, Delivery};
+use crate::data::record::RecordId;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
 use crate::data::record::{ConsumeError, Record};
@@ -129,8 +130,9 @@ impl KafkaStream {
     #[inline]
     pub(crate) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl Fn() -> I) {
         if let Some(reader) = &self.reader {
-            let place = |offset| Place { partition: reader.claim().topic_partition.clone(), offset };
-            observed::report(Delivery::Pull, || offsets().into_iter().map(place).collect());
+            let key = &reader.claim().topic_partition;
+            let id = |offset| RecordId::new(&key.topic, key.partition, offset);
+            observed::report(Delivery::Pull, || offsets().into_iter().map(id).collect());
         }
 
         if let Some(open) = &mut self.open
