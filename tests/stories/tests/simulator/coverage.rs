@@ -1,0 +1,105 @@
+//! The simulation works with every way to consume, and in every kind of group.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kafka_troupe::testkit::{Cause, Fault, Simulation};
+use troupe_stories::{Group, Store, number, orders};
+
+use crate::ways::{self, Way, Work};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Counting {
+    EachDelivery,
+    EachOrderOnce,
+}
+
+#[derive(Default)]
+struct Tables {
+    seen: BTreeSet<u64>,
+    total: u64,
+}
+
+fn summing(way: Way, group: Group, counting: Counting) -> Simulation {
+    Simulation::new(async move |run| {
+        let cluster = run.cluster(group.cluster(1).topic("orders", 2));
+        let store = Store::<Tables>::default();
+
+        let shared = store.clone();
+        let count = if group == Group::None { 1 } else { 2 };
+        run.processes(count, cluster.config("billing"), async move |builder, process| {
+            let database = shared.through(process);
+            let work: Work = Arc::new(move |orders| {
+                let database = database.clone();
+                let add = move |tables: &mut Tables| {
+                    for order in orders {
+                        if tables.seen.insert(order) || counting == Counting::EachDelivery {
+                            tables.total += order;
+                        }
+                    }
+                };
+                Box::pin(async move { Ok(database.transact("add", add).await?) })
+            });
+
+            ways::start(way, builder, work).await.map(drop)
+        });
+
+        let sent = run.inputs("orders", orders(8));
+        run.finish().await;
+        assert_eq!(store.tables().total, sent.iter().map(|order| number(&order.text())).sum::<u64>());
+    })
+}
+
+/// Asserts that a fault at the first effect for input 1 counts an order twice, unless the handler prevents that.
+#[track_caller]
+fn assert_repeats(way: Way, group: Group, fault: &str) {
+    // Troupe does not poll the calls behind a mailbox or in an `AtomicResponse`, so it cannot tell their records.
+    let input = if matches!(way, Way::Mailbox | Way::BatchMailbox | Way::GatheredActor) { "-" } else { "1" };
+    let line = format!("v1 seed=7 members=2 inputs=1-3 {fault}/add/{input}/1");
+
+    let failure = summing(way, group, Counting::EachDelivery)
+        .try_replay(&line)
+        .expect_err(&format!("{way:?} {group:?}"));
+    assert_eq!(failure.cause(), Cause::Check, "{way:?} in {group:?}: {failure}");
+
+    let report = summing(way, group, Counting::EachOrderOnce).try_replay(&line).unwrap();
+    assert!(report.redeliveries() > 0, "{way:?} in {group:?}: {report}");
+}
+
+#[test]
+fn a_kill_can_be_aimed_in_every_way_to_consume() {
+    for way in Way::ALL {
+        assert_repeats(way, Group::Consumer, "kill/after");
+    }
+}
+
+#[test]
+fn a_zombie_is_replaced_in_every_kind_of_group() {
+    for group in Group::ALL {
+        let fault = if group == Group::None { "kill/after" } else { "zombie/before" };
+        assert_repeats(Way::Actor, group, fault);
+    }
+}
+
+#[test]
+fn stories_pass_in_every_kind_of_group() {
+    for (group, way) in Group::ALL.into_iter().zip([Way::Closure, Way::Actor].into_iter().cycle()) {
+        let report = summing(way, group, Counting::EachOrderOnce).stories(12).check();
+        assert!(report.faults(Fault::Kill) > 0 && report.redeliveries() > 0, "{group:?}: {report}");
+    }
+}
+
+#[test]
+#[ignore = "long run"]
+fn stories_pass_and_expose_a_repeat_in_every_way_and_kind_of_group() {
+    for group in Group::ALL {
+        for way in Way::ALL.into_iter().filter(|way| way.works_in(group)) {
+            println!("{way:?} in {group:?}");
+            let seed = troupe_audit::seed(1);
+
+            summing(way, group, Counting::EachOrderOnce).seed(seed).stories(30).check();
+            let failure = troupe_stories::exposes(&summing(way, group, Counting::EachDelivery).seed(seed));
+            assert!(!failure.to_string().contains("not repeatable"), "{failure}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The testing page and the tutorial show real failures, and their fixes work.
+
+use std::panic::catch_unwind;
+
+// These keep the layout of the pages.
+#[rustfmt::skip]
+mod testing;
+#[rustfmt::skip]
+mod testing_fixed;
+#[rustfmt::skip]
+mod tutorial;
+#[rustfmt::skip]
+mod tutorial_fixed;
+
+const TESTING_PAGE: &str = include_str!("../../../../../docs/testing.md");
+const TUTORIAL: &str = include_str!("../../../../../docs/tutorial.md");
+
+/// The code block of a page that contains `text`, without its fences.
+fn block<'a>(page: &'a str, text: &str) -> &'a str {
+    let mut blocks = page.split("```").skip(1).step_by(2);
+    let block = blocks.find(|block| block.contains(text)).expect(text);
+
+    block.split_once('\n').unwrap().1
+}
+
+/// The lines of code, without indentation. A page's tests are public functions here.
+fn lines(code: &str) -> Vec<&str> {
+    let lines = code.lines().map(|line| line.trim().trim_start_matches("pub "));
+    lines.filter(|line| !line.is_empty() && *line != "#[test]" && !line.starts_with("//!")).collect()
+}
+
+/// Asserts that exactly the lines of `diff` differ between two programs.
+#[track_caller]
+fn assert_diff(wrong: &str, fixed: &str, diff: &str) {
+    let marked = |mark| Vec::from_iter(diff.lines().filter_map(|line| line.strip_prefix(mark)));
+    let only_in =
+        |code, other| Vec::from_iter(lines(code).into_iter().filter(|line| !lines(other).contains(line)));
+
+    assert_eq!(only_in(wrong, fixed), marked('-'));
+    assert_eq!(only_in(fixed, wrong), marked('+'));
+}
+
+/// Asserts that a test fails as a page says, apart from the times and the name of its file.
+#[track_caller]
+fn assert_fails_as_shown(test: fn(), shown: &str) {
+    let panic = catch_unwind(test).expect_err("the test must fail");
+    let printed = panic.downcast_ref::<String>().unwrap();
+
+    assert_eq!(sentences(printed), sentences(shown), "it prints:\n{printed}");
+}
+
+fn sentences(failure: &str) -> Vec<&str> {
+    let lines = lines(failure).into_iter().filter(|line| !line.starts_with("The test fails at"));
+    lines.map(|line| line.split_once(" s  ").map_or(line, |(_, sentence)| sentence)).collect()
+}
+
+#[test]
+fn the_testing_page_shows_a_real_failure_and_its_fix() {
+    let wrong = include_str!("testing.rs");
+    assert_eq!(lines(wrong), lines(block(TESTING_PAGE, "fn each_payment_is_booked_once")));
+    assert_fails_as_shown(testing::each_payment_is_booked_once, block(TESTING_PAGE, "It is shrunk"));
+
+    assert_diff(wrong, include_str!("testing_fixed.rs"), block(TESTING_PAGE, "\n+let"));
+}
+
+#[test]
+fn the_tutorial_shows_a_real_failure_and_its_fix() {
+    let wrong = include_str!("tutorial.rs");
+    let steps =
+        [block(TUTORIAL, "async fn book"), block(TUTORIAL, "fn each_invoice_is_booked_once")].concat();
+    assert_eq!(lines(wrong), lines(&steps));
+
+    tutorial::an_outage_delays_a_receipt_and_only_the_invalid_invoice_is_a_dead_letter();
+    assert_fails_as_shown(tutorial::each_invoice_is_booked_once, block(TUTORIAL, "It is shrunk"));
+
+    assert_diff(wrong, include_str!("tutorial_fixed.rs"), block(TUTORIAL, "\n+let"));
+    tutorial_fixed::an_outage_delays_a_receipt_and_only_the_invalid_invoice_is_a_dead_letter();
+}
+
+#[test]
+#[ignore = "long run"]
+fn both_fixes_pass_all_their_stories() {
+    testing_fixed::each_payment_is_booked_once();
+    tutorial_fixed::each_invoice_is_booked_once();
+}
