@@ -1,24 +1,23 @@
 //! One process of the application: its subscriptions, and calls that are slow, hang, fail and panic.
 
 use std::future::pending;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
-use kafka_troupe_actors::chaos::Vanish;
+use kafka_troupe::testkit::internals::Chance;
+use kafka_troupe::testkit::{Process, Run};
 use kafka_troupe_actors::consumer_system::Subscribed;
-use kafka_troupe_actors::{
-    ConsumerHandle, ConsumerSystem, HandlerError, HandlerResult, Record, Subscription,
-};
-use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_actors::{HandlerError, HandlerResult, Record, Subscription};
 use kafka_troupe_proto::{FailurePolicy, InFlight, Outgoing, Then, TopicPartition};
 use tokio::time::{Instant, sleep};
 
-use super::Feature::*;
 use super::journal::Call;
-use super::{DEAD_LETTERS, FATAL_JOB, GROUP, INPUTS, INSTANT_JOB, OUTPUT, SLOW_JOB, Scene};
+use super::load::{FATAL_JOB, INSTANT_JOB, SLOW_JOB};
+use super::plan::Feature::{self, *};
+use super::scene::{DEAD_LETTERS, INPUTS, OUTPUT, Scene};
+use crate::history::GROUP;
 use crate::worker::INJECTED_PANIC;
 
 /// `troupe.drain.timeout.ms`.
@@ -26,85 +25,63 @@ pub const DRAIN: Duration = Duration::from_secs(10);
 /// The offset whose record always fails, if the policy can give up.
 const BAD_OFFSET: i64 = 13;
 
-#[derive(Clone)]
-pub struct Member {
-    app: Arc<Application>,
-    pub handle: ConsumerHandle,
+/// Keeps the planned number of processes running.
+pub fn add(run: &Run, scene: &Arc<Scene>) {
+    let config = scene
+        .cluster
+        .config(GROUP)
+        .property("troupe.coordination", "share")
+        .property("troupe.drain.timeout.ms", &DRAIN.as_millis().to_string())
+        // The simulation would raise the default of 100 to 2 s, but the checks of locks rely on short fetches.
+        .property("fetch.wait.max.ms", "101");
+
+    let scene = Arc::clone(scene);
+    run.members(scene.plan.members, config, move |mut builder, process| {
+        let application = Arc::new(Application {
+            scene: Arc::clone(&scene),
+            chance: Chance::new(process.random(), 0),
+            process,
+            output: builder.output(),
+        });
+
+        let each = if scene.uses(SeveralSubscriptions, "several subscriptions") { 1 } else { INPUTS.len() };
+        for topics in INPUTS.chunks(each) {
+            let topics = Subscription::topics(topics.iter().copied());
+            builder = builder.subscription(Arc::clone(&application).consume(topics));
+        }
+
+        builder
+    });
 }
 
 struct Application {
     scene: Arc<Scene>,
-    name: String,
+    /// Decides the process's settings, and the faults of its calls.
+    chance: Chance,
+    process: Process,
     output: kafka_troupe_actors::Output,
-    handle: OnceLock<ConsumerHandle>,
-    is_killed: AtomicBool,
-}
-
-impl Member {
-    pub async fn start(scene: &Arc<Scene>) -> Result<Self, String> {
-        let name = format!("m{}", scene.journal().count("starts"));
-        scene.trace.log(format_args!("{name} starts"));
-        let properties = format!(
-            "bootstrap.servers=broker-0:9092,broker-1:9092\ngroup.id={GROUP}\ntroupe.coordination=share\n\
-             client.id={name}\nconsumer.id={name}\ntroupe.drain.timeout.ms={}",
-            DRAIN.as_millis()
-        );
-        let config = ConsumerConfig::from_properties(&properties).map_err(|it| format!("{it:?}"))?.config;
-        let mut builder = ConsumerSystem::builder(config).in_memory(scene.brokers.for_process(&name));
-        let app = Arc::new(Application {
-            scene: Arc::clone(scene),
-            name,
-            output: builder.output(),
-            handle: OnceLock::new(),
-            is_killed: false.into(),
-        });
-        let each = if scene.uses(SeveralSubscriptions, "several subscriptions") { 1 } else { INPUTS.len() };
-        for topics in INPUTS.chunks(each) {
-            builder =
-                builder.subscription(Arc::clone(&app).consume(Subscription::topics(topics.iter().copied())));
-        }
-        let handle = builder.spawn().await.map_err(|error| format!("{} did not start: {error}", app.name))?;
-        app.handle.get_or_init(|| handle.clone());
-        Ok(Self { app, handle })
-    }
-
-    pub fn name(&self) -> &str {
-        &self.app.name
-    }
-
-    pub fn is_killed(&self) -> bool {
-        self.app.is_killed.load(SeqCst)
-    }
-
-    pub async fn kill(self) {
-        self.app.is_killed.store(true, SeqCst);
-        self.app.vanish().await;
-    }
 }
 
 impl Application {
-    async fn vanish(&self) {
-        let handle = self.handle.get().expect("a member joins only after its start has returned");
-        // the member may end before it responds
-        let _ = handle.address().send(Vanish).await;
-        self.scene.brokers.vanish(&self.name);
+    fn strikes(&self, feature: Feature, event: &'static str, times: u32) -> bool {
+        self.scene.strikes(feature, event, times, &self.chance)
     }
 
-    /// Ends the process from within a call.
-    fn crash(self: &Arc<Self>) {
-        self.is_killed.store(true, SeqCst);
-        self.scene.journal().count("crashes by a job");
-        self.scene.may_end_locks(Some(&self.name), Duration::ZERO, "is ended by a job");
+    /// Ends the process from within a call, and never returns.
+    async fn crash(&self) {
+        let name = self.process.name();
+        self.scene.trace.log(format_args!("a job ends {name}"));
+        self.scene.journal().ended_by_job.insert(name.to_owned());
 
-        let app = Arc::clone(self);
-        actix::spawn(async move { app.vanish().await });
+        self.process.kill();
+        pending::<()>().await;
     }
 
     fn consume(self: Arc<Self>, mut topics: Subscription) -> Subscribed {
         let scene = Arc::clone(&self.scene);
         if scene.has(Skips) || scene.has(DeadLetters) {
             let then = if scene.has(Skips) { Then::Skip } else { Then::DeadLetter(DEAD_LETTERS.into()) };
-            let retries = FailurePolicy::retry(scene.chance.draw(|rng| rng.u32(..3)));
+            let retries = FailurePolicy::retry(self.chance.draw(|rng| rng.u32(..3)));
             topics = topics
                 .on_failure(retries.backoff(Duration::from_millis(50), Duration::from_secs(1)).then(then));
         }
@@ -118,7 +95,7 @@ impl Application {
 
         let mut places = 1;
         if scene.uses(Windows, "windows") {
-            places = scene.chance.draw(|rng| rng.usize(2..=8));
+            places = self.chance.draw(|rng| rng.usize(2..=8));
             topics = topics.in_flight(InFlight::window(places));
         }
         if scene.uses(SeveralStreams, "several streams") {
@@ -145,14 +122,14 @@ impl Application {
     }
 
     async fn call(self: Arc<Self>, record: Record) -> HandlerResult {
-        self.alive().await;
-        let (scene, name) = (&self.scene, &self.name);
+        let scene = &self.scene;
+        let name = self.process.name();
         let (partition, offset) = (TopicPartition::new(record.topic(), record.partition()), record.offset());
         let number = scene.journal().count("calls");
         scene.trace.log(format_args!("call {number} of {name}: {partition}@{offset}"));
         let call = Call {
             record: (partition, offset),
-            process: name.clone(),
+            process: self.process.name_at_brokers().to_owned(),
             delivery_count: record.delivery_count(),
             began: Instant::now(),
             succeeded: None,
@@ -167,45 +144,37 @@ impl Application {
         Ok(())
     }
 
-    async fn work(self: &Arc<Self>, offset: i64, job: &str) -> HandlerResult {
+    async fn work(&self, offset: i64, job: &str) -> HandlerResult {
         let scene = &self.scene;
         if job == INSTANT_JOB {
             return Ok(());
         }
 
         if job == FATAL_JOB {
-            sleep(scene.chance.millis(0, 800)).await;
-            self.alive().await;
-            self.crash();
+            sleep(self.chance.millis(0, 800)).await;
+            self.crash().await;
         } else if job == SLOW_JOB {
             sleep(Duration::from_secs(1)).await;
-        } else if scene.strikes(HungCalls, "hung calls", 100) {
+        } else if self.strikes(HungCalls, "hung calls", 100) {
             pending::<()>().await;
-        } else if scene.strikes(LongJobs, "jobs longer than a lock", 100) {
-            sleep(scene.plan.lock * scene.chance.draw(|rng| rng.u32(11..=30)) / 10).await;
-        } else if scene.strikes(SlowCalls, "slow calls", 4) {
-            sleep(scene.chance.millis(50, 900)).await;
-        } else if scene.chance.once_in(2) {
-            sleep(scene.chance.millis(1, 5)).await;
+        } else if self.strikes(LongJobs, "jobs longer than a lock", 100) {
+            sleep(scene.plan.lock * self.chance.draw(|rng| rng.u32(11..=30)) / 10).await;
+        } else if self.strikes(SlowCalls, "slow calls", 4) {
+            sleep(self.chance.millis(50, 900)).await;
+        } else if self.chance.once_in(2) {
+            sleep(self.chance.millis(1, 5)).await;
         }
-        self.alive().await;
-        assert!(!scene.strikes(PanickingCalls, "panicking calls", 50), "{INJECTED_PANIC}");
+
+        assert!(!self.strikes(PanickingCalls, "panicking calls", 50), "{INJECTED_PANIC}");
         match () {
             () if offset == BAD_OFFSET && (scene.has(Skips) || scene.has(DeadLetters)) => {
                 Err(HandlerError::permanent("a bad record"))
             }
-            () if scene.strikes(FailingCalls, "failing calls", 25) => {
+            () if self.strikes(FailingCalls, "failing calls", 25) => {
                 Err(HandlerError::transient("an outage"))
             }
-            () if scene.strikes(FailingCalls, "failing calls", 25) => Err("an unmarked error".into()),
+            () if self.strikes(FailingCalls, "failing calls", 25) => Err("an unmarked error".into()),
             () => Ok(()),
-        }
-    }
-
-    /// Never returns in a killed process.
-    async fn alive(&self) {
-        if self.is_killed.load(SeqCst) {
-            pending::<()>().await;
         }
     }
 }

@@ -1,178 +1,299 @@
-//! Injects faults, and notes those that may end a lock.
+//! Adds the faults of a plan to its run, and notes those that may end a lock.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use kafka_troupe::testkit::internals::{AnyFault, Chance, Event, Member};
+use kafka_troupe::testkit::{Fault, Run};
 use kafka_troupe_actors::chaos::CrashChild;
 use kafka_troupe_actors::testkit::{Fate, ScriptedRequest};
 use kafka_troupe_proto::ErrorCode;
 use kafka_troupe_proto::kafka::frame::ApiKey;
-use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::Feature::*;
-use super::application::{DRAIN, Member};
+use super::application::DRAIN;
 use super::journal::LockFault;
-use super::{BROKERS, DEAD_LETTERS, GROUP, OUTPUT, RECOVERY_TIMEOUT, Scene};
+use super::load;
+use super::plan::Feature::*;
+use super::scene::{DEAD_LETTERS, OUTPUT, Scene, TROUBLED};
+use crate::history::GROUP;
 
-pub struct Faults {
+struct Faults {
+    run: Run,
     scene: Arc<Scene>,
-    /// The running members.
-    members: Vec<Member>,
-    /// The ends of outages, pauses and shutdowns.
-    tasks: Vec<JoinHandle<()>>,
+    /// The processes that have not ended, by name.
+    processes: RefCell<BTreeMap<String, Watched>>,
 }
 
-impl Scene {
-    /// Notes a fault that may end each lock of one process, or of all, once.
-    pub(super) fn may_end_locks(&self, process: Option<&str>, lasts: Duration, what: &str) {
-        self.trace.log(format_args!("{}: {what}", process.unwrap_or("the cluster")));
-        let (process, from) = (process.map(str::to_owned), Instant::now());
-        self.journal().faults.push(LockFault { process, from, until: from + lasts });
-    }
+/// A process, and the reasons for which it may end.
+struct Watched {
+    name_at_brokers: String,
+    leaving_since: Option<Instant>,
+    is_killed: bool,
+}
 
-    fn fate(&self, request: &ScriptedRequest) -> Fate {
-        let is = |api: ApiKey| request.api == api.code();
-        if is(ApiKey::Produce) && self.strikes(SlowWrites, "slow writes", 2) {
-            return Fate::ApplyLate(self.chance.millis(100, 1_500));
-        }
-        if (is(ApiKey::ShareFetch) || is(ApiKey::ShareAcknowledge))
-            && self.strikes(LostResponses, "lost responses", 100)
-        {
-            self.may_end_locks(Some(&request.process), Duration::ZERO, "a response is lost");
-            return Fate::LoseResponse;
-        }
-        Fate::Respond
-    }
+/// Adds the load and the faults. `requests` decides which requests to the brokers are hit.
+pub fn add(run: &Run, scene: &Arc<Scene>, requests: Chance) {
+    let faults =
+        Rc::new(Faults { run: run.clone(), scene: Arc::clone(scene), processes: RefCell::default() });
+
+    run.set_fault_duration(TROUBLED);
+    faults.repeat("records", Duration::from_millis(500), async |faults, chance| {
+        load::produce(&faults.scene, chance)
+    });
+    faults.add_faults_of_brokers();
+    faults.add_faults_of_members();
+
+    let listening = Rc::clone(&faults);
+    run.listen(move |event| listening.note(event));
+    run.set_script(move |request| faults.fate(request, &requests));
 }
 
 impl Faults {
-    /// Starts the first members.
-    pub async fn new(scene: &Arc<Scene>) -> Result<Self, String> {
-        let weak = Arc::downgrade(scene);
-        scene.brokers.set_script(move |request| weak.upgrade().map_or(Fate::Respond, |it| it.fate(request)));
-        let mut members = Vec::new();
-        for _ in 0..scene.plan.members {
-            members.push(Member::start(scene).await?);
+    fn add_faults_of_brokers(self: &Rc<Self>) {
+        let scene = &self.scene;
+        let seconds = Duration::from_secs;
+
+        if scene.has(LeaderMoves) {
+            self.repeat("leader-move", seconds(4), async |faults, chance| faults.move_leader(chance));
         }
-        Ok(Self { scene: Arc::clone(scene), members, tasks: Vec::new() })
+        if scene.has(BrokerRestarts) {
+            self.run.repeat(Fault::BrokerOutage, seconds(16));
+        }
+        if scene.has(StateOutages) {
+            self.repeat("state-outage", seconds(15), Self::fail_state_writes);
+        }
+        if scene.has(WriteOutages) {
+            self.repeat("write-outage", seconds(15), Self::refuse_writes);
+        }
+        if scene.has(CoordinatorFaults) {
+            self.run.repeat(Fault::CoordinatorMove, seconds(19));
+        }
     }
 
-    pub async fn inject(&mut self) -> Result<(), String> {
-        self.restart_crashed().await?;
-        self.disturb_brokers();
-        self.disturb_member().await
+    fn add_faults_of_members(self: &Rc<Self>) {
+        let scene = &self.scene;
+        let seconds = Duration::from_secs;
+
+        if scene.has(Kills) {
+            self.run.repeat(Fault::Kill, seconds(10));
+        }
+        if scene.has(Shutdowns) {
+            self.run.repeat(Fault::Leave, seconds(12));
+        }
+        if scene.has(Cuts) {
+            self.repeat("cut", seconds(8), async |faults, chance| faults.cut_connections(chance));
+        }
+        if scene.has(Crashes) {
+            self.repeat("actor-panic", seconds(8), Self::crash_actor);
+        }
+        if scene.has(CoordinatorFaults) {
+            self.repeat("eviction", seconds(19), async |faults, chance| faults.evict(chance));
+        }
+        if scene.has(Pauses) {
+            self.repeat("pause", seconds(8), Self::pause);
+        }
     }
 
-    /// Replaces the members whose process a job has ended.
-    pub async fn restart_crashed(&mut self) -> Result<(), String> {
-        for member in &mut self.members {
-            if member.is_killed() {
-                *member = Member::start(&self.scene).await?;
+    /// Adds a recurring fault. Each occurrence has its own random numbers, so removing one changes no other.
+    fn repeat(
+        self: &Rc<Self>,
+        name: &str,
+        mean_gap: Duration,
+        inject: impl AsyncFn(&Self, &Chance) + 'static,
+    ) {
+        let faults = Rc::clone(self);
+        self.run.fault(name, async move |choice| inject(&faults, &Chance::new(choice, 0)).await);
+        self.run.repeat(name, mean_gap);
+    }
+
+    /// Notes a fault that may end each lock of one process, or of all, once.
+    fn may_end_locks(&self, process: Option<&str>, lasts: Duration, what: &str) {
+        self.scene.trace.log(format_args!("{}: {what}", process.unwrap_or("the cluster")));
+
+        let from = Instant::now();
+        let fault = LockFault { process: process.map(str::to_owned), from, until: from + lasts };
+        self.scene.journal().faults.push(fault);
+    }
+
+    fn violated(&self, what: String) {
+        self.scene.journal().violation.get_or_insert(what);
+    }
+
+    fn count(&self, event: &'static str) {
+        self.scene.journal().count(event);
+    }
+
+    /// Follows the processes, and counts the simulation's faults.
+    fn note(&self, event: &Event) {
+        match event {
+            Event::Started(name) => self.note_start(name),
+            Event::Leaving(name) => self.note_shutdown(name),
+            Event::Ended(name) => self.note_end(name),
+            Event::Fault { fault: AnyFault::BuiltIn(fault), process } => match (fault, process) {
+                (Fault::Kill, Some(name)) => self.note_kill(name),
+                (Fault::Leave, _) => self.count("shutdowns"),
+                (Fault::BrokerOutage, _) => self.count("broker restarts"),
+                (Fault::CoordinatorMove, _) => self.count("coordinator moves"),
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    fn note_start(&self, name: &str) {
+        let member = self.run.running().pop().expect("the newest process has just started");
+        let name_at_brokers = member.process().name_at_brokers().to_owned();
+
+        let process = Watched { name_at_brokers, leaving_since: None, is_killed: false };
+        self.processes.borrow_mut().insert(name.to_owned(), process);
+        self.count("starts");
+    }
+
+    fn note_shutdown(&self, name: &str) {
+        let mut processes = self.processes.borrow_mut();
+        let process = processes.get_mut(name).expect("only a running process shuts down");
+        process.leaving_since = Some(Instant::now());
+    }
+
+    fn note_kill(&self, name: &str) {
+        let mut processes = self.processes.borrow_mut();
+        let process = processes.get_mut(name).expect("only a running process is killed");
+        process.is_killed = true;
+        self.may_end_locks(Some(&process.name_at_brokers), Duration::ZERO, "is killed");
+
+        let is_ended_by_job = self.scene.journal().ended_by_job.contains(name);
+        self.count(if is_ended_by_job { "crashes by a job" } else { "kills" });
+    }
+
+    fn note_end(&self, name: &str) {
+        let process = self.processes.borrow_mut().remove(name).expect("a process ends once");
+
+        match process.leaving_since {
+            // only a shutdown whose drain times out may return records
+            Some(from) if from.elapsed() >= DRAIN => {
+                let fault = LockFault { process: Some(process.name_at_brokers), from, until: Instant::now() };
+                self.scene.journal().faults.push(fault);
             }
-        }
-        Ok(())
-    }
-
-    /// Waits until every injected fault is over.
-    pub async fn end(&mut self) -> Result<(), String> {
-        timeout(RECOVERY_TIMEOUT, join_all(self.tasks.drain(..)))
-            .await
-            .map_err(|_| "a shutdown or a resume never ended")?;
-        self.scene.trace.log(format_args!("the faults have ended"));
-        Ok(())
-    }
-
-    pub fn members(&self) -> &[Member] {
-        &self.members
-    }
-
-    fn after(&mut self, delay: Duration, action: impl AsyncFnOnce(&Scene) + 'static) {
-        let scene = Arc::clone(&self.scene);
-        self.tasks.push(actix::spawn(async move {
-            sleep(delay).await;
-            action(&scene).await;
-        }));
-    }
-
-    fn disturb_brokers(&mut self) {
-        let scene = Arc::clone(&self.scene);
-        let (brokers, lasts) = (&scene.brokers, scene.chance.millis(200, 10_000));
-        let broker = scene.chance.one_of(&brokers.up()).expect("one broker always runs");
-        if scene.strikes(LeaderMoves, "leader moves", 8) {
-            let partition = scene.any_partition();
-            scene.trace.log(format_args!("broker {broker} leads {partition}"));
-            brokers.set_leader(&partition, Some(broker));
-        } else if brokers.up().len() == BROKERS as usize
-            && scene.strikes(BrokerRestarts, "broker restarts", 30)
-        {
-            scene.trace.log(format_args!("broker {broker} stops for {lasts:?}"));
-            brokers.stop(broker);
-            brokers.elect();
-            self.after(lasts, async move |scene| scene.brokers.start(broker));
-        } else if scene.strikes(StateOutages, "failing state writes", 30) {
-            scene.may_end_locks(None, lasts, &format!("state writes fail for {lasts:?}"));
-            brokers.fail_share_writes(Some(ErrorCode::CoordinatorNotAvailable));
-            self.after(lasts, async |scene| scene.brokers.fail_share_writes(None));
-        } else if scene.strikes(WriteOutages, "write outages", 30) {
-            let topic = if scene.chance.once_in(2) { OUTPUT } else { DEAD_LETTERS };
-            scene.trace.log(format_args!("{topic} refuses writes for {lasts:?}"));
-            brokers.refuse_produce(topic, Some(ErrorCode::NotEnoughReplicas));
-            self.after(lasts, async move |scene| scene.brokers.refuse_produce(topic, None));
-        } else if scene.strikes(CoordinatorFaults, "coordinator moves", 40) {
-            scene.trace.log(format_args!("broker {broker} becomes the coordinator, and loads for {lasts:?}"));
-            brokers.set_coordinator(Some(broker), lasts);
-            self.after(lasts, async |_| ());
+            None if !process.is_killed => {
+                self.violated(format!("unexpected end: {name} has ended by itself"))
+            }
+            _ => {}
         }
     }
 
-    async fn disturb_member(&mut self) -> Result<(), String> {
-        let scene = Arc::clone(&self.scene);
-        let index = scene.chance.draw(|rng| rng.usize(..self.members.len()));
-        let member = self.members[index].clone();
-        let name = member.name();
-        if scene.strikes(Kills, "kills", 20) {
-            scene.may_end_locks(Some(name), Duration::ZERO, "is killed");
-            member.kill().await;
-            self.members[index] = Member::start(&scene).await?;
-        } else if scene.strikes(Shutdowns, "shutdowns", 25) {
-            self.after(Duration::ZERO, async move |scene| shut_down(scene, &member).await);
-            self.members[index] = Member::start(&scene).await?;
-        } else if scene.strikes(Cuts, "cut connections", 15) {
-            scene.may_end_locks(Some(name), Duration::ZERO, "loses its connections");
-            scene.brokers.vanish(name);
-        } else if scene.strikes(Crashes, "panics of actors", 15) {
-            let Ok(status) = member.handle.status().await else {
-                return if member.is_killed() { Ok(()) } else { Err(format!("{name} has ended")) };
-            };
-            let children =
-                status.actors.iter().map(|it| it.name.to_string()).filter(|it| it != "consumer-system");
-            let child = scene.chance.one_of(&Vec::from_iter(children)).ok_or("the status lists no actors")?;
-            scene.may_end_locks(Some(name), Duration::ZERO, &format!("{child} crashes"));
-            member.handle.address().do_send(CrashChild(child));
-        } else if scene.strikes(CoordinatorFaults, "evictions", 40) {
-            scene.trace.log(format_args!("{name} is evicted"));
-            scene.brokers.evict(GROUP, name);
-        } else if scene.strikes(Pauses, "pauses", 15) {
-            let (partition, lasts) = (scene.any_partition(), scene.chance.millis(200, 20_000));
-            let outcome = member.handle.pause([partition.clone()]).await;
-            scene.trace.log(format_args!("{name} pauses {partition} for {lasts:?}: {outcome:?}"));
-            // the member may have ended by then
-            self.after(lasts, async move |_| _ = member.handle.resume([partition]).await);
-        }
-        Ok(())
-    }
-}
+    fn fate(&self, request: &ScriptedRequest, chance: &Chance) -> Fate {
+        let scene = &self.scene;
+        let is = |api: ApiKey| request.api == api.code();
 
-/// Only a shutdown whose drain times out may return records.
-async fn shut_down(scene: &Scene, member: &Member) {
-    scene.trace.log(format_args!("{} shuts down", member.name()));
-    let began = Instant::now();
-    let outcome = member.handle.shutdown().await;
-    scene.trace.log(format_args!("{} has shut down: {outcome:?}", member.name()));
-    if began.elapsed() >= DRAIN {
-        let process = Some(member.name().to_owned());
-        scene.journal().faults.push(LockFault { process, from: began, until: Instant::now() });
+        if is(ApiKey::Produce) && scene.strikes(SlowWrites, "slow writes", 2, chance) {
+            return Fate::ApplyLate(chance.millis(100, 1_500));
+        }
+
+        let concerns_locks = is(ApiKey::ShareFetch) || is(ApiKey::ShareAcknowledge);
+        if concerns_locks && scene.strikes(LostResponses, "lost responses", 100, chance) {
+            self.may_end_locks(Some(&request.process), Duration::ZERO, "a response is lost");
+            return Fate::LoseResponse;
+        }
+
+        Fate::Respond
+    }
+
+    fn move_leader(&self, chance: &Chance) {
+        let scene = &self.scene;
+        let Some(broker) = chance.one_of(&scene.brokers().up()) else { return };
+        let partition = scene.any_partition(chance);
+
+        self.count("leader moves");
+        scene.trace.log(format_args!("broker {broker} leads {partition}"));
+        scene.brokers().set_leader(&partition, Some(broker));
+    }
+
+    async fn fail_state_writes(&self, chance: &Chance) {
+        let brokers = self.scene.brokers();
+        let lasts = chance.millis(200, 10_000);
+
+        self.count("failing state writes");
+        self.may_end_locks(None, lasts, &format!("state writes fail for {lasts:?}"));
+        brokers.fail_share_writes(Some(ErrorCode::CoordinatorNotAvailable));
+
+        sleep(lasts).await;
+        brokers.fail_share_writes(None);
+    }
+
+    async fn refuse_writes(&self, chance: &Chance) {
+        let scene = &self.scene;
+        let topic = if chance.once_in(2) { OUTPUT } else { DEAD_LETTERS };
+        let lasts = chance.millis(200, 10_000);
+
+        self.count("write outages");
+        scene.trace.log(format_args!("{topic} refuses writes for {lasts:?}"));
+        scene.brokers().refuse_produce(topic, Some(ErrorCode::NotEnoughReplicas));
+
+        sleep(lasts).await;
+        scene.brokers().refuse_produce(topic, None);
+    }
+
+    /// Picks a process, unless all are shutting down or restarting.
+    fn any_member(&self, chance: &Chance) -> Option<Rc<Member>> {
+        chance.one_of(&self.run.running())
+    }
+
+    fn cut_connections(&self, chance: &Chance) {
+        let Some(member) = self.any_member(chance) else { return };
+        let name = member.process().name_at_brokers();
+
+        self.count("cut connections");
+        self.may_end_locks(Some(name), Duration::ZERO, "loses its connections");
+        self.scene.brokers().disconnect(name);
+    }
+
+    async fn crash_actor(&self, chance: &Chance) {
+        let Some(member) = self.any_member(chance) else { return };
+        let Some(handle) = member.handle() else { return };
+        // `note_end` judges a member that has ended
+        let Ok(status) = handle.status().await else { return };
+
+        let actors = status.actors.iter().map(|actor| actor.name.to_string());
+        let children = Vec::from_iter(actors.filter(|name| name != "consumer-system"));
+        let Some(child) = chance.one_of(&children) else {
+            return self.violated(format!("a status lists no actors: {}", member.process().name()));
+        };
+
+        self.count("panics of actors");
+        self.may_end_locks(
+            Some(member.process().name_at_brokers()),
+            Duration::ZERO,
+            &format!("{child} crashes"),
+        );
+        handle.address().do_send(CrashChild(child));
+    }
+
+    fn evict(&self, chance: &Chance) {
+        let Some(member) = self.any_member(chance) else { return };
+        let process = member.process();
+
+        self.count("evictions");
+        self.scene.trace.log(format_args!("{} is evicted", process.name()));
+        self.scene.brokers().evict(GROUP, process.name_at_brokers());
+    }
+
+    async fn pause(&self, chance: &Chance) {
+        let Some(member) = self.any_member(chance) else { return };
+        let Some(handle) = member.handle() else { return };
+        let partition = self.scene.any_partition(chance);
+        let lasts = chance.millis(200, 20_000);
+
+        self.count("pauses");
+        let outcome = handle.pause([partition.clone()]).await;
+        let name = member.process().name();
+        self.scene.trace.log(format_args!("{name} pauses {partition} for {lasts:?}: {outcome:?}"));
+
+        sleep(lasts).await;
+        // the member may have ended by now
+        let _ = handle.resume([partition]).await;
     }
 }

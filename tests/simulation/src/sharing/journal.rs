@@ -1,6 +1,6 @@
 //! What happened in a run, and the checks of each record's fate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +8,10 @@ use kafka_troupe_actors::testkit::{LockEnd, ShareLock, ShareRecord, ShareState, 
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::Instant;
 
-use super::{DEAD_LETTERS, FATAL_JOB, Feature, GROUP, OUTPUT, SLOW_JOB, Scene, TROUBLED};
-use crate::history::Counts;
+use super::load::{FATAL_JOB, SLOW_JOB};
+use super::plan::Feature;
+use super::scene::{DEAD_LETTERS, OUTPUT, Scene, TROUBLED};
+use crate::history::{Counts, GROUP};
 
 /// A fetch that is waiting when its member fails can acquire records for this long.
 const LAST_FETCH: Duration = Duration::from_secs(1);
@@ -20,6 +22,10 @@ type Id = (TopicPartition, i64);
 #[derive(Default)]
 pub struct Journal {
     pub counts: Counts,
+    /// The first violation that was noticed during the run.
+    pub violation: Option<String>,
+    /// The processes that a job has ended.
+    pub ended_by_job: BTreeSet<String>,
     /// By the call's number, which is also the value of its output.
     pub(super) calls: BTreeMap<u64, Call>,
     pub(super) faults: Vec<LockFault>,
@@ -31,6 +37,7 @@ pub struct Journal {
 
 pub struct Call {
     pub record: Id,
+    /// The name of its process at the brokers.
     pub process: String,
     pub delivery_count: Option<u16>,
     pub began: Instant,
@@ -39,7 +46,7 @@ pub struct Call {
 
 /// An injected fault that may use up one delivery of each record.
 pub struct LockFault {
-    /// `None` for all processes.
+    /// The name at the brokers, or `None` for all processes.
     pub process: Option<String>,
     pub from: Instant,
     pub until: Instant,
@@ -74,7 +81,7 @@ impl Journal {
     ) -> BTreeMap<K, Instant> {
         let partition = TopicPartition::new(topic, 0);
         let mut stored = BTreeMap::new();
-        for record in scene.brokers.records(&partition).expect("the members write valid batches") {
+        for record in scene.brokers().records(&partition).expect("the members write valid batches") {
             let batch = self.writes.range(..=(partition.clone(), record.offset)).next_back();
             let (_, at) = batch.expect("every write is observed");
             stored.entry(key(&record).expect("the members write only results and letters")).or_insert(*at);
@@ -85,7 +92,7 @@ impl Journal {
 
 pub fn observe_writes(scene: &Arc<Scene>) {
     let weak = Arc::downgrade(scene);
-    scene.brokers.observe_produced(move |partition, offset| {
+    scene.brokers().observe_produced(move |partition, offset| {
         if let Some(scene) = weak.upgrade() {
             scene.journal().writes.entry((partition.clone(), offset)).or_insert_with(Instant::now);
         }
@@ -196,7 +203,7 @@ fn check_hoarding(waits: &[Wait], places: usize) -> Result<(), String> {
             |other: &&Wait| other.member == wait.member && (other.from..other.until).contains(&wait.from);
         let waiting = waits.iter().filter(is_beside).count();
         if waiting > limit {
-            return Err(format!("{} has kept {waiting} slow jobs waiting", wait.member));
+            return Err(format!("hoarding: {} has kept {waiting} slow jobs waiting", wait.member));
         }
     }
     Ok(())
@@ -216,11 +223,11 @@ pub fn check(scene: &Scene) -> Result<(), String> {
     let mut events =
         vec![if scene.plan.is_calm() && journal.faults.is_empty() { "calm runs" } else { "troubled runs" }];
     for partition in scene.partitions() {
-        let jobs = scene.brokers.records(&partition).expect("the inputs are valid");
+        let jobs = scene.brokers().records(&partition).expect("the inputs are valid");
         let jobs = BTreeMap::from_iter(jobs.iter().map(|job| (job.offset, job.text())));
         let mut waits = Vec::new();
 
-        for record in &scene.brokers.share_records(GROUP, &partition) {
+        for record in &scene.brokers().share_records(GROUP, &partition) {
             let id = (partition.clone(), record.offset);
             let evidence = Evidence {
                 scene,

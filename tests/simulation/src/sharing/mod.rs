@@ -6,220 +6,149 @@
 mod application;
 mod faults;
 mod journal;
+mod load;
 mod plan;
+mod scene;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use kafka_troupe_actors::testkit::{Generation, MemoryBrokers};
-use kafka_troupe_proto::TopicPartition;
+use kafka_troupe::testkit::Run;
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_proto::health::Health;
-use kafka_troupe_proto::kafka::records::NewRecord;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::Identity;
 
-use crate::chance::Chance;
+use crate::findings::Findings;
 use crate::history::GROUP;
-use crate::trace::Trace;
-use application::Member;
-use faults::Faults;
-use journal::Journal;
-use plan::{Feature, Plan};
+use crate::member_log::MemberLog;
+use plan::Plan;
+use scene::Scene;
 
 /// The first seed of a share group.
 pub const SHARE_SEEDS: u64 = 130_000_000_000;
 
-const BROKERS: i32 = 2;
-const INPUTS: [&str; 2] = ["jobs", "mails"];
-const OUTPUT: &str = "results";
-const DEAD_LETTERS: &str = "dead";
-/// The value of a job that ends its process.
-const FATAL_JOB: &str = "fatal";
-const INSTANT_JOB: &str = "instant";
-const SLOW_JOB: &str = "slow";
-/// How long records arrive and faults are injected.
-const TROUBLED: Duration = Duration::from_secs(40);
-/// The time allowed after that. It covers a hung call's timeout, and the time for which health remembers a fault.
+/// The time allowed after the last fault. It covers a hung call's timeout, and the time for which health remembers a fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(400);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The plan and the brokers of one run.
-pub struct Scene {
-    plan: Plan,
-    chance: Chance,
-    trace: Trace,
-    brokers: MemoryBrokers,
-    calm_at: Instant,
-    journal: Mutex<Journal>,
+pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
+    let _reading = log.read(run, Identity::new(), LevelFilter::WARN);
+
+    let chance = Chance::new(seed, 0);
+    let scene = Scene::new(run, Plan::draw(&chance, &Chance::new(seed, 2)));
+    journal::observe_writes(&scene);
+    load::produce_backlogs(&scene, &chance);
+
+    application::add(run, &scene);
+    faults::add(run, &scene, chance);
+    let result = run_story(run, &scene).await;
+
+    let journal = scene.journal();
+    let wrong = journal.violation.clone().or(result.err());
+    Findings { wrong, counts: journal.counts.clone(), met: BTreeSet::new() }
 }
 
-impl Scene {
-    pub fn new(seed: u64, trace: Trace) -> Arc<Self> {
-        let (chance, brokers) = (Chance::new(seed, 0), MemoryBrokers::new(BROKERS));
-        let plan = Plan::draw(&chance, &Chance::new(seed, 2));
-        trace.log(format_args!("{plan:?}"));
-        (0..BROKERS).for_each(|broker| brokers.set_generation(broker, Generation::Kafka4));
-        INPUTS.iter().for_each(|topic| brokers.create_topic(topic, plan.partitions));
-        [OUTPUT, DEAD_LETTERS].iter().for_each(|topic| brokers.create_topic(topic, 1));
-        brokers.set_group_config(
-            GROUP,
-            &[
-                ("share.auto.offset.reset", "earliest"),
-                ("share.isolation.level", "read_committed"),
-                ("share.heartbeat.interval.ms", "2000"),
-                ("share.session.timeout.ms", "10000"),
-                ("share.record.lock.duration.ms", &plan.lock.as_millis().to_string()),
-                ("share.delivery.count.limit", &plan.delivery_limit.to_string()),
-                ("share.partition.max.record.locks", &plan.lock_limit.to_string()),
-            ],
-        );
-        let network = Chance::new(seed, 1);
-        brokers.set_pace(Arc::new(move || network.millis(0, 4)));
-        let calm_at = Instant::now() + TROUBLED;
-        Arc::new(Self { plan, chance, trace, brokers, calm_at, journal: Mutex::default() })
+/// Injects faults, waits until the group has recovered, and checks what became of each record.
+async fn run_story(run: &Run, scene: &Arc<Scene>) -> Result<(), String> {
+    run.inject_faults().await;
+    sleep_until(scene.calm_at).await;
+    await_end_of_faults(run).await?;
+    scene.trace.log(format_args!("the faults have ended"));
+
+    // every partition must still flow
+    for partition in scene.partitions() {
+        scene.brokers().append(&partition, &[load::JOB]);
+    }
+    recover(run, scene).await?;
+
+    let shutdown = timeout(RECOVERY_TIMEOUT, run.shut_down()).await;
+    shutdown.map_err(|_| format!("endless shutdown: a member still runs after {RECOVERY_TIMEOUT:?}"))?;
+    if let Some(member) = scene.brokers().group(GROUP).members.first() {
+        return Err(format!("a member is still in the group after its shutdown: {}", member.process));
     }
 
-    pub fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+    journal::check(scene)
+}
 
-    fn has(&self, feature: Feature) -> bool {
-        self.plan.features.contains(&feature)
-    }
+async fn await_end_of_faults(run: &Run) -> Result<(), String> {
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
 
-    /// Whether the run has this feature, which the caller then uses. Counts that use as `event`.
-    fn uses(&self, feature: Feature, event: &'static str) -> bool {
-        if self.has(feature) {
-            self.journal().count(event);
+    while run.is_disturbed() {
+        if Instant::now() >= deadline {
+            return Err("endless fault: a shutdown or a resume never ended".to_owned());
         }
-        self.has(feature)
+        sleep(POLL_INTERVAL).await;
     }
 
-    /// Like `uses`, but true only once in `times`, and only while faults are injected.
-    fn strikes(&self, feature: Feature, event: &'static str, times: u32) -> bool {
-        Instant::now() < self.calm_at && self.chance.once_in(times) && self.uses(feature, event)
-    }
+    Ok(())
+}
 
-    fn partitions(&self) -> Vec<TopicPartition> {
-        let numbers = 0..self.plan.partitions as i32;
-        numbers.flat_map(|number| INPUTS.map(|topic| TopicPartition::new(topic, number))).collect()
-    }
+async fn recover(run: &Run, scene: &Scene) -> Result<(), String> {
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
 
-    fn any_partition(&self) -> TopicPartition {
-        self.chance.one_of(&self.partitions()).expect("each topic has a partition")
-    }
-
-    fn produce(&self) {
-        let (partition, count) = (self.any_partition(), self.chance.draw(|rng| rng.usize(1..=6)));
-        if self.strikes(Feature::Markers, "transactions", 3) {
-            (0..count).for_each(|_| self.brokers.append_in_transaction(&partition, &NewRecord::default()));
-            self.brokers.append_marker(&partition, self.chance.once_in(2));
-        } else if self.strikes(Feature::Compaction, "compacted batches", 6) {
-            let length = self.chance.draw(|rng| rng.i64(2..300));
-            let kept = self.chance.draw(|rng| rng.i64(0..length));
-            self.brokers.append_compacted(&partition, length, &[kept], "job");
-        } else if self.strikes(Feature::LargeAborts, "large aborts", 40) {
-            (0..130).for_each(|_| self.brokers.append_in_transaction(&partition, &NewRecord::default()));
-            self.brokers.append_marker(&partition, false);
-        } else {
-            self.brokers.append(&partition, &vec!["job"; count]);
+    while let Err(pending) = check_recovery(run, scene).await {
+        if Instant::now() >= deadline {
+            return Err(format!("no recovery: {pending}"));
         }
-    }
+        sleep(POLL_INTERVAL).await;
 
-    /// Appends the jobs that exist before the first member starts.
-    fn produce_backlogs(&self) {
-        if self.uses(Feature::Backlog, "backlogs") {
-            let partition = self.any_partition();
-            (0..5).for_each(|_| _ = self.brokers.append(&partition, &["job"; 60]));
-        }
-
-        if self.uses(Feature::UnevenJobs, "uneven jobs") {
-            let partition = self.any_partition();
-            self.brokers.append(&partition, &[INSTANT_JOB; 200]);
-            self.brokers.append(&partition, &[SLOW_JOB; 40]);
-        }
-
-        if self.has(Feature::CrashLoop) {
-            for partition in self.partitions() {
-                self.brokers.append(&partition, &[SLOW_JOB; 2]);
-            }
-            self.brokers.append(&self.any_partition(), &[FATAL_JOB, SLOW_JOB, SLOW_JOB]);
-        }
-    }
-
-    /// Raises the limit of locks, as a fault advises for a partition that an aborted transaction has blocked.
-    fn follow_advice(&self, health: &Health) {
-        let Health::Failing { why } = health else { return };
-        let Some((_, advice)) = why.iter().find_map(|fault| fault.split_once("--add-config ")) else {
-            return;
-        };
-
-        let setting = advice.split(';').next().and_then(|setting| setting.split_once('='));
-        self.journal().count("raised limits of locks");
-        self.brokers.set_group_config(GROUP, setting.as_slice());
-    }
-
-    /// Injects faults, waits until the group has recovered, and checks what became of each record.
-    pub async fn run(self: &Arc<Self>) -> Result<(), String> {
-        journal::observe_writes(self);
-        self.produce_backlogs();
-
-        let mut faults = Faults::new(self).await?;
-        while Instant::now() < self.calm_at {
-            sleep(self.chance.millis(20, 1_000)).await;
-            self.produce();
-            faults.inject().await?;
-        }
-        faults.end().await?;
-        // every partition must still flow
-        self.partitions().iter().for_each(|partition| _ = self.brokers.append(partition, &["job"]));
-        let began = Instant::now();
-        while let Err(pending) = self.check_recovery(faults.members()).await {
-            if began.elapsed() >= RECOVERY_TIMEOUT {
-                return Err(format!("no recovery: {pending}"));
-            }
-            sleep(Duration::from_secs(1)).await;
-
-            faults.restart_crashed().await?;
-            for member in faults.members() {
-                self.follow_advice(&member.handle.health().await);
+        for member in run.running() {
+            if let Some(handle) = member.handle() {
+                follow_advice(scene, &handle.health().await);
             }
         }
-
-        join_all(faults.members().iter().map(|it| it.handle.shutdown())).await;
-        if let Some(member) = self.brokers.group(GROUP).members.first() {
-            return Err(format!("{} is still in the group after its shutdown", member.process));
-        }
-        journal::check(self)
     }
 
-    /// Every record is settled, and exactly the running members are in the group, healthy and without locks.
-    async fn check_recovery(&self, members: &[Member]) -> Result<(), String> {
-        for partition in self.partitions() {
-            if self.brokers.share_progress(GROUP, &partition).is_none_or(|(_, lag)| lag > 0) {
-                let records = self.brokers.share_records(GROUP, &partition);
-                let first =
-                    records.iter().find(|it| !it.state.is_settled()).map(|it| journal::describe(self, it));
-                return Err(format!("{partition}{}", first.as_deref().unwrap_or(" was never fetched")));
-            }
-        }
-        let mut ids = Vec::new();
-        for member in members {
-            let name = member.name();
-            let status = member.handle.status().await.map_err(|_| format!("{name} has ended"))?;
-            let share = status.share.as_ref().ok_or("the status has no share group")?;
-            let (health, locked) =
-                (Health::of(&status), share.partitions.values().map(|it| it.locked).sum::<u64>());
-            if health != Health::Healthy || locked > 0 {
-                return Err(format!("{name} is {health:?}, with {locked} locks"));
-            }
-            ids.extend(share.member_ids.iter().cloned());
-        }
-        ids.sort();
-        let joined = Vec::from_iter(self.brokers.group(GROUP).members.into_iter().map(|it| it.id));
-        if joined == ids {
-            Ok(())
-        } else {
-            Err(format!("the group has {joined:?}, and the members are {ids:?}"))
+    Ok(())
+}
+
+/// Raises the limit of locks, as a fault advises for a partition that an aborted transaction has blocked.
+fn follow_advice(scene: &Scene, health: &Health) {
+    let Health::Failing { why } = health else { return };
+    let Some((_, advice)) = why.iter().find_map(|fault| fault.split_once("--add-config ")) else {
+        return;
+    };
+
+    let setting = advice.split(';').next().and_then(|setting| setting.split_once('='));
+    scene.journal().count("raised limits of locks");
+    scene.brokers().set_group_config(GROUP, setting.as_slice());
+}
+
+/// Every record is settled, and exactly the running members are in the group, healthy and without locks.
+async fn check_recovery(run: &Run, scene: &Scene) -> Result<(), String> {
+    let brokers = scene.brokers();
+
+    for partition in scene.partitions() {
+        if brokers.share_progress(GROUP, &partition).is_none_or(|(_, lag)| lag > 0) {
+            let records = brokers.share_records(GROUP, &partition);
+            let first = records.iter().find(|record| !record.state.is_settled());
+            let first = first.map(|record| journal::describe(scene, record));
+            return Err(format!("{partition}{}", first.as_deref().unwrap_or(" was never fetched")));
         }
     }
+    if run.is_disturbed() {
+        return Err("a process is restarting".to_owned());
+    }
+
+    let mut ids = Vec::new();
+    for member in run.running() {
+        let name = member.process().name();
+        let handle = member.handle().ok_or_else(|| format!("{name} has not started"))?;
+        let status = handle.status().await.map_err(|_| format!("{name} has ended"))?;
+        let share = status.share.as_ref().ok_or("the status has no share group")?;
+
+        let health = Health::of(&status);
+        let locked: u64 = share.partitions.values().map(|partition| partition.locked).sum();
+        if health != Health::Healthy || locked > 0 {
+            return Err(format!("{name} is {health:?}, with {locked} locks"));
+        }
+        ids.extend(share.member_ids.iter().cloned());
+    }
+    ids.sort();
+
+    let joined = Vec::from_iter(brokers.group(GROUP).members.into_iter().map(|member| member.id));
+    if joined == ids { Ok(()) } else { Err(format!("the group has {joined:?}, and the members are {ids:?}")) }
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::chance::Chance;
+use kafka_troupe::testkit::internals::Chance;
+
 use Feature::*;
 
 /// A part of the application, of its load or of its faults.

@@ -1,132 +1,225 @@
-//! The faults of the store, the brokers and the processes. The application injects its own.
+//! The load, and the faults of the store, the brokers and the processes. The application injects its own.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::{AnyFault, Chance, Event};
+use kafka_troupe::testkit::{Fault, Run};
 use kafka_troupe_actors::testkit::Fate;
 use kafka_troupe_proto::ErrorCode;
 use kafka_troupe_proto::kafka::frame::ApiKey;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
-use super::fleet::Fleet;
-use super::input::{DEAD_LETTERS, RETRIES};
+use super::input::{DEAD_LETTERS, PARTITIONS, RETRIES};
 use super::plan::Feature;
-use super::scene::Scene;
+use super::scene::{Scene, TROUBLED};
 use super::store::Outage;
 
-pub struct Faults {
+struct Faults {
+    run: Run,
     scene: Arc<Scene>,
-    /// When the long outage of the store begins, unless the run has none or it has begun.
-    long_outage_at: Option<Instant>,
-    /// When the brokers accept letters again, while they refuse them.
-    letters_refused_until: Option<Instant>,
+    has_long_outage_begun: Cell<bool>,
+    are_letters_refused: Cell<bool>,
+}
+
+/// Adds the faults of the scene's plan to a run.
+pub fn add(run: &Run, scene: &Arc<Scene>) {
+    let faults = Rc::new(Faults {
+        run: run.clone(),
+        scene: Arc::clone(scene),
+        has_long_outage_begun: Cell::new(false),
+        are_letters_refused: Cell::new(false),
+    });
+    run.set_fault_duration(TROUBLED);
+
+    let listening = Rc::clone(&faults);
+    run.listen(move |event| listening.note(event));
+
+    faults.begin_first_outages();
+    faults.add_recurring();
+    if scene.plan.has(Feature::SlowWrites) {
+        faults.delay_writes();
+    }
 }
 
 impl Faults {
-    /// Injects the faults that are present when the first member starts.
-    pub fn begin(scene: &Arc<Scene>) -> Self {
-        let mut faults = Self { scene: Arc::clone(scene), long_outage_at: None, letters_refused_until: None };
-
-        if scene.plan.has(Feature::LongOutage) {
-            // in half of the runs, the first listener meets the outage
-            let delay = if scene.chance.once_in(2) { Duration::ZERO } else { scene.chance.millis(0, 10_000) };
-            faults.long_outage_at = Some(Instant::now() + delay);
-        }
-        if scene.plan.has(Feature::SlowWrites) {
-            faults.delay_writes();
-        }
-        faults.disturb_store();
-        faults.disturb_letters();
-
-        faults
-    }
-
-    pub async fn inject(&mut self, fleet: &mut Fleet) -> Result<(), String> {
-        self.disturb_store();
-        self.disturb_letters();
-
+    /// Begins the outages that the first member meets. They are the same in each story of a seed.
+    fn begin_first_outages(self: &Rc<Self>) {
         let scene = &self.scene;
-        if scene.strikes(Feature::Aborts, 8) && scene.brokers.abort_transactions() > 0 {
-            scene.count("aborts");
+        let chance = Chance::new(scene.plan.seed, 0);
+
+        if scene.strikes(Feature::LongOutage, 2, &chance) {
+            self.begin_long_outage(&chance);
+        } else if scene.strikes(Feature::ShortOutages, 12, &chance) {
+            self.begin_short_outage(&chance);
         }
 
-        // a kill is most dangerous while a letter exists only in the process
-        let are_letters_refused = self.letters_refused_until.is_some();
-        if scene.strikes(Feature::Kills, if are_letters_refused { 10 } else { 30 }) {
-            scene.count(if are_letters_refused { "kills while letters are refused" } else { "kills" });
-            fleet.kill_and_replace().await?;
-        } else if scene.strikes(Feature::HandOvers, 12) {
-            scene.count("hand-overs");
-            fleet.hand_over().await?;
+        if scene.strikes(Feature::LetterOutages, 6, &chance) {
+            let faults = Rc::clone(self);
+            actix::spawn(async move { faults.refuse_letters(&chance).await });
+        }
+    }
+
+    fn add_recurring(self: &Rc<Self>) {
+        let plan = &self.scene.plan;
+        let seconds = Duration::from_secs;
+
+        self.repeat("records", seconds(1), async |faults, chance| faults.produce(chance));
+
+        if plan.has(Feature::LongOutage) && !self.has_long_outage_begun.get() {
+            // only its first occurrence has an effect, within 10 s
+            self.repeat("long-outage", seconds(5), async |faults, chance| {
+                faults.begin_long_outage(chance);
+                faults.await_store().await;
+            });
+        }
+        if plan.has(Feature::ShortOutages) {
+            self.repeat("short-outage", seconds(13), async |faults, chance| {
+                faults.begin_short_outage(chance);
+                faults.await_store().await;
+            });
+        }
+        if plan.has(Feature::LetterOutages) {
+            self.repeat("letter-outage", seconds(8), Self::refuse_letters);
         }
 
-        Ok(())
+        if plan.has(Feature::Aborts) {
+            self.run.repeat(Fault::AbortedTransaction, seconds(9));
+        }
+        if plan.has(Feature::HandOvers) {
+            self.run.repeat(Fault::Join, seconds(22));
+            self.run.repeat(Fault::Leave, seconds(22));
+        }
+        if plan.has(Feature::Kills) {
+            self.run.repeat(Fault::Kill, seconds(26));
+        }
+        if plan.has(Feature::Kills) && plan.has(Feature::LetterOutages) {
+            self.repeat("kill-during-letter-outage", seconds(14), async |faults, _| {
+                faults.kill_if_letters_are_refused()
+            });
+        }
     }
 
-    /// Ends the faults that do not end by themselves.
-    pub fn end(mut self) {
-        self.accept_letters();
+    /// Adds a recurring fault. Each occurrence has its own random numbers, so removing one changes no other.
+    fn repeat(
+        self: &Rc<Self>,
+        name: &str,
+        mean_gap: Duration,
+        inject: impl AsyncFn(&Self, &Chance) + 'static,
+    ) {
+        let faults = Rc::clone(self);
+        self.run.fault(name, async move |choice| inject(&faults, &Chance::new(choice, 0)).await);
+        self.run.repeat(name, mean_gap);
     }
 
-    fn disturb_store(&mut self) {
+    /// Counts the simulation's faults, and checks that no process ends by itself.
+    fn note(&self, event: &Event) {
         let scene = &self.scene;
-        let now = Instant::now();
 
-        let duration = if self.long_outage_at.is_some_and(|begins| begins <= now) {
-            self.long_outage_at = None;
-            scene.count("long outages");
-            scene.chance.millis(35_000, 50_000)
-        } else if scene.store.outage().is_none() && scene.strikes(Feature::ShortOutages, 12) {
-            scene.count("short outages");
-            scene.chance.millis(500, 8_000)
-        } else {
-            return;
-        };
-
-        let hangs = scene.chance.once_in(2);
-        scene.trace.log(format_args!("the store is down for {duration:?}; requests hang: {hangs}"));
-        scene.store.go_down(Outage { until: now + duration, hangs });
-    }
-
-    fn disturb_letters(&mut self) {
-        match self.letters_refused_until {
-            Some(until) if until <= Instant::now() => self.accept_letters(),
-            None if self.scene.strikes(Feature::LetterOutages, 6) => self.refuse_letters(),
+        match event {
+            Event::Fault { fault: AnyFault::BuiltIn(Fault::Kill), process: Some(name) } => {
+                let are_letters_refused = self.are_letters_refused.get();
+                scene.count(if are_letters_refused { "kills while letters are refused" } else { "kills" });
+                scene.journal().departing.insert(name.clone());
+            }
+            Event::Fault { fault: AnyFault::BuiltIn(Fault::Join | Fault::Leave), .. } => {
+                scene.count("hand-overs")
+            }
+            Event::Fault { fault: AnyFault::BuiltIn(Fault::AbortedTransaction), .. } => scene.count("aborts"),
+            Event::Leaving(name) => {
+                scene.journal().departing.insert(name.clone());
+            }
+            Event::Ended(name) => {
+                let is_expected = scene.journal().departing.remove(name);
+                if !is_expected {
+                    scene.violated(format!("unexpected end: {name} has ended by itself"));
+                }
+            }
             _ => {}
         }
     }
 
-    fn refuse_letters(&mut self) {
-        let scene = &self.scene;
-        let duration = scene.chance.millis(2_000, 20_000);
-        scene.count("outages of letters");
-        scene.trace.log(format_args!("the brokers refuse letters for {duration:?}"));
+    fn produce(&self, chance: &Chance) {
+        let partition = chance.draw(|rng| rng.i32(0..PARTITIONS));
+        let count = chance.draw(|rng| rng.usize(1..=4));
+        self.scene.produce(partition, count);
+    }
 
-        self.letters_refused_until = Some(Instant::now() + duration);
-        for topic in [DEAD_LETTERS, RETRIES] {
-            scene.brokers.refuse_produce(topic, Some(ErrorCode::NotEnoughReplicas));
+    fn begin_long_outage(&self, chance: &Chance) {
+        if !self.has_long_outage_begun.replace(true) {
+            self.scene.count("long outages");
+            self.take_store_down(chance.millis(35_000, 50_000), chance);
         }
     }
 
-    fn accept_letters(&mut self) {
-        self.scene.trace.log(format_args!("the brokers accept letters"));
+    fn begin_short_outage(&self, chance: &Chance) {
+        if self.scene.store.outage().is_none() {
+            self.scene.count("short outages");
+            self.take_store_down(chance.millis(500, 8_000), chance);
+        }
+    }
 
-        self.letters_refused_until = None;
+    fn take_store_down(&self, duration: Duration, chance: &Chance) {
+        let scene = &self.scene;
+        let hangs = chance.once_in(2);
+
+        scene.trace.log(format_args!("the store is down for {duration:?}; requests hang: {hangs}"));
+        scene.store.go_down(Outage { until: Instant::now() + duration, hangs });
+    }
+
+    async fn await_store(&self) {
+        if let Some(outage) = self.scene.store.outage() {
+            sleep_until(outage.until).await;
+        }
+    }
+
+    /// Lets the topics of letters and retries lack replicas for a while, unless they already do.
+    async fn refuse_letters(&self, chance: &Chance) {
+        if self.are_letters_refused.get() {
+            return;
+        }
+
+        let scene = &self.scene;
+        let until = scene.calm_at.min(Instant::now() + chance.millis(2_000, 20_000));
+        scene.count("outages of letters");
+
+        scene.trace.log(format_args!("the brokers refuse letters"));
+        self.set_error_of_letters(Some(ErrorCode::NotEnoughReplicas));
+        sleep_until(until).await;
+
+        scene.trace.log(format_args!("the brokers accept letters"));
+        self.set_error_of_letters(None);
+    }
+
+    fn set_error_of_letters(&self, error: Option<ErrorCode>) {
+        self.are_letters_refused.set(error.is_some());
         for topic in [DEAD_LETTERS, RETRIES] {
-            self.scene.brokers.refuse_produce(topic, None);
+            self.scene.brokers().refuse_produce(topic, error);
+        }
+    }
+
+    /// A kill is most dangerous while a letter exists only in the process.
+    fn kill_if_letters_are_refused(&self) {
+        if self.are_letters_refused.get()
+            && let Some(oldest) = self.run.running().first()
+        {
+            oldest.process().kill();
         }
     }
 
     fn delay_writes(&self) {
-        // the brokers belong to the scene, so a strong reference would never be freed
-        let scene = Arc::downgrade(&self.scene);
+        let scene = Arc::clone(&self.scene);
+        let chance = Chance::new(scene.plan.seed, 1);
 
-        self.scene.brokers.set_script(move |request| match scene.upgrade() {
-            Some(scene) if request.api == ApiKey::Produce.code() && scene.is_troubled() => {
-                scene.count("slow writes");
-                Fate::ApplyLate(scene.chance.millis(100, 2_000))
+        self.run.set_script(move |request| {
+            if request.api != ApiKey::Produce.code() || !scene.is_troubled() {
+                return Fate::Respond;
             }
-            _ => Fate::Respond,
+
+            scene.count("slow writes");
+            Fate::ApplyLate(chance.millis(100, 2_000))
         });
     }
 }

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use kafka_troupe::testkit::internals::{chooses, picks};
 use kafka_troupe_actors::Record;
 
 use super::plan::{Feature, Plan};
-use crate::chance::{chooses, picks};
 
 pub const INPUT: &str = "orders";
 pub const OUTPUT: &str = "totals";

@@ -10,6 +10,8 @@ pub struct Journal {
     pub counts: Counts,
     /// The first violation that was noticed during the run.
     pub violation: Option<String>,
+    /// The processes that were killed or asked to shut down. No other may end.
+    pub departing: BTreeSet<String>,
     /// The inputs that the operator has skipped.
     pub skipped: BTreeSet<Input>,
     /// The inputs that were alone in a window whose total was their own output, to which the policy applies.

@@ -8,12 +8,11 @@
 //! | What a seed chooses | `plan`, `input` |
 //! | The servers, the store and the notes of a run | `scene`, `store`, `journal` |
 //! | The manual's recipes | `application` |
-//! | Processes, and what happens to them | `fleet`, `faults`, `operator` |
+//! | What happens to the application | `faults`, `operator` |
 //! | The checks at the end | `verdict` |
 
 mod application;
 mod faults;
-mod fleet;
 mod input;
 mod journal;
 mod operator;
@@ -22,16 +21,20 @@ mod scene;
 mod store;
 mod verdict;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use kafka_troupe::testkit::Run;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::Identity;
 
-use faults::Faults;
-use fleet::Fleet;
+use crate::findings::Findings;
+use crate::member_log::MemberLog;
 use input::PARTITIONS;
 use plan::Recipe;
-pub use scene::Scene;
+use scene::Scene;
 
 /// The first seed of an application with its own store.
 pub const STORE_SEEDS: u64 = 140_000_000_000;
@@ -43,56 +46,61 @@ const BACKLOG: usize = 12;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(400);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
+    let _reading = log.read(run, Identity::new(), LevelFilter::WARN);
+
+    let scene = Scene::new(run, seed);
+    application::add(run, &scene);
+    faults::add(run, &scene);
+    let result = run_story(run, &scene).await;
+
+    let journal = scene.journal();
+    let wrong = journal.violation.clone().or(result.err());
+    Findings { wrong, counts: journal.counts.clone(), met: BTreeSet::new() }
+}
+
 /// Injects faults while records arrive, waits until the group has recovered, and checks what became of each input.
-pub async fn run(scene: &Arc<Scene>) -> Result<(), String> {
+async fn run_story(run: &Run, scene: &Arc<Scene>) -> Result<(), String> {
     for partition in 0..PARTITIONS {
         scene.produce(partition, BACKLOG);
     }
 
-    let mut faults = Faults::begin(scene);
-    let mut fleet = Fleet::start(scene).await?;
-    while scene.is_troubled() {
-        sleep(scene.chance.millis(100, 2_000)).await;
-
-        let partition = scene.chance.draw(|rng| rng.i32(0..PARTITIONS));
-        let count = scene.chance.draw(|rng| rng.usize(1..=4));
-        scene.produce(partition, count);
-
-        faults.inject(&mut fleet).await?;
-        fleet.restart_where_advised().await?;
-    }
-    faults.end();
+    run.inject_faults().await;
+    sleep_until(scene.calm_at).await;
 
     // manual commits pass a record that is given up only with a later result
     for partition in 0..PARTITIONS {
         scene.produce_good_record(partition);
     }
 
-    let recovery = recover(scene, &mut fleet).await;
-    fleet.shut_down().await;
+    let recovery = recover(run, scene).await;
+    let shutdown = timeout(RECOVERY_TIMEOUT, run.shut_down()).await;
 
     // a wrong result explains more than the stall that it may have caused
     verdict::check_nothing_is_wrong(scene)?;
     if scene.uncommitted().is_empty() {
         verdict::check_nothing_is_lost(scene)?;
     }
-    recovery
+    recovery?;
+    shutdown.map_err(|_| format!("endless shutdown: a member still runs after {RECOVERY_TIMEOUT:?}"))
 }
 
 /// Waits until every record is committed and every member is ready.
-async fn recover(scene: &Scene, fleet: &mut Fleet) -> Result<(), String> {
+async fn recover(run: &Run, scene: &Scene) -> Result<(), String> {
     let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
-        fleet.restart_where_advised().await?;
-
         // A handler does not repeat a failed commit. A buffer does, and only its own commits are safe, because it
         // acknowledges records before it stores them.
         if !scene.plan.commits_automatically() && scene.plan.recipe != Recipe::Buffer {
-            fleet.commit().await;
+            commit(run).await;
         }
 
         let mut pending = scene.uncommitted();
-        pending.extend(fleet.unready().await);
+        pending.extend(unready(run).await);
+        if run.is_disturbed() {
+            pending.push("a fault, a shutdown or a restart has not ended".to_owned());
+        }
+
         if pending.is_empty() {
             return Ok(());
         }
@@ -102,4 +110,33 @@ async fn recover(scene: &Scene, fleet: &mut Fleet) -> Result<(), String> {
 
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Commits the acknowledged records of each member.
+async fn commit(run: &Run) {
+    for member in run.running() {
+        if let Some(handle) = member.handle() {
+            // the caller repeats the commit until the group's offsets are complete
+            let _ = handle.commit().await;
+        }
+    }
+}
+
+/// Describes each member that would fail a readiness probe.
+async fn unready(run: &Run) -> Vec<String> {
+    let mut unready = Vec::new();
+    for member in run.running() {
+        let name = member.process().name();
+        let Some(handle) = member.handle() else {
+            unready.push(format!("{name} has not started"));
+            continue;
+        };
+
+        let health = handle.health().await;
+        if !health.is_ready() {
+            unready.push(format!("{name} is {health:?}"));
+        }
+    }
+
+    unready
 }

@@ -8,55 +8,59 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::Health;
 use tokio::time::sleep;
 
+use super::application::Process;
 use super::input::{INPUT, Input};
 use super::scene::Scene;
 use super::verdict::may_be_given_up;
 use crate::advice::{advised_discard, advised_skip};
 
-/// Why the operator has stopped watching a member.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
-    MemberEnded,
-    RestartAdvised,
-}
+/// Runs in the member's process, until that ends.
+pub async fn watch(process: Arc<Process>, member: ConsumerHandle) {
+    let scene = &process.scene;
 
-pub async fn watch(scene: Arc<Scene>, member: ConsumerHandle) -> Ending {
     loop {
-        sleep(scene.chance.millis(1_000, 4_000)).await;
+        sleep(process.chance.millis(1_000, 4_000)).await;
 
-        let lines = match member.health().await {
-            Health::Failing { why } => why,
-            Health::Ended => return Ending::MemberEnded,
-            _ => continue,
-        };
+        let Health::Failing { why: lines } = member.health().await else { continue };
 
         for line in lines {
             scene.trace.log(format_args!("the operator reads: {line}"));
 
             // the member continues while the operator reads
-            sleep(scene.chance.millis(0, 500)).await;
+            sleep(process.chance.millis(0, 500)).await;
             if line.contains("listener") && line.contains("restart") {
-                return Ending::RestartAdvised;
+                return restart(&process, &member).await;
             }
             if let Some((partition, offset)) = advised_skip(&line) {
-                give_up(&scene, &member, partition, offset).await;
+                give_up(&process, &member, partition, offset).await;
             }
             if let Some((partition, offset)) = advised_discard(&line) {
-                discard_output(&scene, &member, &partition, offset).await;
+                discard_output(scene, &member, &partition, offset).await;
             }
         }
     }
 }
 
+/// Shuts the member down, so that the simulation replaces its process.
+async fn restart(process: &Process, member: &ConsumerHandle) {
+    let scene = &process.scene;
+    scene.count("advised restarts");
+    scene.journal().departing.insert(process.name().to_owned());
+
+    let outcome = member.shutdown().await;
+    scene.trace.log(format_args!("the operator has shut {} down: {outcome:?}", process.name()));
+}
+
 /// Skips or dead-letters the record that health has named.
-async fn give_up(scene: &Scene, member: &ConsumerHandle, partition: TopicPartition, offset: i64) {
+async fn give_up(process: &Process, member: &ConsumerHandle, partition: TopicPartition, offset: i64) {
+    let scene = &process.scene;
     let input = Input { partition: partition.partition, offset };
     if &*partition.topic != INPUT || !may_be_given_up(scene, input) {
         scene.violated(format!("bad advice: health advises skipping {partition}@{offset}, which is good"));
         return;
     }
 
-    let action = if scene.chance.once_in(3) {
+    let action = if process.chance.once_in(3) {
         scene.journal().skipped.insert(input);
         scene.count("skips by the operator");
         Action::Skip(offset, offset + 1)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::chance::{chooses, picks};
+use kafka_troupe::testkit::internals::{chooses, picks};
 
 /// A way to keep results and offsets that the manual describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

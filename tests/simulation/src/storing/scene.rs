@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, MemoryZooKeeper, Pace, StoredRecord};
+use kafka_troupe::testkit::internals::{Chance, Trace};
+use kafka_troupe::testkit::{Run, TestCluster};
+use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, StoredRecord};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
@@ -12,42 +14,35 @@ use super::input::{DEAD_LETTERS, INPUT, Input, Kind, MAX_MESSAGE_BYTES, OUTPUT, 
 use super::journal::Journal;
 use super::plan::{Feature, Group, Plan};
 use super::store::Store;
-use crate::chance::Chance;
 use crate::history::GROUP;
-use crate::trace::Trace;
 
 /// How long records arrive and faults are injected.
-const TROUBLED: Duration = Duration::from_secs(55);
+pub const TROUBLED: Duration = Duration::from_secs(55);
 
 pub struct Scene {
     pub(super) plan: Plan,
-    pub(super) chance: Chance,
     pub(super) trace: Trace,
-    pub(super) brokers: MemoryBrokers,
-    pub(super) zookeeper: MemoryZooKeeper,
+    pub(super) cluster: TestCluster,
     pub(super) store: Store,
-    calm_at: Instant,
+    pub(super) calm_at: Instant,
     journal: Mutex<Journal>,
 }
 
 impl Scene {
-    pub fn new(seed: u64, trace: Trace) -> Arc<Self> {
+    pub fn new(run: &Run, seed: u64) -> Arc<Self> {
         let plan = Plan::of(seed);
+        let trace = run.trace();
         trace.log(format_args!("{plan:?}"));
 
-        let brokers = MemoryBrokers::new(1);
-        let zookeeper = MemoryZooKeeper::default();
-        if plan.group == Group::ZooKeeper {
-            brokers.register(&zookeeper);
-        } else {
+        let has_zookeeper = plan.group == Group::ZooKeeper;
+        let cluster =
+            run.cluster(if has_zookeeper { TestCluster::new() } else { TestCluster::without_zookeeper(1) });
+
+        let brokers = cluster.brokers();
+        if !has_zookeeper {
             brokers.set_generation(0, Generation::Kafka4);
             brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
         }
-
-        let network = Chance::new(seed, 1);
-        let pace: Pace = Arc::new(move || network.millis(0, 4));
-        zookeeper.set_pace(Arc::clone(&pace));
-        brokers.set_pace(pace);
 
         brokers.create_topic(INPUT, PARTITIONS as usize);
         for topic in [OUTPUT, RETRIES, DEAD_LETTERS] {
@@ -62,14 +57,16 @@ impl Scene {
 
         Arc::new(Self {
             plan,
-            chance: Chance::new(seed, 0),
             trace,
-            brokers,
-            zookeeper,
+            cluster,
             store: Store::default(),
             calm_at: Instant::now() + TROUBLED,
             journal: Mutex::new(journal),
         })
+    }
+
+    pub(super) fn brokers(&self) -> &MemoryBrokers {
+        self.cluster.brokers()
     }
 
     pub fn journal(&self) -> MutexGuard<'_, Journal> {
@@ -90,8 +87,8 @@ impl Scene {
     }
 
     /// Whether a fault occurs now: once in `times`, if the run has that fault and faults are still injected.
-    pub(super) fn strikes(&self, fault: Feature, times: u32) -> bool {
-        self.plan.has(fault) && self.is_troubled() && self.chance.once_in(times)
+    pub(super) fn strikes(&self, fault: Feature, times: u32, chance: &Chance) -> bool {
+        self.plan.has(fault) && self.is_troubled() && chance.once_in(times)
     }
 
     /// Appends records to a partition of the input topic.
@@ -103,7 +100,7 @@ impl Scene {
         let values: Vec<_> = inputs.iter().map(Input::to_string).collect();
         let keys = inputs.iter().map(|input| Some(input.key(&self.plan)));
         let records: Vec<_> = keys.zip(values.iter().map(String::as_str)).collect();
-        self.brokers.append_keyed(&topic_partition, &records);
+        self.brokers().append_keyed(&topic_partition, &records);
     }
 
     /// Appends records to a partition of the input topic, until one of them is good.
@@ -127,7 +124,7 @@ impl Scene {
 
     /// The records of a topic with one partition, without those of open or aborted transactions.
     pub(super) fn records(&self, topic: &str) -> Vec<StoredRecord> {
-        self.brokers.records(&TopicPartition::new(topic, 0)).expect("the members write valid batches")
+        self.brokers().records(&TopicPartition::new(topic, 0)).expect("the members write valid batches")
     }
 
     /// Describes each partition of the input topic or the retry topic that has uncommitted records.
@@ -154,15 +151,15 @@ impl Scene {
     }
 
     fn end(&self, partition: &TopicPartition) -> i64 {
-        self.brokers.range(partition).map_or(0, |(_, end)| end)
+        self.brokers().range(partition).map_or(0, |(_, end)| end)
     }
 
     fn committed(&self, partition: &TopicPartition) -> Option<i64> {
         if self.plan.group != Group::ZooKeeper {
-            return self.brokers.stored_offset(GROUP, partition);
+            return self.brokers().stored_offset(GROUP, partition);
         }
 
-        let node = self.zookeeper.node(&GroupPaths::new(GROUP).offset(partition))?;
+        let node = self.cluster.zookeeper().node(&GroupPaths::new(GROUP).offset(partition))?;
         String::from_utf8_lossy(&node.data).parse().ok()
     }
 }

@@ -58,7 +58,7 @@ impl Buffer {
 
         let records = self.records().clone();
         if !records.is_empty() {
-            self.process.transact(|tables| upsert(tables, &records)).await?;
+            upsert(&self.process, &records).await?;
             self.records().drain(..records.len());
             stored_offsets.extend(next_offsets(&records));
         }

@@ -44,9 +44,9 @@ impl Handler<BeforeStartingPartitions> for SeekingListener {
 
 fn panic_sometimes(process: &Process) {
     let scene = &process.scene;
-    if scene.strikes(Feature::PanickingListener, 3) {
+    if scene.strikes(Feature::PanickingListener, 3, &process.chance) {
         scene.count("panics of listeners");
-        scene.trace.log(format_args!("the listener of {} panics", process.name));
+        scene.trace.log(format_args!("the listener of {} panics", process.name()));
         panic!("{INJECTED_PANIC}");
     }
 }
@@ -58,11 +58,14 @@ pub async fn stored_offsets(
 ) -> Result<BTreeMap<TopicPartition, i64>, HandlerError> {
     let scene = &process.scene;
     if assigned.is_fenced() {
-        scene.violated(format!("on_assigned of {} runs without its partitions: {assigned:?}", process.name));
+        scene.violated(format!(
+            "on_assigned runs without its partitions: {} has {assigned:?}",
+            process.name()
+        ));
     }
     panic_sometimes(process);
 
-    let positions = process.transact(|tables| tables.positions.clone()).await;
+    let positions = process.transact("load", |tables| tables.positions.clone()).await;
     let positions = positions.inspect_err(|_| scene.count("failures of on_assigned"))?;
 
     let mut offsets = BTreeMap::new();
@@ -72,7 +75,7 @@ pub async fn stored_offsets(
     }
 
     scene.count("start offsets of on_assigned");
-    scene.trace.log(format_args!("on_assigned of {} returns {offsets:?}", process.name));
+    scene.trace.log(format_args!("on_assigned of {} returns {offsets:?}", process.name()));
     Ok(offsets)
 }
 
@@ -82,7 +85,7 @@ async fn seek_to_stored_offsets(process: Arc<Process>, starting: BeforeStartingP
     let asked_at = Instant::now();
 
     let positions = loop {
-        match process.transact(|tables| tables.positions.clone()).await {
+        match process.transact("load", |tables| tables.positions.clone()).await {
             Ok(positions) => break positions,
             Err(_) => sleep(RETRY_DELAY).await,
         }
@@ -97,9 +100,10 @@ async fn seek_to_stored_offsets(process: Arc<Process>, starting: BeforeStartingP
         // the seek is refused if the partition has moved on, or has started at its committed offset
         let outcome = starting.seek(partition, offset);
         scene.count(if outcome.is_ok() { "seeks of listeners" } else { "refused seeks" });
-        scene
-            .trace
-            .log(format_args!("the listener of {} seeks {partition} to {offset}: {outcome:?}", process.name));
+        scene.trace.log(format_args!(
+            "the listener of {} seeks {partition} to {offset}: {outcome:?}",
+            process.name()
+        ));
     }
 }
 

@@ -12,94 +12,95 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Actor as _;
+use kafka_troupe::testkit::Run;
+use kafka_troupe_actors::Subscription;
 use kafka_troupe_actors::consumer_system::Builder;
-use kafka_troupe_actors::{ConsumerSystem, Subscription};
-use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::config::ConsumerConfigBuilder;
 use kafka_troupe_proto::{FailurePolicy, Then};
 
 use super::input::{DEAD_LETTERS, INPUT, RETRIES};
+use super::operator;
 use super::plan::{Feature, Group, Plan, Recipe};
 use super::scene::Scene;
 use crate::history::GROUP;
 use buffer::Buffer;
 use listener::{SeekingListener, stored_offsets};
 pub use process::Process;
-pub use pulling::pull;
 
 /// Longer than a slow request to the store, and shorter than most outages.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A process whose member is ready to start.
-pub struct Application {
-    pub process: Arc<Process>,
-    pub builder: Builder,
+/// Keeps one process of the application running. A hand-over can add further ones.
+pub fn add(run: &Run, scene: &Arc<Scene>) {
+    let scene = Arc::clone(scene);
+
+    run.processes(1, config(&scene), async move |builder, simulated| {
+        let process = Arc::new(Process::new(&scene, simulated, &builder));
+        let member = subscribe(builder, &process).spawn().await?;
+
+        for stream in member.streams(INPUT) {
+            actix::spawn(pulling::pull(Arc::clone(&process), stream));
+        }
+        actix::spawn(operator::watch(process, member));
+
+        Ok::<_, kafka_troupe::StartError>(())
+    });
 }
 
-impl Application {
-    pub fn new(scene: &Arc<Scene>, name: String) -> Result<Self, String> {
-        let plan = &scene.plan;
-        let builder = ConsumerSystem::builder(config(plan, &name)?)
-            .connector(Arc::new(scene.zookeeper.connector(&name)))
-            .in_memory(scene.brokers.for_process(&name));
-        let process = Arc::new(Process::new(scene, name, &builder));
+fn subscribe(builder: Builder, process: &Arc<Process>) -> Builder {
+    let plan = &process.scene.plan;
 
-        let mut orders = Subscription::topic(INPUT).on_failure(policy(plan));
-        if plan.has(Feature::Timeouts) {
-            orders = orders.timeout(CALL_TIMEOUT);
+    let mut orders = Subscription::topic(INPUT).on_failure(policy(plan));
+    if plan.has(Feature::Timeouts) {
+        orders = orders.timeout(CALL_TIMEOUT);
+    }
+
+    match plan.recipe {
+        _ if plan.has(Feature::PullsWithAcks) => {
+            builder.subscription(Subscription::topic(INPUT).pull_with_acks())
         }
-
-        let builder = match plan.recipe {
-            _ if plan.has(Feature::PullsWithAcks) => {
-                builder.subscription(Subscription::topic(INPUT).pull_with_acks())
-            }
-            Recipe::UniqueKey | Recipe::OffsetWithResult => {
-                builder.subscription(sink::subscribe(&process, orders))
-            }
-            Recipe::SeekingListener if plan.has(Feature::Closures) => {
-                let listening = Arc::clone(&process);
-                let builder =
-                    builder.on_assigned(async move |assigned| stored_offsets(&listening, assigned).await);
-                builder.subscription(sink::subscribe(&process, orders))
-            }
-            Recipe::SeekingListener => {
-                let listener = SeekingListener::new(&process).start();
-                builder.subscription(sink::subscribe(&process, orders)).rebalance_listener(listener)
-            }
-            Recipe::Buffer if plan.has(Feature::Closures) => {
-                let buffer = Buffer::new(&process);
-                // the actor only flushes by its timer
-                buffer.clone().start();
-                builder
-                    .subscription(buffer.subscribe(orders))
-                    .on_revoked(async move |_| buffer.flush_before_release().await)
-            }
-            Recipe::Buffer => {
-                let buffer = Buffer::new(&process);
-                builder.subscription(buffer.subscribe(orders)).rebalance_listener(buffer.start())
-            }
-            Recipe::Snapshots => builder.subscription(snapshots::subscribe(&process, orders)),
-            Recipe::Windows => builder.subscription(windows::subscribe(&process, orders)),
-        };
-
-        Ok(Self { process, builder })
+        Recipe::UniqueKey | Recipe::OffsetWithResult => {
+            builder.subscription(sink::subscribe(process, orders))
+        }
+        Recipe::SeekingListener if plan.has(Feature::Closures) => {
+            let listening = Arc::clone(process);
+            let builder =
+                builder.on_assigned(async move |assigned| stored_offsets(&listening, assigned).await);
+            builder.subscription(sink::subscribe(process, orders))
+        }
+        Recipe::SeekingListener => {
+            let listener = SeekingListener::new(process).start();
+            builder.subscription(sink::subscribe(process, orders)).rebalance_listener(listener)
+        }
+        Recipe::Buffer if plan.has(Feature::Closures) => {
+            let buffer = Buffer::new(process);
+            // the actor only flushes by its timer
+            buffer.clone().start();
+            builder
+                .subscription(buffer.subscribe(orders))
+                .on_revoked(async move |_| buffer.flush_before_release().await)
+        }
+        Recipe::Buffer => {
+            let buffer = Buffer::new(process);
+            builder.subscription(buffer.subscribe(orders)).rebalance_listener(buffer.start())
+        }
+        Recipe::Snapshots => builder.subscription(snapshots::subscribe(process, orders)),
+        Recipe::Windows => builder.subscription(windows::subscribe(process, orders)),
     }
 }
 
-fn config(plan: &Plan, name: &str) -> Result<ConsumerConfig, String> {
+fn config(scene: &Scene) -> ConsumerConfigBuilder {
+    let plan = &scene.plan;
     let mut properties = vec![
-        ("group.id", GROUP),
-        ("client.id", name),
-        ("fetch.wait.max.ms", "2000"),
         ("auto.commit.interval.ms", "2000"),
         ("troupe.drain.timeout.ms", "5000"),
         ("troupe.actions.dead.letter.topic", DEAD_LETTERS),
         ("auto.offset.reset", if plan.has(Feature::ResetToLatest) { "latest" } else { "earliest" }),
     ];
 
-    let brokers = ("bootstrap.servers", "broker-0:9092");
-    let classic = [brokers, ("session.timeout.ms", "10000"), ("heartbeat.interval.ms", "2000")];
+    let classic = [("session.timeout.ms", "10000"), ("heartbeat.interval.ms", "2000")];
     match plan.group {
-        Group::ZooKeeper => properties.extend([("zookeeper.connect", "memory"), ("consumer.id", name)]),
+        Group::ZooKeeper => {}
         Group::Eager => {
             properties.extend(classic);
             properties.push(("partition.assignment.strategy", "range"));
@@ -108,7 +109,7 @@ fn config(plan: &Plan, name: &str) -> Result<ConsumerConfig, String> {
             properties.extend(classic);
             properties.push(("partition.assignment.strategy", "cooperative-sticky"));
         }
-        Group::Kip848 => properties.extend([brokers, ("group.protocol", "consumer")]),
+        Group::Kip848 => properties.push(("group.protocol", "consumer")),
     }
 
     if !plan.commits_automatically() {
@@ -127,9 +128,8 @@ fn config(plan: &Plan, name: &str) -> Result<ConsumerConfig, String> {
         properties.push(("troupe.dead.letters.wait", "false"));
     }
 
-    let parsed =
-        ConsumerConfig::from_pairs(properties).map_err(|errors| format!("invalid properties: {errors}"))?;
-    Ok(parsed.config)
+    let config = scene.cluster.config(GROUP);
+    properties.into_iter().fold(config, |config, (key, value)| config.property(key, value))
 }
 
 fn policy(plan: &Plan) -> FailurePolicy {

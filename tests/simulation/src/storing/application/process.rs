@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
+use kafka_troupe::testkit;
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_actors::{HandlerError, HandlerResult, Offsets, Output, Record};
 use kafka_troupe_proto::TopicPartition;
@@ -16,44 +17,44 @@ use crate::storing::store::Tables;
 
 pub struct Process {
     pub scene: Arc<Scene>,
-    pub name: String,
+    /// Decides the process's settings, and the faults that it injects itself.
+    pub chance: Chance,
+    simulated: testkit::Process,
     offsets: Offsets,
     /// Only a member that emits has one, because asking for it starts a writer.
     output: Option<Output>,
-    is_killed: AtomicBool,
 }
 
 impl Process {
-    pub fn new(scene: &Arc<Scene>, name: String, builder: &Builder) -> Self {
+    pub fn new(scene: &Arc<Scene>, simulated: testkit::Process, builder: &Builder) -> Self {
         let emits = scene.plan.recipe == Recipe::Windows || scene.plan.has(Feature::Emits);
 
         Self {
             scene: Arc::clone(scene),
-            name,
+            chance: Chance::new(simulated.random(), 0),
+            simulated,
             offsets: builder.offsets(),
             output: emits.then(|| builder.output()),
-            is_killed: AtomicBool::new(false),
         }
+    }
+
+    pub fn name(&self) -> &str {
+        self.simulated.name()
     }
 
     pub fn output(&self) -> &Output {
         self.output.as_ref().expect("only the plans with output emit")
     }
 
-    /// Keeps the tasks of the process from reaching the store again.
-    pub fn kill(&self) {
-        self.is_killed.store(true, SeqCst);
-    }
-
-    pub fn is_killed(&self) -> bool {
-        self.is_killed.load(SeqCst)
-    }
-
     /// Runs one transaction in the store, or fails with a transient error while that is down.
     ///
     /// The response takes time too, so a call that times out or is killed may have stored its result.
-    pub async fn transact<T>(&self, transaction: impl FnOnce(&mut Tables) -> T) -> Result<T, HandlerError> {
-        self.cross_network().await;
+    pub async fn transact<T: 'static>(
+        &self,
+        name: &str,
+        transaction: impl FnOnce(&mut Tables) -> T + 'static,
+    ) -> Result<T, HandlerError> {
+        self.delay_sometimes().await;
 
         if let Some(outage) = self.scene.store.outage() {
             self.scene.count("requests during an outage");
@@ -63,23 +64,18 @@ impl Process {
             return Err(HandlerError::transient("the store is down"));
         }
 
-        let response = transaction(&mut self.scene.store.tables());
-        self.cross_network().await;
-        Ok(response)
+        let scene = Arc::clone(&self.scene);
+        let response = self.simulated.effect(name, move || transaction(&mut scene.store.tables())).await;
+
+        self.delay_sometimes().await;
+        response.map_err(HandlerError::transient)
     }
 
-    /// Waits for a request or a response to arrive, which never happens in a killed process.
-    async fn cross_network(&self) {
-        let scene = &self.scene;
-        if scene.strikes(Feature::SlowStore, 10) {
-            scene.count("slow requests");
-            sleep(scene.chance.millis(100, 1_200)).await;
-        } else {
-            sleep(scene.chance.millis(0, 3)).await;
-        }
-
-        if self.is_killed() {
-            std::future::pending::<()>().await;
+    /// Delays a request to a slow store, or its response.
+    async fn delay_sometimes(&self) {
+        if self.scene.strikes(Feature::SlowStore, 10, &self.chance) {
+            self.scene.count("slow requests");
+            sleep(self.chance.millis(100, 1_200)).await;
         }
     }
 
@@ -99,7 +95,7 @@ impl Process {
     /// Fails if the application cannot use the record.
     pub fn validate(&self, record: &Record) -> HandlerResult {
         let input = Input::of(record);
-        self.scene.trace.log(format_args!("{} handles {input} from {}", self.name, record.topic()));
+        self.scene.trace.log(format_args!("{} handles {input} from {}", self.name(), record.topic()));
 
         match input.kind(&self.scene.plan) {
             Kind::Bad => Err(HandlerError::permanent("a bad record")),
@@ -111,7 +107,7 @@ impl Process {
     /// The step of a call that follows its receipt. It sometimes fails, but only once for each record.
     pub fn continue_after_receipt(&self, record: &Record) -> HandlerResult {
         let scene = &self.scene;
-        if !scene.strikes(Feature::FailuresAfterReceipts, 3) {
+        if !scene.strikes(Feature::FailuresAfterReceipts, 3, &self.chance) {
             return Ok(());
         }
 

@@ -34,7 +34,7 @@ pub async fn pull(process: Arc<Process>, mut stream: KafkaStream) {
 
 /// Returns whether the records are stored. A loop that does not seek tries until they are.
 async fn write(process: &Process, records: &[Record]) -> bool {
-    while process.transact(|tables| upsert(tables, records)).await.is_err() {
+    while upsert(process, records).await.is_err() {
         if process.scene.plan.has(Feature::RetriesBySeeking) {
             return false;
         }
@@ -57,7 +57,7 @@ async fn seek_back(process: &Process, stream: &mut KafkaStream, records: &[Recor
         process
             .scene
             .trace
-            .log(format_args!("{} seeks {INPUT}-{partition} to {offset}: {outcome:?}", process.name));
+            .log(format_args!("{} seeks {INPUT}-{partition} to {offset}: {outcome:?}", process.name()));
     }
 }
 

@@ -35,7 +35,7 @@ pub fn subscribe(process: &Arc<Process>, orders: Subscription) -> Subscribed {
     }
 }
 
-async fn handle_record(process: &Process, record: Record) -> HandlerResult {
+async fn handle_record(process: &Arc<Process>, record: Record) -> HandlerResult {
     write(process, slice::from_ref(&record)).await?;
 
     if process.scene.plan.commits == Commits::AfterEachWrite {
@@ -46,7 +46,7 @@ async fn handle_record(process: &Process, record: Record) -> HandlerResult {
 }
 
 /// Writes the records one by one, so that an error can name its record and acknowledge the earlier ones.
-async fn handle_batch(process: &Process, records: Vec<Record>) -> HandlerResult {
+async fn handle_batch(process: &Arc<Process>, records: Vec<Record>) -> HandlerResult {
     for record in &records {
         let outcome = write(process, slice::from_ref(record)).await;
         outcome.map_err(|error| HandlerError::at(record, error))?;
@@ -57,7 +57,7 @@ async fn handle_batch(process: &Process, records: Vec<Record>) -> HandlerResult 
 }
 
 /// Writes all records or none. The member finds a bad record by halving the batch.
-async fn handle_gathered(process: &Process, records: Vec<Record>) -> HandlerResult {
+async fn handle_gathered(process: &Arc<Process>, records: Vec<Record>) -> HandlerResult {
     write(process, &records).await?;
 
     commit_batch(process, &records).await;
@@ -76,16 +76,20 @@ pub fn next_offsets(records: &[Record]) -> BTreeMap<TopicPartition, i64> {
 }
 
 /// Stores the results of these records in one transaction, and emits them if the plan says so.
-async fn write(process: &Process, records: &[Record]) -> HandlerResult {
+async fn write(process: &Arc<Process>, records: &[Record]) -> HandlerResult {
     let plan = &process.scene.plan;
     if plan.recipe != Recipe::UniqueKey {
-        return process.transact(|tables| apply_new_records(process, tables, records)).await?;
+        let applying = Arc::clone(process);
+        let records = records.to_vec();
+        return process
+            .transact("apply", move |tables| apply_new_records(&applying, tables, &records))
+            .await?;
     }
 
     for record in records {
         process.validate(record)?;
     }
-    process.transact(|tables| upsert(tables, records)).await?;
+    upsert(process, records).await?;
 
     if plan.has(Feature::Emits) {
         for record in records {
@@ -97,13 +101,16 @@ async fn write(process: &Process, records: &[Record]) -> HandlerResult {
 }
 
 /// Writes a row for each record. A repeat overwrites its own row, even if it comes from the retry topic.
-pub fn upsert(tables: &mut Tables, records: &[Record]) {
+pub async fn upsert(process: &Process, records: &[Record]) -> HandlerResult {
+    let mut rows = Vec::new();
     for record in records {
         let origin = record.origin();
         let key =
             RowKey { partition: TopicPartition::new(origin.topic, origin.partition), offset: origin.offset };
-        tables.rows.insert(key, Input::of(record));
+        rows.push((key, Input::of(record)));
     }
+
+    process.transact("upsert", move |tables| tables.rows.extend(rows)).await
 }
 
 /// Adds the records to the ledger, except those before the stored position, which count as repeats.

@@ -18,7 +18,7 @@ const CHECKPOINT_INTERVAL: usize = 4;
 
 pub fn subscribe(process: &Arc<Process>, orders: Subscription) -> Subscribed {
     let process = Arc::clone(process);
-    let flush_after = process.scene.chance.millis(500, 8_000);
+    let flush_after = process.chance.millis(500, 8_000);
 
     orders.flush_after(flush_after).handle_partitions(async move |claim| Counter::load(&process, claim).await)
 }
@@ -34,13 +34,15 @@ struct Counter {
 impl Counter {
     async fn load(process: &Arc<Process>, claim: PartitionClaim) -> Result<Self, HandlerError> {
         let partition = claim.partition();
-        let stored = process.transact(|tables| tables.snapshots.get(&partition).cloned()).await?;
+        let stored =
+            process.transact("load", move |tables| tables.snapshots.get(&partition).cloned()).await?;
         let state = stored.unwrap_or_default();
 
-        process
-            .scene
-            .trace
-            .log(format_args!("{} starts partition {partition} at {}", process.name, state.next));
+        process.scene.trace.log(format_args!(
+            "{} starts partition {partition} at {}",
+            process.name(),
+            state.next
+        ));
         claim.start_at(state.next);
 
         Ok(Self { process: Arc::clone(process), claim, state, receipts: Vec::new() })
@@ -53,11 +55,12 @@ impl Counter {
         let state = self.state.clone();
 
         async move {
-            process
-                .scene
-                .trace
-                .log(format_args!("{} saves partition {partition} at {}", process.name, state.next));
-            let saving = process.transact(|tables| {
+            process.scene.trace.log(format_args!(
+                "{} saves partition {partition} at {}",
+                process.name(),
+                state.next
+            ));
+            let saving = process.transact("save", move |tables| {
                 let stored = tables.snapshots.entry(partition).or_default();
                 if stored.next < state.next {
                     *stored = state;

@@ -19,7 +19,7 @@ const LENGTH: usize = 5;
 
 pub fn subscribe(process: &Arc<Process>, orders: Subscription) -> Subscribed {
     let process = Arc::clone(process);
-    let flush_after = process.scene.chance.millis(2_000, 10_000);
+    let flush_after = process.chance.millis(2_000, 10_000);
 
     orders.flush_after(flush_after).handle_partitions(async move |claim| {
         process.scene.count("actors");
@@ -47,7 +47,7 @@ impl Window {
         let output = self.process.output();
         scene.trace.log(format_args!(
             "{} closes the window up to {}",
-            self.process.name,
+            self.process.name(),
             Input::of(&last.record)
         ));
 
@@ -88,7 +88,7 @@ impl Window {
             if key == OVERSIZED_KEY {
                 // random bytes, because the writer compresses a record that is too large
                 value = vec![0; MAX_MESSAGE_BYTES];
-                scene.chance.draw(|rng| rng.fill(&mut value));
+                self.process.chance.draw(|rng| rng.fill(&mut value));
                 scene.count("oversized totals");
             }
             totals.push(Outgoing::to(OUTPUT).key(key).value(value));
@@ -107,9 +107,9 @@ impl Actor for Window {
             return;
         }
 
-        ctx.run_interval(scene.chance.millis(1_000, 8_000), |window, ctx| {
+        ctx.run_interval(self.process.chance.millis(1_000, 8_000), |window, ctx| {
             // the successor of a stopped actor receives the window's records again
-            if window.process.is_killed() || window.close().is_err() {
+            if window.close().is_err() {
                 ctx.stop();
             }
         });
@@ -130,7 +130,7 @@ impl Handler<Record> for Window {
 
         // a read from the store, as for the price of an order
         let process = Arc::clone(&self.process);
-        let lookup = async move { process.transact(|_| ()).await };
+        let lookup = async move { process.transact("look-up", |_| ()).await };
 
         Box::pin(lookup.into_actor(self).map(move |looked_up, window, _| {
             looked_up?;
