@@ -1,4 +1,7 @@
-//! What both programs share: their settings, the pool, and the handling of errors.
+//! What both programs and their test share: the two recipes, the settings, the pool, and the handling of errors.
+
+pub mod keyed;
+pub mod sink;
 
 use std::time::Duration;
 

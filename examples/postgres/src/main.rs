@@ -13,7 +13,6 @@
 //! `BROKERS` or `ZOOKEEPER` names other servers than `localhost:9092`, and `LISTEN` another address than `127.0.0.1:8080`.
 
 mod routes;
-mod sink;
 
 use std::time::Duration;
 
@@ -23,9 +22,8 @@ use kafka_troupe::{ConsumerSystem, Gather, StreamRuntime};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+use troupe_postgres_example::sink::Sink;
 use troupe_postgres_example::{CALL_TIMEOUT, invoices, kafka_config, pool};
-
-use sink::Sink;
 
 /// How long a load balancer needs to notice that the process is not ready.
 const DEREGISTRATION: Duration = Duration::from_secs(2);

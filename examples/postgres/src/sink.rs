@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use kafka_troupe::{AssignedPartitions, Gathered, HandlerError, HandlerResult, TopicPartition};
 use sqlx::{PgConnection, PgPool};
-use troupe_postgres_example::{Invoice, TOPIC, classify};
 use uuid::Uuid;
+
+use crate::{Invoice, TOPIC, classify};
 
 /// The next offset to store, by partition.
 type Positions = BTreeMap<i32, i64>;

@@ -2,25 +2,9 @@
 //!
 //! Run it like the service in `main.rs`, with `--bin postgres-unique-key`.
 
-use kafka_troupe::{ConsumerSystem, HandlerResult, InFlight, Record, StreamRuntime};
-use sqlx::PgPool;
-use troupe_postgres_example::{Invoice, classify, invoices, kafka_config, pool};
-
-async fn store(pool: &PgPool, record: Record) -> HandlerResult {
-    let invoice = Invoice::parse(&record)?;
-    let origin = record.origin(); // unlike the offset, it stays the same in a retry topic
-
-    sqlx::query("insert into keyed_invoices values ($1, $2, $3, $4, $5) on conflict do nothing")
-        .bind(&*origin.topic)
-        .bind(origin.partition)
-        .bind(origin.offset)
-        .bind(invoice.customer)
-        .bind(invoice.cents)
-        .execute(pool)
-        .await
-        .map_err(classify)?;
-    Ok(())
-}
+use kafka_troupe::{ConsumerSystem, InFlight, StreamRuntime};
+use troupe_postgres_example::keyed::store;
+use troupe_postgres_example::{invoices, kafka_config, pool};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {

@@ -1,6 +1,8 @@
 //! The two programs that write to a real PostgreSQL.
 
+mod package;
 mod setting;
+mod simulation;
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::mpsc::{self, RecvTimeoutError};

@@ -2,7 +2,6 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::thread;
@@ -11,20 +10,10 @@ use kafka_troupe::actors::admin::KafkaAdmin;
 use kafka_troupe::{ConsumerConfig, DeadLetter, Protobuf};
 use troupe_cluster::Postgres;
 
+use super::package::PROGRAMS;
 use crate::examples::process::Example;
 use crate::examples::web::{get, response};
 use crate::support::*;
-
-/// Builds the example's package, and returns the folder of its programs.
-static PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/postgres"));
-    cargo.args(["build", "--quiet", "--locked", "--target-dir"]).arg(target);
-
-    assert!(cargo.status().unwrap().success());
-    target.join("debug")
-});
 
 pub struct Setting {
     pub cluster: Cluster,
