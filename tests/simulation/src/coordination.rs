@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::testkit::{Generation, MemoryBrokers};
 
-use crate::chance::Chance;
 use crate::changes::CHANGE_SEEDS;
 use crate::plan::Plan;
 

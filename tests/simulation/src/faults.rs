@@ -4,7 +4,8 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::chance::Chance;
+use kafka_troupe::testkit::internals::Chance;
+
 use crate::plan::Plan;
 use crate::world::{State, World};
 use crate::{group_faults, handling, letters, load, offsets_faults};
@@ -114,7 +115,7 @@ pub fn heal(world: &Rc<World>) {
     }
     world.brokers.elect();
     world.brokers.heal_offsets();
-    world.script.clear();
+    world.request_faults.clear();
     letters::heal(&world.brokers);
     for id in 1..=world.zookeeper.sessions().last().copied().unwrap_or_default() {
         world.zookeeper.reconnect(id);

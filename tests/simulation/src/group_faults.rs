@@ -1,17 +1,15 @@
 //! Faults of the group coordinator and of the requests to it, for groups that brokers coordinate.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_actors::testkit::{Fate, ScriptedRequest};
+use kafka_troupe_actors::testkit::Fate;
 use kafka_troupe_proto::kafka::frame::ApiKey::{self, *};
 use tokio::time::{Instant, sleep};
 
 use crate::coordination::Protocol;
 use crate::faults::Fault;
-use crate::freezing::Freezes;
 use crate::history::GROUP;
 use crate::world::{State, World};
 
@@ -20,44 +18,22 @@ pub const TROUBLE: [Fault; 6] = [cut_off, spoil_request, spoil_request, evict, i
 /// An unknown error, a coordinator that is loading, down or moved, and a missing ACL.
 const ERRORS: [i16; 5] = [-1, 14, 15, 16, 30];
 
-/// The faults that await requests.
-#[derive(Default)]
-pub struct Script(Mutex<Pending>);
+/// Lets the world's faults and pauses decide the fate of each request to the coordinator.
+pub fn install_script(world: &World) {
+    const APIS: [ApiKey; 7] =
+        [JoinGroup, SyncGroup, Heartbeat, LeaveGroup, ConsumerGroupHeartbeat, OffsetCommit, OffsetFetch];
 
-#[derive(Default)]
-struct Pending {
-    /// Processes whose requests to the coordinator are dropped, and until when.
-    cut_off: BTreeMap<String, Instant>,
-    fates: Vec<(ApiKey, Fate)>,
-}
+    let faults = Arc::clone(&world.request_faults);
+    let freezes = Arc::clone(&world.freezes);
 
-impl Script {
-    pub fn install(world: &World) {
-        let (script, freezes) = (Arc::clone(&world.script), Arc::clone(&world.freezes));
-        world.brokers.set_script(move |request| script.fate(request, &freezes));
-    }
-
-    pub fn clear(&self) {
-        *self.pending() = Pending::default();
-    }
-
-    fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn fate(&self, request: &ScriptedRequest, freezes: &Freezes) -> Fate {
-        let apis =
-            [JoinGroup, SyncGroup, Heartbeat, LeaveGroup, ConsumerGroupHeartbeat, OffsetCommit, OffsetFetch];
-        let Some(api) = apis.into_iter().find(|it| it.code() == request.api) else { return Fate::Respond };
-        let mut pending = self.pending();
-        if pending.cut_off.get(&*request.process).is_some_and(|until| Instant::now() < *until) {
-            return Fate::Ignore;
+    world.brokers.set_script(move |request| {
+        if APIS.iter().all(|api| api.code() != request.api) {
+            return Fate::Respond;
         }
-        match pending.fates.iter().position(|(its, _)| *its == api) {
-            Some(index) => pending.fates.remove(index).1,
-            None => freezes.unheard_for().map_or(Fate::Respond, Fate::ApplyLate),
-        }
-    }
+
+        let delayed = || freezes.unheard_for().map_or(Fate::Respond, Fate::ApplyLate);
+        faults.fate(request).unwrap_or_else(delayed)
+    });
 }
 
 /// A member can still fetch but cannot reach the coordinator, for less or more than the session timeout.
@@ -66,7 +42,7 @@ fn cut_off(world: &Rc<World>) {
     let time = world.chance.millis(10, world.plan.session_timeout * 2);
     world.log(format_args!("{} cannot reach the coordinator for {time:?}", member.name));
     world.history.count("cut off from the coordinator");
-    world.script.pending().cut_off.insert(member.process().to_owned(), Instant::now() + time);
+    world.request_faults.cut_off(member.process(), Some(Instant::now() + time));
 }
 
 fn spoil_request(world: &Rc<World>) {
@@ -88,7 +64,7 @@ fn spoil_request(world: &Rc<World>) {
     if let (Some(api), Some(fate)) = (chance.one_of(apis), chance.one_of(&fates)) {
         world.log(format_args!("next {api:?}: {fate:?}"));
         world.history.count("faulty group requests");
-        world.script.pending().fates.push((api, fate));
+        world.request_faults.spoil_next(api, fate);
     }
 }
 

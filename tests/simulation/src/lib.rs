@@ -8,9 +8,12 @@
 //! Those from [`SHARE_SEEDS`] on run a share group, in the module `sharing`.
 //! Those from [`STORE_SEEDS`] on run an application with its own store, in the module `storing`.
 //!
+//! Every seed runs on the testkit's `Simulation` (`run`). The last three kinds also take their processes, their faults and their
+//! shrinking from it. The others consist of these modules:
+//!
 //! | Purpose | Modules |
 //! |---|---|
-//! | Setting up and driving a run | `run`, `plan`, `coordination`, `chance`, `world`, `storage`, `trace`, `advice` |
+//! | Setting up and driving a run | `whole_group`, `plan`, `coordination`, `world`, `storage`, `advice` |
 //! | The application | `worker`, `handling`, `service`, `sink`, `stateful` |
 //! | Faults | `faults`, `changes`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
 //! | Checks during the run | `history` (safety), `skips` (reports), `progress` (deadlines) |
@@ -18,17 +21,18 @@
 #![deny(missing_docs)]
 
 mod advice;
-mod chance;
 mod changes;
 mod combinations;
 mod coordination;
 mod faults;
+mod findings;
 mod freezing;
 mod group_faults;
 mod handling;
 mod history;
 mod letters;
 mod load;
+mod member_log;
 mod offsets_faults;
 mod plan;
 mod progress;
@@ -40,17 +44,17 @@ mod skips;
 mod stateful;
 mod storage;
 mod storing;
-mod trace;
 mod verdict;
+mod whole_group;
 mod worker;
 mod world;
 
-pub use chance::fresh_seed;
 pub use changes::CHANGE_SEEDS;
 pub use combinations::{COMBINATION_SEEDS, Choice, choices_of, unmet_pairs};
 pub use coordination::BROKER_SEEDS;
 pub use history::Counts;
-pub use run::{Report, replay, run};
+pub use member_log::MemberLog;
+pub use run::{Report, Story, replay, run, run_story, shrink};
 pub use service::{PIPELINE_SEEDS, SERVICE_SEEDS};
 pub use sharing::SHARE_SEEDS;
 pub use storing::STORE_SEEDS;

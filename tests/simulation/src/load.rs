@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 
-use crate::chance::Chance;
 use crate::faults::Fault;
 use crate::world::World;
 use crate::{freezing, letters};

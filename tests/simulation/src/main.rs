@@ -1,12 +1,13 @@
-//! `cargo sim --seeds N [--from S]` runs seeds until one fails, and prints its event log.
+//! `cargo sim --seeds N [--from S]` runs seeds until one fails, and prints its event log and its shrunk story.
 #![expect(clippy::print_stdout, reason = "the program prints its reports")]
 
 use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
 use troupe_simulation::{
-    BROKER_SEEDS, COMBINATION_SEEDS, Choice, SHARE_SEEDS, STORE_SEEDS, choices_of, fresh_seed, replay, run,
-    unmet_pairs,
+    BROKER_SEEDS, COMBINATION_SEEDS, Choice, MemberLog, Report, SHARE_SEEDS, STORE_SEEDS, Story, choices_of,
+    run_story, shrink, unmet_pairs,
 };
 
 /// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
@@ -36,6 +37,12 @@ struct Args {
     /// Run only fresh seeds of applications with their own store.
     #[arg(long, conflicts_with_all = ["from", "combinations", "with", "share"])]
     stores: bool,
+    /// Run each seed's application through this many stories. This affects only the seeds from 120000000000 on.
+    #[arg(long, default_value_t = 1)]
+    stories: u64,
+    /// Run the story that a failure has printed, with the application of the seed in --from.
+    #[arg(long, value_name = "LINE", requires = "from", conflicts_with_all = ["seeds", "stories"])]
+    story: Option<String>,
     /// Print the event log of every run.
     #[arg(long)]
     trace: bool,
@@ -47,6 +54,11 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     let from = args.from.unwrap_or_else(fresh_seed);
+    if let Some(line) = &args.story {
+        let has_passed = run_and_print(from, Story::Line(line), &args).wrong.is_none();
+        return if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
+
     let (mut failed, mut met) = (Vec::new(), Vec::new());
     for seed in from..from.saturating_add(args.seeds) {
         let seed = match args.from {
@@ -59,18 +71,18 @@ fn main() -> ExitCode {
         if args.with.is_some_and(|choice| !choices_of(seed).contains(&choice)) {
             continue;
         }
-        let mut report = if args.trace { replay(seed) } else { run(seed) };
-        if report.wrong.is_some() && !args.keep_going {
-            report = replay(seed);
-        }
-        report.trace.iter().for_each(|line| println!("{line}"));
-        println!("{report}");
-        met.push(report.met);
-        if report.wrong.is_some() {
-            failed.push(seed);
-            if !args.keep_going {
+
+        for number in (seed..).take(args.stories as usize) {
+            let report = run_and_print(seed, Story::Drawn(number), &args);
+            met.push(report.met);
+
+            if report.wrong.is_some() {
+                failed.push(seed);
                 break;
             }
+        }
+        if !failed.is_empty() && !args.keep_going {
+            break;
         }
     }
     if met.is_empty() {
@@ -87,6 +99,35 @@ fn main() -> ExitCode {
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
-    println!("failed seeds: {failed:?}; replay one with: cargo sim --seeds 1 --from {}", failed[0]);
+    println!(
+        "failed seeds: {failed:?}; replay one with: cargo sim --seeds 1 --stories {} --from {}",
+        args.stories, failed[0]
+    );
     ExitCode::FAILURE
+}
+
+/// Returns a seed derived from the system clock.
+fn fresh_seed() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    now.as_millis() as u64 % 1_000_000_000
+}
+
+/// Runs one story, and prints its result. For the last run, a failure also gets its event log and is shrunk.
+fn run_and_print(seed: u64, story: Story<'_>, args: &Args) -> Report {
+    let log = if args.trace { MemberLog::Included } else { MemberLog::Omitted };
+    let mut report = run_story(seed, story, log);
+
+    let is_explained = report.wrong.is_some() && !args.keep_going;
+    if is_explained && !args.trace {
+        report = run_story(seed, story, MemberLog::Included);
+    }
+    if is_explained || args.trace {
+        report.trace.iter().for_each(|line| println!("{line}"));
+    }
+    println!("{report}");
+
+    if is_explained && let Some(failure) = shrink(&report) {
+        println!("\n{failure}\nHere, that is: cargo sim --from {seed} --story '{}'", failure.replay_line());
+    }
+    report
 }

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::testkit::OffsetsFault;
 use kafka_troupe_proto::TopicPartition;
 
-use crate::chance::Chance;
 use crate::faults::Fault;
 use crate::history::GROUP;
 use crate::plan::Plan;

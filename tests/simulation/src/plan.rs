@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::InFlight;
 
-use crate::chance::Chance;
 use crate::changes::CHANGE_SEEDS;
 use crate::coordination::{BROKER_SEEDS, ByBrokers};
 use crate::handling::{self, OnFailure};

@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::Subscription;
 use kafka_troupe_actors::consumer_system::Subscribed;
 use kafka_troupe_proto::group::{Gather, InFlight};
 use tokio::time::Instant;
 
-use crate::chance::Chance;
 use crate::handling::OnFailure;
 use crate::plan::Plan;
 use crate::sink::Sink;

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::sleep;
 
-use crate::chance::Chance;
 use crate::history::GROUP;
 use crate::world::{State, World};
 

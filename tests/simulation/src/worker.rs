@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Output, Record};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::InFlight;
 use tokio::time::{Instant, sleep};
 
-use crate::chance::Chance;
 use crate::freezing::Freezes;
 use crate::handling::OnFailure;
 use crate::history::History;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::{Chance, RequestFaults, Trace};
 use kafka_troupe_actors::chaos::{CrashChild, Vanish};
 use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper};
@@ -14,16 +15,14 @@ use kafka_troupe_actors::{ConsumerHandle, ConsumerSystem, Subscription};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-use crate::chance::Chance;
 use crate::faults::{self, Fault};
 use crate::freezing::Freezes;
-use crate::group_faults::Script;
+use crate::group_faults;
 use crate::history::History;
 use crate::letters;
 use crate::load::Load;
 use crate::plan::Plan;
 use crate::storage::Storage;
-use crate::trace::Trace;
 use crate::worker::{HandlerState, Patient, Quick, pull};
 
 pub struct World {
@@ -33,7 +32,7 @@ pub struct World {
     pub history: History,
     pub load: Arc<Load>,
     pub freezes: Arc<Freezes>,
-    pub script: Arc<Script>,
+    pub request_faults: Arc<RequestFaults>,
     /// The faults enabled in this run.
     pub faults: Vec<Fault>,
     /// The offset store for members that start now.
@@ -120,7 +119,7 @@ impl World {
         });
         let chance = Chance::new(seed, 2);
         let world = Self {
-            script: Arc::default(),
+            request_faults: Arc::default(),
             load: Arc::default(),
             freezes: Freezes::watch(&zookeeper, &brokers, &history, &plan),
             zookeeper,
@@ -141,7 +140,7 @@ impl World {
             world.partitions().iter().for_each(|partition| world.brokers.set_leader_epoch(partition, 0));
         }
         if world.plan.by_brokers.is_some() {
-            Script::install(&world);
+            group_faults::install_script(&world);
         }
         Rc::new(world)
     }

@@ -1,11 +1,12 @@
 //! One process of the application: its subscription, and calls that are slow, hang, fail and panic.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
+use kafka_troupe::testkit::Process;
 use kafka_troupe_actors::consumer_system::{Builder, PendingHandle, Subscribed};
 use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
 use kafka_troupe_proto::{FailurePolicy, Gather, InFlight, Outgoing, Then};
@@ -34,9 +35,9 @@ pub const REJECTED_RECORD: i64 = 17;
 
 pub struct Application {
     pub scene: Arc<Scene>,
+    pub process: Process,
     pub output: Output,
     pub prices: Option<Prices>,
-    pub is_killed: AtomicBool,
     /// How many records the process has emitted for inputs that are still deferred.
     pub waiting_outputs: AtomicUsize,
 }
@@ -91,7 +92,7 @@ impl Attempt {
         Ok(())
     }
 
-    /// Does the work, which never ends in a killed process. Two records always fail if the run has their fault.
+    /// Does the work. Two records always fail if the run has their fault.
     pub async fn work(&self, is_actor: bool) -> HandlerResult {
         let scene = &self.app.scene;
         let strikes = |fault, times| scene.is_troubled() && scene.chance.once_in(times) && scene.meets(fault);
@@ -106,7 +107,6 @@ impl Attempt {
         if let Some(mirror) = scene.mirror.get() {
             mirror.send(self.number).await?;
         }
-        self.app.alive().await;
         self.app.prices.iter().try_for_each(|prices| prices.look_up(scene))?;
         if has(Id(1, 11), PanickingCalls) || strikes(PanickingCalls, 50) {
             if is_actor {
@@ -148,15 +148,29 @@ impl Attempt {
 
 impl Drop for Attempt {
     fn drop(&mut self) {
-        if !self.records.is_empty() {
-            self.app.scene.trace.log(format_args!("attempt {} has failed", self.number));
-            let mut journal = self.app.scene.journal();
-            journal.failed_attempts.insert(self.number);
-            journal.failed.extend(self.records.iter().map(Id::of));
+        if self.records.is_empty() {
+            return;
+        }
+        let scene = &self.app.scene;
 
-            if self.closes_window {
-                journal.excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
+        // The end of a process is no failure of its records, so it gives no policy a reason to settle them.
+        if self.app.process.is_killed() {
+            scene.trace.log(format_args!("attempt {} has ended with its process", self.number));
+
+            // the output of a pulled record does not wait for the end of a call
+            if !scene.has(Pull) {
+                scene.journal().failed_attempts.insert(self.number);
             }
+            return;
+        }
+
+        scene.trace.log(format_args!("attempt {} has failed", self.number));
+        let mut journal = scene.journal();
+        journal.failed_attempts.insert(self.number);
+        journal.failed.extend(self.records.iter().map(Id::of));
+
+        if self.closes_window {
+            journal.excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
         }
     }
 }
@@ -170,13 +184,6 @@ pub fn result(attempt: u64, inputs: &[Id]) -> Outgoing<'static> {
 }
 
 impl Application {
-    /// Never returns in a killed process.
-    pub async fn alive(&self) {
-        if self.is_killed.load(SeqCst) {
-            std::future::pending::<()>().await;
-        }
-    }
-
     async fn call(self: Arc<Self>, records: Vec<Record>, is_actor: bool) -> HandlerResult {
         let attempt = Attempt::begin(&self, records);
         attempt.emit(false)?;
@@ -225,11 +232,10 @@ impl Application {
         let longest = if scene.is_troubled() && scene.chance.once_in(4) { 900 } else { 5 };
 
         sleep(scene.chance.millis(1, longest)).await;
-        self.alive().await;
     }
 
     fn add_closures(self: &Arc<Self>, builder: Builder) -> Builder {
-        let [assigning, revoking] = [Arc::clone(self), Arc::clone(self)];
+        let assigning = Arc::clone(self);
 
         let builder = builder.on_assigned(async move |assigned| {
             assigning.query().await;
@@ -240,10 +246,7 @@ impl Application {
             let committed = assigned.partitions.into_iter();
             Ok(Vec::from_iter(committed.filter_map(|(partition, offset)| Some((partition, offset?)))))
         });
-        builder.on_revoked(async move |_| {
-            revoking.alive().await;
-            HandlerResult::Ok(())
-        })
+        builder.on_revoked(async |_| HandlerResult::Ok(()))
     }
 
     pub fn subscribe(self: Arc<Self>, mut builder: Builder) -> Builder {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use Choice::*;
+use kafka_troupe::testkit::internals::{Chance, chooses};
 
-use crate::chance::{Chance, chooses};
+use Choice::*;
 
 /// A way to consume, a failure policy, a feature or a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe::testkit::internals::chooses;
 use kafka_troupe_actors::consumer_system::{PendingHandle, Subscribed};
 use kafka_troupe_actors::{Attach, Record, Subscription};
 use tokio::time::{Instant, sleep};
@@ -12,7 +13,6 @@ use super::Choice::*;
 use super::application::{Application, Worker};
 use super::journal::Excuse;
 use super::{CHOICES_BY_NAME, INPUT, Scene};
-use crate::chance::chooses;
 
 /// How records reach the application's actor.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +69,6 @@ impl Existing {
     async fn keep_replacing(self, app: Arc<Application>, mut actor: Addr<Worker>, member: PendingHandle) {
         loop {
             sleep(app.scene.chance.millis(10, 600)).await;
-            app.alive().await;
             let Ok(member) = member.get() else { continue };
             if !member.address().connected() {
                 return;

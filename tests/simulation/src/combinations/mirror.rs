@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::testkit::{Fate, MemoryBrokers};
 use kafka_troupe_actors::{HandlerResult, Producer, chaos};
 use kafka_troupe_proto::config::ProducerConfig;
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use kafka_troupe_proto::{Outgoing, TopicPartition};
-
-use crate::chance::Chance;
 
 const TOPIC: &str = "attempts";
 
@@ -29,7 +28,8 @@ impl Mirror {
             false => Fate::Respond,
         });
         let config = ProducerConfig::builder().bootstrap_servers("broker-0:9092");
-        let producer = Producer::in_memory(config, brokers.clone()).await.map_err(|it| it.to_string())?;
+        let producer =
+            Producer::in_memory(config, brokers.clone()).await.map_err(|error| format!("mirror: {error}"))?;
         Ok(Self { brokers, producer, confirmed: Mutex::default() })
     }
 

@@ -3,13 +3,15 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use kafka_troupe::testkit::Run;
 use kafka_troupe_actors::chaos::CrashChild;
 use kafka_troupe_proto::health::Health;
 use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
 use super::journal::Excuse;
-use super::{INPUT, Member, Scene, partitions};
+use super::program::{self, Started};
+use super::{INPUT, Scene, partitions};
 
 /// The time between two looks at the members' health.
 const LOOK: Duration = Duration::from_secs(2);
@@ -47,10 +49,25 @@ impl Scene {
     }
 }
 
-pub async fn be_calm(scene: &Scene, members: &[Member]) -> Result<(), String> {
+/// Lets the members finish, and watches their health through a calm and a stall.
+pub async fn run(run: &Run, scene: &Scene) -> Result<(), String> {
+    // the records that always fail must come before the calm
+    for partition in partitions() {
+        scene.produce(&partition, (20 - scene.end(&partition)).max(1) as usize);
+    }
+    scene.finish(run).await?;
+
+    let members = program::started(run).await?;
+    be_calm(scene, &members).await?;
+    scene.finish(run).await?;
+
+    stall(scene, &members).await
+}
+
+async fn be_calm(scene: &Scene, members: &[Started]) -> Result<(), String> {
     // a stopped stream also stops partitions that have nothing left, and the operator may not have resumed those yet
     let resumed_by = Instant::now() + CALM;
-    for Member { handle, .. } in members {
+    for Started { handle, .. } in members {
         while handle.status().await.is_ok_and(|it| !it.halted.is_empty()) && Instant::now() < resumed_by {
             sleep(LOOK).await;
         }
@@ -59,16 +76,17 @@ pub async fn be_calm(scene: &Scene, members: &[Member]) -> Result<(), String> {
     while began.elapsed() < CALM {
         scene.trickle();
         sleep(LOOK).await;
-        for Member { name, handle, .. } in members {
-            if let Health::Failing { why } = handle.health().await {
+        for member in members {
+            if let Health::Failing { why } = member.handle.health().await {
+                let name = member.name();
                 return Err(format!("false alarm: {name} is failing in a calm run: {why:?}"));
             }
         }
     }
-    scene.finish().await
+    Ok(())
 }
 
-pub async fn stall(scene: &Scene, members: &[Member]) -> Result<(), String> {
+async fn stall(scene: &Scene, members: &[Started]) -> Result<(), String> {
     let stalls = [
         (Stall::LateWrites, scene.has(Emits)),
         (Stall::LostFetches, true),
@@ -93,11 +111,13 @@ pub async fn stall(scene: &Scene, members: &[Member]) -> Result<(), String> {
         }
         // an actor's timer can still store its state
         before.retain(|(at, key)| scene.committed(key) <= *at);
-        for Member { name, handle, .. } in members {
+        for member in members {
+            let name = member.name();
             if stall == Some(Stall::OutageWithRestarts) && turn % 10 == 0 {
-                handle.address().do_send(CrashChild(format!("stream-queue/{INPUT}-0")));
+                member.handle.address().do_send(CrashChild(format!("stream-queue/{INPUT}-0")));
             }
-            let status = handle.status().await.map_err(|_| format!("{name} has ended"))?;
+            let status =
+                member.handle.status().await.map_err(|_| format!("unexpected end: {name} has no status"))?;
             let is_owned =
                 |number| status.partitions.iter().any(|it| it.topic == INPUT && it.partition == number);
             // a loop may pull only when a request arrives, so the status reports it, and the member stays ready

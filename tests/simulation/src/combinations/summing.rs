@@ -110,7 +110,7 @@ impl Actor for Summing {
             return;
         }
         ctx.run_interval(self.app.scene.chance.millis(200, 6_000), |this, ctx| {
-            if Rc::strong_count(&this.closing) == 1 && !this.app.is_killed.load(SeqCst) {
+            if Rc::strong_count(&this.closing) == 1 {
                 match this.close(0) {
                     Ok(()) => this.clear(),
                     Err(_) => ctx.stop(),
@@ -159,11 +159,7 @@ impl Handler<Flush> for Summing {
             flush.keep_open();
             return Box::pin(fut::ready(Ok(())));
         }
-        let app = Arc::clone(&self.app);
-        let waited = async move {
-            sleep(app.scene.chance.millis(0, 30)).await;
-            app.alive().await;
-        };
+        let waited = sleep(self.app.scene.chance.millis(0, 30));
         Box::pin(waited.into_actor(self).map(move |(), this, _| {
             let (scene, attempt) = (&this.app.scene, Attempt::begin(&this.app, Vec::new()).number);
             this.close(attempt)?;

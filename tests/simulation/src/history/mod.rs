@@ -17,6 +17,7 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kafka_troupe::testkit::internals::{Trace};
 use kafka_troupe_actors::Record;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper, OffsetStored, Znode};
 use kafka_troupe_proto::TopicPartition;
@@ -31,7 +32,6 @@ use crate::coordination::Protocol;
 use crate::offsets_faults::LATEST;
 use crate::plan::Plan;
 use crate::storage::Storage;
-use crate::trace::Trace;
 use crate::worker::HandlerState;
 
 /// The group of every run.

@@ -1,0 +1,16 @@
+//! What the checks of a run have found.
+
+use std::collections::BTreeSet;
+
+use crate::combinations::Choice;
+use crate::history::Counts;
+
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// The first violation. The text before its first colon names its check, which a shrunk story must fail too.
+    pub wrong: Option<String>,
+    /// How often each kind of event occurred.
+    pub counts: Counts,
+    /// The choices that have taken effect, for a seed that combines features.
+    pub met: BTreeSet<Choice>,
+}
