@@ -44,8 +44,9 @@ fn the_requests_of_a_join_grow_with_the_partitions_that_move() {
         [join(20, 20), join(20, 400), join(200, 20)];
     assert_eq!((few, same, many), (10, 10, 100));
     assert_eq!(with_more_kept.len(), base.len());
-    // two to release, two for a claim that comes too early, then the claim, its watch, the offset and the topic's stat
-    assert!(with_more_moved.len() <= base.len() + 8 * (many - few), "{with_more_moved:#?}");
+    // Two to release, then the claim, its watch, the offset and the topic's stat. A claim that comes too early adds up to
+    // four: it fails, reads the owner, finds the node gone when it sets its watch, and watches for a new node instead.
+    assert!(with_more_moved.len() <= base.len() + 10 * (many - few), "{with_more_moved:#?}");
     let reads = with_more_moved.iter().filter(|it| *it == "read /brokers/topics/orders").count();
     assert_eq!(
         reads,
