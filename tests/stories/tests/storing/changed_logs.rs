@@ -1,0 +1,188 @@
+//! `state.md`, "When the log changes". Nobody can store a deleted record, so only those that remain in the log are expected.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe::proto::TopicId;
+use kafka_troupe::testkit::{Fault, Run, Simulation};
+use kafka_troupe::{Flush, HandlerResult, PartitionClaim, Record, Subscription};
+use tokio::time::sleep;
+use troupe_stories::{Connection, Group, number};
+
+use crate::cases::{Harm, Mistake, Variant};
+use crate::scene::{PARTITIONS, Scene, TOPIC, assert_none_lost, assert_none_repeated};
+
+/// A log changes in a story's first seconds, and an offset must be stored before that.
+const FLUSH_AFTER: Duration = Duration::from_secs(1);
+const NOTICING: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Change {
+    RetentionWithEarliest,
+    RetentionWithLatest,
+    RecreationWithTopicId,
+    RecreationWithoutTopicId,
+    TruncationWithStartAt,
+    /// Starts at the group's offset, which has the evidence of a truncation, and ignores repeats by the order's number.
+    TruncationWithGroupOffset,
+}
+
+#[derive(Clone, Default)]
+struct Snapshot {
+    orders: Vec<u64>,
+    next: i64,
+    topic_id: Option<TopicId>,
+}
+
+/// The snapshot of each partition.
+type Snapshots = BTreeMap<i32, Snapshot>;
+
+struct Counts {
+    change: Change,
+    database: Connection<Snapshots>,
+    claim: PartitionClaim,
+    state: Snapshot,
+}
+
+impl Counts {
+    async fn load(
+        change: Change,
+        database: Connection<Snapshots>,
+        claim: PartitionClaim,
+    ) -> anyhow::Result<Self> {
+        let partition = claim.partition();
+        let state = database.transact("load", move |snapshots| snapshots.get(&partition).cloned()).await?;
+        let mut state = state.unwrap_or_default();
+
+        if change == Change::RecreationWithTopicId && state.topic_id != claim.topic_id() {
+            state = Snapshot { topic_id: claim.topic_id(), ..Snapshot::default() };
+        }
+        if change != Change::TruncationWithGroupOffset {
+            claim.start_at(state.next);
+        }
+
+        Ok(Self { change, database, claim, state })
+    }
+}
+
+impl Actor for Counts {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Counts {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        let order = number(&record.text());
+        let is_ignored =
+            self.change == Change::TruncationWithGroupOffset && self.state.orders.contains(&order);
+        if !is_ignored {
+            self.state.orders.push(order);
+        }
+
+        self.state.next = record.offset() + 1;
+        self.claim.defer(&record);
+        Ok(())
+    }
+}
+
+impl Handler<Flush> for Counts {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        let partition = self.claim.partition();
+        let state = self.state.clone();
+
+        self.database.transact_blocking("save", move |snapshots| snapshots.insert(partition, state))?;
+        Ok(())
+    }
+}
+
+impl Variant for Change {
+    async fn story(self, run: Run, group: Group) {
+        let scene = Scene::<Snapshots>::new(run, group);
+
+        if matches!(self, Self::RecreationWithTopicId | Self::RecreationWithoutTopicId) {
+            let cluster = scene.cluster.clone();
+            scene.run.fault("recreation", async move |_| {
+                cluster.delete_topic(TOPIC);
+                cluster.create_topic(TOPIC, PARTITIONS);
+            });
+        }
+
+        let reset = if self == Self::RetentionWithLatest { "latest" } else { "earliest" };
+        scene.members(scene.config().property("auto.offset.reset", reset), move |builder, database| {
+            let load = async move |claim| Counts::load(self, database.clone(), claim).await;
+            builder.subscription(Subscription::topic(TOPIC).flush_after(FLUSH_AFTER).handle_partitions(load))
+        });
+
+        // An offset of the old log can look like the end of the new one, until the members notice the change.
+        scene.send();
+        scene.run.settle().await;
+        sleep(NOTICING).await;
+        scene.run.finish().await;
+
+        let stored: Vec<_> =
+            scene.store.tables().values().flat_map(|snapshot| snapshot.orders.clone()).collect();
+        assert_none_lost(&stored, &scene.numbers_in(TOPIC));
+        assert_none_repeated(&stored);
+    }
+
+    fn groups(self) -> &'static [Group] {
+        &[Group::Classic, Group::Static, Group::Consumer]
+    }
+
+    fn configure(self, simulation: Simulation) -> Simulation {
+        match self {
+            Self::RetentionWithEarliest | Self::RetentionWithLatest => simulation.with(Fault::Retention),
+            Self::TruncationWithStartAt | Self::TruncationWithGroupOffset => {
+                simulation.with(Fault::Truncation)
+            }
+            Self::RecreationWithTopicId | Self::RecreationWithoutTopicId => simulation,
+        }
+    }
+}
+
+recipe! {
+    /// `state.md`: if retention has deleted the start offset, `auto.offset.reset=earliest` loses no further record.
+    retention: Change::RetentionWithEarliest, Group::Consumer
+}
+
+recipe! {
+    /// `state.md`: store `claim.topic_id()` with the offset, and compare it.
+    recreation: Change::RecreationWithTopicId, Group::Classic
+}
+
+mistake! {
+    /// `state.md`: set `auto.offset.reset` to `earliest`.
+    retention_with_latest: Mistake {
+        wrong: Change::RetentionWithLatest,
+        corrected: Change::RetentionWithEarliest,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=987164196 members=1 inputs=2,7 retention/at/1875/6617",
+    }
+}
+
+mistake! {
+    /// `state.md`: records can be skipped if the topic was recreated before the member started.
+    recreation_without_topic_id: Mistake {
+        wrong: Change::RecreationWithoutTopicId,
+        corrected: Change::RecreationWithTopicId,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=661663242 members=1 inputs=2,12 own:recreation/at/4111/3677 kill/at/2495/1668",
+    }
+}
+
+mistake! {
+    /// `state.md`: after a truncation, a start offset beyond the end of the log is reset, and records count again.
+    truncation: Mistake {
+        wrong: Change::TruncationWithStartAt,
+        corrected: Change::TruncationWithGroupOffset,
+        group: Group::Classic,
+        harm: Harm::Repeated,
+        line: "v1 seed=547559004 members=1 inputs=3-5,8-10 truncation/at/5992/8233 kill/after/save/-/1",
+    }
+}

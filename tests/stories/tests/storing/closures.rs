@@ -1,0 +1,152 @@
+//! `guarantees.md`, and "Concurrency" in `handlers.md`: a closure that stores each record.
+
+use std::collections::BTreeMap;
+
+use kafka_troupe::testkit::Run;
+use kafka_troupe::{HandlerResult, InFlight, Offsets, Record, Subscription};
+use troupe_stories::{Connection, Group, number, orders};
+
+use crate::cases::{Harm, Mistake, Variant};
+use crate::scene::{ORDERS, Row, Rows, Scene, TOPIC, assert_exactly_once, insert};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Closure {
+    Upsert,
+    AppendWithCommitAfterEach,
+    AppendUnlessFenced,
+    ByKey,
+    Window,
+    CommitAfterWrite,
+    CommitBeforeWrite,
+}
+
+impl Closure {
+    async fn handle(self, database: &Connection<Rows>, offsets: &Offsets, record: Record) -> HandlerResult {
+        let row = Row::of(&record);
+
+        match self {
+            Self::Upsert | Self::ByKey | Self::Window => insert(database, vec![row]).await?,
+            Self::AppendUnlessFenced if record.is_fenced() => return Err("the partition has moved".into()),
+            Self::AppendWithCommitAfterEach | Self::AppendUnlessFenced => {
+                database.transact("insert", move |table| table.append(row)).await?;
+            }
+            Self::CommitAfterWrite => {
+                insert(database, vec![row]).await?;
+                offsets.commit_record(&record).await?;
+            }
+            Self::CommitBeforeWrite => {
+                offsets.commit_record(&record).await?;
+                insert(database, vec![row]).await?;
+            }
+        }
+
+        Ok(())
+    }
+
+    fn subscription(self) -> Subscription {
+        let orders = Subscription::topic(TOPIC);
+
+        match self {
+            Self::ByKey => orders.streams(2).in_flight(InFlight::by_key(16)),
+            Self::Window => orders.streams(2).in_flight(InFlight::window(16)),
+            _ => orders,
+        }
+    }
+}
+
+fn assert_each_key_in_order(stored: &[u64]) {
+    let keys: BTreeMap<_, _> =
+        orders(ORDERS).iter().map(|order| (number(&order.text()), order.key_text())).collect();
+
+    let mut by_key = BTreeMap::<_, Vec<u64>>::new();
+    for order in stored {
+        by_key.entry(&keys[order]).or_default().push(*order);
+    }
+
+    assert!(by_key.values().all(|orders| orders.is_sorted()), "{}: {stored:?}", Harm::Reordered.text());
+}
+
+impl Variant for Closure {
+    async fn story(self, run: Run, group: Group) {
+        let scene = Scene::<Rows>::new(run, group);
+
+        let mut config = scene.config();
+        if matches!(self, Self::CommitAfterWrite | Self::CommitBeforeWrite) {
+            config = config.property("auto.commit.enable", "false");
+        }
+
+        scene.members(config, move |mut builder, database| {
+            if self == Self::AppendWithCommitAfterEach {
+                builder = builder.commit_after(1);
+            }
+
+            let offsets = builder.offsets();
+            let handle = async move |record| self.handle(&database, &offsets, record).await;
+            builder.subscription(self.subscription().handle_async(handle))
+        });
+
+        let sent = scene.finish().await;
+        let stored = scene.store.tables().orders();
+        assert_exactly_once(&stored, &sent);
+        assert_each_key_in_order(&stored);
+    }
+}
+
+recipe! {
+    /// `guarantees.md`: with its origin as the key, a redelivered record overwrites its own row.
+    upsert: Closure::Upsert, Group::ZooKeeper
+}
+
+recipe! {
+    /// `handlers.md`, "Concurrency": `InFlight::by_key` keeps each key in order.
+    by_key: Closure::ByKey, Group::Consumer
+}
+
+recipe! {
+    /// `guarantees.md`, "Committing", and `commit_message` in `rdkafka.md`: a handler commits its own record.
+    commit_after_write: Closure::CommitAfterWrite, Group::Classic
+}
+
+mistake! {
+    /// `guarantees.md`, "Redelivery": records repeat even with `commit_after(1)`.
+    append_with_commit_after_each: Mistake {
+        wrong: Closure::AppendWithCommitAfterEach,
+        corrected: Closure::Upsert,
+        group: Group::Classic,
+        harm: Harm::Repeated,
+        line: "v1 seed=264548409 members=1 inputs=8 kill/after/insert/8/1",
+    }
+}
+
+mistake! {
+    /// `guarantees.md`, "One reader per partition": a check of the lease does not make a repeat harmless.
+    append_unless_fenced: Mistake {
+        wrong: Closure::AppendUnlessFenced,
+        corrected: Closure::Upsert,
+        group: Group::ZooKeeper,
+        harm: Harm::Repeated,
+        line: "v1 seed=264548409 members=1 inputs=14 kill/after/insert/14/1",
+    }
+}
+
+mistake! {
+    /// `handlers.md`, "Concurrency": `InFlight::window` keeps no order.
+    window: Mistake {
+        wrong: Closure::Window,
+        corrected: Closure::ByKey,
+        group: Group::Classic,
+        harm: Harm::Reordered,
+        line: "v1 seed=264548409 members=1 inputs=3,8",
+    }
+}
+
+mistake! {
+    /// `guarantees.md`, "Committing": `commit_record` commits a record even while it is being handled.
+    commit_before_write: Mistake {
+        wrong: Closure::CommitBeforeWrite,
+        corrected: Closure::CommitAfterWrite,
+        group: Group::Consumer,
+        harm: Harm::Lost,
+        line: "v1 seed=264548409 members=1 inputs=7 kill/before/insert/7/1",
+    }
+}

@@ -1,0 +1,184 @@
+//! "Jobs" and "Catching up" in `tables.md`. The simulation starts a job again whenever it ends, as a scheduler would.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe::testkit::Run;
+use kafka_troupe::{Builder, ConsumerHandle, HandlerResult, Subscription};
+use tokio::sync::Mutex;
+use troupe_stories::{Connection, Group, Store, number};
+
+use crate::cases::{Harm, Mistake, Variant};
+use crate::scene::{Row, Rows, Scene, TOPIC, assert_exactly_once, assert_none_lost, insert};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Export {
+    RunToEnd,
+    StartingAtTheEnd,
+    EndingWhenCaughtUp,
+    StoringThenCommitting,
+    UnlockingBeforeCommit,
+    CommittingThenStoring,
+}
+
+/// The rows that the handler has collected. It waits while they are locked.
+type Buffer = Arc<Mutex<Vec<Row>>>;
+
+/// What one successful job has promised, and what was stored when it ended.
+struct Success {
+    existing: Vec<u64>,
+    stored: Vec<u64>,
+}
+
+impl Export {
+    fn has_manual_commits(self) -> bool {
+        matches!(
+            self,
+            Self::StoringThenCommitting | Self::UnlockingBeforeCommit | Self::CommittingThenStoring
+        )
+    }
+
+    async fn run(self, builder: Builder, database: Connection<Rows>) -> anyhow::Result<()> {
+        if self.has_manual_commits() {
+            return self.run_buffering(builder, database).await;
+        }
+
+        let store = async move |record| insert(&database, vec![Row::of(&record)]).await;
+        let member = builder.subscription(Subscription::topic(TOPIC).handle_async(store)).spawn().await?;
+
+        if self == Self::EndingWhenCaughtUp {
+            member.caught_up().await?;
+            member.shutdown().await;
+        } else {
+            member.run_to_end().await?;
+        }
+        Ok(())
+    }
+
+    async fn run_buffering(self, builder: Builder, database: Connection<Rows>) -> anyhow::Result<()> {
+        let buffer = Buffer::default();
+
+        let filled = buffer.clone();
+        let orders = Subscription::topic(TOPIC).handle_async(async move |record| {
+            filled.lock().await.push(Row::of(&record));
+            anyhow::Ok(())
+        });
+        let member = builder.subscription(orders).spawn().await?;
+
+        let committer = member.clone();
+        let job = member.job().within(Duration::from_secs(3600));
+        job.commit_with(move || self.commit(committer.clone(), database.clone(), buffer.clone()))
+            .run()
+            .await?;
+        Ok(())
+    }
+
+    async fn commit(
+        self,
+        member: ConsumerHandle,
+        database: Connection<Rows>,
+        buffer: Buffer,
+    ) -> HandlerResult {
+        if self == Self::CommittingThenStoring {
+            member.commit().await?.all()?;
+        }
+
+        let mut locked = buffer.lock().await;
+        let rows = std::mem::take(&mut *locked);
+        if self == Self::UnlockingBeforeCommit {
+            drop(locked);
+        }
+        insert(&database, rows).await?;
+
+        if self != Self::CommittingThenStoring {
+            member.commit().await?.all()?;
+        }
+        Ok(())
+    }
+}
+
+impl Variant for Export {
+    async fn story(self, run: Run, group: Group) {
+        let scene = Scene::<Rows>::new(run, group);
+        let successes = Store::<Vec<Success>>::default();
+
+        let mut config = scene.config();
+        if self == Self::StartingAtTheEnd {
+            config = config.property("auto.offset.reset", "latest");
+        }
+        if self.has_manual_commits() {
+            config = config.property("enable.auto.commit", "false");
+        }
+
+        let cluster = scene.cluster.clone();
+        let store = scene.store.clone();
+        let noted = successes.clone();
+        scene.processes(config, async move |builder, database| {
+            let existing = cluster.records(TOPIC).iter().map(|record| number(&record.text())).collect();
+            self.run(builder, database).await?;
+
+            noted.tables().push(Success { existing, stored: store.tables().orders() });
+            Ok(())
+        });
+
+        let sent = scene.finish().await;
+        assert_exactly_once(&scene.store.tables().orders(), &sent);
+        for success in successes.tables().iter() {
+            assert_none_lost(&success.stored, &success.existing);
+        }
+    }
+}
+
+recipe! {
+    /// `tables.md`, "Jobs": when a job succeeds, the group has handled all that existed at its start.
+    run_to_end: Export::RunToEnd, Group::Classic
+}
+
+recipe! {
+    /// `tables.md`, "A deadline and manual commits": lock the buffer, store it, and commit.
+    storing_then_committing: Export::StoringThenCommitting, Group::Consumer
+}
+
+mistake! {
+    /// `tables.md`, "Jobs": set `auto.offset.reset=earliest`, or a job without offsets starts at the end.
+    starting_at_the_end: Mistake {
+        wrong: Export::StartingAtTheEnd,
+        corrected: Export::RunToEnd,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=502142137 members=1 inputs=3",
+    }
+}
+
+mistake! {
+    /// `tables.md`, "Catching up": in a group, `caught_up` does not mean that a topic is finished.
+    ending_when_caught_up: Mistake {
+        wrong: Export::EndingWhenCaughtUp,
+        corrected: Export::RunToEnd,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=264548409 members=2 inputs=4 kill/before/insert/4/1",
+    }
+}
+
+mistake! {
+    /// `tables.md`, "A deadline and manual commits": first store whatever the handlers have buffered.
+    committing_then_storing: Mistake {
+        wrong: Export::CommittingThenStoring,
+        corrected: Export::StoringThenCommitting,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=504504406 members=1 inputs=3 failed-effect/before/insert/-/1",
+    }
+}
+
+mistake! {
+    /// `tables.md`, "A deadline and manual commits": keep the buffer locked until the commit has returned.
+    unlocking_before_commit: Mistake {
+        wrong: Export::UnlockingBeforeCommit,
+        corrected: Export::StoringThenCommitting,
+        group: Group::Consumer,
+        harm: Harm::Lost,
+        line: "v1 seed=504504406 members=1 inputs=15 late-effect/before/insert/-/1",
+    }
+}

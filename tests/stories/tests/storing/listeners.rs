@@ -1,0 +1,118 @@
+//! `handlers.md`, "Rebalances": a handler that only collects its records, and a listener that stores them.
+
+use actix::prelude::*;
+use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
+use kafka_troupe::testkit::Run;
+use kafka_troupe::{HandlerResult, Offsets, Subscription};
+use troupe_stories::{Connection, Group, Store};
+
+use crate::cases::{Harm, Mistake, Variant};
+use crate::scene::{Row, Rows, Scene, TOPIC, assert_exactly_once, insert};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Commits {
+    OfReleasedPartitions,
+    Automatic,
+}
+
+#[derive(Clone)]
+struct Listener {
+    commits: Commits,
+    database: Connection<Rows>,
+    offsets: Offsets,
+    /// The rows that the handler has collected in this process.
+    collected: Store<Vec<Row>>,
+}
+
+impl Listener {
+    async fn flush(&self, releasing: &BeforeReleasingPartitions) -> HandlerResult {
+        let rows = self.collected.tables().clone();
+        insert(&self.database, rows).await?;
+
+        let released = releasing.partitions.iter();
+        let released = released.filter_map(|(partition, next)| Some((partition.clone(), (*next)?)));
+        if self.commits == Commits::OfReleasedPartitions {
+            self.offsets.commit_offsets(released).await?.all()?;
+        }
+        Ok(())
+    }
+}
+
+impl Actor for Listener {
+    type Context = Context<Self>;
+}
+
+impl Handler<BeforeStartingPartitions> for Listener {
+    type Result = ();
+
+    fn handle(&mut self, _: BeforeStartingPartitions, _: &mut Context<Self>) {}
+}
+
+impl Handler<BeforeReleasingPartitions> for Listener {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, releasing: BeforeReleasingPartitions, _: &mut Context<Self>) -> Self::Result {
+        let listener = self.clone();
+
+        Box::pin(async move {
+            if let Err(error) = listener.flush(&releasing).await {
+                releasing.fail(error);
+            }
+        })
+    }
+}
+
+impl Handler<OwnershipLost> for Listener {
+    type Result = ();
+
+    fn handle(&mut self, lost: OwnershipLost, _: &mut Context<Self>) {
+        let is_lost = |row: &Row| lost.partitions.iter().any(|lost| lost.partition == row.key.partition);
+        self.collected.tables().retain(|row| !is_lost(row));
+    }
+}
+
+impl Variant for Commits {
+    async fn story(self, run: Run, group: Group) {
+        let scene = Scene::<Rows>::new(run, group);
+
+        let mut config = scene.config();
+        if self != Self::Automatic {
+            config = config.property("auto.commit.enable", "false");
+        }
+
+        scene.members(config, move |builder, database| {
+            let collected = Store::<Vec<Row>>::default();
+            let listener = Listener {
+                commits: self,
+                database,
+                offsets: builder.offsets(),
+                collected: collected.clone(),
+            };
+
+            let orders = Subscription::topic(TOPIC).handle_async(async move |record| {
+                collected.tables().push(Row::of(&record));
+                anyhow::Ok(())
+            });
+            builder.rebalance_listener(listener.start()).subscription(orders)
+        });
+
+        let sent = scene.finish().await;
+        assert_exactly_once(&scene.store.tables().orders(), &sent);
+    }
+}
+
+recipe! {
+    /// `handlers.md`: if only the listener stores your state, turn off automatic commits, and commit after each flush.
+    recipe: Commits::OfReleasedPartitions, Group::Classic
+}
+
+mistake! {
+    /// `handlers.md`: automatic commits pass the records that only the listener would store.
+    automatic_commits: Mistake {
+        wrong: Commits::Automatic,
+        corrected: Commits::OfReleasedPartitions,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=264548409 members=1 inputs=16 kill/before/insert/-/1",
+    }
+}

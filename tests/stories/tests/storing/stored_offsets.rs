@@ -1,0 +1,223 @@
+//! `database.md`: offsets in the transaction. The sink follows that of `examples/postgres`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kafka_troupe::testkit::Run;
+use kafka_troupe::{
+    AssignedPartitions, FailurePolicy, Gather, Gathered, HandlerError, HandlerResult, Record, Subscription,
+    Then, TopicPartition,
+};
+use tokio::time::timeout;
+use troupe_stories::{Connection, Group};
+
+use crate::cases::{Harm, Mistake, Variant};
+use crate::scene::{LETTERS, RETRIES, Scene, TOPIC, assert_exactly_once};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Sink {
+    Recipe,
+    NotWaitingForLetters,
+    NotIgnoringRepeats,
+    TwoTransactions,
+    RetryTopic,
+    Reordering,
+    WithOffsetsOfDeletedTopic,
+}
+
+#[derive(Clone, Default)]
+struct Position {
+    next_offset: i64,
+    owner: String,
+}
+
+type Positions = BTreeMap<i32, Position>;
+
+#[derive(Default)]
+struct Tables {
+    orders: Vec<u64>,
+    positions: Positions,
+}
+
+impl Sink {
+    /// The rows stay locked from the check of the lease to the commit, so both are one step.
+    async fn claim(
+        database: &Connection<Tables>,
+        assigned: AssignedPartitions,
+    ) -> anyhow::Result<Vec<(TopicPartition, i64)>> {
+        let owner = database.process.name().to_owned();
+
+        let claim = move |tables: &mut Tables| {
+            anyhow::ensure!(!assigned.is_fenced(), "the partitions may have a new owner");
+
+            let mut starts = Vec::new();
+            for key in assigned.partitions.into_keys().filter(|key| &*key.topic == TOPIC) {
+                let position = tables.positions.entry(key.partition).or_default();
+                position.owner.clone_from(&owner);
+                starts.push((key, position.next_offset));
+            }
+            Ok(starts)
+        };
+        database.transact("claim", claim).await?
+    }
+
+    async fn store(self, database: &Connection<Tables>, batch: Gathered) -> HandlerResult {
+        let owner = database.process.name().to_owned();
+        let records = batch.to_vec();
+
+        let store = move |tables: &mut Tables| self.write(tables, &owner, &records);
+        let positions = match database.transact("store", store).await {
+            Ok(written) => written?,
+            // only an unmarked error leads to the retry topic
+            Err(error) if self == Self::RetryTopic && batch[0].topic() == TOPIC => return Err(error.into()),
+            Err(error) => return Err(HandlerError::transient(error)),
+        };
+
+        if self == Self::TwoTransactions {
+            let advance = database.transact("advance", move |tables| tables.positions.extend(positions));
+            advance.await.map_err(HandlerError::transient)?;
+        }
+        Ok(())
+    }
+
+    /// One transaction, which changes nothing if it fails. Returns the new positions of the records' partitions.
+    fn write(self, tables: &mut Tables, owner: &str, records: &[Record]) -> Result<Positions, HandlerError> {
+        let mut positions = Positions::new();
+        let mut orders = Vec::new();
+
+        for record in records {
+            let origin = record.origin();
+            let stored = tables.positions.get(&origin.partition).cloned().unwrap_or_default();
+
+            // a retry topic's partition may have another owner than the original one
+            if record.topic() == TOPIC && stored.owner != owner {
+                return Err(HandlerError::transient("the database names another owner"));
+            }
+
+            let position = positions.entry(origin.partition).or_insert(stored);
+            if origin.offset < position.next_offset && self != Self::NotIgnoringRepeats {
+                continue;
+            }
+
+            let order = record.text().parse();
+            orders.push(order.map_err(|error| HandlerError::at(record, HandlerError::permanent(error)))?);
+            position.next_offset = origin.offset + 1;
+        }
+
+        tables.orders.extend::<Vec<u64>>(orders);
+        if self != Self::TwoTransactions {
+            tables.positions.extend(positions.clone());
+        }
+        Ok(positions)
+    }
+
+    fn subscription(self) -> Subscription {
+        let policy = match self {
+            Self::RetryTopic => FailurePolicy::retry(0).retry_topics([(RETRIES, Duration::from_secs(5))]),
+            _ => FailurePolicy::retry(3),
+        };
+        let policy = policy.transient_timeouts().then(Then::DeadLetter(LETTERS.into()));
+
+        Subscription::topic(TOPIC).streams(2).timeout(CALL_TIMEOUT).on_failure(policy)
+    }
+
+    fn gather(self) -> Gather {
+        let gather = Gather::records(500).wait(Duration::from_millis(200));
+        if self == Self::Reordering { gather.in_flight(4).allow_reordering() } else { gather }
+    }
+}
+
+impl Variant for Sink {
+    async fn story(self, run: Run, group: Group) {
+        let scene = Scene::<Tables>::new(run, group);
+        if self == Self::WithOffsetsOfDeletedTopic {
+            scene.store.tables().positions.insert(0, Position { next_offset: 1, owner: String::new() });
+        }
+
+        let mut config = scene.config();
+        if self == Self::NotWaitingForLetters {
+            config = config.property("troupe.dead.letters.wait", "false");
+        }
+
+        scene.members(config, move |builder, storing| {
+            let claiming = storing.clone();
+            let store = async move |batch| self.store(&storing, batch).await;
+
+            builder
+                .on_assigned(async move |assigned| {
+                    timeout(CALL_TIMEOUT, Self::claim(&claiming, assigned)).await?
+                })
+                .subscription(self.subscription().handle_gathered_async(self.gather(), store))
+        });
+
+        let sent = scene.finish_with_bad_records().await;
+        assert_exactly_once(&scene.store.tables().orders, &sent);
+    }
+}
+
+recipe! {
+    /// `database.md`, "Offsets in the transaction": each record is stored once, and only a bad one gets a letter.
+    recipe: Sink::Recipe, Group::Consumer
+}
+
+recipe! {
+    /// `failures.md`, "Waiting for a letter": with `on_assigned`, a partition waits even if the property is `false`.
+    not_waiting_for_letters: Sink::NotWaitingForLetters, Group::Classic
+}
+
+mistake! {
+    /// `database.md`, "Offsets in the transaction": ignore the records before the stored offset.
+    not_ignoring_repeats: Mistake {
+        wrong: Sink::NotIgnoringRepeats,
+        corrected: Sink::Recipe,
+        group: Group::Classic,
+        harm: Harm::Repeated,
+        line: "v1 seed=504504406 members=1 inputs=12 lost-effect-response/after/store/12/1",
+    }
+}
+
+mistake! {
+    /// `database.md`, "Offsets in the transaction": write the rows and the offsets in one transaction.
+    two_transactions: Mistake {
+        wrong: Sink::TwoTransactions,
+        corrected: Sink::Recipe,
+        group: Group::ZooKeeper,
+        harm: Harm::Repeated,
+        line: "v1 seed=264548409 members=1 inputs=9 kill/after/store/9/1",
+    }
+}
+
+mistake! {
+    /// `database.md`, "Offsets in the transaction": use no retry topics.
+    retry_topic: Mistake {
+        wrong: Sink::RetryTopic,
+        corrected: Sink::Recipe,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=735697374 members=1 inputs=8,14 failed-effect/before/store/8/1",
+    }
+}
+
+mistake! {
+    /// `database.md`, "Offsets in the transaction": do not use `allow_reordering`.
+    reordering: Mistake {
+        wrong: Sink::Reordering,
+        corrected: Sink::Recipe,
+        group: Group::Consumer,
+        harm: Harm::Lost,
+        line: "v1 seed=264548409 members=2 inputs=8,11,14,18 kill/before/store/8/1",
+    }
+}
+
+mistake! {
+    /// `database.md`, "If the topic is recreated": delete the topic's rows in the table of offsets.
+    offsets_of_deleted_topic: Mistake {
+        wrong: Sink::WithOffsetsOfDeletedTopic,
+        corrected: Sink::Recipe,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=502142137 members=1 inputs=18",
+    }
+}

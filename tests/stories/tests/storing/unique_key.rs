@@ -1,0 +1,181 @@
+//! `database.md`: what both recipes need, and the one with a unique key.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use kafka_troupe::testkit::{EffectError, Run};
+use kafka_troupe::{FailurePolicy, HandlerError, HandlerResult, InFlight, Record, Subscription, Then};
+use tokio::time::sleep;
+use troupe_stories::{Connection, Group};
+
+use crate::cases::{Harm, Mistake, Variant};
+use crate::scene::{BACKOFF, Key, LETTERS, RETRIES, Row, Rows, Scene, TOPIC, assert_exactly_once};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// An outage outlasts all attempts at one record.
+const OUTAGE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Sink {
+    Recipe,
+    WithoutKey,
+    BlamingErrors,
+    BlamingTimeouts,
+    WithTableOfDeletedTopic,
+    RetryTopic,
+    RetryTopicKeyedByOffset,
+}
+
+/// The number of outages that are in progress. Calls hang while there is one.
+#[derive(Clone, Default)]
+struct Outages(Arc<AtomicUsize>);
+
+impl Outages {
+    async fn cause(&self) {
+        self.0.fetch_add(1, Relaxed);
+        sleep(OUTAGE).await;
+        self.0.fetch_sub(1, Relaxed);
+    }
+
+    async fn wait_out(&self) {
+        while self.0.load(Relaxed) > 0 {
+            sleep(BACKOFF).await;
+        }
+    }
+}
+
+impl Sink {
+    fn policy(self) -> FailurePolicy {
+        let policy = match self {
+            Self::BlamingTimeouts => FailurePolicy::retry(3),
+            Self::RetryTopic | Self::RetryTopicKeyedByOffset => FailurePolicy::retry(0)
+                .transient_timeouts()
+                .retry_topics([(RETRIES, Duration::from_secs(5))])
+                .allow_reordering(),
+            _ => FailurePolicy::retry(3).transient_timeouts(),
+        };
+
+        policy.then(Then::DeadLetter(LETTERS.into()))
+    }
+
+    fn classify(self, error: EffectError, record: &Record) -> HandlerError {
+        match self {
+            Self::BlamingErrors => HandlerError::permanent(error),
+            // only an unmarked error leads to the retry topic
+            Self::RetryTopic | Self::RetryTopicKeyedByOffset if record.topic() == TOPIC => error.into(),
+            _ => HandlerError::transient(error),
+        }
+    }
+
+    async fn store(self, database: &Connection<Rows>, outages: &Outages, record: Record) -> HandlerResult {
+        let order = record.text().parse().map_err(HandlerError::permanent)?;
+
+        let mut row = Row::new(record.origin(), order);
+        if self == Self::RetryTopicKeyedByOffset {
+            row.key =
+                Key { topic: record.topic().into(), partition: record.partition(), offset: record.offset() };
+        }
+
+        let insert = move |table: &mut Rows| match self {
+            Self::WithoutKey => table.append(row),
+            _ => table.insert(row),
+        };
+        outages.wait_out().await;
+        database.transact("insert", insert).await.map_err(|error| self.classify(error, &record))
+    }
+}
+
+impl Variant for Sink {
+    async fn story(self, run: Run, group: Group) {
+        let scene = Scene::<Rows>::new(run, group);
+        if self == Self::WithTableOfDeletedTopic {
+            let key = Key { topic: TOPIC.into(), partition: 0, offset: 0 };
+            scene.store.tables().insert(Row { key, order: 0 });
+        }
+        let old_rows = scene.store.tables().orders().len();
+
+        let outages = Outages::default();
+        let caused = outages.clone();
+        scene.run.fault("outage", async move |_| caused.cause().await);
+
+        scene.members(scene.config(), move |builder, database| {
+            let outages = outages.clone();
+            let orders =
+                Subscription::topic(TOPIC).streams(2).timeout(CALL_TIMEOUT).on_failure(self.policy());
+            let orders = orders.in_flight(InFlight::by_key(4));
+
+            builder.subscription(
+                orders.handle_async(async move |record| self.store(&database, &outages, record).await),
+            )
+        });
+
+        let sent = scene.finish_with_bad_records().await;
+        assert_exactly_once(&scene.store.tables().orders()[old_rows..], &sent);
+    }
+}
+
+recipe! {
+    /// `database.md`, "A unique key": each record is stored once, and only a bad one gets a letter.
+    recipe: Sink::Recipe, Group::Classic
+}
+
+recipe! {
+    /// `database.md`, "A unique key": records may be stored in any order, with retry topics.
+    retry_topic: Sink::RetryTopic, Group::Consumer
+}
+
+mistake! {
+    /// `database.md`: a sink must recognize repeats.
+    without_key: Mistake {
+        wrong: Sink::WithoutKey,
+        corrected: Sink::Recipe,
+        group: Group::ZooKeeper,
+        harm: Harm::Repeated,
+        line: "v1 seed=264548409 members=1 inputs=6-7 kill/before/insert/6/1",
+    }
+}
+
+mistake! {
+    /// `database.md`, "A unique key": unlike the offset, the origin stays the same in a retry topic.
+    keyed_by_offset: Mistake {
+        wrong: Sink::RetryTopicKeyedByOffset,
+        corrected: Sink::RetryTopic,
+        group: Group::Classic,
+        harm: Harm::Repeated,
+        line: "v1 seed=504504406 members=1 inputs=12 lost-effect-response/after/insert/12/1",
+    }
+}
+
+mistake! {
+    /// `database.md`, "What both need": tell a bad record from an outage.
+    blaming_errors: Mistake {
+        wrong: Sink::BlamingErrors,
+        corrected: Sink::Recipe,
+        group: Group::Consumer,
+        harm: Harm::GivenUp,
+        line: "v1 seed=595926195 members=1 inputs=1 failed-effect/before/insert/1/1",
+    }
+}
+
+mistake! {
+    /// `database.md`, "What both need": blame no record for a timeout.
+    blaming_timeouts: Mistake {
+        wrong: Sink::BlamingTimeouts,
+        corrected: Sink::Recipe,
+        group: Group::Classic,
+        harm: Harm::GivenUp,
+        line: "v1 seed=36297970 members=1 inputs=18 own:outage/at/2419/2718",
+    }
+}
+
+mistake! {
+    /// `database.md`, "If the topic is recreated": start a new table for the unique keys.
+    table_of_deleted_topic: Mistake {
+        wrong: Sink::WithTableOfDeletedTopic,
+        corrected: Sink::Recipe,
+        group: Group::Classic,
+        harm: Harm::Lost,
+        line: "v1 seed=502142137 members=1 inputs=18",
+    }
+}
