@@ -1,0 +1,210 @@
+//! failures.md, "Failures in a batch": a batch that is stored in one transaction.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use actix::prelude::*;
+use kafka_troupe::testkit::Simulation;
+use kafka_troupe::{
+    FailurePolicy, Gather, HandlerError, HandlerResult, MarkError as _, Record, RecordBatch, Subscription,
+    Then,
+};
+use troupe_stories::{Connection, Group, Store, number};
+
+use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
+use crate::checks::{
+    Damage, assert_at_least_once, bad_numbers, good_numbers, letters_in, numbers, some_orders, validate,
+};
+use crate::outages::Outages;
+
+fn policy() -> FailurePolicy {
+    FailurePolicy::retry(3).then(Then::DeadLetter("orders.dead".into()))
+}
+
+fn parse(record: &Record) -> Result<u64, HandlerError> {
+    validate(number(&record.text())).map_err(HandlerError::permanent)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Gathering {
+    /// Blames the bad record with `HandlerError::at`.
+    NamesTheRecord,
+    /// Lets Troupe halve the batch until the bad record fails alone.
+    FailsTheBatch,
+    LeavesOutagesUnmarked,
+}
+
+fn gathered(gathering: Gathering, group: Group) -> Simulation {
+    Simulation::new(async move |run| {
+        let cluster = run.cluster(group.cluster(3).topic("orders", 4).topic("orders.dead", 1));
+        let rows = Store::<BTreeSet<u64>>::default();
+        let outages = Outages::add_to(&run);
+
+        let shared = rows.clone();
+        run.members(2, cluster.config("billing"), move |builder, process| {
+            let database = shared.through(process);
+            let outages = outages.clone();
+            let insert = async move |orders: Vec<u64>| {
+                outages.connect()?;
+                anyhow::Ok(database.transact("insert", move |rows| rows.extend(orders)).await?)
+            };
+
+            let gather = Gather::records(500).wait(Duration::from_millis(200));
+            let subscription = Subscription::topic("orders").on_failure(policy());
+            builder.subscription(subscription.handle_gathered_async(gather, async move |batch| {
+                let mut orders = Vec::new();
+                for record in &batch {
+                    match parse(record) {
+                        Ok(order) => orders.push(order),
+                        Err(error) if gathering == Gathering::FailsTheBatch => return Err(error),
+                        Err(error) => return Err(HandlerError::at(record, error)),
+                    }
+                }
+
+                let inserted = insert(orders).await;
+                if gathering == Gathering::LeavesOutagesUnmarked {
+                    return Ok(inserted?);
+                }
+                inserted.map_err(HandlerError::transient)
+            }))
+        });
+
+        let sent = run.inputs("orders", some_orders());
+        run.finish().await;
+
+        assert_at_least_once(&Vec::from_iter(rows.tables().clone()), &good_numbers(&sent));
+        assert_at_least_once(&letters_in(&cluster, "orders.dead"), &bad_numbers(&sent));
+    })
+}
+
+recipe! {
+    /// failures.md, "Failures in a batch": the policy applies to the named record, and the others are delivered again.
+    a_named_record_of_a_gathered_batch,
+    Recipe {
+        simulation: |group| gathered(Gathering::NamesTheRecord, group),
+        usual_group: Group::ZooKeeper,
+        groups: OWNING_GROUPS,
+    }
+}
+
+recipe! {
+    /// failures.md, "Failures in a batch": a gathered batch is halved until one record fails alone.
+    a_halved_batch,
+    Recipe {
+        simulation: |group| gathered(Gathering::FailsTheBatch, group),
+        usual_group: Group::Consumer,
+        groups: OWNING_GROUPS,
+    }
+}
+
+mistake! {
+    /// failures.md, "Failures in a batch": mark the errors of an outage as transient, or every record fails alone in turn.
+    an_outage_that_is_not_marked,
+    Mistake {
+        wrong: gathered(Gathering::LeavesOutagesUnmarked, Group::Classic),
+        corrected: gathered(Gathering::NamesTheRecord, Group::Classic),
+        damage: Damage::Lost,
+        triggers: &["outage"],
+        line: "v1 seed=36297970 members=1 inputs=13 own:outage/at/2419/2718",
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Looping {
+    ReturnsThePlainError,
+    NamesTheRecord,
+    UsesTryForEach,
+}
+
+/// Stores each batch of a partition in a transaction, which an error rolls back.
+struct Sink {
+    looping: Looping,
+    database: Connection<BTreeSet<u64>>,
+}
+
+impl Actor for Sink {
+    type Context = Context<Self>;
+}
+
+impl Handler<RecordBatch> for Sink {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
+        let mut orders = Vec::new();
+        let mut add = |record: &Record| parse(record).map(|order| orders.push(order));
+
+        match self.looping {
+            Looping::ReturnsThePlainError => {
+                for record in batch.records() {
+                    add(&record)?;
+                }
+            }
+            Looping::NamesTheRecord => {
+                for record in batch.records() {
+                    add(&record).map_err(|error| HandlerError::at(&record, error))?;
+                }
+            }
+            Looping::UsesTryForEach => batch.try_for_each(add)?,
+        }
+
+        Ok(self.database.transact_blocking("commit", move |rows| rows.extend(orders)).transient()?)
+    }
+}
+
+fn batched(looping: Looping, group: Group) -> Simulation {
+    Simulation::new(async move |run| {
+        let cluster = run.cluster(group.cluster(3).topic("orders", 2).topic("orders.dead", 1));
+        let rows = Store::<BTreeSet<u64>>::default();
+
+        let shared = rows.clone();
+        run.members(2, cluster.config("billing"), move |builder, process| {
+            let database = shared.through(process);
+            let orders = Subscription::topic("orders").on_failure(policy());
+            builder.subscription(
+                orders.handle_batches(500, move || Sink { looping, database: database.clone() }),
+            )
+        });
+
+        let sent = run.inputs("orders", some_orders());
+        run.finish().await;
+
+        // The policy applies to the whole batch, so a good order can have a letter instead of a row.
+        let mut accounted_for = letters_in(&cluster, "orders.dead");
+        accounted_for.extend(rows.tables().iter());
+        assert_at_least_once(&accounted_for, &numbers(&sent));
+    })
+}
+
+recipe! {
+    /// failures.md, "Failures in a batch": if an error discards the earlier records, return the plain error.
+    a_batch_that_is_rolled_back,
+    Recipe {
+        simulation: |group| batched(Looping::ReturnsThePlainError, group),
+        usual_group: Group::Static,
+        groups: OWNING_GROUPS,
+    }
+}
+
+mistake! {
+    /// failures.md, "Failures in a batch": `at` acknowledges the earlier records of a transaction that is rolled back.
+    at_in_a_batch_that_is_rolled_back,
+    Mistake {
+        wrong: batched(Looping::NamesTheRecord, Group::Classic),
+        corrected: batched(Looping::ReturnsThePlainError, Group::Classic),
+        damage: Damage::Lost,
+        triggers: &[],
+        line: "v1 seed=264548409 members=1 inputs=3,7",
+    }
+}
+
+mistake! {
+    /// failures.md, "Failures in a batch": `try_for_each` acknowledges the earlier records in the same way.
+    try_for_each_in_a_batch_that_is_rolled_back,
+    Mistake {
+        wrong: batched(Looping::UsesTryForEach, Group::Classic),
+        corrected: batched(Looping::ReturnsThePlainError, Group::Classic),
+        damage: Damage::Lost,
+        triggers: &[],
+        line: "v1 seed=264548409 members=1 inputs=3,7",
+    }
+}

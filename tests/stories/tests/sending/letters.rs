@@ -1,0 +1,108 @@
+//! failures.md, "Waiting for a letter": a handler that stores its own offsets.
+
+use std::collections::BTreeMap;
+
+use kafka_troupe::testkit::Simulation;
+use kafka_troupe::{FailurePolicy, MarkError as _, Record, Subscription, Then};
+use troupe_stories::{Group, Store, number};
+
+use crate::cases::{BROKER_GROUPS, Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
+use crate::checks::{
+    Damage, assert_at_least_once, assert_exactly_once, bad_numbers, good_numbers, letters_in, some_orders,
+    validate,
+};
+use crate::outages::add_refused_writes;
+
+const WAITS: &str = "troupe.dead.letters.wait=true";
+const CONTINUES: &str = "troupe.dead.letters.wait=false";
+const TRANSACTIONS: &str = "troupe.exactly.once=true";
+const TRANSACTIONS_THAT_WAIT: &str = "troupe.exactly.once=true\ntroupe.dead.letters.wait=true";
+
+#[derive(Default)]
+struct Tables {
+    rows: Vec<u64>,
+    next_offsets: BTreeMap<i32, i64>,
+}
+
+impl Tables {
+    /// Stores a record together with its offset, and ignores a repeat.
+    fn store(&mut self, record: &Record) -> anyhow::Result<()> {
+        let next_offset = self.next_offsets.entry(record.partition()).or_default();
+        if record.offset() < *next_offset {
+            return Ok(());
+        }
+
+        self.rows.push(validate(number(&record.text()))?);
+        *next_offset = record.offset() + 1;
+        Ok(())
+    }
+}
+
+fn storing(properties: &'static str, group: Group) -> Simulation {
+    Simulation::new(async move |run| {
+        let cluster = run.cluster(group.cluster(3).topic("orders", 2).topic("orders.dead", 1));
+        let store = Store::<Tables>::default();
+        add_refused_writes(&run, &cluster, "orders.dead");
+
+        let shared = store.clone();
+        run.members(2, cluster.config("billing").properties(properties), move |builder, process| {
+            let database = shared.through(process);
+            let policy = FailurePolicy::retry(3).then(Then::DeadLetter("orders.dead".into()));
+
+            builder.subscription(Subscription::topic("orders").on_failure(policy).handle_async(
+                async move |order| {
+                    let stored =
+                        database.transact("store", move |tables| tables.store(&order)).await.transient()?;
+                    stored.permanent()
+                },
+            ))
+        });
+
+        let sent = run.inputs("orders", some_orders());
+        run.finish().await;
+
+        assert_exactly_once(&store.tables().rows, &good_numbers(&sent));
+        assert_at_least_once(&letters_in(&cluster, "orders.dead"), &bad_numbers(&sent));
+    })
+}
+
+recipe! {
+    /// failures.md, "Waiting for a letter": if you store offsets yourself, set `troupe.dead.letters.wait=true`.
+    stored_offsets,
+    Recipe { simulation: |group| storing(WAITS, group), usual_group: Group::Bridge, groups: OWNING_GROUPS }
+}
+
+recipe! {
+    /// exactly-once.md, "What is not covered": store the offset with the result, and set `troupe.dead.letters.wait=true`.
+    stored_offsets_beside_transactions,
+    Recipe {
+        simulation: |group| storing(TRANSACTIONS_THAT_WAIT, group),
+        usual_group: Group::Classic,
+        groups: BROKER_GROUPS,
+    }
+}
+
+mistake! {
+    /// failures.md, "Waiting for a letter": a stored offset can pass a letter that is not stored.
+    an_offset_that_passes_a_letter,
+    Mistake {
+        wrong: storing(CONTINUES, Group::Classic),
+        corrected: storing(WAITS, Group::Classic),
+        damage: Damage::Lost,
+        triggers: &["refused-writes", "kill", "isolation"],
+        line: "v1 seed=528272287 members=1 inputs=7-8 kill/after/store/8/1",
+    }
+}
+
+mistake! {
+    /// exactly-once.md, "What is not covered": with transactions, later records do not wait for a letter by default.
+    an_offset_that_passes_an_aborted_letter,
+    Mistake {
+        wrong: storing(TRANSACTIONS, Group::Classic),
+        corrected: storing(TRANSACTIONS_THAT_WAIT, Group::Classic),
+        damage: Damage::Lost,
+        triggers: &["refused-writes", "kill", "aborted-transaction", "isolation", "zombie"],
+        line: "v1 seed=283221139 members=1 inputs=7,13 lost-effect-response/after/store/13/1 \
+            kill/before/store/13/2 own:refused-writes/at/2368/4521",
+    }
+}

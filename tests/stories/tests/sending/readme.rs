@@ -1,0 +1,75 @@
+//! README.md: an actor for each stream, in a new group.
+
+use actix::prelude::*;
+use kafka_troupe::testkit::Simulation;
+use kafka_troupe::{HandlerResult, Record, Subscription};
+use troupe_stories::{Connection, Group, Store, number};
+
+use crate::cases::{Mistake, Recipe, mistake, recipe};
+use crate::checks::{Damage, assert_at_least_once, numbers, some_orders};
+
+struct Orders {
+    printer: Connection<Vec<u64>>,
+}
+
+impl Actor for Orders {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Orders {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, order: Record, _: &mut Context<Self>) -> HandlerResult {
+        let order = number(&order.text());
+        Ok(self.printer.transact_blocking("print", move |lines| lines.push(order))?)
+    }
+}
+
+fn printing(offset_reset: &'static str, group: Group) -> Simulation {
+    Simulation::new(async move |run| {
+        let cluster = run.cluster(group.cluster(3).topic("orders", 4));
+        let printed = Store::<Vec<u64>>::default();
+
+        let shared = printed.clone();
+        let config = cluster.config("billing").property("auto.offset.reset", offset_reset);
+        run.members(2, config, move |builder, process| {
+            let printer = shared.through(process);
+            let orders = Subscription::topic("orders").streams(4);
+            builder.subscription(orders.handle(move || Orders { printer: printer.clone() }))
+        });
+
+        let sent = run.inputs("orders", some_orders());
+        run.finish().await;
+        assert_at_least_once(&printed.tables(), &numbers(&sent));
+    })
+}
+
+recipe! {
+    /// README.md, "Guarantees": a record is committed only after its handler has succeeded.
+    an_actor_for_each_stream,
+    Recipe { simulation: |group| printing("earliest", group), usual_group: Group::ZooKeeper, groups: &Group::ALL }
+}
+
+mistake! {
+    /// README.md, operations.md and zookeeper-groups.md: by default, a new group starts at the end.
+    a_new_group_that_starts_at_the_end,
+    Mistake {
+        wrong: printing("latest", Group::ZooKeeper),
+        corrected: printing("earliest", Group::ZooKeeper),
+        damage: Damage::Lost,
+        triggers: &[],
+        line: "v1 seed=502142137 members=1 inputs=3",
+    }
+}
+
+mistake! {
+    /// share-groups.md: set `share.auto.offset.reset=earliest` before the group's first fetch.
+    a_new_share_group_that_starts_at_the_end,
+    Mistake {
+        wrong: printing("latest", Group::Share),
+        corrected: printing("earliest", Group::Share),
+        damage: Damage::Lost,
+        triggers: &[],
+        line: "v1 seed=502142137 members=1 inputs=3",
+    }
+}
