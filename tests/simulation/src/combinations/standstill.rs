@@ -69,6 +69,7 @@ async fn be_calm(scene: &Scene, members: &[Started]) -> Result<(), String> {
     let resumed_by = Instant::now() + CALM;
     for Started { handle, .. } in members {
         while handle.status().await.is_ok_and(|it| !it.halted.is_empty()) && Instant::now() < resumed_by {
+            scene.trace.log(format_args!("the calm waits for a stopped partition"));
             sleep(LOOK).await;
         }
     }

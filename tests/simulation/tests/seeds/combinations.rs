@@ -1,8 +1,26 @@
 //! The seeds that combine the features of an application.
 
-use troupe_simulation::{COMBINATION_SEEDS, Choice, choices_of, replay, unmet_pairs};
+use troupe_simulation::{COMBINATION_SEEDS, Choice, MemberLog, Story, choices_of, run_story, unmet_pairs};
 
 use crate::check;
+
+/// A story that adds nothing to what the seed's application does by itself.
+const NO_FAULTS: &str = "v1 seed=1 members=1 inputs=";
+
+/// Runs a combination through a story, whose event log must still contain the `event` for which it was chosen.
+#[track_caller]
+fn check_story(seed: u64, story: Story<'_>, event: &str) {
+    let report = run_story(COMBINATION_SEEDS + seed, story, MemberLog::Included);
+
+    assert!(report.wrong.is_none(), "{report}\nthe story is: {}", report.story);
+    assert!(report.trace.iter().any(|line| line.contains(event)), "the log lacks {event:?}: {report}");
+}
+
+/// Like [`check_story`], with the story that is drawn from the seed.
+#[track_caller]
+fn check_drawn(seed: u64, event: &str) {
+    check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), event);
+}
 
 /// Runs half of the seeds on another thread, because these tests would otherwise end long after all others.
 fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
@@ -34,45 +52,50 @@ fn fixed_combinations_pass_and_meet_every_supported_pair() {
 /// The output of deferred records is rejected at the last flush, or a stopped stream has no records left.
 #[test]
 fn a_job_reports_a_failed_last_flush_and_a_stop_is_no_false_alarm() {
-    check(COMBINATION_SEEDS + 31213);
-    check(COMBINATION_SEEDS + 31159);
+    // the job itself adds the rejected record to these 15
+    let line =
+        "v1 seed=1 members=1 inputs= own:records/at/1000/14 own:records/at/2000/14 own:records/at/3000/14";
+    check_story(33748, Story::Line(line), "has ended: Err(NotCommitted");
+
+    check_drawn(31159, "the calm waits for a stopped partition");
 }
 
 #[test]
 fn an_application_replaces_its_ended_actors_and_loses_no_record() {
-    for (seed, kind) in [(50627, "Attached"), (50830, "Attached"), (51143, "Mailbox"), (72998, "Mailbox")] {
-        let report = replay(COMBINATION_SEEDS + seed);
-        let replaced = format!("replaces its {kind} actor: Ok");
-
-        assert!(report.wrong.is_none(), "{report}");
-        assert!(report.trace.iter().any(|line| line.contains(&replaced)), "seed {seed} replaces no actor");
-    }
+    check_drawn(57195, "replaces its Attached actor: Ok");
+    check_drawn(118_586, "replaces its Mailbox actor: Ok");
 }
 
 #[test]
 fn a_call_that_times_out_after_closing_a_window_repeats_its_records_and_loses_none() {
-    check(COMBINATION_SEEDS + 101052);
+    // the seed has no other way for a call to fail
+    check_story(8832, Story::Line(NO_FAULTS), "a call has failed after it had settled deferred records");
 }
 
 /// The call whose output is rejected also closes a window, so health advises to discard the output instead of a skip.
 #[test]
 fn an_operator_discards_a_rejected_total() {
-    check(COMBINATION_SEEDS + 50023);
+    // a flush follows the first two records, so that the rejected one closes a window of three
+    let line = "v1 seed=1 members=1 inputs= own:records/at/500/57 \
+        own:records/at/8000/5 own:records/at/8000/5 own:records/at/8000/5";
+    check_story(2461, Story::Line(line), "the operator has discarded output");
 }
 
 /// Each restart of a failing actor chooses another start offset, or a loop stops pulling several partitions.
 #[test]
 fn neither_new_start_offsets_nor_the_turns_of_an_idle_stream_hide_a_stall() {
-    for seed in [20070, 20709, 20307] {
-        check(COMBINATION_SEEDS + seed);
-    }
+    // with one partition for each member, no other partition makes the member unready
+    let line = "v1 seed=1 members=1 inputs= join/at/1000/0 join/at/2000/0";
+    check_story(92808, Story::Line(line), "the stall is Some(OutageWithRestarts)");
+
+    check_story(57796, Story::Line(NO_FAULTS), "the stall is Some(IdleLoop)");
 }
 
 /// An actor panics while its output is unstored, or retention has deleted its start offset.
 #[test]
 fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() {
-    check(COMBINATION_SEEDS + 2602);
-    check(COMBINATION_SEEDS + 2211);
+    check_story(408, Story::Line(NO_FAULTS), "restarting the handler");
+    check_drawn(8984, "orders-1 has nothing before");
 }
 
 #[test]
