@@ -16,12 +16,6 @@ fn check_story(seed: u64, story: Story<'_>, event: &str) {
     assert!(report.trace.iter().any(|line| line.contains(event)), "the log lacks {event:?}: {report}");
 }
 
-/// Like [`check_story`], with the story that is drawn from the seed.
-#[track_caller]
-fn check_drawn(seed: u64, event: &str) {
-    check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), event);
-}
-
 /// Runs half of the seeds on another thread, because these tests would otherwise end long after all others.
 fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
     let seeds = Vec::from_iter(seeds);
@@ -57,13 +51,16 @@ fn a_job_reports_a_failed_last_flush_and_a_stop_is_no_false_alarm() {
         "v1 seed=1 members=1 inputs= own:records/at/1000/14 own:records/at/2000/14 own:records/at/3000/14";
     check_story(33748, Story::Line(line), "has ended: Err(NotCommitted");
 
-    check_drawn(31159, "the calm waits for a stopped partition");
+    check_story(31159, Story::Drawn(COMBINATION_SEEDS + 31159), "the calm waits for a stopped partition");
 }
 
 #[test]
 fn an_application_replaces_its_ended_actors_and_loses_no_record() {
-    check_drawn(57195, "replaces its Attached actor: Ok");
-    check_drawn(118_586, "replaces its Mailbox actor: Ok");
+    let line = "v1 seed=120000057195 members=1 inputs= own:records/at/2912/6131";
+    check_story(57195, Story::Line(line), "replaces its Attached actor: Ok");
+
+    let line = "v1 seed=120000118586 members=1 inputs= own:records/at/1918/2751 own:records/at/2269/5918";
+    check_story(118_586, Story::Line(line), "replaces its Mailbox actor: Ok");
 }
 
 #[test]
@@ -95,7 +92,10 @@ fn neither_new_start_offsets_nor_the_turns_of_an_idle_stream_hide_a_stall() {
 #[test]
 fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() {
     check_story(408, Story::Line(NO_FAULTS), "restarting the handler");
-    check_drawn(8984, "orders-1 has nothing before");
+
+    let line = "v1 seed=120000008984 members=1 inputs= own:records/at/771/7004 own:records/at/1612/4804 \
+        own:records/at/1878/9840 own:retention/at/10074/9373";
+    check_story(8984, Story::Line(line), "orders-1 has nothing before 7");
 }
 
 #[test]
