@@ -49,7 +49,7 @@ impl Buffer {
     /// The closure of `on_revoked`.
     pub async fn flush_before_release(&self) -> HandlerResult {
         self.process.scene.count("calls of on_revoked");
-        self.flush().await
+        self.flush().await.inspect_err(|_| self.process.scene.count("failures of on_revoked"))
     }
 
     /// Stores the buffered records, and commits all that are stored. Records stay in the buffer if the store fails.
