@@ -619,8 +619,11 @@ impl Backlog {
         let mut state = self.state();
         let key = stalled.lock.partition.clone();
 
-        // An isolated record that may never finish must not keep the member from all other records.
-        if !stalled.has_retry_limit {
+        // An isolated record that may never finish must not keep the member from all other records. One that is retried
+        // is reported again after each attempt, so it can first be given some time.
+        let is_retried = stalled.stop.is_none() && stalled.attempts > 0;
+        let may_recover_soon = is_retried && !state.isolation.is_active_overdue(now());
+        if !stalled.has_retry_limit && !may_recover_soon {
             let was_active = state.isolation.deactivate(&stalled.lock, &stalled.offsets);
             if was_active {
                 state.review_stalled(&key);

@@ -11,7 +11,8 @@
 //!   while.
 //! * It stays active until the broker has confirmed its result. If offset 7 began while the acceptance of offset 6 was
 //!   still unsent, the crash would count against offset 6 too.
-//! * A record that is stopped or retried without end ceases to be active, so that it cannot block the member.
+//! * A record that is stopped ceases to be active, so that it cannot block the member. So does one that is retried without
+//!   end, but only after a while: if offset 7 began during a short outage of offset 6, its crash would drop both.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -39,6 +40,7 @@ pub(super) struct Isolation {
 struct ActiveRecord {
     lock: Arc<Lock>,
     offset: i64,
+    began: Duration,
     /// The handlers are done with the record.
     is_finished: bool,
     /// The broker has confirmed the record's acknowledgement.
@@ -87,6 +89,11 @@ impl Isolation {
         self.active.as_ref().is_some_and(|active| !active.is_over())
     }
 
+    /// Whether the active record has had the member to itself for as long as a call that hangs is awaited.
+    pub(super) fn is_active_overdue(&self, now: Duration) -> bool {
+        self.active.as_ref().is_some_and(|active| now >= active.began + self.max_wait)
+    }
+
     /// Whether one of these records is the active one.
     pub(super) fn is_active(&self, lock: &Arc<Lock>, offsets: &Range<i64>) -> bool {
         self.active.as_ref().is_some_and(|active| active.is_among(lock, offsets))
@@ -112,6 +119,7 @@ impl Isolation {
         self.active = Some(ActiveRecord {
             lock: Arc::clone(&run.lock),
             offset: run.records[0].offset,
+            began: now,
             is_finished: false,
             is_confirmed: false,
         });

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kafka_troupe::testkit::{Cause, Simulation};
+use kafka_troupe::testkit::{Fault, Simulation};
 use kafka_troupe::{FailurePolicy, InFlight, MarkError as _, Record, Subscribed, Subscription, Then};
 use troupe_stories::{Group, Store, number};
 
@@ -159,13 +159,12 @@ mistake! {
     }
 }
 
-/// share-groups.md, "A job that crashes its worker": a job with a transient error lets the fatal one run beside it.
+/// share-groups.md, "A job that crashes its worker": the fatal job waits while a good one is retried.
 #[test]
-fn a_job_that_is_retried_without_a_limit_is_dropped_with_the_fatal_one() {
-    let line = "v1 seed=310295709 members=1 inputs=4,7 \
-        failed-effect/before/finish/4/1 failed-effect/before/finish/4/2 failed-effect/before/finish/4/3";
+fn a_short_outage_does_not_let_the_fatal_job_take_a_good_one_with_it() {
+    let outage: String = (1..=6).map(|ordinal| format!(" failed-effect/before/finish/4/{ordinal}")).collect();
 
-    let failure = crashing("5", Group::Share).try_replay(line).unwrap_err();
-    assert_eq!(failure.cause(), Cause::Check, "{failure}");
-    assert!(failure.to_string().contains("orders are lost: [4]"), "{failure}");
+    let report =
+        crashing("5", Group::Share).replay(&format!("v1 seed=310295709 members=1 inputs=4,7{outage}"));
+    assert_eq!(report.faults(Fault::FailedEffect), 6, "{report}");
 }
