@@ -63,6 +63,7 @@ mod calls {
             member.offsets().commit();
             member.offsets().commit_offsets([(orders(0), 1)]);
             member.offsets().commit_record(record);
+            member.offsets().flush_and_commit(|| async { anyhow::Ok(()) });
             member.seek("orders", 0, 1);
             member.seek_exactly("orders", 0, 1);
             member.seek_to_time("orders", 0, SystemTime::now());

@@ -42,6 +42,7 @@ async fn main() -> anyhow::Result<()> {
     let gather = Gather::records(500).wait(Duration::from_millis(200));
     let member = ConsumerSystem::builder(kafka_config("postgres").build()?)
         .stream_runtime(&runtime)
+        .stores_offsets()
         .on_assigned(async move |assigned| timeout(CALL_TIMEOUT, claiming.claim(assigned)).await?)
         .subscription(invoices().handle_gathered_async(gather, async move |batch| storing.store(batch).await))
         .spawn()

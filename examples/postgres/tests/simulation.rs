@@ -55,7 +55,7 @@ fn offsets_in_the_transaction(builder: Builder, process: Process, pool: PgPool) 
     };
 
     let gather = Gather::records(500).wait(Duration::from_millis(200));
-    builder.on_assigned(claim).subscription(invoices().handle_gathered_async(gather, store))
+    builder.stores_offsets().on_assigned(claim).subscription(invoices().handle_gathered_async(gather, store))
 }
 
 /// The member of `unique_key.rs`.

@@ -274,8 +274,10 @@ impl<T> Record<T> {
     }
 
     /// Whether another member may be handling this record, because the claim on its partition has ended or the lease
-    /// has expired. Check this before a side effect that must not happen twice. Always `false` for a record read
-    /// without a group. In a share group it is `true` once the record's lock has ended, unless that was its last delivery.
+    /// has expired. Checking this makes a repeated side effect rarer, but cannot prevent it, because the partition may
+    /// move just after the check. Always `false` for a record read without a group.
+    ///
+    /// In a share group it is `true` once the record's lock has ended, unless that was its last delivery.
     pub fn is_fenced(&self) -> bool {
         #[cfg(feature = "share")]
         if let Some(locked) = self.locked() {

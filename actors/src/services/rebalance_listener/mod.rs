@@ -87,6 +87,8 @@
 //!
 //! With `auto.commit.enable=false` a listener that holds the [`ConsumerHandle`] may
 //! [commit](crate::ConsumerHandle::commit) in `BeforeReleasingPartitions`. The commit includes the revoked partitions.
+//! It also includes those that the member keeps, which continue during a flush. If the listener stores a buffer, use
+//! [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
 //!
 //! [`Builder::on_assigned`]: crate::consumer_system::Builder::on_assigned
 //! [`Builder::rebalance_listener_timeout`]: crate::consumer_system::Builder::rebalance_listener_timeout
@@ -142,7 +144,7 @@ impl BeforeReleasingPartitions {
     /// [`answer_within`](Self::answer_within).
     ///
     /// Earlier commits stay, including those of `auto.commit.interval.ms`. If state is stored only by the listener, set
-    /// `auto.commit.enable=false` and commit after each flush.
+    /// `auto.commit.enable=false`, and commit with [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
     pub fn fail(&self, why: impl Display) {
         let why = format!("{why:#}");
         lock(&self.flush).fail(ALL_PARTITIONS, why);

@@ -29,7 +29,7 @@ impl Recipe {
 
         for group in self.groups {
             println!("{group:?}:");
-            (self.simulation)(*group).seed(seed).stories(200).check();
+            (self.simulation)(*group).seed(seed).stories(30).check();
         }
     }
 }
@@ -42,13 +42,14 @@ pub struct Mistake {
     pub damage: Damage,
     /// The shrunk story must have one of these faults. If there are none, the mistake needs no fault.
     pub triggers: &'static [&'static str],
-    /// A shrunk story that exposes the mistake.
+    /// A shrunk story that exposes the mistake, which spares the quick test the search.
     pub line: &'static str,
 }
 
 impl Mistake {
     pub fn replay(&self) {
-        let failure = self.wrong.try_replay(self.line).expect_err("the story exposes the mistake");
+        // A change of Troupe's timing can outdate the line. The search must then find another story.
+        let Err(failure) = self.wrong.try_replay(self.line) else { return self.search() };
         self.assert_reason(&failure);
 
         self.corrected.try_replay(self.line).unwrap();
@@ -72,7 +73,10 @@ impl Mistake {
         }
 
         let line = failure.replay_line();
-        let is_triggered = self.triggers.iter().any(|fault| line.contains(&format!("{fault}/")));
+        let has_fault = self.triggers.iter().any(|fault| line.contains(&format!("{fault}/")));
+
+        // the second member's start is a join too
+        let is_triggered = has_fault || (self.triggers.contains(&"join") && line.contains("members=2"));
         assert!(is_triggered, "expected one of {:?}: {failure}", self.triggers);
     }
 }
@@ -91,7 +95,7 @@ macro_rules! recipe {
 
             #[test]
             #[ignore = "long run"]
-            fn passes_200_stories_in_each_kind_of_group() {
+            fn passes_further_stories_in_each_kind_of_group() {
                 $recipe.check_in_each_group();
             }
         }

@@ -130,6 +130,7 @@ mistake! {
         corrected: enqueuing(Exit::ClosesTheProducer, Group::Classic),
         damage: Damage::Lost,
         triggers: &["refused-writes"],
-        line: "v1 seed=969712980 members=1 inputs=16 own:refused-writes/at/8537/8073",
+        line: "v1 seed=522717797 members=1 inputs=13 own:refused-writes/at/10266/6548 \
+            leave/at/11758/6676 own:refused-writes/at/3872/5564",
     }
 }

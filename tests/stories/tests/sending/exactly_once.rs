@@ -103,7 +103,7 @@ mistake! {
         corrected: invoicing(Writing::Emits, Group::Classic),
         damage: Damage::Repeated,
         triggers: ABORTS,
-        line: "v1 seed=264548409 members=1 inputs=11 isolation/at/5301/8086",
+        line: "v1 seed=504504406 members=2 inputs=9 aborted-transaction/at/1717/6181",
     }
 }
 

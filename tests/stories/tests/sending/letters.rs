@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kafka_troupe::testkit::Simulation;
+use kafka_troupe::testkit::{Fault, Simulation};
 use kafka_troupe::{FailurePolicy, MarkError as _, Record, Subscription, Then};
 use troupe_stories::{Group, Store, number};
 
@@ -13,10 +13,16 @@ use crate::checks::{
 };
 use crate::outages::add_refused_writes;
 
-const WAITS: &str = "troupe.dead.letters.wait=true";
+const DEFAULTS: &str = "";
 const CONTINUES: &str = "troupe.dead.letters.wait=false";
 const TRANSACTIONS: &str = "troupe.exactly.once=true";
-const TRANSACTIONS_THAT_WAIT: &str = "troupe.exactly.once=true\ntroupe.dead.letters.wait=true";
+
+/// Whether the application calls `stores_offsets`.
+#[derive(Clone, Copy, PartialEq)]
+enum Offsets {
+    Declared,
+    Undeclared,
+}
 
 #[derive(Default)]
 struct Tables {
@@ -38,7 +44,7 @@ impl Tables {
     }
 }
 
-fn storing(properties: &'static str, group: Group) -> Simulation {
+fn storing(properties: &'static str, offsets: Offsets, group: Group) -> Simulation {
     Simulation::new(async move |run| {
         let cluster = run.cluster(group.cluster(3).topic("orders", 2).topic("orders.dead", 1));
         let store = Store::<Tables>::default();
@@ -46,6 +52,7 @@ fn storing(properties: &'static str, group: Group) -> Simulation {
 
         let shared = store.clone();
         run.members(2, cluster.config("billing").properties(properties), move |builder, process| {
+            let builder = if offsets == Offsets::Declared { builder.stores_offsets() } else { builder };
             let database = shared.through(process);
             let policy = FailurePolicy::retry(3).then(Then::DeadLetter("orders.dead".into()));
 
@@ -67,16 +74,16 @@ fn storing(properties: &'static str, group: Group) -> Simulation {
 }
 
 recipe! {
-    /// failures.md, "Waiting for a letter": if you store offsets yourself, set `troupe.dead.letters.wait=true`.
+    /// failures.md, "Waiting for a letter": if you store offsets yourself, call `stores_offsets`.
     stored_offsets,
-    Recipe { simulation: |group| storing(WAITS, group), usual_group: Group::Bridge, groups: OWNING_GROUPS }
+    Recipe { simulation: |group| storing(DEFAULTS, Offsets::Declared, group), usual_group: Group::Bridge, groups: OWNING_GROUPS }
 }
 
 recipe! {
-    /// exactly-once.md, "What is not covered": store the offset with the result, and set `troupe.dead.letters.wait=true`.
+    /// exactly-once.md, "What is not covered": store the offset with the result, and call `stores_offsets`.
     stored_offsets_beside_transactions,
     Recipe {
-        simulation: |group| storing(TRANSACTIONS_THAT_WAIT, group),
+        simulation: |group| storing(TRANSACTIONS, Offsets::Declared, group),
         usual_group: Group::Classic,
         groups: BROKER_GROUPS,
     }
@@ -86,8 +93,9 @@ mistake! {
     /// failures.md, "Waiting for a letter": a stored offset can pass a letter that is not stored.
     an_offset_that_passes_a_letter,
     Mistake {
-        wrong: storing(CONTINUES, Group::Classic),
-        corrected: storing(WAITS, Group::Classic),
+        // the kill must fall between a record and its letter, which few of all possible stories have
+        wrong: storing(CONTINUES, Offsets::Undeclared, Group::Classic).only([Fault::Kill]),
+        corrected: storing(DEFAULTS, Offsets::Declared, Group::Classic),
         damage: Damage::Lost,
         triggers: &["refused-writes", "kill", "isolation"],
         line: "v1 seed=528272287 members=1 inputs=7-8 kill/after/store/8/1",
@@ -98,8 +106,8 @@ mistake! {
     /// exactly-once.md, "What is not covered": with transactions, later records do not wait for a letter by default.
     an_offset_that_passes_an_aborted_letter,
     Mistake {
-        wrong: storing(TRANSACTIONS, Group::Classic),
-        corrected: storing(TRANSACTIONS_THAT_WAIT, Group::Classic),
+        wrong: storing(TRANSACTIONS, Offsets::Undeclared, Group::Classic),
+        corrected: storing(TRANSACTIONS, Offsets::Declared, Group::Classic),
         damage: Damage::Lost,
         triggers: &["refused-writes", "kill", "aborted-transaction", "isolation", "zombie"],
         line: "v1 seed=283221139 members=1 inputs=7,13 lost-effect-response/after/store/13/1 \

@@ -149,7 +149,7 @@ mistake! {
         corrected: with_clean_stops([BRIDGE, BRIDGE]),
         damage: Damage::Repeated,
         triggers: &["join", "leave"],
-        line: "v1 seed=186745266 members=1 inputs=11-12 leave/before/append/12/1",
+        line: "v1 seed=264548409 members=1 inputs=1,4 leave/before/append/1/1",
     }
 }
 

@@ -64,6 +64,6 @@ mistake! {
         corrected: mirroring(Writing::Sends, Group::Classic),
         damage: Damage::Lost,
         triggers: &["refused-writes"],
-        line: "v1 seed=735697374 members=1 inputs=16 own:refused-writes/at/6389/319",
+        line: "v1 seed=792558390 members=1 inputs=9 own:refused-writes/at/2371/2183 kill/at/5561/6371",
     }
 }

@@ -34,7 +34,7 @@ struct Timing {
 
 /// The times of the manual.
 const MINUTES: Timing = Timing { window: Duration::from_secs(300), flush_after: Duration::from_secs(60) };
-/// A story's timed faults begin within 12 s, so only these windows close and are flushed among them.
+/// Most timed faults begin within 12 s, so these windows close and are flushed among them.
 const SECONDS: Timing = Timing { window: Duration::from_secs(4), flush_after: Duration::from_secs(1) };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -54,18 +54,28 @@ struct Window {
 
 impl Window {
     fn close(&mut self) -> HandlerResult {
-        if self.variant == Variant::AcknowledgesBeforeEmitting
-            && let Some(receipt) = self.last.take()
-        {
+        if matches!(self.variant, Variant::AcknowledgesBeforeEmitting | Variant::DefersNothing) {
+            return self.close_in_two_calls();
+        }
+
+        if let Some(receipt) = self.last.clone() {
+            let total = Outgoing::to("counts").value(total_of(self.orders.iter().copied()));
+            self.claim.close_window(&self.output, [total], receipt)?;
+        }
+
+        self.orders.clear();
+        self.last = None;
+        Ok(())
+    }
+
+    fn close_in_two_calls(&mut self) -> HandlerResult {
+        if let Some(receipt) = self.last.take() {
             receipt.acknowledge();
         }
 
         if !self.orders.is_empty() {
             let total = total_of(self.orders.iter().copied());
             self.claim.emit(&self.output, Outgoing::to("counts").value(total))?;
-        }
-        if let Some(receipt) = self.last.take() {
-            receipt.acknowledge();
         }
 
         self.orders.clear();

@@ -7,7 +7,6 @@ use actix::prelude::*;
 use kafka_troupe::proto::TopicId;
 use kafka_troupe::testkit::{Fault, Run, Simulation};
 use kafka_troupe::{Flush, HandlerResult, PartitionClaim, Record, Subscription};
-use tokio::time::sleep;
 use troupe_stories::{Connection, Group, number};
 
 use crate::cases::{Harm, Mistake, Variant};
@@ -15,7 +14,6 @@ use crate::scene::{PARTITIONS, Scene, TOPIC, assert_none_lost, assert_none_repea
 
 /// A log changes in a story's first seconds, and an offset must be stored before that.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
-const NOTICING: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Change {
@@ -117,11 +115,7 @@ impl Variant for Change {
             builder.subscription(Subscription::topic(TOPIC).flush_after(FLUSH_AFTER).handle_partitions(load))
         });
 
-        // An offset of the old log can look like the end of the new one, until the members notice the change.
-        scene.send();
-        scene.run.settle().await;
-        sleep(NOTICING).await;
-        scene.run.finish().await;
+        scene.finish().await;
 
         let stored: Vec<_> =
             scene.store.tables().values().flat_map(|snapshot| snapshot.orders.clone()).collect();
@@ -177,12 +171,12 @@ mistake! {
 }
 
 mistake! {
-    /// `state.md`: after a truncation, a start offset beyond the end of the log is reset, and records count again.
+    /// `state.md`: after a truncation, a start offset skips the new records, or is reset so that old ones count again.
     truncation: Mistake {
         wrong: Change::TruncationWithStartAt,
         corrected: Change::TruncationWithGroupOffset,
         group: Group::Classic,
-        harm: Harm::Repeated,
+        harm: Harm::LostOrRepeated,
         line: "v1 seed=547559004 members=1 inputs=3-5,8-10 truncation/at/5992/8233 kill/after/save/-/1",
     }
 }

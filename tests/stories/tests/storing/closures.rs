@@ -136,7 +136,7 @@ mistake! {
         corrected: Closure::ByKey,
         group: Group::Classic,
         harm: Harm::Reordered,
-        line: "v1 seed=264548409 members=1 inputs=3,8",
+        line: "v1 seed=264548409 members=1 inputs=1,6",
     }
 }
 

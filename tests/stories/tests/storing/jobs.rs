@@ -16,6 +16,7 @@ enum Export {
     RunToEnd,
     StartingAtTheEnd,
     EndingWhenCaughtUp,
+    FlushingAndCommitting,
     StoringThenCommitting,
     UnlockingBeforeCommit,
     CommittingThenStoring,
@@ -34,7 +35,10 @@ impl Export {
     fn has_manual_commits(self) -> bool {
         matches!(
             self,
-            Self::StoringThenCommitting | Self::UnlockingBeforeCommit | Self::CommittingThenStoring
+            Self::FlushingAndCommitting
+                | Self::StoringThenCommitting
+                | Self::UnlockingBeforeCommit
+                | Self::CommittingThenStoring
         )
     }
 
@@ -79,6 +83,18 @@ impl Export {
         database: Connection<Rows>,
         buffer: Buffer,
     ) -> HandlerResult {
+        if self == Self::FlushingAndCommitting {
+            let flush = || async {
+                let rows = buffer.lock().await.clone();
+                insert(&database, rows.clone()).await?;
+                buffer.lock().await.drain(..rows.len());
+                HandlerResult::Ok(())
+            };
+
+            member.offsets().flush_and_commit(flush).await?.all()?;
+            return Ok(());
+        }
+
         if self == Self::CommittingThenStoring {
             member.commit().await?.all()?;
         }
@@ -135,7 +151,12 @@ recipe! {
 }
 
 recipe! {
-    /// `tables.md`, "A deadline and manual commits": lock the buffer, store it, and commit.
+    /// `tables.md`, "A deadline and manual commits": use `flush_and_commit`.
+    flushing_and_committing: Export::FlushingAndCommitting, Group::Classic
+}
+
+recipe! {
+    /// `tables.md`, "A deadline and manual commits": a plain `commit` is safe only while the buffer is locked.
     storing_then_committing: Export::StoringThenCommitting, Group::Consumer
 }
 
@@ -157,7 +178,7 @@ mistake! {
         corrected: Export::RunToEnd,
         group: Group::Classic,
         harm: Harm::Lost,
-        line: "v1 seed=264548409 members=2 inputs=4 kill/before/insert/4/1",
+        line: "v1 seed=502142137 members=2 inputs=1-3",
     }
 }
 
@@ -165,7 +186,7 @@ mistake! {
     /// `tables.md`, "A deadline and manual commits": first store whatever the handlers have buffered.
     committing_then_storing: Mistake {
         wrong: Export::CommittingThenStoring,
-        corrected: Export::StoringThenCommitting,
+        corrected: Export::FlushingAndCommitting,
         group: Group::Classic,
         harm: Harm::Lost,
         line: "v1 seed=504504406 members=1 inputs=3 failed-effect/before/insert/-/1",
@@ -173,10 +194,10 @@ mistake! {
 }
 
 mistake! {
-    /// `tables.md`, "A deadline and manual commits": keep the buffer locked until the commit has returned.
+    /// `tables.md`, "A deadline and manual commits": a plain `commit` covers a record that arrived during the write.
     unlocking_before_commit: Mistake {
         wrong: Export::UnlockingBeforeCommit,
-        corrected: Export::StoringThenCommitting,
+        corrected: Export::FlushingAndCommitting,
         group: Group::Consumer,
         harm: Harm::Lost,
         line: "v1 seed=504504406 members=1 inputs=15 late-effect/before/insert/-/1",

@@ -1,4 +1,4 @@
-//! "Joining topics" in `handlers.md`. The join is only in memory, so these stories move no partition.
+//! "Joining topics" in `handlers.md`. The join is only in memory, so each new owner reads its partitions from their start.
 
 use std::collections::BTreeSet;
 
@@ -59,6 +59,9 @@ impl Variant for Topics {
                 orders: BTreeSet::new(),
                 payments: BTreeSet::new(),
             };
+            let builder = builder.on_assigned(async |assigned| {
+                anyhow::Ok(Vec::from_iter(assigned.partitions.into_keys().map(|partition| (partition, 0))))
+            });
             builder.subscription(Subscription::topics([TOPIC, PAYMENTS]).handle(join))
         });
 

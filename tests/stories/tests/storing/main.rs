@@ -3,6 +3,7 @@
 
 #[macro_use]
 mod cases;
+mod safeguards;
 mod scene;
 
 mod actors;

@@ -145,6 +145,8 @@ impl Variant for Sink {
             let claiming = storing.clone();
             let store = async move |batch| self.store(&storing, batch).await;
 
+            // the mistakes that this declaration refuses must reach the simulation
+            let builder = if self == Self::Recipe { builder.stores_offsets() } else { builder };
             builder
                 .on_assigned(async move |assigned| {
                     timeout(CALL_TIMEOUT, Self::claim(&claiming, assigned)).await?
@@ -207,7 +209,8 @@ mistake! {
         corrected: Sink::Recipe,
         group: Group::Consumer,
         harm: Harm::Lost,
-        line: "v1 seed=264548409 members=2 inputs=8,11,14,18 kill/before/store/8/1",
+        line: "v1 seed=264548409 members=2 inputs=2,4,11,14,18 kill/before/claim/-/2 \
+            lost-effect-response/after/claim/-/1",
     }
 }
 

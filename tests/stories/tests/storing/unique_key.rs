@@ -132,7 +132,7 @@ mistake! {
         corrected: Sink::Recipe,
         group: Group::ZooKeeper,
         harm: Harm::Repeated,
-        line: "v1 seed=264548409 members=1 inputs=6-7 kill/before/insert/6/1",
+        line: "v1 seed=264548409 members=1 inputs=2,8 kill/before/insert/8/1",
     }
 }
 

@@ -166,6 +166,6 @@ mistake! {
         corrected: Windows::Recipe,
         group: Group::ZooKeeper,
         harm: Harm::Lost,
-        line: "v1 seed=264548409 members=2 inputs=12 isolation/at/2081/7737",
+        line: "v1 seed=595926195 members=2 inputs=3 join/at/1660/6771",
     }
 }

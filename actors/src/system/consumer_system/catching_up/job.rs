@@ -74,9 +74,9 @@ impl Job {
     }
 
     /// Lets the job run with `enable.auto.commit=false`. The job calls `commit` whenever the member has handled the records
-    /// of its partitions, so possibly many times. That call must store what the handlers have buffered, and then
-    /// [commit](ConsumerHandle::commit) the offsets in the group. Its error ends the job with
-    /// [`CatchUpError::NotCommitted`].
+    /// of its partitions, so possibly many times. That call must store what the handlers have buffered, and commit
+    /// it. Handlers continue meanwhile, so use [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit), which commits
+    /// only what is stored. Its error ends the job with [`CatchUpError::NotCommitted`].
     pub fn commit_with<F, E>(mut self, mut commit: impl FnMut() -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<(), E>> + Send + 'static,

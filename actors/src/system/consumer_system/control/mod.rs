@@ -4,6 +4,7 @@ pub mod actions;
 pub(super) mod added;
 pub(super) mod asking;
 pub(super) mod discarding;
+mod flushing;
 pub(super) mod group;
 pub(super) mod handle;
 pub(super) mod key_sampling;

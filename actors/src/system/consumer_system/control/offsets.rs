@@ -13,6 +13,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 use tokio::time::{Instant, sleep};
 
+use super::flushing::FlushTurns;
 use crate::actors::offset_committer::{
     CommitError, CommitNow, CommitOutcome, CommittedOffset, OffsetCommitter, ToCommit,
 };
@@ -40,6 +41,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug, Default)]
 pub struct Offsets {
     system: Slot<ConsumerSystem>,
+    pub(super) flush_turns: FlushTurns,
 }
 
 impl Offsets {

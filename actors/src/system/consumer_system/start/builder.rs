@@ -16,6 +16,7 @@ use super::co_partitioned::CoPartitioned;
 use super::first_join::{self, StartGuard};
 use super::ports::{Arbiters, Ports};
 use super::selecting;
+use super::stored_offsets;
 use super::writing::Writing;
 use crate::actors::coordinator::{Requirements, Selection};
 use crate::actors::offset_committer::{Inherited, MemoryStore};
@@ -107,6 +108,8 @@ pub struct Builder {
     pending: PendingHandle,
     /// The number of records that triggers a commit; 0 disables the trigger.
     commit_after: u32,
+    /// See [`Builder::stores_offsets`].
+    stores_offsets: bool,
     /// The running system that the new member is added to.
     parent: Option<Address<ConsumerSystem>>,
 }
@@ -132,6 +135,7 @@ impl Builder {
             output: OnceLock::new(),
             pending: PendingHandle(Arc::default()),
             commit_after: 0,
+            stores_offsets: false,
             parent: None,
         }
     }
@@ -268,6 +272,19 @@ impl Builder {
     /// stream was handling. Each failed commit before the crash adds another `records`.
     pub fn commit_after(mut self, records: u32) -> Self {
         self.commit_after = records;
+        self
+    }
+
+    /// Declares that the handlers store each partition's offset with their results, and ignore the records before it.
+    ///
+    /// Such an offset stands for all earlier records, so none of those may finish later. If record 11 is stored with the offset
+    /// 12 while record 10 waits in a retry topic, the handler then ignores 10 as a repeat, and it is lost.
+    ///
+    /// The member therefore lets later records wait for each dead letter, as with `troupe.dead.letters.wait=true`. The start
+    /// refuses `false` for that property, retry topics, `in_flight`, `Gather::allow_reordering` and a share group. An
+    /// [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the refusals.
+    pub fn stores_offsets(mut self) -> Self {
+        self.stores_offsets = true;
         self
     }
 
@@ -480,6 +497,9 @@ impl Builder {
         subscribed::check(&self.subscribed, uses_zookeeper)?;
         if self.config.exactly_once {
             subscribed::check_transactional(&self.subscribed)?;
+        }
+        if self.stores_offsets {
+            stored_offsets::prepare(&self.subscribed, &mut self.config)?;
         }
         self.check_listener()?;
         self.check_share_group()?;

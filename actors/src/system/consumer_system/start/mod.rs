@@ -7,4 +7,5 @@ pub(super) mod first_join;
 pub(super) mod ports;
 mod rebalance_closures;
 mod selecting;
+mod stored_offsets;
 pub(super) mod writing;

@@ -116,6 +116,25 @@ impl PartitionClaim {
         output.emit_unbound(running.upgrade().as_ref(), record)
     }
 
+    /// Closes a window: [emits](Self::emit) its totals, and then [acknowledges](Receipt::acknowledge) its records up to that of
+    /// `last`. Prefer this to the two calls, because in the other order a commit can pass a window whose totals are lost.
+    ///
+    /// # Errors
+    /// Fails like [`emit`](Self::emit), and then acknowledges nothing. Totals before the failed one have been emitted.
+    pub fn close_window<'a>(
+        &self,
+        output: &Output,
+        totals: impl IntoIterator<Item = Outgoing<'a>>,
+        last: Receipt,
+    ) -> Result<(), OutputError> {
+        for total in totals {
+            self.emit(output, total)?;
+        }
+
+        last.acknowledge();
+        Ok(())
+    }
+
     /// Keeps commits from passing `record`, although the handler returns `Ok` and receives further records. Call this
     /// while handling the record, if its result is only in memory. Only a commit that names its offset, such as
     /// `commit_record`, can still pass it.
