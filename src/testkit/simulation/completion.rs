@@ -9,6 +9,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::health::Health;
 use tokio::time::{Instant, sleep};
 
+use super::fault::{AnyFault, Fault};
 use super::fleet::{Fleet, Member};
 use super::report::{Cause, Violation};
 use super::stage::Stage;
@@ -17,6 +18,8 @@ use crate::testkit::group::Position;
 const POLL: Duration = Duration::from_millis(500);
 /// How long an application without automatic commits gets for its last commit. It may never make one.
 const MANUAL_COMMIT_WAIT: Duration = Duration::from_secs(70);
+/// How long a member gets to notice that a log was replaced. Until then, its offset in the former log looks finished.
+const LOG_CHANGE_WAIT: Duration = Duration::from_secs(20);
 /// An application that keeps feeding itself makes progress forever. Its story fails after this many events.
 const MOST_EVENTS: usize = 1_000_000;
 
@@ -46,6 +49,7 @@ impl<'a> Completion<'a> {
     /// Returns when every fault has ended and every record is committed. After a stall it fails the run, and never returns.
     pub(super) async fn wait(mut self) {
         let mut faults = self.stage.report().all_faults();
+        let mut unfinished_at = Instant::now();
 
         loop {
             sleep(POLL).await;
@@ -62,8 +66,12 @@ impl<'a> Completion<'a> {
                 unfinished.push("a fault has not ended, or a process is restarting".to_owned());
             }
             if unfinished.is_empty() {
-                return;
+                if !self.may_have_changed_logs() || unfinished_at.elapsed() >= LOG_CHANGE_WAIT {
+                    return;
+                }
+                continue;
             }
+            unfinished_at = Instant::now();
 
             let patience = self.stage.settings.patience;
             if self.progressed_at.elapsed() >= patience {
@@ -75,6 +83,13 @@ impl<'a> Completion<'a> {
                     .await;
             }
         }
+    }
+
+    /// Whether a log was truncated, or a fault of the test may have recreated a topic.
+    fn may_have_changed_logs(&self) -> bool {
+        let changes_logs =
+            |fault: &AnyFault| matches!(fault, AnyFault::Own(_) | AnyFault::BuiltIn(Fault::Truncation));
+        self.stage.report().faults.keys().any(changes_logs)
     }
 
     /// Describes what the run still waits for.

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use super::chance::{Chance, hash_of};
 use super::fault::{AnyFault, Fault};
-use super::story::{AimedFault, PlannedFault, Side, Target, TimedFault};
+use super::story::{AimedFault, PlannedFault, Side, Survey, Target, TimedFault};
 
 /// The most faults of a story. Few faults leave each its full consequences, and shrink quickly.
 const MOST_FAULTS: usize = 4;
+/// A run without faults that lasts this long has waited for something after its inputs.
+const LONG_WAIT: Duration = Duration::from_secs(30);
 /// Choices lie below this number, to keep the line of a story short.
 const CHOICES: u64 = 10_000;
 
@@ -16,8 +18,8 @@ const CHOICES: u64 = 10_000;
 pub(super) struct Menu<'a> {
     /// The faults that are enabled, and apply to the test's members.
     pub(super) faults: Vec<AnyFault>,
-    pub(super) targets: &'a [Target],
-    /// Timed faults begin within this time.
+    pub(super) survey: &'a Survey,
+    /// Timed faults begin within this time, apart from a late one.
     pub(super) duration: Duration,
 }
 
@@ -31,9 +33,10 @@ pub(super) struct Recurring {
 /// Draws a few faults.
 pub(super) fn draw(seed: u64, menu: &Menu<'_>) -> Vec<PlannedFault> {
     let chance = Chance::new(seed, hash_of(0, "faults"));
+    let targets = &menu.survey.targets;
 
     // With fewer kinds in a story, two faults of one kind meet more often.
-    let possible: Vec<_> = menu.faults.iter().filter(|fault| is_possible(fault, menu.targets)).collect();
+    let possible: Vec<_> = menu.faults.iter().filter(|fault| is_possible(fault, targets)).collect();
     let mut kinds: Vec<_> = possible.iter().copied().filter(|_| chance.once_in(2)).collect();
     if kinds.is_empty() {
         kinds = possible;
@@ -45,14 +48,32 @@ pub(super) fn draw(seed: u64, menu: &Menu<'_>) -> Vec<PlannedFault> {
     for _ in 0..chance.draw(|rng| rng.usize(1..=MOST_FAULTS)) {
         let Some(fault) = chance.one_of(&weighted) else { break };
 
-        let planned = match aim(fault, menu.targets, &faults, &chance) {
+        let planned = match aim(fault, targets, &faults, &chance) {
             Some(aimed) => PlannedFault::Aimed(aimed),
             None => timed(fault, chance.millis(0, millis(menu.duration)), &chance),
         };
         faults.push(planned);
     }
 
+    if faults.len() < MOST_FAULTS {
+        faults.extend(draw_late(&weighted, menu, &chance));
+    }
     faults
+}
+
+/// Some applications finish long after their last input, as with a flush after a minute or a window of five. Half of their
+/// stories get a further fault within that wait.
+fn draw_late(kinds: &[&AnyFault], menu: &Menu<'_>, chance: &Chance) -> Option<PlannedFault> {
+    if menu.survey.lasted < LONG_WAIT || chance.once_in(2) {
+        return None;
+    }
+
+    let can_be_timed = |fault: &&AnyFault| !matches!(fault, AnyFault::BuiltIn(fault) if fault.needs_effect());
+    let fault = chance.one_of(&Vec::from_iter(kinds.iter().copied().filter(can_be_timed)))?;
+
+    // it may also follow the last flush, which a further member must then load
+    let latest = menu.survey.lasted + menu.duration;
+    Some(timed(fault, chance.millis(millis(menu.duration), millis(latest)), chance))
 }
 
 /// Draws the occurrences of recurring faults. Each fault has its own random numbers, so adding one moves no other.
@@ -89,6 +110,8 @@ fn can_hit(fault: Fault, target: &Target) -> bool {
 fn weight(fault: &AnyFault) -> usize {
     match fault {
         AnyFault::BuiltIn(Fault::Kill) => 4,
+        // the test has asked for these
+        AnyFault::BuiltIn(fault) if !fault.is_default() => 4,
         AnyFault::BuiltIn(fault) if fault.needs_effect() => 2,
         AnyFault::Own(_) => 2,
         AnyFault::BuiltIn(_) => 1,

@@ -21,7 +21,8 @@ const MAX_LATENCY_MS: u64 = 10;
 
 /// The error of an effect that the simulation has failed.
 ///
-/// Like a real timeout or a lost connection, it does not say whether the effect was applied.
+/// Like a real timeout or a lost connection, it does not say whether the effect was applied. It is not marked
+/// transient, so let your fake return the error that the real client returns in an outage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectError {
     name: String,

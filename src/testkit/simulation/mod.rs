@@ -47,7 +47,7 @@ pub use report::{Cause, Failure, Report};
 pub use run::Run;
 use search::{Extent, Search};
 use settings::Settings;
-use story::{Script, Story};
+use story::{Script, Story, Survey};
 
 /// The parts that Troupe's own simulation shares with this one. They are not part of the stable API.
 pub mod internals {
@@ -260,7 +260,7 @@ impl Simulation {
     /// Runs the story of one seed once. No fault is aimed at an effect.
     #[doc(hidden)]
     pub fn run_seed(&self, seed: u64) -> Outcome {
-        self.search().run(&Script::Drawn { seed, targets: Vec::new() })
+        self.search().run(&Script::Drawn { seed, survey: Survey::default() })
     }
 
     /// Shrinks the story of a failed run, and describes it.

@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_actors::testkit::{Fate, Pace, ScriptedRequest};
+use kafka_troupe_actors::testkit::{Fate, ScriptedRequest};
 use kafka_troupe_proto::kafka::frame::ApiKey;
 
 use super::chance::hash_of;
@@ -14,7 +14,7 @@ use super::fault::Fault;
 use super::requests::RequestFaults;
 use super::stage::Stage;
 
-/// The longest time that a message to or from a server takes.
+/// The longest time that a message to or from ZooKeeper, or a broker's response, takes.
 const MAX_LATENCY_MS: u64 = 4;
 
 /// The names under which the servers know a process.
@@ -61,12 +61,11 @@ impl Network {
         let trace = self.stage.trace.clone();
 
         // A latency depends on the time, and not on the messages before it. So removing an input changes few others.
-        let pace: Pace = Arc::new(move || {
+        // None is zero, because the responses in that instant would be followed by requests with the same latency.
+        cluster.zookeeper().set_pace(Arc::new(move || {
             let millisecond = trace.elapsed().as_millis() as u64;
-            Duration::from_millis(hash_of(seed ^ millisecond, "latency") % (MAX_LATENCY_MS + 1))
-        });
-        cluster.zookeeper().set_pace(Arc::clone(&pace));
-        cluster.brokers().set_pace(pace);
+            Duration::from_millis(1 + hash_of(seed ^ millisecond, "latency") % MAX_LATENCY_MS)
+        }));
 
         NETWORK.set(Rc::downgrade(self));
         cluster.brokers().set_script(|request| match NETWORK.with_borrow(Weak::upgrade) {
@@ -80,6 +79,21 @@ impl Network {
     }
 
     fn fate(&self, request: &ScriptedRequest) -> Fate {
+        match self.fault_of(request) {
+            Fate::Respond => Fate::RespondLate(self.latency(request)),
+            fate => fate,
+        }
+    }
+
+    /// Differs between the requests of one instant, so that their responses arrive in any order.
+    fn latency(&self, request: &ScriptedRequest) -> Duration {
+        let ScriptedRequest { process, broker, api, .. } = request;
+        let purpose = format!("{process} {broker} {api} {:?}", self.stage.trace.elapsed());
+
+        self.stage.duration(&purpose, 0, MAX_LATENCY_MS)
+    }
+
+    fn fault_of(&self, request: &ScriptedRequest) -> Fate {
         let Some(fate) = self.requests.fate(request) else {
             let script = self.script.borrow().clone();
             return script.map_or(Fate::Respond, |script| script(request));

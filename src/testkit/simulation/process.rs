@@ -166,7 +166,11 @@ impl Process {
     }
 
     /// Kills the process, as a record does that exhausts its memory. Another process replaces it.
-    #[doc(hidden)]
+    ///
+    /// The calling code continues until it awaits, but nothing that it does leaves the process.
+    ///
+    /// # Panics
+    /// Panics on any thread other than the story's.
     pub fn kill(&self) {
         effects().kill(self.caller(), format!("{} is killed.", self.name()));
     }

@@ -154,6 +154,11 @@ impl Failure {
         self.0.violation.cause
     }
 
+    /// Returns what has gone wrong, such as the text of an assertion, without the story.
+    pub fn message(&self) -> &str {
+        &self.0.violation.message
+    }
+
     /// Returns the number of faults in the story.
     pub fn faults(&self) -> usize {
         self.0.story.faults.len()

@@ -24,7 +24,7 @@ use super::process::Process;
 use super::report::{Cause, Violation};
 use super::scheduler::{Scheduler, applies};
 use super::stage::{Event, Stage};
-use super::story::{InputNumber, PlannedFault, Script, Story, Target};
+use super::story::{InputNumber, PlannedFault, Script, Story, Survey, Target};
 use super::trace::Trace;
 use crate::config::ConsumerConfigBuilder;
 use crate::testkit::{TestCluster, TestRecord};
@@ -138,7 +138,8 @@ impl Run {
     /// Create inside `subscribe` whatever a crash destroys, such as a cache or an actor. Create the store outside it.
     ///
     /// Each process gets its own `consumer.id`, and a `group.instance.id` gets a suffix such as `-2`. The default
-    /// `fetch.wait.max.ms` is raised to 2 s, which makes the story faster to compute, and delays no record.
+    /// `fetch.wait.max.ms` is raised to 2 s, which makes the story faster to compute. A partition that starts or seeks
+    /// can then wait that long for its first record.
     ///
     /// # Panics
     /// Panics if `count` is 0, if the configuration is invalid, or after the story has begun.
@@ -363,7 +364,7 @@ impl Run {
         let faults = match &self.0.script {
             Script::Given(story) => story.faults.clone(),
             Script::Calm { .. } => Vec::new(),
-            Script::Drawn { seed, targets } => self.draw_faults(*seed, targets),
+            Script::Drawn { seed, survey } => self.draw_faults(*seed, survey),
         };
 
         Story {
@@ -374,7 +375,7 @@ impl Run {
         }
     }
 
-    fn draw_faults(&self, seed: u64, targets: &[Target]) -> Vec<PlannedFault> {
+    fn draw_faults(&self, seed: u64, survey: &Survey) -> Vec<PlannedFault> {
         let duration = self.0.fault_duration.get();
         let recurring = self.0.recurring.borrow();
         if !recurring.is_empty() {
@@ -388,7 +389,7 @@ impl Run {
         let mut faults: Vec<_> = built_in.map(AnyFault::BuiltIn).collect();
         faults.extend(self.0.scheduler.own_faults.borrow().keys().cloned().map(AnyFault::Own));
 
-        drawing::draw(seed, &Menu { faults, targets, duration })
+        drawing::draw(seed, &Menu { faults, survey, duration })
     }
 
     fn prepare_inputs(&self) {
@@ -503,7 +504,7 @@ impl fmt::Debug for Run {
 }
 
 /// Most of a story is spent waiting for a session timeout, and empty fetches would be most of its work. A broker responds
-/// as soon as it has a record, so their length changes nothing else, unless it waits for more bytes.
+/// as soon as it has a record, so their length changes little else, unless it waits for more bytes.
 fn lengthen_idle_fetches(config: &mut ConsumerConfig) {
     if config.fetch_wait_max == DEFAULT_FETCH_WAIT && config.fetch_min_bytes <= 1 {
         config.fetch_wait_max = SIMULATED_FETCH_WAIT.min(config.socket_timeout / 2).max(DEFAULT_FETCH_WAIT);

@@ -10,7 +10,7 @@ use super::execution::{BLOCKED, Outcome, Test, execute};
 use super::report::{Cause, FailedStory, Failure, Report, Violation, counted};
 use super::settings::Settings;
 use super::shrinking::shrink;
-use super::story::{Script, Story};
+use super::story::{Script, Story, Survey};
 use super::trace::Line;
 
 /// How many of the first stories run twice, to show that the application is repeatable.
@@ -49,7 +49,7 @@ impl Search<'_> {
         let seed_of = |number: usize| hash_of(extent.seed, &number.to_string()) % SEEDS;
 
         let calm = self.run_numbered(1, &Script::Calm { seed: seed_of(1) });
-        let targets = calm.targets.clone();
+        let survey = Survey { targets: calm.targets.clone(), lasted: calm.lasted };
         let has_failed = AtomicBool::new(calm.violation.is_some());
         let mut report = calm.report.clone();
 
@@ -69,7 +69,7 @@ impl Search<'_> {
                     return;
                 }
 
-                let script = Script::Drawn { seed: seed_of(number), targets: targets.clone() };
+                let script = Script::Drawn { seed: seed_of(number), survey: survey.clone() };
                 let outcome = self.run_numbered(number, &script);
                 has_failed.fetch_or(outcome.violation.is_some(), SeqCst);
                 add(number, outcome);

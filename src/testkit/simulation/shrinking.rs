@@ -85,15 +85,17 @@ impl Search<'_> {
         }
 
         // An effect without an input is known only by its ordinal, and fewer inputs may cause fewer such effects.
-        let mut earlier = candidate.clone();
-        for fault in &mut earlier.faults {
-            if let PlannedFault::Aimed(aimed) = fault
-                && aimed.effect.input.is_none()
-            {
-                aimed.effect.ordinal = 1;
+        let removed = self.story.inputs.len().saturating_sub(candidate.inputs.len()) as u32;
+        let mut tried = candidate.clone();
+
+        for steps in [u32::MAX, removed] {
+            let earlier = with_lower_ordinals(&candidate, steps);
+            if earlier != tried && earlier != candidate && self.try_story(earlier.clone()) {
+                return true;
             }
+            tried = earlier;
         }
-        earlier != candidate && self.try_story(earlier)
+        false
     }
 
     fn remove_members(&mut self) {
@@ -103,6 +105,20 @@ impl Search<'_> {
             }
         }
     }
+}
+
+/// Moves each fault at an effect without an input forward by `steps` such effects, or to the first.
+fn with_lower_ordinals(story: &Story, steps: u32) -> Story {
+    let mut story = story.clone();
+
+    for fault in &mut story.faults {
+        if let PlannedFault::Aimed(aimed) = fault
+            && aimed.effect.input.is_none()
+        {
+            aimed.effect.ordinal = aimed.effect.ordinal.saturating_sub(steps).max(1);
+        }
+    }
+    story
 }
 
 /// Tries to remove all items, then halves, quarters and so on. `still_fails` gets the items that would remain.
@@ -160,6 +176,17 @@ mod tests {
 
         assert_eq!(result.story.inputs.len(), 1);
         assert!(has(&result.story, "kill/before/flush/-/1"));
+    }
+
+    #[test]
+    fn a_fault_that_needs_an_earlier_effect_stays_behind_it() {
+        // each input causes one flush, and the fault must hit the last of at least two
+        let story = "v1 seed=1 members=1 inputs=1-16 kill/before/flush/-/16".parse().unwrap();
+        let result = shrink(&story, |story| {
+            story.inputs.len() >= 2 && has(story, &format!("kill/before/flush/-/{}", story.inputs.len()))
+        });
+
+        assert_eq!(result.story.inputs.len(), 2);
     }
 
     #[test]

@@ -83,9 +83,17 @@ pub(super) enum Script {
     /// All members and inputs. The faults are drawn when the test has described its application.
     Drawn {
         seed: u64,
-        targets: Vec<Target>,
+        survey: Survey,
     },
     Given(Story),
+}
+
+/// What a run without faults has shown of the application.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Survey {
+    pub(super) targets: Vec<Target>,
+    /// The simulated duration of that run.
+    pub(super) lasted: Duration,
 }
 
 /// An effect that a run without faults has applied, so that other stories can aim at it.

@@ -28,9 +28,9 @@ struct Args {
     /// Run only fresh seeds that combine features.
     #[arg(long, conflicts_with = "from")]
     combinations: bool,
-    /// Of those seeds, run only the combinations with this choice.
+    /// Of those seeds, run only the combinations with this choice. Repeat the flag to require several.
     #[arg(long, value_name = "CHOICE", hide_possible_values = true)]
-    with: Option<Choice>,
+    with: Vec<Choice>,
     /// Run only fresh seeds of share groups.
     #[arg(long, conflicts_with_all = ["from", "combinations", "with"])]
     share: bool,
@@ -68,7 +68,7 @@ fn main() -> ExitCode {
             None if args.stores => STORE_SEEDS + seed,
             None => seed + seed % 15 * BROKER_SEEDS,
         };
-        if args.with.is_some_and(|choice| !choices_of(seed).contains(&choice)) {
+        if args.with.iter().any(|choice| !choices_of(seed).contains(choice)) {
             continue;
         }
 
@@ -90,7 +90,7 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     if args.seeds > 1
-        && args.with.is_none()
+        && args.with.is_empty()
         && (args.combinations || (COMBINATION_SEEDS..SHARE_SEEDS).contains(&from))
     {
         let unmet = unmet_pairs(&met);

@@ -17,7 +17,7 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kafka_troupe::testkit::internals::{Trace};
+use kafka_troupe::testkit::internals::Trace;
 use kafka_troupe_actors::Record;
 use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper, OffsetStored, Znode};
 use kafka_troupe_proto::TopicPartition;

@@ -85,13 +85,13 @@ fn neither_new_start_offsets_nor_the_turns_of_an_idle_stream_hide_a_stall() {
     let line = "v1 seed=1 members=1 inputs= join/at/1000/0 join/at/2000/0";
     check_story(92808, Story::Line(line), "the stall is Some(OutageWithRestarts)");
 
-    check_story(57796, Story::Line(NO_FAULTS), "the stall is Some(IdleLoop)");
+    check_story(200773, Story::Drawn(COMBINATION_SEEDS + 200773), "the stall is Some(IdleLoop)");
 }
 
 /// An actor panics while its output is unstored, or retention has deleted its start offset.
 #[test]
 fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() {
-    check_story(408, Story::Line(NO_FAULTS), "restarting the handler");
+    check_story(408, Story::Drawn(COMBINATION_SEEDS + 408), "restarting the handler");
 
     let line = "v1 seed=120000008984 members=1 inputs= own:records/at/771/7004 own:records/at/1612/4804 \
         own:records/at/1878/9840 own:retention/at/10074/9373";

@@ -5,7 +5,9 @@ mod sharing;
 mod storing;
 mod whole_groups;
 
-use troupe_simulation::{BROKER_SEEDS, COMBINATION_SEEDS, Counts, Report, SHARE_SEEDS, STORE_SEEDS, replay, run};
+use troupe_simulation::{
+    BROKER_SEEDS, COMBINATION_SEEDS, Counts, Report, SHARE_SEEDS, STORE_SEEDS, replay, run,
+};
 
 /// Runs a seed. On failure, panics with the end of its event log.
 fn check(seed: u64) -> Report {

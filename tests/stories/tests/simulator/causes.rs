@@ -170,7 +170,8 @@ fn a_condition_fails_at_the_effect_that_breaks_it() {
     });
 
     let ending = "applies \"debit\" for input 6.\n\nThe condition \"the books balance\" no longer holds.";
-    assert_fails(&simulation, Cause::Check, &[ending]);
+    let failure = assert_fails(&simulation, Cause::Check, &[ending]);
+    assert_eq!(failure.message(), "The condition \"the books balance\" no longer holds.");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use kafka_troupe::testkit::{Cause, Fault, Process, Report, Run, Simulation, Test
 use kafka_troupe::{FailurePolicy, HandlerResult, Record, Subscription, Then};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use troupe_stories::{Group, Store, exposes, number, orders};
 
 use crate::causes::{add_member, assert_fails, handling};
@@ -164,6 +164,25 @@ fn a_fault_of_the_test_is_injected_shrunk_and_replayed() {
 
     let without_the_fault = handling(async |_, _| Ok(())).try_replay(&failure.replay_line()).unwrap_err();
     assert!(without_the_fault.to_string().contains("add it with run.fault"), "{without_the_fault}");
+}
+
+#[test]
+fn faults_also_fall_into_a_long_wait_after_the_last_input() {
+    let simulation = Simulation::new(async |run| {
+        let cluster = run.cluster(Group::ZooKeeper.cluster(1).topic("orders", 1));
+        let began = Instant::now();
+
+        // the group commits after a minute
+        run.members(1, cluster.config("billing"), |builder, _| {
+            builder.subscription(Subscription::topic("orders").handle_async(async |_| anyhow::Ok(())))
+        });
+        run.fault("probe", async move |_| assert!(began.elapsed() < Duration::from_secs(20), "a late fault"));
+
+        run.inputs("orders", ["1"]);
+        run.finish().await;
+    });
+
+    assert_fails(&simulation.only([]).stories(20), Cause::Panic, &["a late fault"]);
 }
 
 #[test]
