@@ -248,7 +248,7 @@ pub(super) struct Position {
     pub(super) committed: Option<i64>,
     /// The lag of a share group, which settles records in any order.
     unsettled: Option<i64>,
-    thread: Option<String>,
+    pub(super) thread: Option<String>,
     has_unstored_output: bool,
     /// The time until the next record of a retry topic is due.
     pub(super) due_in: Option<Duration>,

@@ -16,8 +16,8 @@ use super::stage::Stage;
 use crate::testkit::group::Position;
 
 const POLL: Duration = Duration::from_millis(500);
-/// How long an application without automatic commits gets for its last commit. It may never make one.
-const MANUAL_COMMIT_WAIT: Duration = Duration::from_secs(70);
+/// How long a member without a group gets to start all its partitions. It does not read the others.
+const START_WAIT: Duration = Duration::from_secs(20);
 /// How long a member gets to notice that a log was replaced. Until then, its offset in the former log looks finished.
 const LOG_CHANGE_WAIT: Duration = Duration::from_secs(20);
 /// An application that keeps feeding itself makes progress forever. Its story fails after this many events.
@@ -167,11 +167,14 @@ impl<'a> Completion<'a> {
     fn is_finished(&self, member: &Member, position: &Position) -> bool {
         let config = &member.program.config;
         if !config.has_group() {
-            return position.is_handled();
+            let is_left_out = position.thread.is_none()
+                && self.progressed_at.elapsed() >= START_WAIT
+                && !self.stage.cluster().brokers().owned(member.group()).is_empty();
+            return position.is_handled() || is_left_out;
         }
 
         let may_never_commit =
-            !config.auto_commit_enable && self.progressed_at.elapsed() >= MANUAL_COMMIT_WAIT;
+            !config.auto_commit_enable && self.progressed_at.elapsed() >= self.stage.settings.commit_wait;
         position.is_committed()
             || (may_never_commit && position.is_handled())
             || self.has_only_markers_left(position)
@@ -205,6 +208,6 @@ impl<'a> Completion<'a> {
         }
 
         self.stage.fail(Violation::new(Cause::Stall, "", lines.join("\n  ")));
-        pending().await
+        pending::<()>().await;
     }
 }

@@ -171,6 +171,11 @@ fn judge(stage: &Stage, run: &Run, result: Result<(), Panic>) {
     let has_begun = run.story().is_some();
 
     let violation = match result {
+        Ok(()) if run.is_abandoned() => Violation::new(
+            Cause::Setup,
+            "",
+            "the test has ended before its story; await run.finish() to its end",
+        ),
         Ok(()) if has_begun => return,
         Ok(()) => Violation::new(Cause::Setup, "", "the test has run no story; call run.finish().await"),
         Err(Panic { place, message }) => {

@@ -257,7 +257,7 @@ impl Fleet {
 
         // After a fault, an exit is a valid way to recover. A process that keeps exiting causes a stall.
         let sentence = format!("{name} ends with an error: {error}");
-        let is_excused = member.is_leaving.get() || self.stage.report().all_faults() > 0;
+        let is_excused = self.stage.report().all_faults() > 0;
         if is_excused {
             self.stage.tell(sentence);
         } else {

@@ -187,8 +187,11 @@ impl Simulation {
 
     /// Sets the simulated time without progress after which a story has stalled (default 10 minutes). Raise it if the
     /// application commits less often, as with long windows.
+    ///
+    /// Without automatic commits, a story waits this long for the last commit too, instead of 70 s.
     pub fn patience(mut self, time: Duration) -> Self {
         self.settings.patience = time;
+        self.settings.commit_wait = time;
         self
     }
 

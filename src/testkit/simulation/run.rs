@@ -53,6 +53,8 @@ struct State {
     fault_duration: Cell<Duration>,
     /// The story, once it has begun.
     story: RefCell<Option<Story>>,
+    /// The test has begun to wait for the story, and that wait has not ended.
+    is_awaited: Cell<bool>,
     on_begin: OnBegin,
     unique_name: String,
 }
@@ -106,6 +108,7 @@ impl Run {
             recurring: RefCell::default(),
             fault_duration: Cell::new(FAULT_DURATION),
             story: RefCell::default(),
+            is_awaited: Cell::new(false),
             on_begin,
             unique_name: format!("story_{}_{}", std::process::id(), RUNS.fetch_add(1, Relaxed)),
         }))
@@ -214,7 +217,7 @@ impl Run {
     /// inputs with a few keys are enough, and each story must offer the same ones.
     ///
     /// # Panics
-    /// Panics if the topic or a record's partition does not exist, beyond 100,000 inputs, or after the story has begun.
+    /// Panics if the topic or a record's partition does not exist, without inputs or beyond 100,000, or after the story has begun.
     #[track_caller]
     pub fn inputs<T: Clone + Into<TestRecord>>(
         &self,
@@ -227,6 +230,7 @@ impl Run {
 
         let first = self.0.offered_inputs.get() + 1;
         let offered: Vec<T> = inputs.into_iter().take(MOST_INPUTS + 1).collect();
+        assert!(!offered.is_empty(), "there are no inputs for {topic}, so the story would test nothing");
         self.0.offered_inputs.set(first - 1 + offered.len());
         assert!(
             self.0.offered_inputs.get() <= MOST_INPUTS,
@@ -299,7 +303,7 @@ impl Run {
     /// every record is committed, and the members have shut down.
     ///
     /// That includes retry topics and any other topic that the members read. Without a group every record must be handled
-    /// instead, and without automatic commits that is enough after 70 s.
+    /// instead, and without automatic commits that is enough after [70 s](super::Simulation::patience).
     pub async fn finish(&self) {
         loop {
             self.settle().await;
@@ -322,11 +326,13 @@ impl Run {
     /// Like [`finish`](Self::finish), but leaves the members running and returns them, for example to ask their actors. You can
     /// call `finish` afterwards.
     pub async fn settle(&self) -> Vec<ConsumerHandle> {
+        self.0.is_awaited.set(true);
         self.inject_faults().await;
 
         let partitions = self.0.scheduler.input_partitions.borrow().clone();
         let topics: BTreeSet<Arc<str>> = partitions.into_iter().map(|partition| partition.topic).collect();
         Completion::new(self.stage(), self.fleet(), topics).wait().await;
+        self.0.is_awaited.set(false);
 
         self.fleet().running().iter().filter_map(|member| member.handle().cloned()).collect()
     }
@@ -417,6 +423,11 @@ impl Run {
     /// The story that this run has begun.
     pub(super) fn story(&self) -> Option<Story> {
         self.0.story.borrow().clone()
+    }
+
+    /// Whether the test has stopped waiting for the story before its end.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.0.is_awaited.get()
     }
 
     pub(super) fn targets(&self) -> Vec<Target> {

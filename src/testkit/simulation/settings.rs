@@ -12,6 +12,8 @@ pub(super) struct Settings {
     pub(super) allowed_panics: Vec<String>,
     /// The simulated time without progress after which a story has stalled.
     pub(super) patience: Duration,
+    /// How long an application without automatic commits gets for its last commit. It may never make one.
+    pub(super) commit_wait: Duration,
     /// The real time that an outside call may take.
     pub(super) real_time_limit: Duration,
     /// Whether panics are also printed, with their backtraces.
@@ -24,6 +26,7 @@ impl Default for Settings {
             faults: Fault::ALL.into_iter().filter(|fault| fault.is_default()).collect(),
             allowed_panics: Vec::new(),
             patience: Duration::from_secs(600),
+            commit_wait: Duration::from_secs(70),
             real_time_limit: Duration::from_secs(30),
             prints_panics: false,
         }

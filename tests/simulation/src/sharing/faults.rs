@@ -42,7 +42,7 @@ pub fn add(run: &Run, scene: &Arc<Scene>, requests: Chance) {
 
     run.set_fault_duration(TROUBLED);
     faults.repeat("records", Duration::from_millis(500), async |faults, chance| {
-        load::produce(&faults.scene, chance)
+        load::produce(&faults.scene, chance);
     });
     faults.add_faults_of_brokers();
     faults.add_faults_of_members();
@@ -179,7 +179,7 @@ impl Faults {
                 self.scene.journal().faults.push(fault);
             }
             None if !process.is_killed => {
-                self.violated(format!("unexpected end: {name} has ended by itself"))
+                self.violated(format!("unexpected end: {name} has ended by itself"));
             }
             _ => {}
         }

@@ -97,7 +97,7 @@ impl Faults {
         }
         if plan.has(Feature::Kills) && plan.has(Feature::LetterOutages) {
             self.repeat("kill-during-letter-outage", seconds(14), async |faults, _| {
-                faults.kill_if_letters_are_refused()
+                faults.kill_if_letters_are_refused();
             });
         }
     }
@@ -125,7 +125,7 @@ impl Faults {
                 scene.journal().departing.insert(name.clone());
             }
             Event::Fault { fault: AnyFault::BuiltIn(Fault::Join | Fault::Leave), .. } => {
-                scene.count("hand-overs")
+                scene.count("hand-overs");
             }
             Event::Fault { fault: AnyFault::BuiltIn(Fault::AbortedTransaction), .. } => scene.count("aborts"),
             Event::Leaving(name) => {

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use kafka_troupe::testkit::{Cause, Failure, Fault, Process, Run, Simulation, TestCluster};
 use kafka_troupe::{HandlerError, HandlerResult, Record, Subscription};
 use troupe_stories::{Store, number, orders};
@@ -208,6 +209,24 @@ fn a_member_that_cannot_start_fails_with_its_error() {
 }
 
 #[test]
+fn an_error_at_the_final_shutdown_fails_a_story_without_faults() {
+    let simulation = Simulation::new(async |run| {
+        let cluster = run.cluster(TestCluster::without_zookeeper(1).topic("orders", 1));
+        run.processes(1, cluster.config("billing"), async |builder, _| {
+            let member = builder.subscription(Subscription::topic("orders").pull()).spawn().await?;
+            let mut orders = member.streams("orders").remove(0);
+
+            while orders.next().await.is_some() {}
+            anyhow::bail!("the last flush has failed")
+        });
+        run.inputs("orders", ["1"]);
+        run.finish().await;
+    });
+
+    assert_fails(&simulation, Cause::Exit, &["Story 1 of", "the last flush has failed"]);
+}
+
+#[test]
 fn an_incomplete_test_is_told_what_to_call() {
     let assert_advises = |simulation, advice| assert_fails(&simulation, Cause::Setup, &[advice]);
     let cluster = || TestCluster::without_zookeeper(1).topic("orders", 1);
@@ -221,6 +240,18 @@ fn an_incomplete_test_is_told_what_to_call() {
         Simulation::new(async |run| drop(run.inputs("orders", ["1"]))),
         "call run.cluster(..) first",
     );
+
+    let impatient = Simulation::new(async |run| {
+        add_member(&run, async |_, _| Ok(()));
+        let _ = tokio::time::timeout(Duration::from_secs(1), run.finish()).await;
+    });
+    assert_advises(impatient, "await run.finish() to its end");
+
+    let no_inputs = Simulation::new(async move |run| {
+        run.cluster(cluster());
+        run.inputs("orders", [""; 0]);
+    });
+    assert_advises(no_inputs, "there are no inputs for orders");
 
     let unknown_topic = Simulation::new(async move |run| {
         run.cluster(cluster());

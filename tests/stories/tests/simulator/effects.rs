@@ -215,6 +215,54 @@ fn retention_and_truncation_delete_inputs_only_on_request() {
     }
 }
 
+#[test]
+fn a_story_does_not_wait_for_a_partition_that_its_member_leaves_out() {
+    let simulation = Simulation::new(async |run| {
+        let cluster = run.cluster(Group::None.cluster(1).topic("orders", 2));
+        let seen = Store::<BTreeSet<String>>::default();
+
+        let shared = seen.clone();
+        run.members(1, cluster.config("reader"), move |builder, _| {
+            let seen = shared.clone();
+            let orders = Subscription::topic("orders").handle_async(async move |order| {
+                seen.tables().insert(order.text().into_owned());
+                anyhow::Ok(())
+            });
+            builder.partitions("orders", [0]).subscription(orders)
+        });
+
+        run.inputs("orders", ["read", "left out"]);
+        run.finish().await;
+        assert_eq!(*seen.tables(), ["read".to_owned()].into());
+    });
+
+    simulation.stories(4).check();
+}
+
+#[test]
+fn patience_lets_a_story_wait_for_a_rare_manual_commit() {
+    let simulation = Simulation::new(async |run| {
+        let cluster = run.cluster(TestCluster::without_zookeeper(1).topic("orders", 1));
+
+        run.members(1, cluster.config("billing").property("enable.auto.commit", "false"), |builder, _| {
+            let offsets = builder.offsets();
+            actix::spawn(async move {
+                sleep(Duration::from_secs(120)).await;
+                offsets.commit().await.unwrap().all().unwrap();
+            });
+            builder.subscription(Subscription::topic("orders").handle_async(async |_| anyhow::Ok(())))
+        });
+
+        run.inputs("orders", ["1"]);
+        run.finish().await;
+        assert_eq!(cluster.group("billing").committed("orders", 0), Some(1));
+    });
+    let simulation = simulation.stories(1);
+
+    exposes(&simulation);
+    simulation.patience(Duration::from_secs(180)).check();
+}
+
 /// Two groups: one passes orders on with exactly once and a retry topic, and the other stores the result.
 fn pipeline(faults: [Fault; 2]) -> Report {
     let simulation = Simulation::new(async |run| {

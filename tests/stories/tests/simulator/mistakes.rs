@@ -42,7 +42,7 @@ async fn handle(
     match (task, version) {
         // a repeated increment
         (Task::Total, Version::Wrong) => {
-            database.transact("add", move |tables| tables.total += order).await?
+            database.transact("add", move |tables| tables.total += order).await?;
         }
         (Task::Total, Version::Corrected) => {
             let add_once = move |tables: &mut Tables| {

@@ -8,8 +8,10 @@ mod testing;
 #[rustfmt::skip]
 mod testing_fixed;
 #[rustfmt::skip]
+#[expect(clippy::redundant_closure_for_method_calls, reason = "the tutorial spares an import")]
 mod tutorial;
 #[rustfmt::skip]
+#[expect(clippy::redundant_closure_for_method_calls, reason = "the tutorial spares an import")]
 mod tutorial_fixed;
 
 const TESTING_PAGE: &str = include_str!("../../../../../docs/testing.md");
