@@ -172,6 +172,7 @@ fn a_last_delivery_that_is_stopped_or_retried_without_end_blocks_no_other_partit
         (Action::Fail, stop()),
         (Action::FailTransiently, stop()),
         (Action::Fail, FailurePolicy::retry_forever()),
+        (Action::Fail, FailurePolicy::retry_forever().backoff(secs(3_600), secs(3_600))),
     ] {
         run(async |cluster| {
             cluster.create_topic("orders", 2);

@@ -225,7 +225,7 @@ impl State {
 
     /// Whether a record is handled alone, or waits for that.
     fn is_isolating(&self) -> bool {
-        self.isolation.has_active() || self.isolation.next(|key| self.delivers(key)).is_some()
+        self.isolation.has_active(now()) || self.isolation.next(|key| self.delivers(key)).is_some()
     }
 
     /// Lets other subscriptions probe, unless this one still needs the permit. Their fetchers ask again at their next
@@ -280,7 +280,7 @@ impl State {
             if let Some(run) = self.isolation.take_at_once() {
                 return Some(Work::New(run));
             }
-        } else if self.isolation.has_active() {
+        } else if self.isolation.has_active(now()) {
             // Nothing may run beside the isolated record, so only its own retry is work.
             let is_active = |job: &Job| self.isolation.is_active(&job.locked().lock, &job.offsets());
             let index = self.retries.iter().position(is_active)?;
@@ -330,7 +330,7 @@ impl State {
     fn wake_next(&mut self) {
         self.release_probe_permit();
 
-        if self.isolation.waiting_records() > 0 && !self.isolation.has_active() {
+        if self.isolation.waiting_records() > 0 && !self.isolation.has_active(now()) {
             self.wake_drivers();
         }
 
@@ -619,11 +619,11 @@ impl Backlog {
         let mut state = self.state();
         let key = stalled.lock.partition.clone();
 
-        // An isolated record that may never finish must not keep the member from all other records. One that is retried
-        // is reported again after each attempt, so it can first be given some time.
+        // An isolated record that may never finish must not keep the member from all other records.
         let is_retried = stalled.stop.is_none() && stalled.attempts > 0;
-        let may_recover_soon = is_retried && !state.isolation.is_active_overdue(now());
-        if !stalled.has_retry_limit && !may_recover_soon {
+        if !stalled.has_retry_limit && is_retried {
+            state.isolation.retried_without_end(&stalled.lock, &stalled.offsets);
+        } else if !stalled.has_retry_limit {
             let was_active = state.isolation.deactivate(&stalled.lock, &stalled.offsets);
             if was_active {
                 state.review_stalled(&key);

@@ -41,6 +41,8 @@ struct ActiveRecord {
     lock: Arc<Lock>,
     offset: i64,
     began: Duration,
+    /// It has failed, and its attempts have no limit.
+    is_retried_without_end: bool,
     /// The handlers are done with the record.
     is_finished: bool,
     /// The broker has confirmed the record's acknowledgement.
@@ -85,13 +87,20 @@ impl Isolation {
         self.waiting.len()
     }
 
-    pub(super) fn has_active(&self) -> bool {
-        self.active.as_ref().is_some_and(|active| !active.is_over())
+    pub(super) fn has_active(&self, now: Duration) -> bool {
+        let Some(active) = &self.active else { return false };
+        let has_had_its_time = active.is_retried_without_end && now >= active.began + self.max_wait;
+
+        !active.is_over() && !has_had_its_time
     }
 
-    /// Whether the active record has had the member to itself for as long as a call that hangs is awaited.
-    pub(super) fn is_active_overdue(&self, now: Duration) -> bool {
-        self.active.as_ref().is_some_and(|active| now >= active.began + self.max_wait)
+    /// Limits the time for which the active record stays active, if it is one of these.
+    pub(super) fn retried_without_end(&mut self, lock: &Arc<Lock>, offsets: &Range<i64>) {
+        if let Some(active) = &mut self.active
+            && active.is_among(lock, offsets)
+        {
+            active.is_retried_without_end = true;
+        }
     }
 
     /// Whether one of these records is the active one.
@@ -120,6 +129,7 @@ impl Isolation {
             lock: Arc::clone(&run.lock),
             offset: run.records[0].offset,
             began: now,
+            is_retried_without_end: false,
             is_finished: false,
             is_confirmed: false,
         });
