@@ -247,13 +247,24 @@ impl<T> Record<T> {
         last.value
     }
 
-    /// The key by which to recognize a repeat of this record: the topic, partition and offset of its [origin](Self::origin).
+    /// The key by which to recognize a repeat of this record: its topic, partition and offset. In one of the subscription's
+    /// retry topics, those are the ones of its [origin](Self::origin).
     ///
     /// The record's own offset is no such key, because each partition has it, and it changes in a retry topic. Nor is the
     /// whole `Origin`, which also counts the attempts.
     pub fn id(&self) -> RecordId {
+        // Elsewhere the headers prove nothing: a service may have copied them from one input to several outputs.
+        if !self.is_in_retry_topic() {
+            return RecordId::new(self.topic(), self.partition(), self.offset());
+        }
+
         let origin = self.origin();
         RecordId::new(&origin.topic, origin.partition, origin.offset)
+    }
+
+    fn is_in_retry_topic(&self) -> bool {
+        let Some((claim, _)) = self.source() else { return false };
+        claim.credit.failure_policy.stages().iter().any(|(topic, _)| **topic == *self.topic())
     }
 
     /// Where the record was first consumed, if it has come through a retry topic or has the headers of a Spring dead

@@ -36,7 +36,7 @@ enum Leftovers {
 fn leave_offsets(cluster: &TestCluster, leftovers: Leftovers) {
     for partition in 0..PARTITIONS {
         let store_in_kafka = |offset| {
-            cluster.brokers().store_offset("billing", &TopicPartition::new("orders", partition), offset)
+            cluster.brokers().store_offset("billing", &TopicPartition::new("orders", partition), offset);
         };
         let store_in_zookeeper = |offset| cluster.group("billing").commit("orders", partition, offset);
 

@@ -28,12 +28,19 @@ fn with_retry_topic() -> Subscription {
 }
 
 #[test]
-fn an_id_is_the_same_in_a_retry_topic_although_the_origin_is_not() {
+fn an_id_is_the_same_in_a_retry_topic_and_ignores_copied_headers() {
     testkit::run(async {
         let cluster = cluster(Group::Classic);
         let deliveries = Store::<Vec<Record>>::default();
-        cluster.produce("orders", "first");
-        cluster.produce("orders", "second");
+
+        // a service upstream has copied the headers of its own input to both
+        for value in ["first", "second"] {
+            let order = TestRecord::value(value)
+                .header("kafka_dlt-original-topic", "carts")
+                .header("kafka_dlt-original-partition", 0_i32.to_be_bytes())
+                .header("kafka_dlt-original-offset", 7_i64.to_be_bytes());
+            cluster.produce("orders", order);
+        }
 
         let seen = deliveries.clone();
         let orders = with_retry_topic().handle_async(async move |order: Record| {
@@ -128,10 +135,14 @@ fn a_flush_commits_what_preceded_it_also_for_an_added_member() {
 }
 
 #[test]
-fn a_failed_flush_commits_nothing_and_a_second_flush_waits_for_it() {
+fn a_failed_flush_commits_nothing_and_that_of_another_member_waits_for_it() {
     testkit::run(async {
         let cluster = cluster(Group::Classic);
-        let offsets = start_buffering(&cluster).await.offsets();
+        let member = start_buffering(&cluster).await;
+        let added = member.subscribe().subscription(ignoring(Subscription::topic("refunds")));
+        let offsets = added.start().await.unwrap().offsets();
+        sleep(10 * SECOND).await;
+        produce_and_wait(&cluster, "orders").await;
         let committed = || cluster.group("g").committed("orders", 0);
 
         let slow = offsets.flush_and_commit(|| async {
@@ -139,7 +150,7 @@ fn a_failed_flush_commits_nothing_and_a_second_flush_waits_for_it() {
             assert_eq!(committed(), None, "the second flush has overtaken the first");
             HandlerResult::Err("the store is down".into())
         });
-        let other = offsets.clone();
+        let other = member.offsets();
         let quick = other.flush_and_commit(|| async {
             assert_eq!(committed(), None, "the failed flush has committed");
             anyhow::Ok(())
@@ -147,8 +158,8 @@ fn a_failed_flush_commits_nothing_and_a_second_flush_waits_for_it() {
 
         let (slow, quick) = join(slow, quick).await;
         assert_eq!(slow.unwrap_err().to_string(), "the store is down");
-        assert_eq!(quick.unwrap().all(), Ok(1));
-        assert_eq!(committed(), Some(2));
+        quick.unwrap().all().unwrap();
+        assert_eq!(committed(), Some(3));
     });
 }
 

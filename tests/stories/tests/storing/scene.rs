@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_troupe::config::ConsumerConfigBuilder;
-use kafka_troupe::testkit::{EffectError, Run, TestCluster, TestRecord};
+use kafka_troupe::testkit::{EffectError, Run, StoredRecord, TestCluster, TestRecord};
 use kafka_troupe::{Builder, Origin, Record};
 use tokio::time::sleep;
 use troupe_stories::{Connection, Group, Store, number, orders};
@@ -111,7 +111,7 @@ impl<T: Default + 'static> Scene<T> {
 
     /// The numbers in the values of a topic's records.
     pub fn numbers_in(&self, topic: &str) -> Vec<u64> {
-        let values: Vec<_> = self.cluster.records(topic).iter().map(|record| record.text()).collect();
+        let values: Vec<_> = self.cluster.records(topic).iter().map(StoredRecord::text).collect();
         values.iter().flat_map(|value| value.split(' ')).map(number).collect()
     }
 }

@@ -9,6 +9,7 @@ use kafka_troupe_proto::collections::SharedSort as _;
 use tokio::sync::Mutex;
 
 use crate::actors::offset_committer::{CommitError, CommitOutcome};
+use crate::base::supervise::Slot;
 use crate::data::record::HandlerError;
 use crate::data::registry::OwnedPartition;
 use crate::system::consumer_system::{ConsumerSystem, Offsets};
@@ -28,8 +29,11 @@ impl Offsets {
     /// Handlers continue during a flush, so a plain [`commit`](Self::commit) after it would also pass the records that have
     /// reached the buffer meanwhile. A crash would then lose them.
     ///
-    /// `flush` must store the whole buffer, and must keep there what it could not store. Calls through clones of one handle
-    /// take turns. A partition that has moved, or was sought or reset, during the flush is not committed.
+    /// `flush` must store the whole buffer, and must keep there what it could not store. A partition that has moved, or
+    /// was sought or reset, during the flush is not committed.
+    ///
+    /// The calls of a member and of its added members take turns. So `flush` must not wait for another caller. In an actor,
+    /// run a call with `actix::spawn` and not with `ctx.spawn`, or a later `ctx.wait` would suspend it during its turn.
     ///
     /// ```
     /// use std::sync::Mutex;
@@ -70,6 +74,11 @@ impl Offsets {
         let offsets: Vec<_> = covered.map(|mark| (mark.partition().clone(), mark.offset)).collect();
 
         Ok(self.commit_offsets(offsets).await?)
+    }
+
+    /// Returns the handle for a member that is added to this one.
+    pub(crate) fn for_added_member(&self) -> Self {
+        Self { system: Slot::default(), flush_turns: self.flush_turns.clone() }
     }
 
     async fn mark_positions(&self) -> Result<Vec<Mark>, CommitError> {

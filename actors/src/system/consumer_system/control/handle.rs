@@ -212,7 +212,7 @@ impl ConsumerHandle {
         config.group_instance_id = config.group_instance_id.map(|id| format!("{id}.{number}"));
 
         let commit_after = self.commit_after.as_ref().map_or(0, |after| after.records());
-        Builder::new(config).commit_after(commit_after).add_to(self.system.clone(), self.ports.clone())
+        Builder::new(config).commit_after(commit_after).add_to(self)
     }
 
     /// Returns the member's status: its session, partitions, lag, streams, actors and rebalances.

@@ -40,7 +40,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// one that it has spawned. A commit that arrives too late fails with [`CommitError::NotOwned`].
 #[derive(Clone, Debug, Default)]
 pub struct Offsets {
-    system: Slot<ConsumerSystem>,
+    pub(super) system: Slot<ConsumerSystem>,
     pub(super) flush_turns: FlushTurns,
 }
 

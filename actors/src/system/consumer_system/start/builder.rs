@@ -140,10 +140,11 @@ impl Builder {
         }
     }
 
-    /// Makes the new member an added member of the running `system`.
-    pub(crate) fn add_to(mut self, system: Address<ConsumerSystem>, ports: Ports) -> Self {
-        self.parent = Some(system);
-        self.ports = ports;
+    /// Makes the new member an added member of the running `parent`.
+    pub(crate) fn add_to(mut self, parent: &ConsumerHandle) -> Self {
+        self.parent = Some(parent.system.clone());
+        self.ports = parent.ports.clone();
+        self.offsets = parent.offsets.for_added_member();
         self
     }
 
