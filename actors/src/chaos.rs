@@ -13,11 +13,11 @@ use crate::actors::stream_queue::{StreamHandle, StreamQueue};
 use crate::actors::zk_session::ZkSession;
 use crate::services::topic_metadata::TopicMetadata;
 use crate::services::writer::Writer;
-use crate::system::consumer_system::ConsumerSystem;
 use crate::system::consumer_system::children::{
     COMMITTER, COORDINATOR, DIRECT_WRITER, FETCHERS, GROUP_READER, GROUP_SESSION, LETTERS, METADATA, SESSION,
     STREAM, WRITER,
 };
+use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, ShutdownOutcome};
 use crate::system::group_view::GroupReader;
 
 /// Makes every member of this process deliver records even when its lease has ended, so that two members can read a
@@ -43,7 +43,7 @@ pub fn crash_writer(producer: &crate::system::producer::Producer) {
 /// Kills the simulated process of a member at once, and returns it. Returns `None` if the member has no such process.
 #[cfg(feature = "testkit")]
 #[doc(hidden)]
-pub fn kill_process(member: &crate::ConsumerHandle) -> Option<crate::testkit::MemoryProcess> {
+pub fn kill_process(member: &ConsumerHandle) -> Option<crate::base::process::MemoryProcess> {
     let process = member.ports.process.clone()?;
 
     // A loop outside the process may still hold a chunk of a pulled stream.
@@ -57,7 +57,7 @@ pub fn kill_process(member: &crate::ConsumerHandle) -> Option<crate::testkit::Me
 
 /// Waits until a member has ended, without asking it to.
 #[doc(hidden)]
-pub async fn end_of(member: &crate::ConsumerHandle) -> crate::consumer_system::ShutdownOutcome {
+pub async fn end_of(member: &ConsumerHandle) -> ShutdownOutcome {
     member.life.over().await
 }
 

@@ -26,6 +26,10 @@ const EXIT_TIME: Duration = Duration::from_millis(1);
 /// How often the fleet looks whether `main` has started its member.
 const START_POLL: Duration = Duration::from_millis(100);
 
+/// The words of `CatchUpError::Ended`, which a job rightly returns if the story shuts it down. The error of `main` may be of
+/// any type, so only its text can tell.
+const INTERRUPTED_JOB: &str = "the member ended before it had caught up";
+
 /// The `main` function of a process, with its error as text.
 pub(super) type Main = Box<dyn Fn(Builder, Process) -> LocalBoxFuture<'static, Result<(), String>>>;
 
@@ -257,7 +261,8 @@ impl Fleet {
 
         // After a fault, an exit is a valid way to recover. A process that keeps exiting causes a stall.
         let sentence = format!("{name} ends with an error: {error}");
-        let is_excused = self.stage.report().all_faults() > 0;
+        let is_interrupted_job = member.is_leaving.get() && error.contains(INTERRUPTED_JOB);
+        let is_excused = is_interrupted_job || self.stage.report().all_faults() > 0;
         if is_excused {
             self.stage.tell(sentence);
         } else {
