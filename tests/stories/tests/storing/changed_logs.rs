@@ -120,7 +120,11 @@ impl Variant for Change {
         let stored: Vec<_> =
             scene.store.tables().values().flat_map(|snapshot| snapshot.orders.clone()).collect();
         assert_none_lost(&stored, &scene.numbers_in(TOPIC));
-        assert_none_repeated(&stored);
+
+        // A member that has seen the recreation ignores a start offset that would skip records, so records can repeat.
+        if self != Self::RecreationWithTopicId {
+            assert_none_repeated(&stored);
+        }
     }
 
     fn groups(self) -> &'static [Group] {
