@@ -59,7 +59,7 @@ struct State {
     unique_name: String,
 }
 
-/// Is told the story when that begins.
+/// A callback that receives the story when it begins.
 type OnBegin = Box<dyn Fn(&Story)>;
 
 thread_local! {

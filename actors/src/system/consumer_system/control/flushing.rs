@@ -91,6 +91,7 @@ impl Offsets {
 #[rtype(result = "Vec<Mark>")]
 struct MarkPositions;
 
+/// The offset that a claim could commit at one moment.
 struct Mark {
     claim: Arc<OwnedPartition>,
     offset: i64,
