@@ -7,6 +7,7 @@
 //! | [`Json<T>`](Json) (feature `json`) | a `T: serde::Deserialize` |
 //! | [`Protobuf<M>`](Protobuf) | an `M: prost::Message` |
 //! | either of those two with [`.framed()`](Framed) | a [`WithSchema`], from the wire format of a schema registry |
+//! | either of those two with `.checked(..)` or `::one_of(..)` (features `registry` and `protobuf`) | your type, after the registry has confirmed that the record has it |
 //! | `avro::Avro<T>` (feature `avro`) | a `T: serde::Deserialize` or a generic value, with schemas from a registry |
 //! | a closure, or a type of your own | any type |
 //! | a pair of decoders, such as one for the key and one for the value | a pair |

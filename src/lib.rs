@@ -55,7 +55,7 @@
 //! | Commit, seek, skip, pause or shut down | [Guarantees](guide::guarantees) | [`ConsumerHandle`], [`Offsets`], [`messages`] |
 //! | Read without a group, look up keys, or run a job | [Tables](guide::tables) | [`Table`], [`Job`] |
 //! | Use a topic as a queue | [Share groups](guide::share_groups) | The feature `share` |
-//! | Read and write Avro with a schema registry | [Avro](guide::avro) | The module `avro` |
+//! | Read and write with a schema registry | [The registry](guide::schema_registry), [Protobuf](guide::protobuf), [JSON Schema](guide::json_schema), [Avro](guide::avro) | The modules `schema_registry` and `avro` |
 //! | Set properties, TLS and SASL | [Configuration](guide::configuration), [Security](guide::security) | [`config`] |
 //! | Deploy and monitor | [Deployment](guide::deployment), [Operations](guide::operations) | [`status`], and the modules `web` and `metrics` |
 //! | Test without a broker, and under crashes | [Testing](guide::testing) | The module `testkit` |
@@ -67,7 +67,10 @@
 //! | Feature | Adds |
 //! |---|---|
 //! | `json` (default) | The `Json` decoder |
-//! | `avro` | The module `avro`: Avro keys and values, with a schema registry |
+//! | `registry` | The module `schema_registry`: the client, and a JSON decoder that checks each record's schema. The next three include it. |
+//! | `avro` | The module `avro`: Avro keys and values |
+//! | `protobuf` | Protobuf keys and values with a schema registry. The plain `Protobuf` decoder needs no feature. |
+//! | `json-schema` | An encoder of JSON that validates each value |
 //! | `share` | Share groups: `troupe.coordination=share` |
 //! | `tls` (default) | TLS for brokers |
 //! | `tls-pem` | The part of `tls` that reads PEM files with unencrypted keys, which builds faster |
@@ -76,10 +79,10 @@
 //! | `kerberos` | SASL/GSSAPI, through the system's library |
 //! | `zookeeper-secure` | TLS and SASL for ZooKeeper |
 //! | `metrics` | The module `metrics`: Prometheus text |
-//! | `opentelemetry` | A record's trace headers become the parent of its handler's span |
+//! | `opentelemetry` | [Traces](guide::tracing) that continue through records, with OpenTelemetry |
 //! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
 //! | `axum` | The module `web` for an axum app, without actix-web |
-//! | `cli` | The program `troupe`; in the library only `avro` and `share` |
+//! | `cli` | The program `troupe`; in the library only `avro`, `protobuf` and `share` |
 //! | `testkit` | The module `testkit`: in-memory servers and a simulation of faults, for your application's tests |
 //!
 //! # Design and stability
@@ -109,6 +112,8 @@ pub mod messages;
 pub mod metrics;
 pub mod producer;
 pub mod pull;
+#[cfg(feature = "registry")]
+pub mod schema_registry;
 pub mod status;
 #[cfg(feature = "testkit")]
 pub mod testkit;

@@ -7,11 +7,11 @@ use std::path::Path;
 const ORDER: &str = "
     base::platform base::sync base::clock base::random base::deadline base::process base::tasks base::retry
     base::panics base::occupancy base::actor_meter base::mailbox base::supervise base::failure_log
-    data::lease data::membership data::registry data::record data::observed data::share_status
+    data::lease data::membership data::traces data::registry data::record data::observed data::share_status
     clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     clients::schema_registry
     services::topic_metadata services::writer services::dead_letters services::rebalance_listener services::admin
-    services::avro
+    services::schema_registry services::avro services::protobuf services::json_schema
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator actors::share
     system::stream_runtime system::threads system::subscription system::group_view system::consumer_system system::table system::producer

@@ -36,6 +36,27 @@ pub mod zookeeper {
     };
 }
 
+/// The client of a schema registry, with the decoders and encoders of Protobuf and JSON Schema.
+#[cfg(feature = "registry")]
+pub mod schema_registry {
+    pub use crate::services::json_schema::CheckedJson;
+    #[cfg(feature = "json-schema")]
+    pub use crate::services::json_schema::{JsonEncoder, JsonSubject};
+    #[cfg(feature = "protobuf")]
+    pub use crate::services::protobuf::{CheckedProtobuf, ProtobufEncoder, ProtobufSubject};
+    #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+    pub use crate::services::schema_registry::subject::Subject;
+    pub use crate::services::schema_registry::{Nullable, Registry, RegistryError};
+
+    /// What the console consumer needs to print a record without generated code.
+    #[doc(hidden)]
+    pub mod console {
+        #[cfg(feature = "protobuf")]
+        pub use crate::services::protobuf::{DescribedMessage, MessageDescriber, parse_file};
+        pub use crate::services::schema_registry::{Format, FormatDetector, Source, Sources};
+    }
+}
+
 pub use data::record::{batch as record_batch, decoder};
 #[cfg(feature = "avro")]
 pub use services::avro;

@@ -27,6 +27,8 @@ pub mod health;
 pub mod input;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod java;
+#[doc(hidden)]
+pub mod json_text;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod kafka;
 #[doc(hidden)]

@@ -12,7 +12,7 @@ mod waiting;
 
 pub use cluster::TestCluster;
 pub use group::TestGroup;
-#[cfg(feature = "avro")]
+#[cfg(feature = "registry")]
 pub use kafka_troupe_actors::testkit::MemoryRegistry;
 pub use kafka_troupe_actors::testkit::clock::on_paused_clock as run;
 pub use kafka_troupe_actors::testkit::{

@@ -7,7 +7,7 @@ pub(crate) mod http;
 mod routes;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;
-#[cfg(feature = "avro")]
+#[cfg(feature = "registry")]
 pub(crate) mod schema_registry;
 #[cfg(feature = "tls-pem")]
 pub(crate) mod tls;

@@ -5,6 +5,12 @@ pub mod admin;
 #[cfg(feature = "avro")]
 pub mod avro;
 pub mod dead_letters;
+#[cfg(feature = "registry")]
+pub(crate) mod json_schema;
+#[cfg(feature = "protobuf")]
+pub(crate) mod protobuf;
 pub mod rebalance_listener;
+#[cfg(feature = "registry")]
+pub(crate) mod schema_registry;
 pub mod topic_metadata;
 pub(crate) mod writer;

@@ -9,7 +9,7 @@ pub mod clock;
 
 mod brokers;
 mod records;
-#[cfg(feature = "avro")]
+#[cfg(feature = "registry")]
 mod registry;
 mod zookeeper;
 
@@ -26,7 +26,7 @@ use kafka_troupe_proto::config::ConsumerConfig;
 pub use records::gathered;
 #[doc(hidden)]
 pub use records::record_at;
-#[cfg(feature = "avro")]
+#[cfg(feature = "registry")]
 pub use registry::MemoryRegistry;
 pub use zookeeper::{MemoryConnector, MemoryZooKeeper, Znode};
 

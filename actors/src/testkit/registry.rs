@@ -5,18 +5,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kafka_troupe_proto::avro::compact;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use crate::base::sync::lock;
 use crate::clients::schema_registry::{RegistryClient, context_of};
-use crate::services::avro::Registry;
+use crate::services::schema_registry::Registry;
 
-/// A schema registry in memory, for tests. Clones share its content. Requires the features `testkit` and `avro`.
+/// A schema registry in memory, for tests. Clones share its content. It holds Avro, Protobuf and JSON schemas. Requires the
+/// feature `testkit`, and `registry` or a format that includes it.
 ///
-/// Give the application a [`client`](Self::client), and encode the test's records with
-/// [`Registry::subject`](crate::avro::Registry::subject). It checks no compatibility between the versions of a subject.
+/// Give the application a [`client`](Self::client), and encode the test's records with the encoders of
+/// `Registry::subject`. It checks no compatibility between the versions of a subject.
 ///
 /// As on Confluent's server, a subject such as `:.eu:orders-value` is in the context `.eu`, and each context counts its ids
 /// from 1.
@@ -149,22 +149,12 @@ impl State {
         Ok(schema)
     }
 
-    /// Finds a schema in the context of `subject`, whatever its white space.
+    /// Finds a schema in the context of `subject`.
     fn id_of(&self, subject: &str, schema: &Value) -> Option<usize> {
-        let content = |it: &Value| {
-            let text = it["schema"].as_str().and_then(|text| serde_json::from_str(&compact(text).ok()?).ok());
-            (
-                text.unwrap_or_else(|| it["schema"].clone()),
-                it["references"].as_array().cloned().unwrap_or_default(),
-                it["ruleSet"].clone(),
-            )
-        };
-        let wanted = content(schema);
-        self.contexts
-            .get(context_of(subject))?
-            .iter()
-            .position(|it| content(it) == wanted)
-            .map(|index| index + 1)
+        let wanted = identity(schema);
+        let schemas = self.contexts.get(context_of(subject))?;
+        let index = schemas.iter().position(|stored| identity(stored) == wanted)?;
+        Some(index + 1)
     }
 
     fn insert(&mut self, subject: &str, schema: &Value) -> usize {
@@ -179,4 +169,20 @@ impl State {
         }
         id
     }
+}
+
+/// Returns what makes two schemas the same. The white space of Avro and JSON Schema does not matter.
+fn identity(schema: &Value) -> Value {
+    let text = schema["schema"].as_str().unwrap_or_default();
+
+    // Avro allows comments
+    #[cfg(feature = "avro")]
+    let text = &kafka_troupe_proto::avro::compact(text).unwrap_or_else(|_| text.to_owned());
+
+    json!({
+        "schema": serde_json::from_str(text).unwrap_or_else(|_| schema["schema"].clone()),
+        "schemaType": schema["schemaType"].as_str().unwrap_or("AVRO"),
+        "references": schema["references"].as_array().cloned().unwrap_or_default(),
+        "ruleSet": schema["ruleSet"],
+    })
 }

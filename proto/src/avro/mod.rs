@@ -35,7 +35,9 @@ pub use error::Error;
 pub use reader::Reader;
 pub use schema::Schema;
 pub use ser::ByPosition;
-pub use text::{compact, without_white_space};
+pub use text::compact;
+
+pub use crate::json_text::without_white_space;
 
 #[cfg(test)]
 mod tests;

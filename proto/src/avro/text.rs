@@ -2,6 +2,8 @@
 
 use serde::de::IgnoredAny;
 
+use crate::json_text::without_white_space;
+
 /// Removes a byte order mark, comments and white space. Keys keep their order, and numbers their digits.
 ///
 /// # Errors
@@ -18,18 +20,6 @@ pub fn compact(text: &str) -> Result<String, String> {
     let json = String::from_utf8_lossy(&bytes);
     serde_json::from_str::<IgnoredAny>(&json).map_err(|error| error.to_string())?;
     Ok(without_white_space(&json))
-}
-
-/// Removes the white space between the tokens of valid JSON.
-pub fn without_white_space(json: &str) -> String {
-    let (mut quoted, mut escaped) = (false, false);
-    let is_kept = |&character: &char| {
-        let quote = character == '"' && !escaped;
-        escaped = quoted && character == '\\' && !escaped;
-        quoted ^= quote;
-        quoted || !matches!(character, ' ' | '\t' | '\n' | '\r')
-    };
-    json.chars().filter(is_kept).collect()
 }
 
 #[cfg(test)]

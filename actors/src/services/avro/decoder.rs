@@ -1,23 +1,17 @@
 //! The decoder of Avro keys and values.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
 use kafka_troupe_proto::avro::{self, Reader, Schema};
 use serde::de::DeserializeOwned;
-use thread_local::ThreadLocal;
 
 use super::generic::Reading;
-use super::query::{Query, original_topic};
 use super::{AvroError, Generic, Registry};
 use crate::data::record::Record;
 use crate::data::record::decoder::Decoder;
-use crate::data::record::decoder::schema_id::{KEY_HEADER, SchemaId, VALUE_HEADER};
+use crate::services::schema_registry::{Decoded, Part, WriterSchemas};
 
-type Decoded<T> = Result<T, Box<dyn Error + Send + Sync>>;
 type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 
 /// Decodes Avro values, or [keys](Self::key), with the writer's schema from a [`Registry`]. The schema id may be in the
@@ -26,17 +20,10 @@ type Convert<T> = fn(&Arc<Reading>, &[u8]) -> Result<T, avro::Error>;
 /// A record's partition waits while its schema is being fetched, even through an outage of the registry, and stops if the
 /// registry does not know the id. Only a record that does not match its schema, the reader's or `T` is undecodable.
 pub struct Avro<T> {
-    registry: Registry,
+    writers: WriterSchemas<Arc<Reading>>,
     reader: Option<Arc<Schema>>,
-    is_key: bool,
-    blames_record: bool,
     convert: Convert<T>,
-    /// The schemas that each stream has used, which it reads without a lock.
-    seen: ThreadLocal<RefCell<BTreeMap<SchemaId, ByTopic>>>,
 }
-
-/// An id can name another schema in each topic.
-type ByTopic = BTreeMap<Box<str>, Arc<Reading>>;
 
 impl<T: DeserializeOwned + 'static> Avro<T> {
     /// Creates a decoder of values into `T`. Fields are matched by name: `T` may omit any, and one that a writer lacks must be
@@ -55,13 +42,14 @@ impl Avro<Generic> {
 
 impl<T> Avro<T> {
     fn with(registry: &Registry, convert: Convert<T>) -> Self {
-        let (registry, seen) = (registry.clone(), ThreadLocal::new());
-        Self { registry, reader: None, is_key: false, blames_record: false, convert, seen }
+        Self { writers: WriterSchemas::new(registry), reader: None, convert }
     }
 
     /// Decodes the key instead of the value. A pair of decoders gives the handler both.
-    pub fn key(self) -> Self {
-        Self { is_key: true, ..self }
+    pub fn key(mut self) -> Self {
+        self.writers.part = Part::Key;
+        self.writers.forget();
+        self
     }
 
     /// Resolves each record to this schema, with its defaults, aliases and promotions.
@@ -76,73 +64,25 @@ impl<T> Avro<T> {
     ///
     /// # Errors
     /// [`AvroError::Schema`] if a text is not a valid schema, or uses a type that is not defined.
-    pub fn reader_schemas(self, schemas: &[&str]) -> Result<Self, AvroError> {
+    pub fn reader_schemas(mut self, schemas: &[&str]) -> Result<Self, AvroError> {
         let invalid = |why| AvroError::Schema(format!("the reader's schema is not valid Avro: {why}"));
-        let reader = Some(Arc::new(Schema::parse(schemas).map_err(invalid)?));
-        Ok(Self { reader, seen: ThreadLocal::new(), ..self })
+        let reader = Schema::parse(schemas).map_err(invalid)?;
+
+        self.reader = Some(Arc::new(reader));
+        self.writers.forget();
+        Ok(self)
     }
 
     /// Makes a record undecodable if the registry does not know its schema id, instead of stopping its partition. With a wrong
     /// `schema.registry.url`, the failure policy may then skip or dead-letter the whole topic.
-    pub fn unknown_schemas_are_undecodable(self) -> Self {
-        Self { blames_record: true, ..self }
+    pub fn unknown_schemas_are_undecodable(mut self) -> Self {
+        self.writers.blames_record = true;
+        self
     }
 
     /// Gives `None` for a null key or a tombstone, which is otherwise undecodable.
     pub fn optional(self) -> Optional<T> {
         Optional(self)
-    }
-
-    #[inline]
-    fn bytes<'r>(&self, record: &'r Record) -> Option<&'r [u8]> {
-        if self.is_key { record.key() } else { record.value() }
-    }
-
-    /// Finds the schema id of a record, and its Avro data.
-    #[inline]
-    fn locate<'r>(&self, record: &'r Record) -> Decoded<(SchemaId, &'r [u8])> {
-        let (part, header) = self.part();
-        let null = || format!("the {part} is null; to receive such records, add `.optional()`");
-        let bytes = self.bytes(record).ok_or_else(null)?;
-        let mut payload = bytes;
-        let id =
-            SchemaId::in_header(record, header)?.map(|(id, _)| id).or_else(|| SchemaId::take(&mut payload));
-        // a registry's ids are signed 32-bit numbers, and none is negative
-        let Some(id) = id.filter(|id| !matches!(id, SchemaId::Number(0x8000_0000..))) else {
-            let start = &bytes[..bytes.len().min(5)];
-            let why = format!(
-                "no schema id is in the header {header}, or at the start of the {part}, {start:02x?}"
-            );
-            return Err(format!("{why}; does the producer use a schema registry?").into());
-        };
-        Ok((id, payload))
-    }
-
-    /// Adds a schema to those that this stream has seen, and then decodes the record.
-    #[cold]
-    fn learn(&self, record: &Record, id: SchemaId, payload: &[u8]) -> Decoded<T> {
-        let (topic, part) = (original_topic(record), self.part().0);
-        let is_in_prefix = self.bytes(record).is_some_and(|bytes| bytes.len() > payload.len());
-        let writer = self.registry.schema(Query::new(id, topic, part, is_in_prefix), self.blames_record)?;
-        let reading = Arc::new(Reading { id, reader: Reader::new(writer, self.reader.as_ref()) });
-        let mut seen = self.seen.get_or_default().borrow_mut();
-        if seen.values().map(ByTopic::len).sum::<usize>() >= self.registry.0.capacity {
-            seen.pop_first();
-        }
-        seen.entry(id).or_default().insert(topic.into(), Arc::clone(&reading));
-        self.read(&reading, payload)
-    }
-
-    #[inline]
-    fn read(&self, reading: &Arc<Reading>, payload: &[u8]) -> Decoded<T> {
-        (self.convert)(reading, payload)
-            .map_err(|why| format!("{} with {}: {why}", self.part().0, reading.id).into())
-    }
-
-    /// What the decoder reads, and the header that may have its schema id.
-    #[inline]
-    fn part(&self) -> (&'static str, &'static str) {
-        if self.is_key { ("key", KEY_HEADER) } else { ("value", VALUE_HEADER) }
     }
 }
 
@@ -151,13 +91,15 @@ impl<T: 'static> Decoder for Avro<T> {
 
     #[inline]
     fn decode(&self, record: &Record) -> Decoded<T> {
-        let (id, payload) = self.locate(record)?;
-        if let Some(topics) = self.seen.get_or_default().borrow().get(&id)
-            && let Some(reading) = topics.get(original_topic(record))
-        {
-            return self.read(reading, payload);
-        }
-        self.learn(record, id, payload)
+        let located = self.writers.part.locate_header_first(record)?;
+        let id = located.id;
+
+        self.writers.read(
+            record,
+            &located,
+            |writer| Arc::new(Reading { id, reader: Reader::new(writer, self.reader.as_ref()) }),
+            |reading| (self.convert)(reading, located.payload).map_err(|why| self.writers.error(id, &why)),
+        )
     }
 
     fn may_wait(&self) -> bool {
@@ -167,7 +109,7 @@ impl<T: 'static> Decoder for Avro<T> {
 
 impl<T> fmt::Debug for Avro<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Avro<{}>({:?})", std::any::type_name::<T>(), self.registry)
+        write!(f, "Avro<{}>({:?})", std::any::type_name::<T>(), self.writers.registry)
     }
 }
 
@@ -179,7 +121,7 @@ impl<T: 'static> Decoder for Optional<T> {
     type Output = Option<T>;
 
     fn decode(&self, record: &Record) -> Decoded<Option<T>> {
-        self.0.bytes(record).map(|_| self.0.decode(record)).transpose()
+        self.0.writers.part.bytes(record).map(|_| self.0.decode(record)).transpose()
     }
 
     fn may_wait(&self) -> bool {

@@ -8,6 +8,7 @@ use kafka_troupe_proto::avro::{ByPosition, Error, Schema};
 use serde::Serialize;
 
 use super::AvroError;
+use crate::services::schema_registry::subject::prefix;
 
 /// Encodes keys or values with one schema, and puts its id before each. It never contacts the registry, and clones are
 /// cheap. Get one from a [`Subject`](super::Subject).
@@ -63,8 +64,7 @@ impl Encoder {
 
     fn prefix(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(128);
-        out.push(0);
-        out.extend(self.id.to_be_bytes());
+        out.extend(prefix(self.id));
         out
     }
 

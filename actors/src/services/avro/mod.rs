@@ -3,9 +3,6 @@
 mod decoder;
 mod encoder;
 mod generic;
-mod query;
-mod references;
-mod registry;
 mod subject;
 
 /// The Avro library, for its generic values, its schemas and its serde helpers.
@@ -14,40 +11,19 @@ pub use apache_avro;
 pub use decoder::{Avro, Optional};
 pub use encoder::Encoder;
 pub use generic::Generic;
-pub use registry::Registry;
-pub use subject::Subject;
+use kafka_troupe_proto::avro::Schema;
 
-use crate::clients::schema_registry::Problem;
+pub use crate::services::schema_registry::subject::Subject;
+use crate::services::schema_registry::{Format, ParsedSchema, Sources};
+pub use crate::services::schema_registry::{Registry, RegistryError as AvroError};
 
-/// The error of a registry's settings, a schema or an encoder. The text contains no secret.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum AvroError {
-    /// A property of the registry is missing or invalid.
-    #[error("{0}")]
-    Config(String),
-    /// The registry is down or overloaded, refuses the client's credentials, or is not at the URL. A later attempt may succeed.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The registry lacks the subject or the schema.
-    #[error("{0}")]
-    NotFound(String),
-    /// A schema is invalid, past a limit or has an encryption rule, or the registry finds it incompatible with its subject.
-    #[error("{0}")]
-    Schema(String),
-    /// A value does not match the encoder's schema.
-    #[error("{0}")]
-    Value(String),
-}
+impl ParsedSchema for Schema {
+    const FORMAT: Option<Format> = Some(Format::Avro);
+    const NEEDS_REFERENCES: bool = true;
 
-impl AvroError {
-    fn of(problem: Problem, context: &str) -> Self {
-        match problem {
-            Problem::Unavailable(why) | Problem::Busy(why, _) | Problem::Declined(why, _) => {
-                Self::Unavailable(format!("{context}: {why}"))
-            }
-            Problem::NotFound(why) => Self::NotFound(format!("{context}: {why}")),
-            Problem::Refused(why) => Self::Schema(format!("{context}: {why}")),
-        }
+    fn parse(sources: Sources) -> Result<Self, String> {
+        let in_order = sources.references.iter().chain([&sources.root]);
+        let texts: Vec<&str> = in_order.map(|source| source.text.as_str()).collect();
+        Schema::parse(&texts).map_err(|why| why.to_string())
     }
 }

@@ -13,7 +13,8 @@ const PREFIX_LEN: usize = 5;
 
 /// Decodes values in the wire format of the Confluent Schema Registry. `Json::framed` and [`Protobuf::framed`] create
 /// it. The schema id may be in the value's prefix or in the header `__value_schema_id`. The decoder never contacts the
-/// registry: your type is the schema, and the handler can check the id.
+/// registry: your type is the schema, so a message of another type is decoded as yours if its fields fit. To rule that out, use
+/// `.checked(..)` of the feature `protobuf` or `registry`.
 #[derive(Debug)]
 pub struct Framed<D>(pub(super) D);
 
@@ -57,7 +58,7 @@ impl<M: prost::Message + Default + 'static> Decoder for Framed<Protobuf<M>> {
 
         // The indexes follow the schema id, in the header or in the value.
         let after_id = header_rest.as_mut().unwrap_or(&mut payload);
-        let Some(message_indexes) = message_indexes(after_id) else {
+        let Some(message_indexes) = take_message_indexes(after_id) else {
             return Err(format!("{id}: invalid message indexes; is it a Protobuf schema?").into());
         };
 
@@ -105,12 +106,12 @@ pub fn json_payload(mut bytes: &[u8]) -> &[u8] {
 pub fn protobuf_payload(bytes: &[u8]) -> &[u8] {
     let mut rest = bytes;
     let Some(_id) = SchemaId::take(&mut rest) else { return bytes };
-    let Some(_indexes) = message_indexes(&mut rest) else { return bytes };
+    let Some(_indexes) = take_message_indexes(&mut rest) else { return bytes };
     rest
 }
 
-/// Reads a count and that many indexes, all zigzag varints. A count of 0 is short for `[0]`.
-fn message_indexes(payload: &mut &[u8]) -> Option<Vec<u32>> {
+/// Removes a count and that many indexes, all zigzag varints. A count of 0 is short for `[0]`.
+pub(crate) fn take_message_indexes(payload: &mut &[u8]) -> Option<Vec<u32>> {
     match take_varint(payload)? {
         0 => Some(vec![0]),
         count => (0..count).map(|_| take_varint(payload)).collect(),

@@ -12,6 +12,8 @@ use std::error::Error;
 
 use kafka_troupe_proto::TopicPartition;
 
+#[cfg(feature = "protobuf")]
+pub(crate) use framed::take_message_indexes;
 pub use framed::{Framed, WithSchema};
 #[doc(hidden)]
 pub use framed::{json_payload, protobuf_payload};

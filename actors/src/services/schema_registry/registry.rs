@@ -1,14 +1,13 @@
 //! The cache of a registry's schemas, and the lookups that fill it.
 
+use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, VecDeque};
-use std::error::Error;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kafka_troupe_proto::avro::Schema;
 use kafka_troupe_proto::config::{ConsumerConfig, ProducerConfig};
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -16,12 +15,15 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::query::Query;
-use super::{AvroError, references};
+use super::{Decoded, Format, ParsedSchema, RegistryError, sources};
 use crate::base::retry::backoff;
 use crate::base::sync::lock;
 use crate::clients::schema_registry::{Problem, RegistryClient};
 use crate::data::record::decoder::NotReady;
 use crate::data::record::decoder::schema_id::SchemaId;
+
+/// Applications filter the log by the target of the first release, whatever the format.
+const LOG_TARGET: &str = "kafka_troupe_actors::services::avro::registry";
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
@@ -50,21 +52,28 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 struct Cache {
-    entries: BTreeMap<Query, Entry>,
+    entries: BTreeMap<Key, Entry>,
     /// The keys of `entries`, oldest first.
-    order: VecDeque<Query>,
-    lookups: BTreeMap<Query, Weak<watch::Sender<Progress>>>,
+    order: VecDeque<Key>,
+    lookups: BTreeMap<Key, Weak<watch::Sender<Progress>>>,
+}
+
+/// Identifies a lookup, and its place in the cache.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    query: Query,
+    /// The [`ParsedSchema`] that is wanted. A decoder never parses a schema of another format, so a Protobuf schema that
+    /// is invalid makes a record undecodable for an Avro decoder, and does not stop its partition.
+    parsed_as: TypeId,
 }
 
 enum Entry {
-    Avro(Arc<Schema>),
+    /// A value of the key's `parsed_as`.
+    Parsed(Arc<dyn Any + Send + Sync>),
     /// A schema of another format.
     Foreign(String),
     /// The registry has denied the id.
-    Unknown {
-        why: String,
-        expires: Instant,
-    },
+    Unknown { why: String, expires: Instant },
 }
 
 /// The state of a lookup, with its latest problem.
@@ -86,12 +95,12 @@ impl Registry {
     /// Creates a client from `schema.registry.url` and the other properties of Confluent's clients. It sends no request yet.
     ///
     /// # Errors
-    /// [`AvroError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
-    pub fn from_config(config: &ConsumerConfig) -> Result<Self, AvroError> {
-        let config = config.registry().map_err(|error| AvroError::Config(error.to_string()))?;
-        let client = RegistryClient::new(config).map_err(AvroError::Config)?;
+    /// [`RegistryError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
+    pub fn from_config(config: &ConsumerConfig) -> Result<Self, RegistryError> {
+        let config = config.registry().map_err(|error| RegistryError::Config(error.to_string()))?;
+        let client = RegistryClient::new(config).map_err(RegistryError::Config)?;
         let failed =
-            |error| AvroError::Unavailable(format!("cannot start the schema registry's thread: {error}"));
+            |error| RegistryError::Unavailable(format!("cannot start the schema registry's thread: {error}"));
         let ((started, handle), (stop, stopped)) = (std::sync::mpsc::channel(), oneshot::channel());
         // an async caller must not drop a runtime, so the thread creates its own
         let run = move || match runtime::Builder::new_current_thread().enable_all().build() {
@@ -106,8 +115,8 @@ impl Registry {
     /// Like [`from_config`](Self::from_config), with the configuration of a producer.
     ///
     /// # Errors
-    /// [`AvroError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
-    pub fn from_producer_config(config: &ProducerConfig) -> Result<Self, AvroError> {
+    /// [`RegistryError::Config`] if the URL is missing, or if one of the registry's properties is invalid.
+    pub fn from_producer_config(config: &ProducerConfig) -> Result<Self, RegistryError> {
         Self::from_config(config.client())
     }
 
@@ -129,15 +138,15 @@ impl Registry {
 
     /// Returns a cached schema, or starts or joins its lookup and returns [`NotReady`]. An id that the registry denies stops
     /// the partition, unless `blames_record` is set or the id is doubtful.
-    pub(super) fn schema(
-        &self,
-        query: Query,
-        blames_record: bool,
-    ) -> Result<Arc<Schema>, Box<dyn Error + Send + Sync>> {
+    pub(super) fn schema<S: ParsedSchema>(&self, query: Query, blames_record: bool) -> Decoded<Arc<S>> {
         let blames_record = blames_record || query.is_doubtful;
+        let key = Key { query, parsed_as: TypeId::of::<S>() };
+
         let mut cache = lock(&self.0.cache);
-        match cache.entries.get_mut(&query) {
-            Some(Entry::Avro(schema)) => return Ok(Arc::clone(schema)),
+        match cache.entries.get_mut(&key) {
+            Some(Entry::Parsed(schema)) => {
+                return Ok(Arc::clone(schema).downcast().expect("the key names the type of its entry"));
+            }
             Some(Entry::Foreign(why)) => return Err(why.as_str().into()),
             Some(Entry::Unknown { why, expires }) if blames_record => {
                 let now = Instant::now();
@@ -148,14 +157,15 @@ impl Registry {
             }
             _ => {}
         }
-        let mut progress = match cache.lookups.get(&query).and_then(Weak::upgrade) {
+
+        let mut progress = match cache.lookups.get(&key).and_then(Weak::upgrade) {
             Some(lookup) => lookup.subscribe(),
             None => {
-                let why = self.0.cannot_fetch(query.id, "no response yet");
+                let why = self.0.cannot_fetch(key.query.id, "no response yet");
                 let (lookup, progress) = watch::channel(Progress { state: State::Trying, why });
                 let lookup = Arc::new(lookup);
-                cache.lookups.insert(query.clone(), Arc::downgrade(&lookup));
-                self.spawn(Arc::clone(&self.0).look_up(query, lookup));
+                cache.lookups.insert(key.clone(), Arc::downgrade(&lookup));
+                self.spawn(Arc::clone(&self.0).look_up::<S>(key, lookup));
                 progress
             }
         };
@@ -172,10 +182,13 @@ impl Registry {
 
 impl Shared {
     /// Asks for a schema until the registry gives a verdict, or until nobody waits.
-    async fn look_up(self: Arc<Self>, query: Query, lookup: Arc<watch::Sender<Progress>>) {
-        let (id, mut denials) = (query.id, 0);
+    async fn look_up<S: ParsedSchema>(self: Arc<Self>, key: Key, lookup: Arc<watch::Sender<Progress>>) {
+        let query = &key.query;
+        let id = query.id;
+        let mut denials = 0;
+
         for failures in 1_u32.. {
-            let fetched = AssertUnwindSafe(self.fetch(&query, denials)).catch_unwind().await;
+            let fetched = AssertUnwindSafe(self.fetch::<S>(query, denials)).catch_unwind().await;
             let fetched = fetched.unwrap_or_else(|_| Err(Problem::Refused("the lookup panicked".to_owned())));
             denials = if matches!(fetched, Err(Problem::NotFound(_))) { denials + 1 } else { 0 };
             let pause = if let Err(Problem::Busy(_, pause)) = fetched { pause } else { Duration::ZERO };
@@ -199,18 +212,21 @@ impl Shared {
             };
             if state == State::Trying && denials == 0 && lookup.borrow().why != why {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     why,
                     "a schema is unavailable; its partitions wait, and the lookup is retried"
                 );
             } else if state == State::Cached && failures > 1 {
-                tracing::info!(%id, failures = failures - 1, "the schema is available again");
+                tracing::info!(target: LOG_TARGET, %id, failures = failures - 1, "the schema is available again");
             }
             {
                 let mut cache = lock(&self.cache);
-                entry.into_iter().for_each(|entry| cache.insert(&query, entry, self.capacity));
+                if let Some(entry) = entry {
+                    cache.insert(&key, entry, self.capacity);
+                }
                 lookup.send_replace(Progress { state, why });
                 if state != State::Trying || lookup.is_closed() {
-                    cache.lookups.remove(&query);
+                    cache.lookups.remove(&key);
                     return;
                 }
             }
@@ -218,15 +234,17 @@ impl Shared {
         }
     }
 
-    async fn fetch(&self, query: &Query, denials: u32) -> Result<Entry, Problem> {
+    async fn fetch<S: ParsedSchema>(&self, query: &Query, denials: u32) -> Result<Entry, Problem> {
         let _permit = self.permits.acquire().await;
-        let (id, schema) = (query.id, query.ask(&self.client, denials).await?);
-        Ok(match schema["schemaType"].as_str() {
-            None | Some("AVRO") => Entry::Avro(Arc::new(references::parse(&self.client, &schema).await?)),
-            Some(other) => {
-                Entry::Foreign(format!("{id} in the registry at {} is {other:.20?}, not Avro", self.client))
-            }
-        })
+        let schema = query.ask(&self.client, denials).await?;
+
+        if let Err(other_format) = Format::of(&schema, S::FORMAT) {
+            let why = format!("{} in the registry at {} is {other_format}", query.id, self.client);
+            return Ok(Entry::Foreign(why));
+        }
+
+        let parsed: S = sources::load(&self.client, &schema).await?;
+        Ok(Entry::Parsed(Arc::new(parsed)))
     }
 
     fn cannot_fetch(&self, id: SchemaId, why: impl fmt::Display) -> String {
@@ -235,9 +253,9 @@ impl Shared {
 }
 
 impl Cache {
-    fn insert(&mut self, query: &Query, entry: Entry, capacity: usize) {
-        if self.entries.insert(query.clone(), entry).is_none() {
-            self.order.push_back(query.clone());
+    fn insert(&mut self, key: &Key, entry: Entry, capacity: usize) {
+        if self.entries.insert(key.clone(), entry).is_none() {
+            self.order.push_back(key.clone());
         }
         if self.order.len() > capacity {
             self.order.pop_front().and_then(|oldest| self.entries.remove(&oldest));

@@ -3,11 +3,15 @@
 use kafka_troupe_proto::producer::is_topic_name;
 use serde_json::Value;
 
+use super::Part;
 use crate::clients::schema_registry::{Problem, RegistryClient, escaped};
 use crate::data::record::Record;
 use crate::data::record::decoder::schema_id::SchemaId;
 
-/// What identifies a schema, and so the key of its lookup and its place in the cache.
+/// Applications filter the log by the target of the first release, whatever the format.
+const LOG_TARGET: &str = "kafka_troupe_actors::services::avro::query";
+
+/// What identifies a schema in a registry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Query {
     pub(super) id: SchemaId,
@@ -19,8 +23,7 @@ pub(super) struct Query {
 }
 
 impl Query {
-    /// `part` is `key` or `value`.
-    pub(super) fn new(id: SchemaId, topic: &str, part: &str, is_in_prefix: bool) -> Self {
+    pub(super) fn new(id: SchemaId, topic: &str, part: Part, is_in_prefix: bool) -> Self {
         match id {
             SchemaId::Number(_) => Self { id, subject: Some(format!("{topic}-{part}")), is_doubtful: false },
             SchemaId::Guid(_) => Self { id, subject: None, is_doubtful: is_in_prefix },
@@ -40,7 +43,13 @@ impl Query {
             // the client may be allowed to read only the producer's subject
             Err(Problem::Declined(why, 400 | 403)) => {
                 let schema = client.request(&path, None).await?;
-                tracing::warn!(id = %self.id, subject, why, "fetched a schema without its subject, so no other context was searched");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    id = %self.id,
+                    subject,
+                    why,
+                    "fetched a schema without its subject, so no other context was searched"
+                );
                 Ok(schema)
             }
             other => other,

@@ -1,0 +1,116 @@
+//! Encodes JSON values that a registered schema accepts.
+
+use std::fmt;
+use std::sync::Arc;
+
+use kafka_troupe_proto::json_text::without_white_space;
+use serde::Serialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::validator::Validator;
+use crate::services::schema_registry::subject::{EncodingSchema, Opened, Subject, Wanted, prefix};
+use crate::services::schema_registry::{Format, RegistryError};
+
+/// A subject whose schema is a JSON Schema, from [`Subject::json`].
+#[derive(Clone, Debug)]
+#[must_use = "call look_up, register or latest to get an encoder"]
+pub struct JsonSubject(Subject);
+
+impl Subject {
+    /// Selects an encoder of JSON. Call [`reference`](Self::reference) first for each other schema that a `$ref` names.
+    pub fn json(self) -> JsonSubject {
+        JsonSubject(self)
+    }
+}
+
+impl JsonSubject {
+    /// Returns an encoder for `schema`, which must be a version of this subject. The registry is not changed.
+    ///
+    /// # Errors
+    /// [`RegistryError::NotFound`] if the subject lacks the schema, [`RegistryError::Schema`] if the schema is invalid, or
+    /// [`RegistryError::Unavailable`].
+    pub async fn look_up(self, schema: &str) -> Result<JsonEncoder, RegistryError> {
+        self.encoder(Wanted::Existing(schema.to_owned())).await
+    }
+
+    /// Returns an encoder for `schema`, and registers it as a new version unless the subject has it.
+    ///
+    /// # Errors
+    /// [`RegistryError::Schema`] if the schema is invalid or incompatible with the subject, or [`RegistryError::Unavailable`].
+    pub async fn register(self, schema: &str) -> Result<JsonEncoder, RegistryError> {
+        self.encoder(Wanted::Registered(schema.to_owned())).await
+    }
+
+    /// Returns an encoder for the version that is the subject's latest now.
+    ///
+    /// # Errors
+    /// [`RegistryError::NotFound`] if the subject does not exist, [`RegistryError::Schema`] if its schema is not a valid JSON
+    /// Schema, or [`RegistryError::Unavailable`].
+    pub async fn latest(self) -> Result<JsonEncoder, RegistryError> {
+        self.encoder(Wanted::Latest).await
+    }
+
+    async fn encoder(self, wanted: Wanted) -> Result<JsonEncoder, RegistryError> {
+        let Opened { id, schema } = self.0.open(wanted).await?;
+        Ok(JsonEncoder { id, validator: Arc::new(schema) })
+    }
+}
+
+impl EncodingSchema for Validator {
+    const ENCODES: Format = Format::Json;
+
+    fn compact(text: &str) -> Result<String, String> {
+        // An error must name its line in the text that the application has given.
+        serde_json::from_str::<IgnoredAny>(text).map_err(|error| error.to_string())?;
+        Ok(without_white_space(text))
+    }
+}
+
+/// Encodes keys or values as JSON, validates each against one schema, and puts that schema's id before each. It never
+/// contacts the registry, and clones are cheap. Get one from a [`JsonSubject`].
+#[derive(Clone)]
+pub struct JsonEncoder {
+    id: u32,
+    validator: Arc<Validator>,
+}
+
+impl JsonEncoder {
+    /// Encodes a serde value, for [`Outgoing::value`](kafka_troupe_proto::Outgoing::value) or
+    /// [`key`](kafka_troupe_proto::Outgoing::key).
+    ///
+    /// # Errors
+    /// [`RegistryError::Value`] if the schema does not accept the value. It has the path of the invalid part, such as
+    /// `/lines/1/count`, but none of its data.
+    pub fn encode(&self, value: &impl Serialize) -> Result<Vec<u8>, RegistryError> {
+        let prefix = prefix(self.id);
+        let mut bytes = Vec::with_capacity(128);
+        bytes.extend(prefix);
+        serde_json::to_writer(&mut bytes, value).map_err(|why| self.error(&why))?;
+
+        self.validate(&bytes[prefix.len()..])?;
+        Ok(bytes)
+    }
+
+    /// Validates the text, because that is what readers get. For example, the `f32` 0.1 is written as `0.1`, but would become
+    /// 0.10000000149 in a generic value, and fail `"maximum": 0.1`.
+    fn validate(&self, json: &[u8]) -> Result<(), RegistryError> {
+        let written: Value = serde_json::from_slice(json).map_err(|why| self.error(&why))?;
+        self.validator.validate(&written, json.len()).map_err(|why| self.error(&why))
+    }
+
+    /// The schema's id in the registry.
+    pub fn schema_id(&self) -> u32 {
+        self.id
+    }
+
+    fn error(&self, why: &dyn fmt::Display) -> RegistryError {
+        RegistryError::Value(format!("cannot encode the value with schema id {}: {why}", self.id))
+    }
+}
+
+impl fmt::Debug for JsonEncoder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "JsonEncoder(schema id {})", self.id)
+    }
+}

@@ -1,0 +1,104 @@
+//! The formats of a registry's schemas.
+
+use std::fmt;
+
+use kafka_troupe_proto::input::excerpt;
+use serde_json::Value;
+
+use super::{Decoded, Registry, Sources, WriterSchemas};
+use crate::data::record::Record;
+use crate::data::record::decoder::Decoder;
+
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Apache Avro.
+    Avro,
+    /// Protocol Buffers.
+    Protobuf,
+    /// JSON Schema.
+    Json,
+}
+
+impl Format {
+    /// The value of `schemaType` in the registry's API.
+    pub(super) fn schema_type(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Protobuf => "PROTOBUF",
+            Self::Json => "JSON",
+        }
+    }
+
+    /// Returns the format of a schema in the registry's JSON form, if it is `wanted` or none is wanted. The error completes
+    /// the sentence "the schema is".
+    pub(super) fn of(schema: &Value, wanted: Option<Self>) -> Result<Self, String> {
+        // the API omits the type of an Avro schema
+        let schema_type = schema["schemaType"].as_str().unwrap_or("AVRO");
+        let all = [Self::Avro, Self::Protobuf, Self::Json];
+        let format = all.into_iter().find(|format| format.schema_type() == schema_type);
+
+        let quoted = excerpt(schema_type, 20);
+        match (format, wanted) {
+            (Some(format), None) => Ok(format),
+            (Some(format), Some(wanted)) if format == wanted => Ok(format),
+            (_, Some(wanted)) => Err(format!("{quoted:?}, not {wanted}")),
+            (None, None) => Err(format!("{quoted:?}, not Avro, Protobuf or JSON Schema")),
+        }
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Avro => "Avro",
+            Self::Protobuf => "Protobuf",
+            Self::Json => "JSON Schema",
+        })
+    }
+}
+
+/// What a decoder or an encoder keeps of a schema. The registry's cache holds each implementation separately.
+pub(crate) trait ParsedSchema: Sized + Send + Sync + 'static {
+    /// The format that the schema must have, or `None` if any will do.
+    const FORMAT: Option<Format>;
+
+    /// Whether [`parse`](Self::parse) reads the schemas that this one refers to. They are only fetched if it does.
+    const NEEDS_REFERENCES: bool;
+
+    /// Parses a schema. The error says why the schema is not valid.
+    fn parse(sources: Sources) -> Result<Self, String>;
+}
+
+impl ParsedSchema for Format {
+    const FORMAT: Option<Format> = None;
+    const NEEDS_REFERENCES: bool = false;
+
+    fn parse(sources: Sources) -> Result<Self, String> {
+        Ok(sources.format)
+    }
+}
+
+/// Finds the format of a record's schema, for the console consumer. An unknown schema id makes a record undecodable.
+pub struct FormatDetector(WriterSchemas<Format>);
+
+impl FormatDetector {
+    /// Creates a detector for keys or for values.
+    pub fn new(registry: &Registry, is_key: bool) -> Self {
+        Self(WriterSchemas::for_console(registry, is_key))
+    }
+}
+
+impl Decoder for FormatDetector {
+    type Output = Format;
+
+    fn decode(&self, record: &Record) -> Decoded<Format> {
+        // As long as the format is unknown, the data may be Avro that starts like a prefix.
+        let located = self.0.part.locate_header_first(record)?;
+        self.0.read(record, &located, |format| *format, |format| Ok(*format))
+    }
+
+    fn may_wait(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,42 @@
+//! A schema registry with Confluent's API, and the Protobuf and JSON keys and values whose schemas are in it.
+//!
+//! The guides have the recipes for [Protobuf](crate::guide::protobuf) and [JSON Schema](crate::guide::json_schema), and say
+//! [what happens when the registry fails](crate::guide::schema_registry). Avro has a module of its own.
+//!
+//! | To | Use | Feature |
+//! |---|---|---|
+//! | Connect to a registry | [`Registry::from_config`] | `registry` |
+//! | Read Protobuf | `Protobuf::checked` or `Protobuf::one_of`, which give a `CheckedProtobuf` | `protobuf` |
+//! | Write Protobuf | `registry.subject(..).protobuf()`, which leads to a `ProtobufEncoder` | `protobuf` |
+//! | Read JSON | `Json::checked` or `Json::one_of`, which give a [`CheckedJson`] | `registry` |
+//! | Write JSON | `registry.subject(..).json()`, which leads to a `JsonEncoder` | `json-schema` |
+//!
+//! ```no_run
+//! use kafka_troupe::Subscription;
+//! use kafka_troupe::decoder::Json;
+//! use kafka_troupe::schema_registry::Registry;
+//!
+//! #[derive(serde::Deserialize)]
+//! struct Order {
+//!     id: i64,
+//! }
+//!
+//! # fn subscribe(config: &kafka_troupe::ConsumerConfig) -> anyhow::Result<()> {
+//! let registry = Registry::from_config(config)?; // schema.registry.url
+//! let decoder = Json::<Order>::new().checked(&registry, "Order");
+//!
+//! let orders = Subscription::topic("orders").decoder(decoder).handle_async(async |order| {
+//!     println!("order {}", order.decoded().id);
+//!     anyhow::Ok(())
+//! });
+//! # Ok(())
+//! # }
+//! ```
+
+#[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+pub use kafka_troupe_actors::schema_registry::Subject;
+pub use kafka_troupe_actors::schema_registry::{CheckedJson, Nullable, Registry, RegistryError};
+#[cfg(feature = "protobuf")]
+pub use kafka_troupe_actors::schema_registry::{CheckedProtobuf, ProtobufEncoder, ProtobufSubject};
+#[cfg(feature = "json-schema")]
+pub use kafka_troupe_actors::schema_registry::{JsonEncoder, JsonSubject};
