@@ -6,6 +6,7 @@ mod broker_groups;
 mod kerberos;
 mod oauth;
 mod observe;
+mod principals;
 mod recipes;
 mod sasl;
 mod secrets;

@@ -23,9 +23,13 @@ const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// Returns a token for `alice` that is signed with `key`. `name` must be unique.
 pub fn token(name: &str, key: &str) -> String {
+    token_for("alice", name, key)
+}
+
+/// Like [`token`], for any user.
+pub fn token_for(user: &str, name: &str, key: &str) -> String {
     let (keys, now) = (Keys::shared(), UNIX_EPOCH.elapsed().unwrap().as_secs());
-    let claims =
-        serde_json::json!({ "sub": "alice", "jti": name, "iat": now, "exp": now + 3600 }).to_string();
+    let claims = serde_json::json!({ "sub": user, "jti": name, "iat": now, "exp": now + 3600 }).to_string();
     let signed = [r#"{"alg":"HS256"}"#, &claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
     keys.write(&format!("{name}.jwt"), &signed);
     keys.openssl(&format!("dgst -sha256 -hmac {key} -binary -out {name}.mac {name}.jwt"));

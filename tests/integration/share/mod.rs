@@ -1,7 +1,7 @@
 //! Share groups (KIP-932) on Kafka 4.4.0.
 
 mod conformance;
-mod members;
+pub mod members;
 mod queues;
 mod stage;
 

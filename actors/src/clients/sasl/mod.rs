@@ -117,6 +117,12 @@ impl SaslClient {
         Ok(Self { mechanism, source: AssertUnwindSafe(source), rejections: Mutex::default() })
     }
 
+    /// Whether the next login can have another principal than the last. A user name is fixed, but each token names its own.
+    #[cfg(feature = "share")]
+    pub(crate) fn can_change_principal(&self) -> bool {
+        matches!(*self.source, Source::Tokens(_))
+    }
+
     /// Obtains the credentials for a login at `host`.
     #[cfg_attr(not(feature = "kerberos"), expect(unused_variables, reason = "only GSSAPI needs the host"))]
     pub(crate) async fn begin(&self, host: &str) -> Result<Exchange, LoginError> {

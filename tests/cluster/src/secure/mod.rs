@@ -5,6 +5,7 @@
 
 mod kdc;
 mod keys;
+mod msk;
 
 use std::{
     io::{BufRead, BufReader, Write},

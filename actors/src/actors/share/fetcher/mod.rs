@@ -15,9 +15,11 @@
 //! * A *probe* fetches one record from partitions whose next one may be near its delivery limit. A *gap fetch* also
 //!   asks for offsets that compaction has emptied. One limit covers all partitions of a fetch, so each of these names
 //!   only the partitions that need it ([`FetchPlan`]).
-//! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled or
-//!   replaced, and logs in again in place.
+//! * A broker releases a session's locks when its connection closes. The connection is therefore never pooled. It logs in
+//!   again in place, or passes its session to a new one (`handover.rs`).
 
+#[cfg(feature = "sasl")]
+mod handover;
 mod holdings;
 mod unpack;
 
@@ -258,6 +260,14 @@ impl ShareFetcher {
 
         let exchange = async move {
             let _request = ActorMeter::current().begin_long_poll(Duration::from_millis(max_wait_ms.into()));
+
+            #[cfg(feature = "sasl")]
+            let mut request = request;
+            #[cfg(feature = "sasl")]
+            if let Err(error) = open.hand_over_if_due(&mut request).await {
+                return (open, request, Err(error));
+            }
+
             let response = match &request {
                 Request::Fetch(fetch, _) => open.connection.share_fetch(fetch, &mut open.buffer).await,
                 Request::Acknowledge(acknowledge) | Request::Renew(acknowledge) => {
