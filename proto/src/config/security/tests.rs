@@ -292,7 +292,7 @@ fn a_setting_that_cannot_be_honoured_is_named_in_an_error() {
         <tls>ssl.key.location=-----BEGIN PRIVATE KEY----- hunter2 -----END PRIVATE KEY----- => expected a path
         <tls>ssl.keystore.key=-----BEGIN PRIVATE KEY-----|hunter2|hunter2==|-----END PRIVATE KEY----- => line 5
         <sasl>SCRAM-SHA-1 => `sasl.mechanism`: expected
-        <sasl>AWS_MSK_IAM|sasl.client.callback.handler.class=a.IAMClientCallbackHandler => examples/msk_iam.rs
+        <sasl>AWS_MSK_IAM|sasl.client.callback.handler.class=a.IAMClientCallbackHandler => the package examples/msk_iam
         <oauth>oauth.refresh.token=hunter2;|<strimzi> => the option oauth.refresh.token is not supported
         <oauth>oauth.client.credentials.grant.type=other;|<strimzi> => grant.type is not supported
         <sasl>|sasl.username=u|sasl.password=hunter2 => GSSAPI (the default) does not match

@@ -102,7 +102,7 @@ impl Reader<'_> {
             "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512" => Module::Password,
             "OAUTHBEARER" => Module::OAuth,
             "GSSAPI" => Module::Kerberos,
-            "AWS_MSK_IAM" => return Err(mechanism.invalid("Amazon MSK also accepts IAM through OAUTHBEARER; use OAuthConfig::callback as in examples/msk_iam.rs")),
+            "AWS_MSK_IAM" => return Err(mechanism.invalid("Amazon MSK also accepts IAM through OAUTHBEARER; use OAuthConfig::callback as in the package examples/msk_iam")),
             _ => {
                 return Err(
                     mechanism.invalid("expected PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI")
