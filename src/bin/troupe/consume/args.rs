@@ -61,8 +61,8 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub formatter_config: Option<PathBuf>,
     /// How to decode keys: utf8, json, hex, base64, long, integer, short, double, float, boolean, uuid,
-    /// avro (needs --property schema.registry.url=URL), protobuf:FILE#MESSAGE (FILE is a descriptor set), or a Kafka
-    /// deserializer class
+    /// protobuf:FILE#MESSAGE (FILE is a descriptor set), or a Kafka deserializer class. With --property
+    /// schema.registry.url=URL also avro, protobuf, or registry, which takes the format of each record's schema
     #[arg(long, alias = "key-deserializer", value_name = "NAME")]
     pub key_decoder: Option<String>,
     /// How to decode values; see --key-decoder

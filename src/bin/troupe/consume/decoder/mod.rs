@@ -2,19 +2,22 @@
 
 mod binary;
 mod java_numbers;
+mod linking;
 mod protobuf;
+mod registered;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use kafka_troupe::avro::{Avro, Generic};
+use kafka_troupe::Record;
+use kafka_troupe::actors::schema_registry::console::Format;
 use kafka_troupe::decoder::{json_payload, protobuf_payload};
-use kafka_troupe::proto::avro::without_white_space;
-use kafka_troupe::{Decoder as _, Record};
+use kafka_troupe::proto::json_text::without_white_space;
 use serde::de::IgnoredAny;
 
 pub use binary::base64;
 use protobuf::Protobuf;
+pub use registered::Registered;
 
 /// A conversion of non-null bytes to text.
 #[derive(Clone, Debug)]
@@ -36,8 +39,13 @@ pub enum Decoder {
     Double,
     Uuid,
     Protobuf(Protobuf),
-    /// Avro with a schema id. The decoder is set once the registry's properties are known.
-    Avro(Option<Arc<Avro<Generic>>>),
+    /// A key or a value whose schema is in a registry.
+    Registered {
+        /// The format that the schema must have, or `None` if any will do.
+        format: Option<Format>,
+        /// It is set once the registry's properties are known.
+        connected: Option<Arc<Registered>>,
+    },
 }
 
 /// Why a record cannot be printed. It may be a [`NotReady`](kafka_troupe::decoder::NotReady).
@@ -58,7 +66,7 @@ const NAMES: &[(&str, &str, Decoder)] = &[
     ("utf8", "Default", Decoder::Utf8),
     ("string", "String", Decoder::Text),
     ("escaped", "Bytes", Decoder::Escaped),
-    ("json", "", Decoder::Json),
+    ("json", "json.KafkaJsonSchema", Decoder::Json),
     ("hex", "", Decoder::Hex),
     ("base64", "", Decoder::Base64),
     ("boolean", "Boolean", Decoder::Boolean),
@@ -68,7 +76,13 @@ const NAMES: &[(&str, &str, Decoder)] = &[
     ("float", "Float", Decoder::Float),
     ("double", "Double", Decoder::Double),
     ("uuid", "UUID", Decoder::Uuid),
-    ("avro", "KafkaAvro", Decoder::Avro(None)),
+    ("avro", "KafkaAvro", Decoder::Registered { format: Some(Format::Avro), connected: None }),
+    (
+        "protobuf",
+        "protobuf.KafkaProtobuf",
+        Decoder::Registered { format: Some(Format::Protobuf), connected: None },
+    ),
+    ("registry", "", Decoder::Registered { format: None, connected: None }),
 ];
 
 impl Decoder {
@@ -100,7 +114,9 @@ impl Decoder {
         bytes: &'a [u8],
     ) -> Result<Decoded<'a>, Undecoded> {
         match self {
-            Self::Avro(Some(avro)) => Ok(Decoded::Json(serde_json::to_string(&avro.decode(record)?)?)),
+            Self::Registered { format, connected: Some(registered) } => {
+                Ok(Decoded::Json(registered.decode(record, bytes, *format)?))
+            }
             _ => Ok(self.decode(bytes).map_err(|why| format!("{part}: {why}"))?),
         }
     }
@@ -122,8 +138,28 @@ impl Decoder {
             Self::Double => number(java_numbers::double(f64::from_be_bytes(sized(bytes, "a double")?))),
             Self::Uuid => Decoded::Text(uuid(bytes)?.into()),
             Self::Protobuf(message) => Decoded::Json(message.decode(protobuf_payload(bytes))?),
-            Self::Avro(_) => return Err("only a key or a value can be Avro".to_owned()),
+            Self::Registered { format: Some(format), .. } => {
+                return Err(format!("only a key or a value can be {format}"));
+            }
+            Self::Registered { format: None, .. } => {
+                return Err("only a key or a value can have a schema".to_owned());
+            }
         })
+    }
+
+    /// Returns the name of a decoder that needs a schema registry.
+    pub fn name_if_registered(&self) -> Option<&'static str> {
+        match self {
+            Self::Registered { format: Some(Format::Avro), .. } => Some("avro"),
+            Self::Registered { format: Some(_), .. } => Some("protobuf"),
+            Self::Registered { format: None, .. } => Some("registry"),
+            _ => None,
+        }
+    }
+
+    /// Whether the data may be Avro, so that a schema id in a header overrides one in a prefix.
+    pub fn may_be_avro(&self) -> bool {
+        matches!(self, Self::Registered { format: Some(Format::Avro) | None, .. })
     }
 }
 

@@ -9,6 +9,10 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 pub struct Protobuf(MessageDescriptor);
 
 impl Protobuf {
+    pub fn new(message: MessageDescriptor) -> Self {
+        Self(message)
+    }
+
     /// Loads `FILE#package.Message`. The file is a `FileDescriptorSet`, as written by `protoc --include_imports
     /// --descriptor_set_out`.
     pub fn of(schema: &str) -> Result<Self, String> {

@@ -41,7 +41,7 @@ pub fn write(layout: &Layout, record: &Record, out: &mut Vec<u8>) -> Result<(), 
 fn write_schema_id(layout: &Layout, record: &Record, is_key: bool, out: &mut Vec<u8>) {
     if layout.schema_ids {
         let decoder = if is_key { &layout.key_decoder } else { &layout.value_decoder };
-        let id = schema_id_of(record, is_key, matches!(decoder, Decoder::Avro(_)));
+        let id = schema_id_of(record, is_key, decoder.may_be_avro());
         out.extend_from_slice(layout.before_schema_id.as_bytes());
         out.extend_from_slice(id.as_ref().unwrap_or(&layout.null).as_bytes());
     }

@@ -10,11 +10,11 @@ mod offsets_json;
 use std::sync::Arc;
 
 use kafka_troupe::Record;
-use kafka_troupe::avro::{Avro, Registry};
 use kafka_troupe::proto::kafka::offsets_topic::{OFFSETS_TOPIC, OffsetsFormatter, OffsetsRecord, decode};
+use kafka_troupe::schema_registry::Registry;
 
 use super::args::Args;
-use super::decoder::{Decoder, Undecoded};
+use super::decoder::{Decoder, Registered, Undecoded};
 use super::settings::Settings;
 use crate::exit::Failure;
 use crate::input_file;
@@ -67,19 +67,20 @@ impl Formatter {
         Ok(())
     }
 
-    /// Gives the Avro decoders their registry, if there are any.
+    /// Gives the decoders their schema registry, if any needs one.
     pub fn connect(&mut self, settings: &Settings) -> Result<(), Failure> {
         let Layout { key_decoder, value_decoder, .. } = &mut self.layout;
-        if !matches!((&key_decoder, &value_decoder), (Decoder::Avro(_), _) | (_, Decoder::Avro(_))) {
+        let Some(name) = key_decoder.name_if_registered().or(value_decoder.name_if_registered()) else {
             return Ok(());
-        }
-        let registry = Registry::from_config(&settings.config_without_servers()?)
-            .map_err(|error| Failure::usage(format!("the decoder avro: {error}; set it with --property")))?;
-        // an unknown id then fails like any record, and --skip-message-on-error applies
-        let avro = || Avro::generic(&registry).unknown_schemas_are_undecodable();
-        for (decoder, avro) in [(key_decoder, avro().key()), (value_decoder, avro())] {
-            if let Decoder::Avro(unset) = decoder {
-                *unset = Some(Arc::new(avro));
+        };
+
+        let registry = Registry::from_config(&settings.config_without_servers()?).map_err(|error| {
+            Failure::usage(format!("the decoder {name}: {error}; set it with --property"))
+        })?;
+
+        for (decoder, is_key) in [(key_decoder, true), (value_decoder, false)] {
+            if let Decoder::Registered { connected, .. } = decoder {
+                *connected = Some(Arc::new(Registered::new(&registry, is_key)));
             }
         }
         Ok(())
