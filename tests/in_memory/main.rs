@@ -46,6 +46,7 @@ mod recreated_topics;
 mod replying;
 mod restarts;
 mod scale;
+mod schemas;
 mod seeking;
 mod sendable;
 mod settling;

@@ -19,10 +19,12 @@ use kafka_troupe::{
 use crate::*;
 
 /// The folders whose `pub async fn` the application can call.
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 8] = [
     "actors/src/actors/stream_queue/delivery/pull",
     "actors/src/services/admin",
     "actors/src/services/avro",
+    "actors/src/services/json_schema",
+    "actors/src/services/protobuf",
     "actors/src/system",
     "src/metrics",
     "src/web",
@@ -202,6 +204,12 @@ mod calls {
             registry.subject("orders-value").look_up("{}");
             registry.subject("orders-value").register("{}");
             registry.subject("orders-value").latest();
+            registry.subject("orders-value").json().look_up("{}");
+            registry.subject("orders-value").json().register("{}");
+            registry.subject("orders-value").json().latest();
+            registry.subject("orders-value").protobuf::<String>().look_up("{}");
+            registry.subject("orders-value").protobuf::<String>().register("{}");
+            registry.subject("orders-value").protobuf::<String>().latest();
         }
     }
 }

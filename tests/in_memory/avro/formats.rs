@@ -8,7 +8,7 @@ use kafka_troupe::{Json, Protobuf};
 use super::*;
 
 /// What a decoder makes of each record once it is ready: the `Debug` text of its output, or the reason of its error.
-pub(super) async fn decoded<D: Decoder<Output: Debug>>(
+pub async fn decoded<D: Decoder<Output: Debug>>(
     decoder: D,
     records: impl IntoIterator<Item = TestRecord>,
 ) -> Vec<String> {

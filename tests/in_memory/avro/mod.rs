@@ -1,11 +1,11 @@
 //! Avro records with the registry in memory.
 
-mod formats;
+pub mod formats;
 mod subjects;
 mod waiting;
 
 use kafka_troupe::Decoder;
-use kafka_troupe::avro::{Avro, AvroError, Registry};
+use kafka_troupe::avro::{Avro, AvroError};
 use kafka_troupe::testkit::{MemoryRegistry, TestRecord};
 use serde_json::json;
 
@@ -37,7 +37,17 @@ fn framed(schema_id: u32, order: u8) -> Vec<u8> {
 
 /// Appends one batch with an order for each pair of a schema id and an order id. All have one key, except order 60.
 fn produce_orders(cluster: &TestCluster, partition: i32, all: &[(u32, u8)]) {
-    let text = |(schema_id, order): &(u32, u8)| String::from_utf8(framed(*schema_id, *order)).unwrap();
+    produce_encoded(cluster, partition, all, framed);
+}
+
+/// Like [`produce_orders`], in the format of `encode`.
+fn produce_encoded(
+    cluster: &TestCluster,
+    partition: i32,
+    all: &[(u32, u8)],
+    encode: impl Fn(u32, u8) -> Vec<u8>,
+) {
+    let text = |(schema_id, order): &(u32, u8)| String::from_utf8(encode(*schema_id, *order)).unwrap();
     let values: Vec<_> = all.iter().map(text).collect();
     let keyed =
         values.iter().zip(all).map(|(value, (_, order))| ((*order != 60).then_some("k"), value.as_str()));

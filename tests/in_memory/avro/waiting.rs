@@ -1,7 +1,7 @@
-//! What a partition does while its schema is missing, for every way to consume.
+//! What a partition does while its schema is missing, for every way to consume and every format.
 
 use anyhow::Context as _;
-use kafka_troupe::{Flush, Gather};
+use kafka_troupe::{Flush, Gather, Json, Protobuf};
 
 use super::*;
 
@@ -17,6 +17,86 @@ const WAYS: [&str; 10] = [
     "as a value",
     "in the handler",
 ];
+
+#[derive(Clone, Copy, Debug)]
+enum Format {
+    Avro,
+    Protobuf,
+    Json,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ProtobufOrder {
+    #[prost(int64, tag = "1")]
+    id: i64,
+}
+
+impl prost::Name for ProtobufOrder {
+    const PACKAGE: &str = "shop";
+    const NAME: &str = "Order";
+}
+
+/// A decoder of any format.
+struct OrderDecoder(Box<dyn Decoder<Output = Order>>);
+
+impl Decoder for OrderDecoder {
+    type Output = Order;
+
+    fn decode(&self, record: &Record) -> Result<Order, Box<dyn std::error::Error + Send + Sync>> {
+        self.0.decode(record)
+    }
+
+    fn may_wait(&self) -> bool {
+        self.0.may_wait()
+    }
+}
+
+/// One way to consume one format.
+struct Scene {
+    cluster: TestCluster,
+    way: &'static str,
+    format: Format,
+    registry: MemoryRegistry,
+}
+
+impl Scene {
+    fn decoder(&self) -> OrderDecoder {
+        let client = self.registry.client();
+        OrderDecoder(match self.format {
+            Format::Avro => Box::new(Avro::<Order>::new(&client)),
+            Format::Protobuf => {
+                Box::new(Protobuf::one_of(&client).case(|order: ProtobufOrder| Order { id: order.id }))
+            }
+            Format::Json => Box::new(Json::<Order>::new().checked(&client, "Order")),
+        })
+    }
+
+    /// Adds the schema whose id is `version`.
+    fn register(&self, version: u32) {
+        let schema = match self.format {
+            Format::Avro => json!({ "schema": schema(version) }),
+            Format::Protobuf => {
+                json!({ "schemaType": "PROTOBUF", "schema": format!("package shop; message Order {{}} // {version}") })
+            }
+            Format::Json => {
+                json!({ "schemaType": "JSON", "schema": json!({ "title": "Order", "maximum": version }).to_string() })
+            }
+        };
+        self.registry.insert("orders-value", &schema);
+    }
+
+    fn produce(&self, partition: i32, all: &[(u32, u8)]) {
+        let encode = |schema_id: u32, order: u8| {
+            let prefix = [&[0][..], &schema_id.to_be_bytes()].concat();
+            match self.format {
+                Format::Avro => framed(schema_id, order),
+                Format::Protobuf => [prefix, vec![0, 8, order]].concat(),
+                Format::Json => [prefix, json!({ "id": order }).to_string().into()].concat(),
+            }
+        };
+        produce_encoded(&self.cluster, partition, all, encode);
+    }
+}
 
 struct PerPartition(Recorder<i64>);
 
@@ -42,54 +122,51 @@ impl Handler<Flush> for PerPartition {
 }
 
 /// Starts a member whose policy dead-letters a record at its first error. Its async handlers take 50 ms.
-async fn consume(
-    cluster: &TestCluster,
-    way: &str,
-    id: &str,
-    registry: &Registry,
-    seen: &Recorder<i64>,
-) -> ConsumerHandle {
+async fn consume(scene: &Scene, id: &str, seen: &Recorder<i64>) -> ConsumerHandle {
+    let Scene { cluster, way, .. } = scene;
     let letters = Then::DeadLetter("letters".into());
     let topic = topic().on_failure(retry(0).then(letters.clone()).undecodable(letters));
-    let (avro, sink) = (Avro::<Order>::new(registry), seen.clone());
+    let (decoder, sink) = (scene.decoder(), seen.clone());
     let handle = async move |ids: Vec<i64>| {
         sleep(millis(50)).await;
         ids.into_iter().for_each(|id| sink.push(id));
         anyhow::Ok(())
     };
-    let subscribed = match way {
+    let subscribed = match *way {
         "one by one" | "by key" => {
-            let in_flight = if way == "by key" { InFlight::by_key(8) } else { InFlight::one() };
+            let in_flight = if *way == "by key" { InFlight::by_key(8) } else { InFlight::one() };
             topic
-                .decoder(avro)
+                .decoder(decoder)
                 .in_flight(in_flight)
                 .handle_async(async move |it| handle(vec![it.decoded().id]).await)
         }
-        "batches" => topic.decoder(avro).handle_batches_async(10, async move |batch| {
+        "batches" => topic.decoder(decoder).handle_batches_async(10, async move |batch| {
             handle(batch.iter().map(|it| it.unwrap().decoded().id).collect()).await
         }),
-        "batches of results" => topic.decoder(avro.as_value()).handle_batches_async(10, async move |batch| {
-            handle(batch.iter().map(|it| it.unwrap().into_decoded().unwrap().id).collect()).await
-        }),
-        // this handler ignores errors, and the stream does not know that the decoder can wait
-        "batches through a closure" => {
-            topic.decoder(move |it: &Record| avro.decode(it)).handle_batches_async(10, async move |batch| {
-                handle(batch.iter().flatten().map(|it| it.decoded().id).collect()).await
+        "batches of results" => {
+            topic.decoder(decoder.as_value()).handle_batches_async(10, async move |batch| {
+                handle(batch.iter().map(|it| it.unwrap().into_decoded().unwrap().id).collect()).await
             })
         }
-        "gathered" => topic.decoder(avro).handle_gathered_async(Gather::records(10), async move |batch| {
+        // this handler ignores errors, and the stream does not know that the decoder can wait
+        "batches through a closure" => topic
+            .decoder(move |it: &Record| decoder.decode(it))
+            .handle_batches_async(10, async move |batch| {
+                handle(batch.iter().flatten().map(|it| it.decoded().id).collect()).await
+            }),
+        "gathered" => topic.decoder(decoder).handle_gathered_async(Gather::records(10), async move |batch| {
             handle(batch.iter().map(|it| it.decoded().id).collect()).await
         }),
         "partition actors" => {
             let seen = seen.clone();
-            topic.decoder(avro).handle_partitions(async move |_| anyhow::Ok(PerPartition(seen.clone())))
+            topic.decoder(decoder).handle_partitions(async move |_| anyhow::Ok(PerPartition(seen.clone())))
         }
-        "pulled" => topic.decoder(avro).pull(),
+        "pulled" => topic.decoder(decoder).pull(),
         "as a value" => topic
-            .decoder(avro.as_value())
+            .decoder(decoder.as_value())
             .handle_async(async move |it| handle(vec![it.into_decoded()?.id]).await),
         _ => topic.handle_async(async move |it| {
-            handle(vec![it.decode_with(&avro).context("no order")?.decoded().id]).await
+            handle(vec![it.decode_with(&decoder).context("no order")?.decoded().id]).await
         }),
     };
     let member = builder(cluster, id, &[LONG_POLL, ("auto.commit.interval.ms", "5000")])
@@ -104,24 +181,30 @@ async fn consume(
     member
 }
 
-/// Runs a test for every way, with two partitions on one stream. The client knows the first of two schemas.
-fn for_every_way(test: impl AsyncFn(&TestCluster, &str, &MemoryRegistry, &ConsumerHandle, &Recorder<i64>)) {
-    for way in WAYS {
+/// Runs a test for every way and format, with two partitions on one stream. The client knows the first of two schemas.
+fn for_every_way(test: impl AsyncFn(&Scene, &ConsumerHandle, &Recorder<i64>)) {
+    let formats = [Format::Avro, Format::Protobuf, Format::Json];
+    for (way, format) in WAYS.into_iter().flat_map(|way| formats.map(|format| (way, format))) {
         kafka_troupe::testkit::run(async {
-            println!("{way}");
-            let (cluster, registry) =
-                (TestCluster::new().topic("orders", 2).topic("letters", 1), registry_with(2));
+            println!("{way}, {format:?}");
+            let cluster = TestCluster::new().topic("orders", 2).topic("letters", 1);
+            let scene = Scene { cluster, way, format, registry: MemoryRegistry::new() };
+            scene.register(1);
+            scene.register(2);
+
             let (seen, sink) = Recorder::pair();
-            let member = consume(&cluster, way, "a", &registry.client(), &sink).await;
-            produce_orders(&cluster, 0, &[(1, 0)]);
+            let member = consume(&scene, "a", &sink).await;
+            scene.produce(0, &[(1, 0)]);
             assert_eq!(seen.take(1).await, [0]);
-            test(&cluster, way, &registry, &member, &seen).await;
+
+            test(&scene, &member, &seen).await;
+
             let status = member.status().await.unwrap();
             assert!(
                 status.retried.is_empty() && status.handlers.iter().all(|it| it.errors == 0),
                 "{status:?}"
             );
-            assert!(cluster.records("letters").is_empty() && status.streams[0].handler_restarts == 0);
+            assert!(scene.cluster.records("letters").is_empty() && status.streams[0].handler_restarts == 0);
             member.shutdown().await;
         });
     }
@@ -129,16 +212,17 @@ fn for_every_way(test: impl AsyncFn(&TestCluster, &str, &MemoryRegistry, &Consum
 
 #[test]
 fn an_outage_holds_back_only_the_partition_that_needs_a_schema() {
-    for_every_way(async |cluster, _, registry, member, seen| {
+    for_every_way(async |scene, member, seen| {
+        let Scene { cluster, registry, .. } = scene;
         registry.fail_with(Some(503));
-        produce_orders(cluster, 0, &[(1, 1), (2, 2), (1, 3)]);
-        produce_orders(cluster, 0, &[(2, 60); 100]);
+        scene.produce(0, &[(1, 1), (2, 2), (1, 3)]);
+        scene.produce(0, &[(2, 60); 100]);
         assert_eq!(seen.take(1).await, [1]);
         sleep(secs(10)).await;
         assert_eq!(member.health().await, Health::Healthy);
         registry.fail_with(Some(401));
         sleep(secs(50)).await;
-        produce_orders(cluster, 1, &[(1, 11), (1, 12)]);
+        scene.produce(1, &[(1, 11), (1, 12)]);
         assert_eq!(seen.settled().await, [11, 12]);
         let Health::Failing { why } = member.health().await else { panic!("the member is not failing") };
         assert_kinds(member, &[FaultKind::DecoderWaiting]).await;
@@ -159,12 +243,13 @@ fn an_outage_holds_back_only_the_partition_that_needs_a_schema() {
 
 #[test]
 fn a_waiting_partition_is_handed_over_at_once_and_without_a_gap() {
-    for_every_way(async |cluster, way, registry, member, seen| {
+    for_every_way(async |scene, member, seen| {
+        let Scene { cluster, registry, .. } = scene;
         registry.fail_with(Some(503));
-        produce_orders(cluster, 1, &[(1, 1), (2, 2), (1, 3)]);
+        scene.produce(1, &[(1, 1), (2, 2), (1, 3)]);
         assert_eq!(seen.take(1).await, [1]);
         sleep(secs(1)).await;
-        let (began, successor) = (Instant::now(), consume(cluster, way, "b", &registry.client(), seen).await);
+        let (began, successor) = (Instant::now(), consume(scene, "b", seen).await);
         until("the hand-over", || owner(cluster, 1).is_some_and(|it| it.contains("_b"))).await;
         assert!(began.elapsed() < secs(1) && committed(cluster, 1) == Some(1), "{:?}", began.elapsed());
         sleep(secs(20)).await;
@@ -177,10 +262,11 @@ fn a_waiting_partition_is_handed_over_at_once_and_without_a_gap() {
 
 #[test]
 fn an_unknown_id_stops_its_partition_until_it_is_resumed() {
-    for_every_way(async |cluster, _, registry, member, seen| {
-        produce_orders(cluster, 0, &[(1, 1), (3, 2), (1, 3)]);
+    for_every_way(async |scene, member, seen| {
+        let registry = &scene.registry;
+        scene.produce(0, &[(1, 1), (3, 2), (1, 3)]);
         sleep(secs(60)).await;
-        produce_orders(cluster, 1, &[(1, 11)]);
+        scene.produce(1, &[(1, 11)]);
         assert_eq!(seen.settled().await, [1, 11]);
         let halted = halted(member).await;
         assert_eq!((halted.partition, halted.offset), (0, 2));
@@ -188,7 +274,7 @@ fn an_unknown_id_stops_its_partition_until_it_is_resumed() {
         assert!((7..=8).contains(&registry.requests().len()));
         assert_mentions(&halted.why, &["schema id 3 is unknown to the registry at memory://registry"]);
 
-        registry.insert("orders-value", &json!({ "schema": schema(3) }));
+        scene.register(3);
         member.resume([orders(0)]).await.unwrap();
         assert_eq!(seen.take(2).await, [2, 3]);
     });
