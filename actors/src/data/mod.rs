@@ -8,3 +8,4 @@ pub(crate) mod observed;
 pub(crate) mod record;
 pub mod registry;
 pub(crate) mod share_status;
+pub(crate) mod traces;

@@ -319,6 +319,10 @@ declare! {
             "troupe.output.record.max.bytes", "bytes", default "1048576", check checks::at_least::<1>;
             "The size of one produced record's key, value and headers, before compression."
         }
+        opentelemetry_conventions: bool {
+            "troupe.opentelemetry.conventions", "true or false", default "false";
+            "Traces by OpenTelemetry's conventions for messaging: their span names, links for batches, spans for produced and pulled records, and the application's propagator, with baggage. Needs the feature `opentelemetry`."
+        }
     }
     not_acted_on {
         "socket.receive.buffer.bytes": i32, "bytes", default "65536"; "the operating system sizes the receive buffer"

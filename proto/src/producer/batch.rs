@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::outgoing::Target;
+use super::outgoing::{Outgoing, Target};
 use super::{Interest, Ticket, letter_fields};
 use crate::kafka::compression::{Compression, compress};
 use crate::kafka::produce::{WITH_ZSTD, magic_of};
@@ -48,6 +48,21 @@ impl<'a> Queued<'a> {
         abridged.encode_body(&mut body);
 
         (body.len() < self.body.len()).then_some(body)
+    }
+
+    /// The body without the headers of these names.
+    fn body_omitting(self, names: &[String]) -> Vec<u8> {
+        let rest = &mut { self.body };
+        let key = take_field(rest);
+        let value = take_field(rest);
+        let header_count = take_length(rest).unwrap_or(0);
+        let headers = (0..header_count).map_while(|_| take_header(rest));
+
+        let is_kept =
+            |header: &Header<'_>| !names.iter().any(|name| header.key.eq_ignore_ascii_case(name.as_bytes()));
+        let mut body = Vec::new();
+        Outgoing::to("").key(key).value(value).all_headers(headers.filter(is_kept)).encode_body(&mut body);
+        body
     }
 
     /// The record for magic 0 and 1, or `None` if it would lose headers there.
@@ -260,6 +275,16 @@ impl Batch {
     /// Whether a record would lose headers in a format before magic 2.
     pub fn has_headers(&self) -> bool {
         self.records().any(|record| record.without_headers().is_none())
+    }
+
+    /// A copy whose records lack the headers of these names, for a format that has no headers.
+    #[doc(hidden)]
+    pub fn omitting_headers(&self, names: &[String]) -> Self {
+        let mut copy = Self { items: Vec::new(), payload: Vec::new(), removed_bytes: 0, ..*self };
+        for record in self.records() {
+            copy.push(Queued { body: &record.body_omitting(names), ..record });
+        }
+        copy
     }
 
     /// Encodes the batch for a Produce request of `version`. Returns `None` if that version's format cannot hold it.

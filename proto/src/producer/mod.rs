@@ -33,6 +33,8 @@ use std::sync::Arc;
 use batch::Queued;
 pub use batch::{Batch, RecordSet, TRACE_HEADERS};
 use outgoing::Encoded;
+#[doc(hidden)]
+pub use outgoing::encoded_records;
 pub use outgoing::{IntoField, Outgoing, TOPIC_NAME_RULE, is_topic_name};
 use partition::Partition;
 pub use problem::OutputProblem;

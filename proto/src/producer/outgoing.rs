@@ -26,6 +26,8 @@ const HEAD: usize = 18;
 const NO_TIMESTAMP: i64 = -1;
 /// The length of a null key or value.
 const NULL_LENGTH: i64 = -1;
+/// What a header adds to a record's size, beside its name and its value.
+const HEADER_OVERHEAD: usize = 2;
 
 // The encoded kinds of `Target`.
 const BY_KEY: u8 = 0;
@@ -206,11 +208,24 @@ impl<'a> Outgoing<'a> {
         self.headers.iter().any(|(present, _)| present.eq_ignore_ascii_case(name.as_bytes()))
     }
 
+    pub fn header_list(&self) -> impl Iterator<Item = Header<'_>> {
+        self.headers.iter().map(|(name, value)| Header { key: name, value: value.as_deref() })
+    }
+
+    pub fn is_tombstone(&self) -> bool {
+        self.value.is_none()
+    }
+
+    /// Whether the record's size would still pass [`check`](Self::check) with this further header.
+    pub fn has_room_for_header(&self, name: &str, value: &str, limit: usize) -> bool {
+        self.bytes() + HEADER_OVERHEAD + name.len() + value.len() <= limit
+    }
+
     /// The bytes of the key, the value and the headers.
     #[inline]
     fn bytes(&self) -> usize {
         let length = |field: &Field<'_>| field.as_deref().map_or(0, <[u8]>::len);
-        let headers = self.headers.iter().map(|(name, value)| 2 + name.len() + length(value));
+        let headers = self.headers.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + length(value));
         length(&self.key) + length(&self.value) + headers.sum::<usize>()
     }
 
@@ -308,6 +323,15 @@ pub fn is_topic_name(name: &str) -> bool {
 fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
     varint::push(out, field.map_or(NULL_LENGTH, |bytes| bytes.len() as i64));
     out.extend_from_slice(field.unwrap_or_default());
+}
+
+/// Splits what several calls of [`Outgoing::encode`] have appended into the bytes of each record.
+pub fn encoded_records(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let from_record = bytes;
+        Encoded::take(&mut bytes)?;
+        Some(&from_record[..from_record.len() - bytes.len()])
+    })
 }
 
 /// A record as [`Outgoing::encode`] wrote it.

@@ -29,6 +29,7 @@
 
 mod attempts;
 mod cuts;
+mod dropped;
 mod given_up;
 #[cfg(test)]
 mod model;
@@ -44,6 +45,7 @@ use std::ops::Range;
 pub use attempts::Attempt;
 use attempts::EndedAttempts;
 use cuts::{CommitBarrier, Cuts};
+use dropped::Dropped;
 pub use given_up::{GivenUp, Omission};
 use postponed::{Action, Postponed};
 pub use released::Released;
@@ -116,6 +118,7 @@ pub struct Progress {
     inputs_with_totals: BTreeSet<i64>,
     staging: Staging,
     released: Released,
+    dropped: Dropped,
     /// `None` without transactions.
     cuts: Option<Cuts>,
 }
@@ -171,7 +174,7 @@ impl Progress {
 
     /// Drops all that a partition's actor has not finished. Its successor starts at the new acknowledged position.
     pub fn actor_ended(&mut self) {
-        self.postponed.take_unbound();
+        self.dropped.add(self.postponed.take_unbound());
 
         let first_unfinished = self.finished().max(self.replayed());
         self.restart(first_unfinished);
@@ -490,7 +493,7 @@ impl Progress {
         }
 
         if input >= self.replayed() {
-            self.staging.stage_letter(input, letter);
+            self.dropped.add(self.staging.stage_letter(input, letter));
             self.succeed(input..input + 1);
         }
         self.give_up(input, Omission { next: input + 1, epoch, has_staged_letter: true });
@@ -507,11 +510,11 @@ impl Progress {
 
     /// Undoes what the attempts at these inputs have done, and refuses whatever they do later.
     fn drop_attempts(&mut self, inputs: Range<i64>) {
-        self.postponed.take_actions();
+        self.dropped.add(self.postponed.take_actions().into_iter().filter_map(Action::into_record));
         self.deferring = None;
 
         // A record that is given up is not delivered again, so nothing would stage its dead letter a second time.
-        self.staging.discard(inputs.clone(), |input| self.given_up.contains(input));
+        self.dropped.add(self.staging.discard(inputs.clone(), |input| self.given_up.contains(input)));
 
         self.ended.insert(inputs);
     }
@@ -773,7 +776,7 @@ impl Progress {
     fn bind_unbound(&mut self, input: i64, is_replayed: bool) {
         let records = self.postponed.take_unbound();
         if is_replayed {
-            return;
+            return self.dropped.add(records);
         }
 
         for record in records {

@@ -14,6 +14,16 @@ pub(super) enum Action {
     Receipt(i64),
 }
 
+impl Action {
+    /// The encoded record, if this action has emitted one.
+    pub(super) fn into_record(self) -> Option<Vec<u8>> {
+        match self {
+            Self::Emit { record, .. } => Some(record),
+            Self::Receipt(_) => None,
+        }
+    }
+}
+
 /// The actions of the running call, and the output that has no input yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Postponed {

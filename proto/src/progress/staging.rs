@@ -88,14 +88,15 @@ impl Staging {
         self.released_bytes = 0;
     }
 
-    /// Stages the dead letter or retry of `input`, in place of an earlier one.
-    pub(super) fn stage_letter(&mut self, input: i64, letter: &[u8]) {
+    /// Stages the dead letter or retry of `input`, in place of an earlier one, which it returns.
+    pub(super) fn stage_letter(&mut self, input: i64, letter: &[u8]) -> Option<Vec<u8>> {
         self.overtaken_bytes += letter.len();
 
         let letter = Overtaken { role: Role::Letter, bytes: letter.into() };
-        if let Some(replaced) = self.overtaken.insert(Key::first_of(input), letter) {
-            self.overtaken_bytes -= replaced.bytes.len();
-        }
+        let replaced = self.overtaken.insert(Key::first_of(input), letter)?;
+
+        self.overtaken_bytes -= replaced.bytes.len();
+        Some(replaced.bytes.into())
     }
 
     /// Releases the records of these inputs, and passes each to `on_released`.
@@ -121,9 +122,10 @@ impl Staging {
         self.released_bytes = self.buffer.len();
     }
 
-    /// Drops the staged records of these inputs, except those of an input that `is_kept`.
-    pub(super) fn discard(&mut self, inputs: Range<i64>, is_kept: impl Fn(i64) -> bool) {
-        self.remove(inputs, &is_kept);
+    /// Removes and returns the staged records of these inputs, except those of an input that `is_kept`.
+    pub(super) fn discard(&mut self, inputs: Range<i64>, is_kept: impl Fn(i64) -> bool) -> Vec<Vec<u8>> {
+        let removed = self.remove(inputs, &is_kept);
+        removed.into_iter().map(|(_, record)| record.bytes.into()).collect()
     }
 
     /// Moves the tail to the map, so that the staged records are released in the order of their inputs.

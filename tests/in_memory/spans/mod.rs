@@ -1,6 +1,13 @@
 //! What a subscriber of `tracing` sees of a rebalance, a fetch, a commit and a handler.
 
 mod captured;
+mod consuming;
+mod exported;
+mod manual;
+mod producing;
+mod propagators;
+#[expect(dead_code, reason = "its function `run` needs real servers, and is only compiled")]
+mod set_up;
 
 use std::collections::BTreeSet;
 

@@ -14,6 +14,7 @@ use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::data::record::{ErrorKind, HandlerError, Record};
 use crate::data::registry::{GiveUpCounts, GiveUpLimit, OwnedPartition};
+use crate::data::traces::Conventions;
 
 /// The delivery settings of a subscription.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +36,8 @@ pub(crate) struct Handling {
     pub(crate) refusal: Option<&'static str>,
     /// The group for spans, set when the stream starts.
     pub(crate) group: Arc<str>,
+    /// Whether spans follow OpenTelemetry's conventions, set when the stream starts.
+    pub(crate) conventions: Conventions,
     /// The group's earlier names, set when the stream starts.
     pub(crate) former_groups: GroupIds,
     pub(crate) log: FailureLog,

@@ -167,6 +167,17 @@ impl<T: 'static> RecordBatch<T> {
         SegmentReader::new(self.contents.segments.iter().cloned(), &self.contents.findings)
     }
 
+    /// Iterates over the undecoded records without affecting the batch: an unreadable record ends only this iteration. An
+    /// undecodable one does not, so this may yield records that turn out to belong to the next batch.
+    pub(crate) fn peek(&self) -> impl Iterator<Item = Record> + use<'_, T> {
+        SegmentReader::new(self.contents.segments.iter().cloned(), &Arc::default())
+    }
+
+    /// What this batch shares with its iterators, and with no other batch.
+    pub(crate) fn shared(&self) -> Arc<BatchFindings> {
+        Arc::clone(&self.contents.findings)
+    }
+
     /// The offset at which the batch starts. The first record's offset is higher if the log has a gap there.
     pub fn first_offset(&self) -> i64 {
         self.contents.first

@@ -23,6 +23,7 @@ use kafka_troupe_proto::{Origin, TopicPartition, letters};
 
 use crate::data::record::decoder::{DecodeError, Decoder, Protobuf};
 use crate::data::registry::OwnedPartition;
+use crate::data::traces::Consumed;
 pub use gathered::Gathered;
 pub(crate) use handler_result::Detached;
 pub use handler_result::{HandlerError, HandlerResult};
@@ -174,6 +175,16 @@ impl<T> Record<T> {
     #[inline]
     pub(crate) fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
         self.batch.from.source()
+    }
+
+    /// What this record shares with its clones, and with the other records of its batch.
+    pub(crate) fn shared(&self) -> Arc<SharedBatch> {
+        Arc::clone(&self.batch)
+    }
+
+    pub(crate) fn for_tracing(&self) -> Consumed<'_> {
+        let headers = self.headers().collect();
+        Consumed { topic: self.topic(), partition: self.partition(), offset: self.offset(), headers }
     }
 
     /// The topic's name.

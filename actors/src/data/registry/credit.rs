@@ -1,7 +1,7 @@
 //! Backpressure: a slow handler limits the fetches for its own stream only.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::*};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use actix::{Message, Recipient};
 use kafka_troupe_proto::FailurePolicy;
@@ -43,6 +43,8 @@ pub struct Credit {
     open_records: AtomicUsize,
     /// Set if the stream is pulled with explicit acknowledgements.
     pub(crate) puller: OnceLock<Puller>,
+    /// The member's group, for the spans of pulled records.
+    pub(crate) group: Option<Arc<str>>,
     /// The stream calls a handler. Otherwise the application pulls its records.
     pub(crate) has_handler: bool,
     /// Each of the stream's partitions has its own actor.
@@ -81,6 +83,7 @@ impl Credit {
             output_bytes: AtomicUsize::new(0),
             open_records: AtomicUsize::new(0),
             puller: OnceLock::new(),
+            group: None,
             has_handler: false,
             has_partition_actors: false,
             failure_policy: FailurePolicy::default(),

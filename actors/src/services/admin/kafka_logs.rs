@@ -17,6 +17,7 @@ use crate::base::supervise::Slot;
 use crate::base::tasks;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection, LeaderConnection, Leaders, Listed};
+use crate::data::traces::Conventions;
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 
 /// For each partition, an offset, `None` if the log has no offset for the timestamp, or an error message.
@@ -101,7 +102,7 @@ impl KafkaAdmin {
             ActorMeter::default(),
             None,
         );
-        let output = Output::new(collector, buffer, usize::MAX, false);
+        let output = Output::new(collector, buffer, usize::MAX, false, Conventions::default());
         output.set_running(true);
         output
     }

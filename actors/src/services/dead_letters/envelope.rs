@@ -15,6 +15,7 @@ use crate::base::clock;
 use crate::base::supervise::Slot;
 use crate::data::record::{Record, TimestampType};
 use crate::data::registry::{LetterNote, ListenerAnswer, OwnedPartition};
+use crate::data::traces::Conventions;
 use crate::services::writer::{Collector, Output};
 
 /// The length in bytes at which a reason is truncated, because an error message may quote the whole record.
@@ -41,6 +42,7 @@ pub struct DeadLetters {
     wait: LetterWait,
     group: Arc<str>,
     consumer_id: Arc<str>,
+    conventions: Conventions,
 }
 
 impl DeadLetters {
@@ -54,6 +56,7 @@ impl DeadLetters {
             writer,
             is_standalone: true,
             wait: LetterWait::Always,
+            conventions: Conventions::default(),
             group: group.into(),
             consumer_id: consumer_id.into(),
         }
@@ -66,6 +69,7 @@ impl DeadLetters {
             writer: output.buffer().writer().clone(),
             is_standalone: false,
             wait,
+            conventions: output.conventions(),
             group: group.into(),
             consumer_id: consumer_id.into(),
         }
@@ -107,7 +111,9 @@ impl DeadLetters {
             given_up_ms: clock::millis(clock::now()),
             ..original
         };
-        EncodedLetter::new(route, &letter)
+
+        let traced_input = self.conventions.is_on().then(|| record.for_tracing());
+        EncodedLetter::new(route, &letter, traced_input.as_ref())
     }
 
     /// Writes a letter that is no output of a claim, and waits until it is stored.
@@ -139,7 +145,13 @@ impl DeadLetters {
             outbox.bind_letters(self.collector.id(), || self.collector.bind(claim));
             // A flush closes windows early, which only the application may choose.
             outbox.letter_waits.may_force_flush = self.wait == LetterWait::Always;
-            outbox.stage_letter(input, epoch, &letter.bytes, note, is_awaited)
+            let is_staged = outbox.stage_letter(input, epoch, &letter.bytes, note, is_awaited);
+
+            // A replay drops the letter.
+            if letter.span.is_open() && is_staged && input >= outbox.progress.replayed() {
+                outbox.begin_spans().staged(&letter.span);
+            }
+            is_staged
         })
     }
 }

@@ -127,7 +127,7 @@ impl Handler<Write> for DeadLetterWriter {
     fn handle(&mut self, Write { topic, letter }: Write, ctx: &mut Self::Context) -> Self::Result {
         let route = Route { topic, ..Route::default() };
 
-        match EncodedLetter::new(&route, &letter) {
+        match EncodedLetter::new(&route, &letter, None) {
             Ok(encoded) => self.handle(encoded, ctx),
             Err(error) => Box::pin(async { Err(error) }),
         }

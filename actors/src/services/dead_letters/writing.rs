@@ -11,6 +11,7 @@ use prost::Message as _;
 
 use super::{DeadLetterError, DeadLetterProblem, Written};
 use crate::base::sync::lock;
+use crate::data::traces::{self, Consumed, SendSpan};
 use crate::services::writer::{Buffer, Delivery, Source, Writer, WriterState};
 
 /// The number of attempts before the sender gets an error; enough to outlast a leader change.
@@ -52,10 +53,16 @@ impl LetterAddress {
 pub(crate) struct EncodedLetter {
     pub(crate) address: LetterAddress,
     pub(super) bytes: Vec<u8>,
+    pub(super) span: SendSpan,
 }
 
 impl EncodedLetter {
-    pub(super) fn new(route: &Route, letter: &DeadLetter) -> Result<Self, DeadLetterError> {
+    /// The letter gets a span in the trace of `traced_input`, if that is set.
+    pub(super) fn new(
+        route: &Route,
+        letter: &DeadLetter,
+        traced_input: Option<&Consumed<'_>>,
+    ) -> Result<Self, DeadLetterError> {
         let Route { topic, format, delay, first_retry, .. } = route;
 
         let mut record = match format {
@@ -76,8 +83,9 @@ impl EncodedLetter {
         record.check(LARGEST_RECORD).map_err(|problem| address.error(problem))?;
 
         let mut bytes = Vec::new();
-        record.encode(&mut bytes);
-        Ok(Self { address, bytes })
+        let span = traced_input.map(|input| traces::begin_letter(&record, input)).unwrap_or_default();
+        span.encode(&record, &mut bytes);
+        Ok(Self { address, bytes, span })
     }
 }
 
@@ -86,10 +94,10 @@ impl Handler<EncodedLetter> for Writer {
 
     fn handle(
         &mut self,
-        EncodedLetter { address, bytes }: EncodedLetter,
+        EncodedLetter { address, bytes, span }: EncodedLetter,
         ctx: &mut Self::Context,
     ) -> Self::Result {
-        let queued = QueuedLetter::enqueue(self.setup.buffer.as_ref(), &bytes);
+        let queued = QueuedLetter::enqueue(self.setup.buffer.as_ref(), &bytes, &span);
         let earlier_failures = lock(&self.setup.state).status.failures;
         self.collect(ctx);
 
@@ -105,9 +113,9 @@ struct QueuedLetter {
 }
 
 impl QueuedLetter {
-    fn enqueue(buffer: Option<&Arc<Buffer>>, bytes: &[u8]) -> Result<Self, OutputProblem> {
+    fn enqueue(buffer: Option<&Arc<Buffer>>, bytes: &[u8], span: &SendSpan) -> Result<Self, OutputProblem> {
         let buffer = buffer.ok_or(OutputProblem::NotRunning)?;
-        let delivery = buffer.enqueue(bytes)?.cancelling();
+        let delivery = buffer.enqueue(bytes, span)?.cancelling();
         Ok(Self { delivery, buffer: Arc::clone(buffer) })
     }
 }

@@ -153,7 +153,12 @@ impl Collector {
 
         // An outbox remembers only its first failure, so any further rejection has to be reported again.
         writer.producer.retry_rejected();
-        claim.positions.report(|outbox| outbox.stored([ticket.number].into_iter()));
+        claim.positions.report(|outbox| {
+            if let Some(spans) = outbox.spans() {
+                spans.given_up(ticket.number);
+            }
+            outbox.stored([ticket.number].into_iter())
+        });
     }
 
     /// Whether all these failed records are totals that will be dropped.
@@ -202,11 +207,20 @@ impl Source for Collector {
         }
     }
 
-    fn stored(&self, writer: &mut WriterState, batch: &Batch, _: &TopicPartition, _: Option<i64>) {
+    fn stored(
+        &self,
+        writer: &mut WriterState,
+        batch: &Batch,
+        partition: &TopicPartition,
+        base_offset: Option<i64>,
+    ) {
         let mut tickets = batch.tickets().peekable();
 
         // The consecutive records of one sender are reported together, so that its outbox is locked once for them.
         while let Some(&Ticket { sender, .. }) = tickets.peek() {
+            let index = batch.tickets().len() - tickets.len();
+            let first_offset = base_offset.map(|base| base.saturating_add(index as i64));
+
             let of_sender = std::iter::from_fn(|| tickets.next_if(|ticket| ticket.sender == sender));
             let numbers = of_sender.map(|ticket| ticket.number);
             let Some(claim) = self.claim_of(sender) else {
@@ -214,7 +228,15 @@ impl Source for Collector {
                 continue;
             };
 
-            let letters = claim.positions.report(|outbox| outbox.stored(numbers));
+            let letters = claim.positions.report(|outbox| {
+                if outbox.spans().is_none() {
+                    return outbox.stored(numbers);
+                }
+
+                let numbers = Vec::from_iter(numbers);
+                outbox.locate_spans(&numbers, partition.partition, first_offset);
+                outbox.stored(numbers.into_iter())
+            });
             for letter in letters {
                 writer.letter_stored(letter.is_retry());
                 letter.count(&claim);

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use kafka_troupe_proto::OutputProblem;
 
 use crate::data::record::MarkedError;
+use crate::data::traces::SendSpan;
 
 /// An [`Output`](crate::Output) or a [`Producer`](crate::Producer) did not accept or store a record.
 ///
@@ -30,6 +31,13 @@ impl OutputError {
     pub(crate) fn new(topic: &str, problem: OutputProblem) -> Self {
         let mark = if problem.is_of_record() { MarkedError::permanent } else { MarkedError::transient };
         Self { topic: topic.to_owned(), mark: mark(problem.clone()), problem, accepted: None }
+    }
+
+    /// Like [`new`](Self::new), and notes the problem in the record's span.
+    #[cold]
+    pub(crate) fn in_span(topic: &str, problem: OutputProblem, span: &SendSpan) -> Self {
+        span.failed(&problem);
+        Self::new(topic, problem)
     }
 
     /// Whether a broker may have stored the record, or may still store it, so that sending it again can duplicate it. If

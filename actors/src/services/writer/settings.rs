@@ -7,6 +7,8 @@ use kafka_troupe_proto::kafka::compression::compress;
 use kafka_troupe_proto::producer::BATCH_BYTES;
 use kafka_troupe_proto::{Compression, CompressionError, Partitioner};
 
+use crate::data::traces::Conventions;
+
 /// How a writer partitions, batches, compresses and retries its records.
 #[derive(Clone, Copy)]
 pub(crate) struct Settings {
@@ -14,11 +16,18 @@ pub(crate) struct Settings {
     pub(crate) codec: Compression,
     pub(crate) backoff: Duration,
     pub(crate) batch_bytes: usize,
+    pub(crate) conventions: Conventions,
 }
 
 impl Settings {
     pub(crate) fn new(codec: Compression, backoff: Duration) -> Self {
-        Self { partitioner: Partitioner::default(), codec, backoff, batch_bytes: BATCH_BYTES }
+        Self {
+            partitioner: Partitioner::default(),
+            codec,
+            backoff,
+            batch_bytes: BATCH_BYTES,
+            conventions: Conventions::default(),
+        }
     }
 
     /// Reads the settings. Fails if `compression.type` or `partitioner` is invalid: a configuration may hold those for
@@ -29,6 +38,7 @@ impl Settings {
             partitioner: partitioner(config)?,
             backoff: config.refresh_leader_backoff,
             batch_bytes: config.output_batch_max_bytes as usize,
+            conventions: Conventions::of(config),
         })
     }
 
@@ -40,6 +50,7 @@ impl Settings {
             codec: codec(config).unwrap_or(Compression::None),
             backoff: config.refresh_leader_backoff,
             batch_bytes: config.output_batch_max_bytes as usize,
+            conventions: Conventions::of(config),
         }
     }
 }

@@ -1,13 +1,41 @@
-//! Passes W3C Trace Context on to a produced record.
+//! Passes the trace context on to a produced record.
 
 use kafka_troupe_proto::Outgoing;
 use kafka_troupe_proto::producer::TRACE_HEADERS;
 
-use crate::data::record::Header;
+use crate::data::record::{Header, Record};
+use crate::data::traces::{self, Conventions, SendSpan};
+
+/// Adds the trace headers to a record without an input, whose size limit is `max_bytes`. Returns its span.
+#[inline]
+pub(crate) fn begin(record: &mut Outgoing<'_>, conventions: Conventions, max_bytes: usize) -> SendSpan {
+    if conventions.is_on() {
+        return traces::begin_send(record, None, max_bytes);
+    }
+
+    add_w3c_headers(record, std::iter::empty());
+    SendSpan::default()
+}
+
+/// Like [`begin`], for the output of `input`.
+#[inline]
+pub(super) fn begin_output<'a, T>(
+    record: &mut Outgoing<'a>,
+    input: &'a Record<T>,
+    conventions: Conventions,
+    max_bytes: usize,
+) -> SendSpan {
+    if conventions.is_on() {
+        return traces::begin_send(record, Some(&input.for_tracing()), max_bytes);
+    }
+
+    add_w3c_headers(record, input.headers());
+    SendSpan::default()
+}
 
 /// Adds the context of the current span, or else that in the `input`'s headers, unless the record has its own.
 #[inline]
-pub(crate) fn add<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
+fn add_w3c_headers<'a>(record: &mut Outgoing<'a>, input: impl Iterator<Item = Header<'a>>) {
     let [traceparent, _] = TRACE_HEADERS;
     if record.has_header(traceparent) {
         return;

@@ -10,6 +10,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::timeout;
 
 use crate::base::tasks::with_runtime;
+use crate::data::traces::SendSpan;
 use crate::services::writer::{Buffer, Delivery};
 
 /// The queue of callers in front of a producer's buffer.
@@ -44,11 +45,12 @@ impl Admission {
     pub(super) async fn enqueue(
         &self,
         record: &Outgoing<'_>,
+        span: &SendSpan,
         is_awaited: bool,
     ) -> Result<Delivery, OutputProblem> {
-        match self.try_enqueue(record, is_awaited) {
+        match self.try_enqueue(record, span, is_awaited) {
             Some(result) => result,
-            None => Box::pin(with_runtime(self.wait(record))).await,
+            None => Box::pin(with_runtime(self.wait(record, span))).await,
         }
     }
 
@@ -57,15 +59,16 @@ impl Admission {
     pub(super) fn try_enqueue(
         &self,
         record: &Outgoing<'_>,
+        span: &SendSpan,
         is_awaited: bool,
     ) -> Option<Result<Delivery, OutputProblem>> {
         if self.waiters.load(SeqCst) > 0 {
             return None;
         }
-        self.buffer.try_enqueue(record, is_awaited)
+        self.buffer.try_enqueue(record, span, is_awaited)
     }
 
-    async fn wait(&self, record: &Outgoing<'_>) -> Result<Delivery, OutputProblem> {
+    async fn wait(&self, record: &Outgoing<'_>, span: &SendSpan) -> Result<Delivery, OutputProblem> {
         self.waiters.fetch_add(1, SeqCst);
         let _waiter = Waiter(&self.waiters);
 
@@ -74,7 +77,7 @@ impl Admission {
             // later caller could take its place.
             let _front = unconstrained(self.front_of_queue.lock()).await;
             let is_awaited = false;
-            self.buffer.until(|| self.buffer.try_enqueue(record, is_awaited)).await
+            self.buffer.until(|| self.buffer.try_enqueue(record, span, is_awaited)).await
         };
 
         timeout(self.limit, admitted).await.unwrap_or(Err(OutputProblem::buffer_full(self.limit)))

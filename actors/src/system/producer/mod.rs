@@ -21,6 +21,7 @@ use crate::base::sync::lock;
 use crate::clients::broker_connection::{ConnectOptions, Transport};
 use crate::clients::brokers::ClusterClient;
 use crate::clients::zookeeper::ZooKeeperAsync;
+use crate::data::traces::SendSpan;
 use crate::services::admin::cluster_of;
 use crate::services::writer::{
     Buffer, Delivery, Limits, OutputError, OutputStatus, Settings, Undelivered, WriterSetup, Written,
@@ -264,31 +265,32 @@ impl Producer {
     /// fails like `enqueue`. The record is then not stored.
     #[inline]
     pub fn try_enqueue(&self, mut record: Outgoing<'_>) -> Result<Delivery, OutputError> {
-        self.prepare_record(&mut record)?;
+        let span = self.prepare_record(&mut record)?;
 
         let is_awaited = false;
-        let admitted = match self.running.admission.try_enqueue(&record, is_awaited) {
+        let admitted = match self.running.admission.try_enqueue(&record, &span, is_awaited) {
             Some(admitted) => admitted,
             None => Err(OutputProblem::buffer_full(Duration::ZERO)),
         };
-        admitted.map_err(|problem| OutputError::new(record.topic(), problem))
+        admitted.map_err(|problem| OutputError::in_span(record.topic(), problem, &span))
     }
 
     #[inline]
     async fn admit(&self, record: &mut Outgoing<'_>, is_awaited: bool) -> Result<Delivery, OutputError> {
-        self.prepare_record(record)?;
+        let span = self.prepare_record(record)?;
 
-        let admitted = self.running.admission.enqueue(record, is_awaited).await;
-        admitted.map_err(|problem| OutputError::new(record.topic(), problem))
+        let admitted = self.running.admission.enqueue(record, &span, is_awaited).await;
+        admitted.map_err(|problem| OutputError::in_span(record.topic(), problem, &span))
     }
 
-    /// Adds the trace headers, and checks the record.
+    /// Adds the trace headers, checks the record, and returns its span.
     #[inline]
-    fn prepare_record(&self, record: &mut Outgoing<'_>) -> Result<(), OutputError> {
-        trace_context::add(record, std::iter::empty());
-
+    fn prepare_record(&self, record: &mut Outgoing<'_>) -> Result<SendSpan, OutputError> {
         let max_bytes = LARGEST_RECORD.min(self.running.config.client().output_record_max_bytes as usize);
-        record.check(max_bytes).map_err(|problem| OutputError::new(record.topic(), problem))
+        let span = trace_context::begin(record, self.running.shared.writer.conventions, max_bytes);
+
+        record.check(max_bytes).map_err(|problem| OutputError::in_span(record.topic(), problem, &span))?;
+        Ok(span)
     }
 
     /// Waits until every record that any clone has enqueued so far is stored or has failed.

@@ -153,6 +153,7 @@ impl ConsumerConfigBuilder {
             output_max_bytes: self.output_max_bytes,
             output_batch_max_bytes: self.output_batch_max_bytes,
             output_record_max_bytes: self.output_record_max_bytes,
+            opentelemetry_conventions: self.opentelemetry_conventions,
             security: if needs_zookeeper { self.security } else { self.security.without_zookeeper() },
             providers: self.providers,
             given: self.given,

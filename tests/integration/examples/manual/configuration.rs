@@ -33,6 +33,7 @@ const SUBJECTS: &[(&str, &str)] = &[
         "compression.type partitioner troupe.output.linger.ms troupe.output.max.bytes troupe.output.batch.max.bytes \
          troupe.output.record.max.bytes",
     ),
+    ("Tracing", "troupe.opentelemetry.conventions"),
     (
         "Transactions",
         "troupe.exactly.once isolation.level troupe.transaction.interval.ms transaction.timeout.ms \

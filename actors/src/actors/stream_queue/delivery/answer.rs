@@ -13,6 +13,7 @@ use tracing::Span;
 use super::cancelling::cancel;
 use super::handler::{Callee, OwnCall};
 use crate::actors::stream_queue::telemetry::handler_span::note;
+use crate::actors::stream_queue::telemetry::running_calls::RunningCall;
 use crate::data::observed::ObservedCall;
 use crate::data::record::HandlerResult;
 
@@ -41,6 +42,8 @@ pub(crate) enum Later {
 pub(crate) struct Traced {
     pub(crate) span: Span,
     pub(crate) call: ObservedCall,
+    /// Set if the record leads to the span, through `process_span`.
+    pub(crate) running: Option<RunningCall>,
     pub(crate) later: Later,
 }
 
@@ -70,9 +73,9 @@ impl Later {
         match self {
             // The span records the timeout as the call's error.
             Self::InSpan(traced) => {
-                let Traced { span, call, later } = *traced;
+                let Traced { span, call, running, later } = *traced;
                 let later = later.limited(limit);
-                Self::InSpan(Box::new(Traced { span, call, later }))
+                Self::InSpan(Box::new(Traced { span, call, running, later }))
             }
             // Dropping the channel would not end the call, which would keep running beside its retry.
             Self::Channel(_) => self,
@@ -118,7 +121,7 @@ impl Later {
             Self::Future(future) => future.as_mut().poll(task),
             Self::Own(call) => callee.poll_own(call, task),
             Self::InSpan(traced) => {
-                let Traced { span, call, later } = &mut **traced;
+                let Traced { span, call, later, .. } = &mut **traced;
                 let result = span.in_scope(|| call.in_scope(|| later.poll(callee, task)));
                 if let Poll::Ready(result) = &result {
                     note(span, result);

@@ -33,6 +33,7 @@ use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerError, HandlerResult, ReadOptions, Record};
 use crate::data::registry::{Credit, OwnedPartition, TopicRegistry};
+use crate::data::traces::Conventions;
 use crate::services::dead_letters::DeadLetters;
 
 /// Starts instances of a subscription's handler, each with its driver. Hides the types of the handler and its decoder.
@@ -188,6 +189,7 @@ impl HandlerFactory {
     pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
         let handling = Handling {
             group: config.group_id.as_str().into(),
+            conventions: Conventions::of(config),
             former_groups: config.former_group_ids.clone(),
             meter: meter.clone(),
             ..(*self.handling).clone()

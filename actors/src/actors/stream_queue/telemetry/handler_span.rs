@@ -5,12 +5,14 @@
 use tracing::{Span, field};
 
 use super::messaging;
+use super::running_calls::{DeliveryId, RunningCall};
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later, Traced};
 use crate::actors::stream_queue::delivery::handler::Call;
 use crate::data::observed::{self, ObservedCall};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::{Gathered, HandlerResult, Record, RecordId};
+use crate::data::traces::expect_layer;
 
 /// The spans' target. Users name it in filters, so it is independent of the module path.
 const TARGET: &str = "kafka_troupe::handler";
@@ -19,6 +21,15 @@ const TARGET: &str = "kafka_troupe::handler";
 pub(crate) trait Spanned {
     /// Creates a span with the topic, partition and offset.
     fn span(&self) -> Span;
+
+    /// Relates a new span to the records' traces without `troupe.opentelemetry.conventions`.
+    fn continue_w3c_trace(&self, _: &Span) {}
+
+    /// Names a new span by the conventions, and relates it to the records' traces.
+    fn follow_conventions(&self, span: &Span);
+
+    /// Identifies this delivery, if the application can ask it for its `process_span`.
+    fn delivery(&self) -> Option<DeliveryId>;
 
     /// Lists the records, for a simulation.
     fn ids(&self) -> Vec<RecordId>;
@@ -34,12 +45,25 @@ impl<T> Spanned for Record<T> {
             offset = self.offset(),
             error = field::Empty,
             otel.kind = field::Empty,
+            otel.name = field::Empty,
         );
-
-        #[cfg(feature = "opentelemetry")]
-        super::trace_headers::continue_trace(&span, self);
         messaging::record(&span, self);
         span
+    }
+
+    fn continue_w3c_trace(&self, span: &Span) {
+        if cfg!(feature = "opentelemetry") {
+            messaging::continue_w3c_trace(span, &self.undecoded());
+        }
+    }
+
+    fn follow_conventions(&self, span: &Span) {
+        messaging::name(span, "process", Some(self.topic()));
+        messaging::continue_trace(span, &self.undecoded());
+    }
+
+    fn delivery(&self) -> Option<DeliveryId> {
+        Some(DeliveryId { shared: self.shared(), offset: self.offset() })
     }
 
     fn ids(&self) -> Vec<RecordId> {
@@ -58,9 +82,19 @@ impl<T: 'static> Spanned for RecordBatch<T> {
             records = self.max_len(),
             error = field::Empty,
             otel.kind = field::Empty,
+            otel.name = field::Empty,
         );
         messaging::batch(&span, self.max_len() as usize, Some(self.topic()), Some(self.partition()));
         span
+    }
+
+    fn follow_conventions(&self, span: &Span) {
+        messaging::name(span, "process", Some(self.topic()));
+        messaging::link(span, &mut self.peek());
+    }
+
+    fn delivery(&self) -> Option<DeliveryId> {
+        Some(DeliveryId { shared: self.shared(), offset: self.first_offset() })
     }
 
     fn ids(&self) -> Vec<RecordId> {
@@ -73,10 +107,7 @@ impl<T: 'static> Spanned for RecordBatch<T> {
 
 impl<T> Spanned for Gathered<T> {
     fn span(&self) -> Span {
-        // The span has a topic only if all records share it.
-        let first_topic = self.first().map(Record::topic);
-        let topic = first_topic.filter(|topic| self.iter().all(|record| record.topic() == *topic));
-
+        let topic = shared_topic(self);
         let span = tracing::debug_span!(
             target: TARGET,
             "handle_gathered",
@@ -84,14 +115,30 @@ impl<T> Spanned for Gathered<T> {
             records = self.len(),
             error = field::Empty,
             otel.kind = field::Empty,
+            otel.name = field::Empty,
         );
         messaging::batch(&span, self.len(), topic, None);
         span
     }
 
+    fn follow_conventions(&self, span: &Span) {
+        messaging::name(span, "process", shared_topic(self));
+        messaging::link(span, &mut self.iter().map(Record::undecoded));
+    }
+
+    fn delivery(&self) -> Option<DeliveryId> {
+        None
+    }
+
     fn ids(&self) -> Vec<RecordId> {
         self.iter().map(Record::id).collect()
     }
+}
+
+/// The topic of a gathered batch, if all its records have the same.
+fn shared_topic<T>(batch: &Gathered<T>) -> Option<&str> {
+    let first_topic = batch.first().map(Record::topic);
+    first_topic.filter(|topic| batch.iter().all(|record| record.topic() == *topic))
 }
 
 /// Whether a subscriber has enabled these spans, or a simulation observes the calls.
@@ -119,7 +166,7 @@ pub(crate) fn call<M: Spanned>(handler: &mut impl Call<M>, message: M, traced: O
 #[inline(never)]
 fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
     let span = message.span();
-    messaging::operation(&span, &handling.group);
+    let running = describe(&span, &message, handling);
     let call = ObservedCall::begin(|| message.ids());
 
     match span.in_scope(|| call.in_scope(|| handler.call(message))) {
@@ -127,8 +174,27 @@ fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Ha
             note(&span, &result);
             Answer::Now(result)
         }
-        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new(Traced { span, call, later }))),
+        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new(Traced { span, call, running, later }))),
     }
+}
+
+/// Completes the new span of a call. Under the conventions, the message leads to the span until the result is dropped.
+fn describe(span: &Span, message: &dyn Spanned, handling: &Handling) -> Option<RunningCall> {
+    if span.is_disabled() {
+        return None;
+    }
+
+    let group = &*handling.group;
+    if !handling.conventions.is_on() {
+        messaging::process(span, Some(group));
+        message.continue_w3c_trace(span);
+        return None;
+    }
+
+    expect_layer(span);
+    messaging::process(span, Some(group).filter(|group| !group.is_empty()));
+    message.follow_conventions(span);
+    message.delivery().map(|delivery| RunningCall::begin(delivery, span))
 }
 
 /// Records the handler's error in the span.

@@ -1,64 +1,108 @@
-//! Adds the attributes of OpenTelemetry's semantic conventions for Kafka to handler spans (feature `opentelemetry`).
-//!
-//! The attributes bypass the span's fields, which every log line in the span would repeat.
+//! Describes consumed records in their spans, by OpenTelemetry's conventions for messaging (feature `opentelemetry`).
 
-use tracing::Span;
+use tracing::{Span, field};
 
 use crate::actors::stream_queue::delivery::answer::TimedOut;
 use crate::data::record::{ErrorKind, HandlerError, Record};
+use crate::data::traces::{TraceContext, attributes};
 
-/// Marks the span as the processing of records by a member of `group`.
-pub(crate) fn operation(span: &Span, group: &str) {
+/// The most links of a batch's span. OpenTelemetry's SDK keeps as many by default.
+const MAX_LINKS: usize = 128;
+
+/// Marks the span as the processing of records, by a member of `group` if there is one.
+pub(super) fn process(span: &Span, group: Option<&str>) {
     if cfg!(feature = "opentelemetry") {
         span.record("otel.kind", "consumer");
     }
-    set(span, "messaging.system", || "kafka");
-    set(span, "messaging.operation.name", || "process");
-    set(span, "messaging.operation.type", || "process");
-    set(span, "messaging.consumer.group.name", || group.to_owned());
+
+    attributes::operation(span, "process");
+    if let Some(group) = group {
+        attributes::group(span, group);
+    }
 }
 
-/// Identifies one record. Its key and value may be personal data, and are left out.
-pub(crate) fn record<T>(span: &Span, record: &Record<T>) {
-    destination(span, Some(record.topic()), Some(record.partition()));
-    set(span, "messaging.kafka.offset", || record.offset());
+/// Gives the span the name under which it is exported, such as `process orders`.
+pub(super) fn name(span: &Span, operation: &str, topic: Option<&str>) {
+    if !cfg!(feature = "opentelemetry") {
+        return;
+    }
+
+    match topic {
+        Some(topic) => span.record("otel.name", field::display(format_args!("{operation} {topic}"))),
+        None => span.record("otel.name", operation),
+    };
+}
+
+/// Identifies one record.
+pub(super) fn record<T>(span: &Span, record: &Record<T>) {
+    attributes::topic(span, record.topic());
+    attributes::partition(span, record.partition());
+    attributes::offset(span, record.offset());
     if record.value().is_none() {
-        set(span, "messaging.kafka.message.tombstone", || true);
+        attributes::tombstone(span);
     }
 }
 
 /// Describes a batch, with the topic and the partition if all its records share them.
-pub(crate) fn batch(span: &Span, records: usize, topic: Option<&str>, partition: Option<i32>) {
-    destination(span, topic, partition);
-    set(span, "messaging.batch.message_count", || i64::try_from(records).unwrap_or(i64::MAX));
-}
-
-fn destination(span: &Span, topic: Option<&str>, partition: Option<i32>) {
+pub(super) fn batch(span: &Span, records: usize, topic: Option<&str>, partition: Option<i32>) {
     if let Some(topic) = topic {
-        set(span, "messaging.destination.name", || topic.to_owned());
+        attributes::topic(span, topic);
     }
     if let Some(partition) = partition {
-        set(span, "messaging.destination.partition.id", || partition.to_string());
+        attributes::partition(span, partition);
+    }
+    attributes::batch_size(span, records);
+}
+
+/// Makes the span a child of the context in the record's W3C headers, if there is one.
+pub(super) fn continue_w3c_trace(span: &Span, record: &Record) {
+    let parent = TraceContext::of_w3c_headers(&record.for_tracing().headers);
+    if parent.has_span() {
+        parent.set_as_parent_of(span);
+    }
+}
+
+/// Makes the span a child of the record's context, with its baggage. A record without a context begins a trace.
+pub(super) fn continue_trace(span: &Span, record: &Record) {
+    let record = record.for_tracing();
+
+    let parent = TraceContext::of_headers(&record.headers).processing(&record);
+    parent.set_as_parent_of(span);
+    parent.link_record_from(span, &record);
+
+    // The span that would have been the parent, such as that of a batch, stays reachable through a link.
+    TraceContext::current().link_from(span);
+}
+
+/// Links the span to the context of each record that has one, up to [`MAX_LINKS`].
+pub(super) fn link(span: &Span, records: &mut dyn Iterator<Item = Record>) {
+    let mut links = 0;
+
+    for record in records {
+        let record = record.for_tracing();
+        let context = TraceContext::of_headers(&record.headers);
+        if !context.has_span() {
+            continue;
+        }
+
+        context.link_record_from(span, &record);
+        links += 1;
+        if links == MAX_LINKS {
+            break;
+        }
     }
 }
 
 /// Classifies the handler's error.
-pub(crate) fn failure(span: &Span, error: &HandlerError) {
-    set(span, "error.type", || match error.kind() {
+pub(super) fn failure(span: &Span, error: &HandlerError) {
+    let error_type = match error.kind() {
         _ if error.is::<TimedOut>() => "timeout",
         _ if error.decode_error().is_some() => "decode",
         Some(ErrorKind::Permanent) => "permanent",
         Some(ErrorKind::Transient) => "transient",
         None => "_OTHER",
-    });
-    #[cfg(feature = "opentelemetry")]
-    tracing_opentelemetry::OpenTelemetrySpanExt::set_status(span, opentelemetry::trace::Status::error(""));
-}
+    };
 
-#[cfg(feature = "opentelemetry")]
-fn set<V: Into<opentelemetry::Value>>(span: &Span, key: &'static str, value: impl FnOnce() -> V) {
-    tracing_opentelemetry::OpenTelemetrySpanExt::set_attribute(span, key, value());
+    // The span's field `error` has the description.
+    attributes::failure(span, error_type, "");
 }
-
-#[cfg(not(feature = "opentelemetry"))]
-fn set<V>(_: &Span, _: &'static str, _: impl FnOnce() -> V) {}

@@ -3,6 +3,6 @@
 pub(super) mod handler_span;
 mod messaging;
 pub(super) mod meter;
+pub(super) mod pulled_spans;
 pub(super) mod report;
-#[cfg(feature = "opentelemetry")]
-mod trace_headers;
+pub(super) mod running_calls;

@@ -21,6 +21,7 @@ use super::letter_waits::LetterWaits;
 use super::{OwnedPartition, Retried, UnwrittenLetter};
 use crate::base::retry::backoff;
 use crate::data::registry::{Credit, Usage};
+use crate::data::traces::OutputSpans;
 
 /// The linger ends once a claim has released this much, which the writer can still read from the processor's cache.
 const LINGER_MAX_BYTES: usize = 512 << 10;
@@ -96,6 +97,7 @@ pub(crate) struct Outbox {
     first_open: Option<Oldest<i64>>,
     failure: Option<Box<OutputFailure>>,
     abort_cause: Option<Box<AbortCause>>,
+    pub(super) spans: Option<Box<OutputSpans>>,
 }
 
 /// The first of some waiting records, and since when it has been the first.
@@ -197,6 +199,7 @@ impl Outbox {
             first_open: None,
             failure: None,
             abort_cause: None,
+            spans: None,
         }
     }
 
@@ -291,7 +294,7 @@ impl Outbox {
     }
 
     #[inline]
-    fn is_transactional(&self) -> bool {
+    pub(super) fn is_transactional(&self) -> bool {
         self.progress.last_cut().is_some()
     }
 
@@ -387,6 +390,10 @@ impl Outbox {
         }
     }
 
+    pub(super) fn is_retired(&self) -> bool {
+        self.charged.is_none()
+    }
+
     /// Hands the released records to a collector, with their sender.
     ///
     /// If output and letters have different collectors, each takes the records up to the other's next one, and then
@@ -396,14 +403,14 @@ impl Outbox {
 
         let other = self.bindings().find(|binding| binding.collector != collector).cloned();
         let Some(other) = other else {
-            let taken = self.progress.take(None);
+            let taken = self.take_released(None);
             return Some(TakenOutput { sender, taken });
         };
 
         let other_has_letters =
             self.letter_binding.as_ref().is_some_and(|letters| letters.sender == other.sender);
         let next_of_other = self.progress.released().next_untaken(other_has_letters);
-        let taken = self.progress.take(next_of_other);
+        let taken = self.take_released(next_of_other);
 
         if next_of_other.is_some() && !taken.numbers.is_empty() {
             (other.announce)(NO_LINGER);
@@ -433,7 +440,7 @@ impl Outbox {
         }
 
         // A claim without a writer needs its cut too, because that moves its offset.
-        let taken = self.progress.take(end);
+        let taken = self.take_released(end);
         let binding = self.bindings().next()?;
         Some(TakenOutput { sender: binding.sender, taken })
     }
@@ -473,6 +480,9 @@ impl Outbox {
         topic: &Arc<str>,
         problem: &OutputProblem,
     ) -> Option<String> {
+        if let Some(spans) = self.spans() {
+            spans.failed(number, problem);
+        }
         let letter = self.letter(number).cloned();
         let letter_error = letter.as_ref().map(|letter| letter.error(problem));
 
@@ -587,6 +597,9 @@ impl Outbox {
 
     /// Notes an abort. If a record of this outbox has caused it, that record waits, so that other partitions can commit.
     pub(crate) fn aborted(&mut self) {
+        if let Some(spans) = self.spans() {
+            spans.aborted();
+        }
         let Some(failure) = self.failure.as_deref() else { return };
         let was_in_transaction = self.progress.released().is_taken(failure.number);
         if !was_in_transaction || failure.is_given_up {

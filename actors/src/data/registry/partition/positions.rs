@@ -143,6 +143,10 @@ impl Positions {
         let result = step(&mut outbox);
 
         self.publish(&mut outbox);
+        if outbox.spans().is_some() {
+            let _ended = outbox.take_ended_spans();
+            drop(outbox);
+        }
         result
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{NO_OFFSET, Outbox, OwnedPartition};
+use super::{NO_OFFSET, OwnedPartition};
 
 impl OwnedPartition {
     /// Makes a new claim's output and offsets part of the transactions of this writer.
@@ -56,7 +56,12 @@ impl OwnedPartition {
     pub(crate) fn cut_committed(self: &Arc<Self>) {
         self.commits.set_rewind_position(self.last_cut());
 
-        let letters = self.positions.report(Outbox::committed);
+        let letters = self.positions.report(|outbox| {
+            if let Some(spans) = outbox.spans() {
+                spans.committed();
+            }
+            outbox.committed()
+        });
         for letter in letters {
             letter.log(self);
         }

@@ -11,6 +11,7 @@ mod delivery;
 mod relay;
 mod unsettled;
 
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
@@ -31,6 +32,7 @@ use unsettled::Unsettled;
 use super::{Announced, Failed, Source, Undelivered, Writer, WriterState};
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
+use crate::data::traces::SendSpan;
 
 /// The sender of a buffer's tickets. A writer has one buffer, and all its other tickets sort after the buffer's.
 const SENDER: u64 = 0;
@@ -83,6 +85,8 @@ pub(crate) struct Buffer {
 struct State {
     unsettled: Unsettled,
     gathered: Gathered,
+    /// The spans of the open records that have one, by number.
+    spans: BTreeMap<u64, SendSpan>,
     /// Emptied blocks, because fresh memory costs page faults.
     spare: Vec<Vec<u8>>,
     /// The callers that an outcome has woken, and that have not awaited another record yet. The linger ends when all are
@@ -151,6 +155,7 @@ impl Buffer {
     pub(crate) fn try_enqueue(
         self: &Arc<Self>,
         record: &Outgoing<'_>,
+        span: &SendSpan,
         is_awaited: bool,
     ) -> Option<Result<Delivery, OutputProblem>> {
         let state = lock(&self.state);
@@ -160,19 +165,24 @@ impl Buffer {
             return None;
         }
 
-        Some(self.append(state, is_awaited, |out| record.encode(out)))
+        Some(self.append(state, span, is_awaited, |out| record.encode(out)))
     }
 
     /// Queues an encoded record, whatever the limit of bytes.
-    pub(crate) fn enqueue(self: &Arc<Self>, record: &[u8]) -> Result<Delivery, OutputProblem> {
+    pub(crate) fn enqueue(
+        self: &Arc<Self>,
+        record: &[u8],
+        span: &SendSpan,
+    ) -> Result<Delivery, OutputProblem> {
         let is_awaited = true;
-        self.append(lock(&self.state), is_awaited, |out| out.extend_from_slice(record))
+        self.append(lock(&self.state), span, is_awaited, |out| out.extend_from_slice(record))
     }
 
     #[inline]
     fn append(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
+        span: &SendSpan,
         is_awaited: bool,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<Delivery, OutputProblem> {
@@ -195,6 +205,10 @@ impl Buffer {
 
         let mut delivery = unsettled.open(size, || Page::new(self));
         delivery.is_counted = is_awaited;
+        if span.is_open() {
+            span.sent();
+            state.spans.insert(delivery.number, span.clone());
+        }
 
         let is_last_caller = is_awaited && state.count_caller(delivery.number);
         if is_last_caller || last >= MAX_LINGERING_BLOCKS || self.limits.linger.is_zero() {
@@ -231,6 +245,8 @@ impl Buffer {
     fn cancel(&self, number: u64) {
         let mut state = lock(&self.state);
         let _settled = state.unsettled.settle([(number, Outcome::Unobserved)].into_iter());
+        // This is dropped after `end_linger` has released the lock.
+        let _span = state.spans.remove(&number);
 
         state.has_orphans = true;
         state.given_up_end = state.given_up_end.max(number + 1);
@@ -376,11 +392,16 @@ impl Buffer {
         problem: &OutputProblem,
         limit: Option<&'static str>,
     ) {
-        let first_open = {
-            let state = lock(&self.state);
-            failed.retain(|number| state.unsettled.is_open(*number));
-            state.unsettled.first()
-        };
+        let mut state = lock(&self.state);
+        failed.retain(|number| state.unsettled.is_open(*number));
+        let first_open = state.unsettled.first();
+        let spans = Vec::from_iter(failed.iter().filter_map(|number| state.spans.remove(number)));
+        drop(state);
+
+        for span in spans {
+            span.failed(problem);
+        }
+
         failed.shared_sort();
         let Some(&last) = failed.last() else { return };
 
@@ -583,12 +604,30 @@ impl Source for Buffer {
             return;
         }
 
-        let own = batch.tickets().zip(0..).filter(|(ticket, _)| ticket.sender == SENDER);
-        let outcomes = own.map(|(ticket, index)| {
-            let offset = base_offset.map(|base| base.saturating_add(index));
-            (ticket.number, Outcome::Stored(Written { partition: partition.partition, offset }))
-        });
+        let locations = || {
+            let own = batch.tickets().zip(0..).filter(|(ticket, _)| ticket.sender == SENDER);
+            own.map(|(ticket, index)| {
+                let offset = base_offset.map(|base| base.saturating_add(index));
+                (ticket.number, Written { partition: partition.partition, offset })
+            })
+        };
 
+        // Spans end before their callers learn the outcomes, because a program may then shut its exporter down.
+        if !state.spans.is_empty() {
+            let mut ended = Vec::new();
+            for (number, written) in locations() {
+                if let Some(span) = state.spans.remove(&number) {
+                    span.stored(written.partition, written.offset);
+                    ended.push(span);
+                }
+            }
+
+            drop(state);
+            drop(ended);
+            state = lock(&self.state);
+        }
+
+        let outcomes = locations().map(|(number, written)| (number, Outcome::Stored(written)));
         let settled = state.unsettled.settle(outcomes);
         self.publish(state, settled.wakers);
     }

@@ -9,6 +9,7 @@ use kafka_troupe_proto::{Outgoing, OutputProblem};
 use super::{Output, OutputError};
 use crate::data::record::Record;
 use crate::data::record::locked::Staged;
+use crate::data::traces::SendSpan;
 use crate::services::writer::Delivery;
 
 /// An encoded record, with the output that must write it.
@@ -16,14 +17,27 @@ pub(crate) struct Emitted {
     output: Output,
     topic: String,
     encoded: Vec<u8>,
+    /// Stays open across repeated writes.
+    span: SendSpan,
 }
 
 impl Output {
-    pub(super) fn emit_locked(&self, input: &Record, record: &Outgoing<'_>) -> Result<(), OutputError> {
-        self.stage_locked(input, record).map_err(|problem| OutputError::new(record.topic(), problem))
+    pub(super) fn emit_locked(
+        &self,
+        input: &Record,
+        record: &Outgoing<'_>,
+        span: &SendSpan,
+    ) -> Result<(), OutputError> {
+        self.stage_locked(input, record, span)
+            .map_err(|problem| OutputError::in_span(record.topic(), problem, span))
     }
 
-    fn stage_locked(&self, input: &Record, record: &Outgoing<'_>) -> Result<(), OutputProblem> {
+    fn stage_locked(
+        &self,
+        input: &Record,
+        record: &Outgoing<'_>,
+        span: &SendSpan,
+    ) -> Result<(), OutputProblem> {
         record.check(self.0.record_max_bytes)?;
         if !self.0.is_running.load(Relaxed) {
             return Err(OutputProblem::NotRunning);
@@ -35,7 +49,12 @@ impl Output {
 
         let mut encoded = Vec::with_capacity(record.encoded_limit());
         record.encode(&mut encoded);
-        let emitted = Box::new(Emitted { output: self.clone(), topic: record.topic().to_owned(), encoded });
+        let emitted = Box::new(Emitted {
+            output: self.clone(),
+            topic: record.topic().to_owned(),
+            encoded,
+            span: span.clone(),
+        });
 
         let is_staged = match input.locked() {
             Some(locked) => locked.stage(input.offset(), emitted),
@@ -60,8 +79,10 @@ impl Emitted {
 
     /// Queues the record. Dropping the result gives it up.
     pub(crate) fn write(&self) -> Result<Delivery, OutputError> {
-        let queued = self.output.buffer().enqueue(&self.encoded);
-        queued.map(Delivery::cancelling).map_err(|problem| OutputError::new(&self.topic, problem))
+        let queued = self.output.buffer().enqueue(&self.encoded, &self.span);
+        queued
+            .map(Delivery::cancelling)
+            .map_err(|problem| OutputError::in_span(&self.topic, problem, &self.span))
     }
 
     /// Why the record is not stored yet.

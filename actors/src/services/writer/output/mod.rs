@@ -14,6 +14,7 @@ use kafka_troupe_proto::{Outgoing, OutputProblem};
 use super::{Buffer, Collector, OutputError, Written, trace_context};
 use crate::data::record::Record;
 use crate::data::registry::OwnedPartition;
+use crate::data::traces::{Conventions, SendSpan};
 
 /// Writes records with a member's brokers and security settings. Get it from
 /// [`Builder::output`](crate::consumer_system::Builder::output); clones are cheap and share one producer.
@@ -41,6 +42,7 @@ struct Shared {
     /// With transactions, the collector's id. An input's claim must have the same value, so that its offset and its
     /// output are committed in the transactions of one member.
     transactional_writer: Option<u32>,
+    conventions: Conventions,
 }
 
 impl fmt::Debug for Output {
@@ -64,12 +66,13 @@ impl Output {
     /// policy applies.
     #[inline]
     pub fn emit<'a, T>(&self, input: &'a Record<T>, mut record: Outgoing<'a>) -> Result<(), OutputError> {
-        trace_context::add(&mut record, input.headers());
+        let span =
+            trace_context::begin_output(&mut record, input, self.0.conventions, self.0.record_max_bytes);
 
         match input.source() {
             #[cfg(feature = "share")]
-            None if input.locked().is_some() => self.emit_locked(&input.undecoded(), &record),
-            source => self.emit_for(source, input.offset(), &record),
+            None if input.locked().is_some() => self.emit_locked(&input.undecoded(), &record, &span),
+            source => self.emit_for(source, input.offset(), &record, &span),
         }
     }
 
@@ -88,13 +91,19 @@ impl Output {
         mut record: Outgoing<'a>,
     ) -> Result<(), OutputError> {
         let Some((claim, attempt)) = input.source() else { return self.emit(input, record) };
-        trace_context::add(&mut record, input.headers());
+        let span =
+            trace_context::begin_output(&mut record, input, self.0.conventions, self.0.record_max_bytes);
 
-        let error = |problem| OutputError::new(record.topic(), problem);
+        let error = |problem| OutputError::in_span(record.topic(), problem, &span);
         record.check(self.0.record_max_bytes).map_err(error)?;
 
-        let staged = self.stage(claim, |progress| {
-            progress.emit_total(input.offset(), attempt, || claim.actor.caller(), |out| record.encode(out))
+        let staged = self.stage(claim, &span, |progress| {
+            progress.emit_total(
+                input.offset(),
+                attempt,
+                || claim.actor.caller(),
+                |out| span.encode(&record, out),
+            )
         });
         staged.map_err(error)
     }
@@ -104,8 +113,9 @@ impl Output {
         source: Option<(&Arc<OwnedPartition>, Attempt)>,
         input: i64,
         record: &Outgoing<'_>,
+        span: &SendSpan,
     ) -> Result<(), OutputError> {
-        let error = |problem| OutputError::new(record.topic(), problem);
+        let error = |problem| OutputError::in_span(record.topic(), problem, span);
         record.check(self.0.record_max_bytes).map_err(error)?;
 
         let Some((claim, attempt)) = source else {
@@ -114,8 +124,8 @@ impl Output {
             return Err(error(OutputProblem::Invalid { why }));
         };
 
-        let staged = self.stage(claim, |progress| {
-            progress.emit(input, attempt, || claim.actor.caller(), |out| record.encode(out))
+        let staged = self.stage(claim, span, |progress| {
+            progress.emit(input, attempt, || claim.actor.caller(), |out| span.encode(record, out))
         });
         staged.map_err(error)
     }
@@ -126,9 +136,9 @@ impl Output {
         claim: Option<&Arc<OwnedPartition>>,
         mut record: Outgoing<'_>,
     ) -> Result<(), OutputError> {
-        trace_context::add(&mut record, std::iter::empty());
+        let span = trace_context::begin(&mut record, self.0.conventions, self.0.record_max_bytes);
 
-        let error = |problem| OutputError::new(record.topic(), problem);
+        let error = |problem| OutputError::in_span(record.topic(), problem, &span);
         record.check(self.0.record_max_bytes).map_err(error)?;
 
         let Some(claim) = claim else {
@@ -136,18 +146,19 @@ impl Output {
             return Err(error(OutputProblem::Invalid { why }));
         };
 
-        let staged = self.stage(claim, |progress| {
-            progress.emit_unbound(claim.actor.caller(), |out| record.encode(out));
+        let staged = self.stage(claim, &span, |progress| {
+            progress.emit_unbound(claim.actor.caller(), |out| span.encode(&record, out));
             Ok(())
         });
         staged.map_err(error)
     }
 
-    /// Binds a claim to this writer, and lets `stage` add to its output.
+    /// Binds a claim to this writer, and lets `stage` add the record of `span` to its output.
     #[inline]
     fn stage(
         &self,
         claim: &Arc<OwnedPartition>,
+        span: &SendSpan,
         stage: impl FnOnce(&mut Progress) -> Result<(), Refusal>,
     ) -> Result<(), OutputProblem> {
         let collector = &self.0.collector;
@@ -161,7 +172,18 @@ impl Output {
 
         let staged = claim.positions.with(|outbox| {
             let is_bound = outbox.bind(collector.id(), || collector.bind(claim));
-            if is_bound { Some(stage(&mut outbox.progress)) } else { None }
+            if !is_bound {
+                return None;
+            }
+
+            if span.is_open() {
+                outbox.begin_spans();
+            }
+            let staged = stage(&mut outbox.progress);
+            if let Some(spans) = outbox.spans() {
+                spans.staged(span);
+            }
+            Some(staged)
         });
 
         let why = match staged {
@@ -190,7 +212,7 @@ impl Output {
         &self,
         mut record: Outgoing<'_>,
     ) -> impl Future<Output = Result<Written, OutputError>> + Send + use<> {
-        trace_context::add(&mut record, std::iter::empty());
+        let span = trace_context::begin(&mut record, self.0.conventions, self.0.record_max_bytes);
 
         // The record is encoded at once, so that the future borrows nothing.
         let shared = Arc::clone(&self.0);
@@ -203,13 +225,16 @@ impl Output {
 
         async move {
             let queued = match checked {
-                Ok(()) if shared.is_running.load(Relaxed) => shared.buffer.enqueue(&encoded),
+                Ok(()) if shared.is_running.load(Relaxed) => shared.buffer.enqueue(&encoded, &span),
                 Ok(()) => Err(OutputProblem::NotRunning),
                 Err(problem) => Err(problem),
             };
             drop(encoded);
 
-            queued.map_err(|problem| OutputError::new(&topic, problem))?.cancelling().await
+            let delivery = queued.map_err(|problem| OutputError::in_span(&topic, problem, &span))?;
+            drop(span);
+
+            delivery.cancelling().await
         }
     }
 }
@@ -221,6 +246,7 @@ impl Output {
         buffer: Arc<Buffer>,
         record_max_bytes: usize,
         is_transactional: bool,
+        conventions: Conventions,
     ) -> Self {
         Self(Arc::new(Shared {
             is_running: AtomicBool::new(false),
@@ -228,6 +254,7 @@ impl Output {
             collector,
             buffer,
             record_max_bytes: record_max_bytes.min(LARGEST_RECORD),
+            conventions,
         }))
     }
 
@@ -237,6 +264,10 @@ impl Output {
 
     pub(crate) fn buffer(&self) -> &Arc<Buffer> {
         &self.0.buffer
+    }
+
+    pub(crate) fn conventions(&self) -> Conventions {
+        self.0.conventions
     }
 
     pub(crate) fn set_running(&self, is_running: bool) {

@@ -631,6 +631,7 @@ impl Builder {
         let chunks = self.config.queued_max_message_chunks as usize;
         let bytes = self.config.queued_max_bytes as usize;
         let mut credit = Credit::new(chunks, bytes);
+        credit.group = Some(self.config.group_id.as_str()).filter(|group| !group.is_empty()).map(Arc::from);
 
         credit.has_partition_actors =
             handler.is_some_and(|handler| handler.handling().mode.is_per_partition());

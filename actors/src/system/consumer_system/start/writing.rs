@@ -12,6 +12,7 @@ use crate::base::random;
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
 use crate::clients::brokers::ClusterClient;
+use crate::data::traces::Conventions;
 use crate::services::writer::{Buffer, Collector, Limits, Output, Settings, WriterSetup};
 use crate::system::consumer_system::children::{LETTERS, WRITER};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, StartError};
@@ -98,7 +99,13 @@ impl Writing {
 
         let collector = Collector::new(writer, config.output_linger, config.output_max_bytes as usize);
         let buffer = Buffer::new(direct, Limits::AWAITED);
-        Output::new(collector, buffer, config.output_record_max_bytes as usize, config.exactly_once)
+        Output::new(
+            collector,
+            buffer,
+            config.output_record_max_bytes as usize,
+            config.exactly_once,
+            Conventions::of(config),
+        )
     }
 
     pub(crate) fn stop(&self) {

@@ -39,7 +39,7 @@ impl<T: 'static> Stream for DecodedStream<T> {
         while let Some(record) = ready!(stream.poll_undecided(task)?) {
             match record.decode_with(&**decoder) {
                 Ok(record) => {
-                    stream.hand_out(|| [record.offset()]);
+                    stream.hand_out_record(&record);
                     return Poll::Ready(Some(Ok(record)));
                 }
                 Err(error) => {

@@ -22,6 +22,7 @@ use super::gate_guard::{Delay, while_fenced};
 use super::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::queue::scheduling::TurnEnded;
+use crate::actors::stream_queue::telemetry::pulled_spans;
 use crate::actors::stream_queue::{
     ChunkFailed, FetchedChunk, NextChunk, OpenRecords, ReadOptions, StreamQueue, Tally,
 };
@@ -33,6 +34,7 @@ use crate::data::record::RecordId;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
 use crate::data::record::{ConsumeError, Record};
+use crate::data::traces::Conventions;
 use seeking::StreamSeek;
 
 /// How long a stream waits before it asks a restarting queue again.
@@ -76,6 +78,7 @@ pub struct KafkaStream {
     pub(crate) has_backlog: bool,
     /// Where the stream asks its member for a seek. `None` without a member.
     seeks: Option<Inbox<StreamSeek>>,
+    conventions: Conventions,
     ended: bool,
 }
 
@@ -98,6 +101,7 @@ impl KafkaStream {
             timeout,
             has_backlog: false,
             seeks: None,
+            conventions: Conventions::default(),
             ended: false,
         }
     }
@@ -110,6 +114,10 @@ impl KafkaStream {
 
     pub(crate) fn seeking_through(self, member: Inbox<StreamSeek>) -> Self {
         Self { seeks: Some(member), ..self }
+    }
+
+    pub(crate) fn following(self, conventions: Conventions) -> Self {
+        Self { conventions, ..self }
     }
 
     /// Makes the stream's records wait for explicit acknowledgements, which `open` counts.
@@ -128,7 +136,7 @@ impl KafkaStream {
     /// With explicit acknowledgements, opens the records that are about to be returned. The reader then passes them at
     /// once, because the open records keep commits back until the application acknowledges them.
     #[inline]
-    pub(crate) fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl Fn() -> I) {
+    fn hand_out<I: IntoIterator<Item = i64>>(&mut self, offsets: impl Fn() -> I) {
         if let Some(reader) = &self.reader {
             let key = &reader.claim().topic_partition;
             let id = |offset| RecordId::new(&key.topic, key.partition, offset);
@@ -140,6 +148,16 @@ impl KafkaStream {
         {
             open.open(reader.claim(), offsets());
             self.ack_and_release();
+        }
+    }
+
+    /// [Hands out](Self::hand_out) a single record.
+    #[inline]
+    pub(crate) fn hand_out_record<T>(&mut self, record: &Record<T>) {
+        self.hand_out(|| [record.offset()]);
+
+        if pulled_spans::is_wanted(self.conventions) {
+            pulled_spans::record_received(record.undecoded());
         }
     }
 
@@ -193,7 +211,7 @@ impl KafkaStream {
         let reader = self.reader.as_mut()?;
         match reader.step(&mut self.decompressor, |record| record) {
             ReadStep::Delivered(record) => {
-                self.hand_out(|| [record.offset()]);
+                self.hand_out_record(&record);
                 Some(Ok(record))
             }
             ReadStep::Failed(error) => Some(Err(self.block_partition(error))),
@@ -305,6 +323,10 @@ impl KafkaStream {
 
         if let Ok(batch) = &item {
             self.hand_out(|| batch.records().map(|record| record.offset()));
+
+            if pulled_spans::is_wanted(self.conventions) {
+                pulled_spans::batch_received(batch);
+            }
         }
         Some(item)
     }
@@ -322,8 +344,8 @@ impl KafkaStream {
         }
         self.commit_tally.add();
 
-        // A simulation learns of each record in `hand_out`.
-        if observed::is_wanted() {
+        // Only `hand_out_record` tells a simulation of a record, and gives it a span.
+        if observed::is_wanted() || pulled_spans::is_wanted(self.conventions) {
             return None;
         }
         reader.next_usual()
@@ -333,7 +355,7 @@ impl KafkaStream {
     fn poll_and_hand_out(&mut self, task: &mut Context<'_>) -> PollItem<Record> {
         let item = ready!(self.poll_record(task));
         if let Some(Ok(record)) = &item {
-            self.hand_out(|| [record.offset()]);
+            self.hand_out_record(record);
         }
         Poll::Ready(item)
     }

@@ -1,0 +1,346 @@
+//! The spans of consumed records under `troupe.opentelemetry.conventions`.
+
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::{Flush, Gather, Gathered, Outgoing, Output, on_runtime_cloned};
+use tracing::Instrument as _;
+
+use super::exported::*;
+use super::*;
+
+/// Copies each record. It enters the record's span, as an actor must that gets its records through its mailbox.
+struct Copier(Output);
+
+impl Actor for Copier {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Copier {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        record.process_span().in_scope(|| copy(&self.0, &record))
+    }
+}
+
+impl Handler<RecordBatch> for Copier {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
+        batch.process_span().in_scope(|| batch.try_for_each(|record| copy(&self.0, record)))
+    }
+}
+
+impl Handler<Attach<Self>> for Copier {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
+    }
+}
+
+impl Handler<Flush> for Copier {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        Ok(())
+    }
+}
+
+type Way = fn(Output) -> Subscribed;
+
+fn by_key(out: Output) -> Subscribed {
+    topic().in_flight(InFlight::by_key(4)).handle_async(async move |record: Record| {
+        // The second record overtakes the first.
+        sleep(millis(20 - 10 * record.offset() as u64)).await;
+        copy(&out, &record)
+    })
+}
+
+fn on_another_task(out: Output) -> Subscribed {
+    let runtime = tokio::runtime::Handle::current();
+    topic().handle_async(on_runtime_cloned(runtime, async move |record: Record| copy(&out, &record)))
+}
+
+fn with_replies(out: Output) -> Subscribed {
+    let (subscribed, mut records) = topic().pull_with_replies();
+    actix::spawn(async move {
+        while let Some((record, reply)) = records.next().await {
+            reply.send(record.process_span().in_scope(|| copy(&out, &record)));
+        }
+    });
+    subscribed
+}
+
+fn own_actor(out: Output) -> Subscribed {
+    topic().handle(sync(move |record: Record, _| copy(&out, &record)))
+}
+
+fn mailbox(out: Output) -> Subscribed {
+    topic().send_to(Copier(out).start().recipient())
+}
+
+/// Asserts that each of two records has one unbroken trace: producer, `process`, `send` and the output's header.
+async fn assert_traces(cluster: &TestCluster, exported: &Exported, way: Way) {
+    for number in 0..2 {
+        cluster.produce("orders", traced(number).key(number.to_string()));
+    }
+    let member = start_with_output(cluster, &[], way).await;
+
+    let processed: [_; 2] = exported.ended("process orders").await;
+    let sent: [_; 2] = exported.ended("send invoices").await;
+    member.shutdown().await;
+
+    let output = cluster.records(OUT);
+    assert_eq!(output.len(), 2);
+    for record in output {
+        let producer = traceparent(record.text().parse().unwrap());
+
+        let process =
+            processed.iter().find(|span| parent_of(span) == producer).expect("a child of the producer");
+        assert_eq!((&process.span_kind, links_of(process)), (&SpanKind::Consumer, vec![producer]));
+        assert_eq!(attribute(process, "messaging.consumer.group.name").unwrap(), "g");
+
+        let send =
+            sent.iter().find(|span| parent_of(span) == context_of(process)).expect("a child of the call");
+        assert_eq!(outcome_of(send), format!("0@{}", record.offset));
+        assert_carries(&record, send);
+    }
+}
+
+#[test]
+fn each_way_to_consume_continues_the_trace_to_its_output() {
+    let ways: [Way; 8] = [
+        copying,
+        own_actor,
+        by_key,
+        on_another_task,
+        with_replies,
+        mailbox,
+        |out| topic().attach_to(Copier(out).start()),
+        |out| topic().handle_partitions(async move |_| anyhow::Ok(Copier(out.clone()))),
+    ];
+
+    for (index, way) in ways.into_iter().enumerate() {
+        for cluster in [TestCluster::new, broker_group] {
+            eprintln!("way {index}");
+            run_traced_on(cluster, async |cluster, exported| assert_traces(cluster, exported, way).await);
+        }
+    }
+}
+
+#[test]
+fn a_share_group_continues_the_trace_to_its_output() {
+    for way in [copying, own_actor, on_another_task, with_replies, mailbox] {
+        run_traced_on(share_group, async |cluster, exported| assert_traces(cluster, exported, way).await);
+    }
+}
+
+/// The link's attributes, as `topic-partition@offset`.
+fn linked_records(span: &SpanData) -> Vec<String> {
+    let position = |link: &opentelemetry::trace::Link| {
+        let [topic, partition, offset] = &link.attributes[..] else { panic!("{link:?}") };
+        format!("{}-{}@{}", topic.value, partition.value, offset.value)
+    };
+    span.links.iter().map(position).collect()
+}
+
+const BATCH_WAYS: [Way; 3] = [
+    |out| {
+        topic().handle_batches_async(500, async move |batch| batch.try_for_each(|record| copy(&out, record)))
+    },
+    |out| topic().send_batches_to(500, Copier(out).start().recipient()),
+    |out| {
+        let gather = Gather::records(500).wait(secs(1));
+        topic().handle_gathered_async(gather, async move |batch: Gathered| {
+            batch.iter().try_for_each(|record| copy(&out, record))
+        })
+    },
+];
+
+#[test]
+fn a_batch_links_to_each_record_that_has_a_context() {
+    for way in BATCH_WAYS {
+        run_traced(async |cluster, exported| {
+            for record in [traced(0), "without a context".into(), traced(2)] {
+                cluster.produce("orders", record);
+            }
+            let _member = start_with_output(cluster, &[], way).await;
+
+            let [batch] = exported.ended("process orders").await;
+            assert!(is_root(&batch));
+            assert_eq!(attribute(&batch, "messaging.batch.message_count").unwrap(), "3");
+            assert_eq!(links_of(&batch), [traceparent(0), traceparent(2)]);
+            assert_eq!(linked_records(&batch), ["orders-0@0", "orders-0@2"]);
+
+            // Each output leads back to its own input.
+            let sent: [_; 3] = exported.ended("send invoices").await;
+            assert!(sent.iter().all(|span| parent_of(span) == context_of(&batch)));
+            assert_eq!(sent.each_ref().map(links_of), [vec![traceparent(0)], vec![], vec![traceparent(2)]]);
+        });
+    }
+}
+
+#[test]
+fn a_batch_has_at_most_128_links() {
+    for way in BATCH_WAYS {
+        run_traced(async |cluster, exported| {
+            cluster.produce("orders", "without a context");
+            for number in 0..130 {
+                cluster.produce("orders", traced(number));
+            }
+            let _member = start_with_output(cluster, &[], way).await;
+
+            let [batch] = exported.ended("process orders").await;
+            assert_eq!(attribute(&batch, "messaging.batch.message_count").unwrap(), "131");
+            assert_eq!(links_of(&batch), Vec::from_iter((0..128).map(traceparent)));
+        });
+    }
+}
+
+#[test]
+fn a_batch_of_several_topics_names_them_in_its_links() {
+    run_traced(async |cluster, exported| {
+        cluster.produce("orders", traced(0));
+        cluster.produce(OUT, traced(1));
+
+        let gather = Gather::records(2).wait(secs(30));
+        let both =
+            Subscription::topics(["orders", OUT]).handle_gathered_async(gather, async |_| anyhow::Ok(()));
+        let _member = start(cluster, &[], both).await;
+
+        let [batch] = exported.ended("process").await;
+        assert_eq!(
+            BTreeSet::from_iter(linked_records(&batch)),
+            ["invoices-0@0".into(), "orders-0@0".into()].into()
+        );
+    });
+}
+
+#[test]
+fn a_record_of_a_batch_can_be_processed_in_its_own_trace() {
+    run_traced(async |cluster, exported| {
+        cluster.produce("orders", traced(0));
+        let subscribe = |out: Output| {
+            topic().handle_batches_async(9, async move |batch| {
+                batch.try_for_each(|record| record.process_span().in_scope(|| copy(&out, record)))
+            })
+        };
+        let _member = start_with_output(cluster, &[], subscribe).await;
+
+        let [record, batch] = exported.ended("process orders").await;
+        let [send] = exported.ended("send invoices").await;
+        assert_eq!((parent_of(&record), parent_of(&send)), (traceparent(0), context_of(&record)));
+        assert_eq!(links_of(&record), [traceparent(0), context_of(&batch)]);
+    });
+}
+
+#[test]
+fn each_pull_has_a_receive_span_and_its_loop_works_in_the_trace_of_the_record() {
+    for subscribe in [Subscription::pull, Subscription::pull_with_acks] {
+        run_traced(async |cluster, exported| {
+            // One batch, so that the later records take the fast path, and the blocking pull does not wait.
+            let parents = [0, 1, 2].map(traceparent);
+            let producer = cluster.producer().await;
+            for parent in &parents {
+                let record = Outgoing::to("orders").value("x").header("traceparent", parent);
+                drop(producer.try_enqueue(record).unwrap());
+            }
+            producer.flush().await.unwrap();
+
+            let member = start(cluster, &[], subscribe(topic())).await;
+            let mut stream = member.streams("orders").remove(0);
+            for _ in 0..2 {
+                let record = next_record(&mut stream).await;
+                let work = async {
+                    sleep(millis(1)).await;
+                    drop(tracing::info_span!("work"));
+                };
+                work.instrument(record.process_span()).await;
+            }
+            let record = stream.blocking().next().unwrap().unwrap();
+            record.process_span().in_scope(|| drop(tracing::info_span!("work")));
+
+            let received: [_; 3] = exported.ended("receive orders").await;
+            let processed: [_; 3] = exported.ended("process orders").await;
+            let work: [_; 3] = exported.ended("work").await;
+            for (offset, parent) in parents.into_iter().enumerate() {
+                let expected = |operation| {
+                    [
+                        "consumer.group.name=g".to_owned(),
+                        "destination.name=orders".to_owned(),
+                        "destination.partition.id=0".to_owned(),
+                        format!("kafka.offset={offset}"),
+                        format!("operation.name={operation}"),
+                        format!("operation.type={operation}"),
+                        "system=kafka".to_owned(),
+                    ]
+                };
+                assert_eq!(attributes_of(&received[offset]), expected("receive"));
+                assert_eq!(attributes_of(&processed[offset]), expected("process"));
+
+                assert_eq!(received[offset].span_kind, SpanKind::Client);
+                assert_eq!(links_of(&received[offset]), [parent.as_str()]);
+                assert_eq!(parent_of(&processed[offset]), parent);
+                assert_eq!(parent_of(&work[offset]), context_of(&processed[offset]));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_pulled_batch_links_to_its_records() {
+    run_traced(async |cluster, exported| {
+        for number in 0..2 {
+            cluster.produce("orders", traced(number));
+        }
+        let (_member, mut stream) = pull(cluster, &[]).await;
+
+        let batch = stream.next_batch(9).instrument(tracing::info_span!("caller")).await.unwrap().unwrap();
+        drop(batch.process_span());
+
+        let [caller] = exported.ended("caller").await;
+        let [received] = exported.ended("receive orders").await;
+        let [processed] = exported.ended("process orders").await;
+        assert_eq!(parent_of(&received), context_of(&caller));
+        for span in [received, processed] {
+            assert_eq!(links_of(&span), [traceparent(0), traceparent(1)]);
+            assert_eq!(attribute(&span, "messaging.batch.message_count").unwrap(), "2");
+        }
+    });
+}
+
+#[test]
+fn a_decoded_stream_has_receive_spans_only_for_the_records_that_it_returns() {
+    run_traced(async |cluster, exported| {
+        cluster.produce("orders", traced(0));
+        cluster.produce("orders", b"\xff".to_vec());
+        let member = start(cluster, &[], topic().decoder(Utf8).pull()).await;
+        let mut stream = member.decoded_streams::<String>("orders").unwrap().remove(0);
+
+        assert_eq!(stream.next().await.unwrap().unwrap().decoded(), "0");
+        assert!(stream.next().await.unwrap().is_err());
+
+        let [received] = exported.ended("receive orders").await;
+        assert_eq!(links_of(&received), [traceparent(0)]);
+    });
+}
+
+#[test]
+fn without_the_property_there_are_no_further_spans_links_or_names() {
+    let off = [(conventions().0, "false")];
+
+    run_traced(async |cluster, exported| {
+        cluster.produce("orders", traced(0));
+        let member = start_with_output(cluster, &off, BATCH_WAYS[0]).await;
+        group(cluster).until_handled("orders").await;
+        member.shutdown().await;
+
+        cluster.produce("orders", traced(1));
+        let (_member, mut stream) = pull(cluster, &off).await;
+        assert_eq!(next(&mut stream).await, "1");
+
+        let [batch] = exported.all().try_into().unwrap();
+        assert_eq!((&*batch.name, links_of(&batch).len()), ("handle_batch", 0));
+        assert_carries(&cluster.records(OUT)[0], &batch);
+    });
+}
