@@ -2,7 +2,7 @@
 //! A response of any API in any supported version, or a subscription or assignment inside one.
 
 use bytes::Bytes;
-use kafka_troupe_proto::kafka::api_versions::ApiVersionsRequest;
+use kafka_troupe_proto::kafka::api_versions::NamedApiVersionsRequest;
 use kafka_troupe_proto::kafka::consumer_group_describe::ConsumerGroupDescribeRequest;
 use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
@@ -12,8 +12,8 @@ use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
 use kafka_troupe_proto::kafka::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use kafka_troupe_proto::kafka::fetch::FetchRequest;
-use kafka_troupe_proto::kafka::find_coordinator::FindCoordinatorRequest;
-use kafka_troupe_proto::kafka::frame::{Request, Response};
+use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
+use kafka_troupe_proto::kafka::frame::{Extended, Request, Response};
 use kafka_troupe_proto::kafka::heartbeat::HeartbeatRequest;
 use kafka_troupe_proto::kafka::join_group::JoinGroupRequest;
 use kafka_troupe_proto::kafka::leave_group::LeaveGroupRequest;
@@ -33,16 +33,17 @@ use kafka_troupe_proto::kafka::share_group_heartbeat::ShareGroupHeartbeatRequest
 use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
 use libfuzzer_sys::fuzz_target;
 
-const DECODERS: [fn(u8, Bytes); 30] = [
-    decode::<ApiVersionsRequest>,
+const DECODERS: [fn(u8, Bytes); 31] = [
+    decode::<NamedApiVersionsRequest>,
     decode::<ConsumerGroupDescribeRequest>,
     decode::<CreateTopicsRequest>,
-    decode::<DeleteGroupsRequest>,
+    decode::<Extended<DeleteGroupsRequest>>,
     decode::<DescribeGroupsRequest>,
     decode::<FetchRequest>,
     decode::<FindCoordinatorRequest>,
+    decode::<Extended<CoordinatorKey>>,
     decode::<ListGroupsRequest>,
-    decode::<ListOffsetsRequest>,
+    decode::<Extended<ListOffsetsRequest>>,
     decode::<MetadataRequest>,
     decode::<MemberCommitRequest>,
     decode::<OffsetDeleteRequest>,

@@ -1,4 +1,4 @@
-//! ApiVersions 0: the API versions that a broker supports.
+//! ApiVersions 0 to 3: the API versions that a broker supports.
 //!
 //! Requires Kafka 0.10. A 0.9 broker sends an error or nothing, and a 0.8 broker closes the connection; use
 //! [`ApiVersions::for_0_9`] or [`ApiVersions::for_0_8`] for those.
@@ -14,6 +14,19 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ApiVersionsRequest;
 
+/// Requests the version table, and from version 3 names the client for the broker's metrics and request log (KIP-511).
+///
+/// Both texts may contain only ASCII letters, digits, `.` and `-`, and must begin and end with a letter or a digit.
+/// Brokers refuse others with `InvalidRequest`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NamedApiVersionsRequest {
+    /// The name of the client library.
+    pub software_name: &'static str,
+    /// The version of the client library.
+    pub software_version: &'static str,
+}
+
 /// The version table and its error code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -22,6 +35,8 @@ pub struct ApiVersionsResponse {
     pub error: ErrorCode,
     /// The supported versions.
     pub versions: ApiVersions,
+    /// How long to wait before the next request, in ms; 0 below version 1.
+    throttle_ms: i32,
 }
 
 /// The versions that a broker supports, by API key.
@@ -95,17 +110,53 @@ impl Request for ApiVersionsRequest {
     fn encode(&self, _version: i16, _out: &mut Writer) {}
 }
 
+impl Request for NamedApiVersionsRequest {
+    const API: ApiKey = ApiKey::ApiVersions;
+    const NAME: &'static str = ApiVersionsRequest::NAME;
+    const VERSIONS: VersionRange = VersionRange::new(0, 3);
+    const FLEXIBLE_FROM: i16 = 3;
+    type Response = ApiVersionsResponse;
+
+    fn encode(&self, version: i16, out: &mut Writer) {
+        if version >= 3 {
+            out.string("ApiVersionsRequest.client_software_name", self.software_name);
+            out.string("ApiVersionsRequest.client_software_version", self.software_version);
+        }
+        out.no_tagged_fields();
+    }
+}
+
 impl Response for ApiVersionsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        ApiVersionsRequest::VERSIONS.check("ApiVersionsResponse", version)?;
-        let mut r = Reader::new(body);
+        NamedApiVersionsRequest::VERSIONS.check("ApiVersionsResponse", version)?;
+
+        // A broker that does not know the request's version responds in version 0.
+        match Self::read(version, Reader::new(&body[..])) {
+            Err(error) if version > 0 => Self::read(0, Reader::new(&body[..])).map_err(|_| error),
+            outcome => outcome,
+        }
+    }
+
+    fn throttle_ms(&self) -> i32 {
+        self.throttle_ms
+    }
+}
+
+impl ApiVersionsResponse {
+    /// Reads the layout of `version`. Unlike other responses, this one has no tagged fields in its header.
+    fn read(version: i16, reader: Reader<&[u8]>) -> Result<Self, WireError> {
+        let mut r = reader.flexible(version >= NamedApiVersionsRequest::FLEXIBLE_FROM);
         let error = r.i16("ApiVersionsResponse.error_code")?.into();
         let ranges = r.array("ApiVersionsResponse.api_keys", 6, |r| {
             let api = r.i16("ApiVersionsResponse.api_keys.api_key")?;
             let min = r.i16("ApiVersionsResponse.api_keys.min_version")?;
             let max = r.i16("ApiVersionsResponse.api_keys.max_version")?;
+            r.tagged_fields("ApiVersionsResponse.api_keys")?;
             Ok((api, VersionRange::new(min, max)))
         })?;
-        Ok(Self { error, versions: ranges.into_iter().collect() })
+        let throttle_ms = if version >= 1 { r.i32("ApiVersionsResponse.throttle_time_ms")? } else { 0 };
+        r.tagged_fields("ApiVersionsResponse")?;
+
+        Ok(Self { error, versions: ranges.into_iter().collect(), throttle_ms })
     }
 }

@@ -1,7 +1,7 @@
-//! DeleteGroups 0 (Kafka 1.1 and later): deletes empty groups and their offsets at the group coordinator.
+//! DeleteGroups 0 and 1 (Kafka 1.1 and later): deletes empty groups and their offsets at the group coordinator.
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Request, Response, VersionRange};
+use super::frame::{ApiKey, Extended, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -36,9 +36,20 @@ impl Request for DeleteGroupsRequest {
     }
 }
 
+impl Request for Extended<DeleteGroupsRequest> {
+    const API: ApiKey = ApiKey::DeleteGroups;
+    const NAME: &'static str = DeleteGroupsRequest::NAME;
+    const VERSIONS: VersionRange = VersionRange::new(0, 1);
+    type Response = DeleteGroupsResponse;
+
+    fn encode(&self, version: i16, out: &mut Writer) {
+        self.0.encode(version, out);
+    }
+}
+
 impl Response for DeleteGroupsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        DeleteGroupsRequest::VERSIONS.check("DeleteGroupsResponse", version)?;
+        Extended::<DeleteGroupsRequest>::VERSIONS.check("DeleteGroupsResponse", version)?;
         let mut r = Reader::new(body);
         let throttle_ms = r.i32("DeleteGroupsResponse.throttle_time_ms")?;
         let results = r.array("DeleteGroupsResponse.results", 4, |r| {

@@ -1,7 +1,7 @@
-//! FindCoordinator 0 and 1: the broker that coordinates a group or a producer's transactions.
+//! FindCoordinator 0 to 2: the broker that coordinates a group or a producer's transactions.
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Request, Response, VersionRange};
+use super::frame::{ApiKey, Extended, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -38,6 +38,17 @@ impl Request for CoordinatorKey {
     }
 }
 
+impl Request for Extended<CoordinatorKey> {
+    const API: ApiKey = ApiKey::FindCoordinator;
+    const NAME: &'static str = CoordinatorKey::NAME;
+    const VERSIONS: VersionRange = VersionRange::new(1, 2);
+    type Response = FindCoordinatorResponse;
+
+    fn encode(&self, version: i16, out: &mut Writer) {
+        self.0.encode(version, out);
+    }
+}
+
 /// The coordinator. The id, host and port are valid only if there is no error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -50,6 +61,8 @@ pub struct FindCoordinatorResponse {
     pub host: Arc<str>,
     /// Port.
     pub port: i32,
+    /// How long to wait before the next request, in ms; 0 below version 2.
+    throttle_ms: i32,
 }
 
 impl Request for FindCoordinatorRequest {
@@ -65,11 +78,9 @@ impl Request for FindCoordinatorRequest {
 
 impl Response for FindCoordinatorResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        VersionRange::new(0, 1).check("FindCoordinatorResponse", version)?;
+        VersionRange::new(0, 2).check("FindCoordinatorResponse", version)?;
         let mut r = Reader::new(body);
-        if version >= 1 {
-            r.i32("FindCoordinatorResponse.throttle_time_ms")?;
-        }
+        let throttle_ms = if version >= 1 { r.i32("FindCoordinatorResponse.throttle_time_ms")? } else { 0 };
         let error = r.i16("FindCoordinatorResponse.error_code")?.into();
         if version >= 1 {
             r.nullable_string("FindCoordinatorResponse.error_message")?;
@@ -79,7 +90,12 @@ impl Response for FindCoordinatorResponse {
             id: r.i32("FindCoordinatorResponse.node_id")?,
             host: r.string("FindCoordinatorResponse.host")?,
             port: r.i32("FindCoordinatorResponse.port")?,
+            throttle_ms: if version >= 2 { throttle_ms } else { 0 },
         };
         Ok(response)
+    }
+
+    fn throttle_ms(&self) -> i32 {
+        self.throttle_ms
     }
 }

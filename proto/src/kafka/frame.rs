@@ -147,6 +147,11 @@ pub trait Request {
     fn encode(&self, version: i16, out: &mut Writer);
 }
 
+/// A released request with later versions than its own [`Request::VERSIONS`], which programs rely on.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Extended<R>(pub R);
+
 /// A response that this crate can read.
 pub trait Response: Sized {
     /// Reads the body of a response (what follows the correlation id) in `version`. In a flexible version it

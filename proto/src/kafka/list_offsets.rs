@@ -1,7 +1,10 @@
-//! ListOffsets 0 to 2: the offset at a time, or at an end of the log.
+//! ListOffsets 0 to 5: the offset at a time, or at an end of the log.
+//!
+//! A new leader refuses a lookup that depends on its high watermark until its followers have fetched. The error is
+//! `OffsetNotAvailable` from version 5, and `LeaderNotAvailable` before (KIP-207).
 
 use super::error_code::ErrorCode;
-use super::frame::{ApiKey, Request, Response, VersionRange};
+use super::frame::{ApiKey, Extended, Request, Response, VersionRange};
 use super::wire::{Reader, WireError, Writer};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -78,6 +81,9 @@ impl Request for ListOffsetsRequest {
             out.string("ListOffsetsRequest.topics.name", &topic.topic);
             out.array("ListOffsetsRequest.topics.partitions", &topic.partitions, |out, (partition, time)| {
                 out.i32(*partition);
+                if version >= 4 {
+                    out.i32(-1); // current_leader_epoch: not checked
+                }
                 out.i64(*time);
                 if version == 0 {
                     out.i32(1); // max_num_offsets
@@ -87,9 +93,20 @@ impl Request for ListOffsetsRequest {
     }
 }
 
+impl Request for Extended<ListOffsetsRequest> {
+    const API: ApiKey = ApiKey::ListOffsets;
+    const NAME: &'static str = ListOffsetsRequest::NAME;
+    const VERSIONS: VersionRange = VersionRange::new(0, 5);
+    type Response = ListOffsetsResponse;
+
+    fn encode(&self, version: i16, out: &mut Writer) {
+        self.0.encode(version, out);
+    }
+}
+
 impl Response for ListOffsetsResponse {
     fn decode(version: i16, body: Bytes) -> Result<Self, WireError> {
-        ListOffsetsRequest::VERSIONS.check("ListOffsetsResponse", version)?;
+        Extended::<ListOffsetsRequest>::VERSIONS.check("ListOffsetsResponse", version)?;
         let mut r = Reader::new(body);
         let throttle_ms = if version >= 2 { r.i32("ListOffsetsResponse.throttle_time_ms")? } else { 0 };
         let topics = r.array("ListOffsetsResponse.topics", 6, |r| {
@@ -116,6 +133,9 @@ fn listed(version: i16, r: &mut Reader) -> Result<ListedOffset, WireError> {
         let timestamp = r.i64("ListOffsetsResponse.topics.partitions.timestamp")?;
         (Some(timestamp), Some(r.i64("ListOffsetsResponse.topics.partitions.offset")?))
     };
+    if version >= 4 {
+        r.i32("ListOffsetsResponse.topics.partitions.leader_epoch")?;
+    }
     let known = |value: &i64| *value >= 0;
     Ok(ListedOffset { partition, error, timestamp: timestamp.filter(known), offset: offset.filter(known) })
 }

@@ -3,7 +3,7 @@
 //! A length field never causes an allocation beyond the size of its frame, and decompression stops at the caller's
 //! limit. Byte strings and record sets are slices of the frame. A decoded response takes at most 24 bytes per byte of
 //! its frame, or 48 in the flexible versions of JoinGroup, OffsetCommit and OffsetFetch. Flexible versions (KIP-482)
-//! are supported only where needed: for topic ids, group types, group membership and share groups.
+//! are supported only where needed: for topic ids, group types, group membership, share groups and the client's name.
 //!
 //! | module | what |
 //! |---|---|

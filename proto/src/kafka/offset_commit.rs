@@ -1,4 +1,4 @@
-//! OffsetCommit 1 to 9: commits offsets to Kafka. Only members send versions above 2; tools do not.
+//! OffsetCommit 1 to 9: commits offsets to Kafka. Versions above 2 need a `MemberCommitRequest`.
 //!
 //! A commit without a generation and member id (-1 and empty) is not fenced. The broker accepts it only while no
 //! Kafka-coordinated group of that name is active.
@@ -24,7 +24,7 @@ pub struct OffsetCommitRequest {
     pub topics: Vec<CommitTopic>,
 }
 
-/// Commits offsets with the fields that only a group's members know.
+/// Commits offsets in any version, with the fields that only a group's members know. A tool leaves those empty.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberCommitRequest {

@@ -2,7 +2,7 @@ use crate::samples::bodies;
 use crate::{SLACK, alone, arbitrary, changed, peak_of};
 use bytes::Bytes;
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::kafka::api_versions::ApiVersionsRequest;
+use kafka_troupe_proto::kafka::api_versions::NamedApiVersionsRequest;
 use kafka_troupe_proto::kafka::consumer_group_describe::ConsumerGroupDescribeRequest;
 use kafka_troupe_proto::kafka::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use kafka_troupe_proto::kafka::consumer_protocol::ConsumerSubscription;
@@ -11,15 +11,15 @@ use kafka_troupe_proto::kafka::delete_groups::DeleteGroupsRequest;
 use kafka_troupe_proto::kafka::describe_configs::DescribeConfigsRequest;
 use kafka_troupe_proto::kafka::describe_groups::DescribeGroupsRequest;
 use kafka_troupe_proto::kafka::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
-use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchPart, FetchRequest};
-use kafka_troupe_proto::kafka::find_coordinator::FindCoordinatorRequest;
-use kafka_troupe_proto::kafka::frame::{ApiKey, Request, Response};
+use kafka_troupe_proto::kafka::fetch::{FetchDecoder, FetchPart, FetchRequest, TopicIds};
+use kafka_troupe_proto::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
+use kafka_troupe_proto::kafka::frame::{ApiKey, Extended, Request, Response};
 use kafka_troupe_proto::kafka::heartbeat::HeartbeatRequest;
 use kafka_troupe_proto::kafka::join_group::JoinGroupRequest;
 use kafka_troupe_proto::kafka::leave_group::LeaveGroupRequest;
 use kafka_troupe_proto::kafka::list_groups::ListGroupsRequest;
 use kafka_troupe_proto::kafka::list_offsets::ListOffsetsRequest;
-use kafka_troupe_proto::kafka::metadata::MetadataRequest;
+use kafka_troupe_proto::kafka::metadata::{MetadataRequest, TopicId};
 use kafka_troupe_proto::kafka::offset_commit::MemberCommitRequest;
 use kafka_troupe_proto::kafka::offset_delete::OffsetDeleteRequest;
 use kafka_troupe_proto::kafka::offset_fetch::StableOffsetFetchRequest;
@@ -30,6 +30,7 @@ use kafka_troupe_proto::kafka::share_fetch::{ShareAcknowledgeRequest, ShareFetch
 use kafka_troupe_proto::kafka::share_group_describe::ShareGroupDescribeRequest;
 use kafka_troupe_proto::kafka::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use kafka_troupe_proto::kafka::sync_group::SyncGroupRequest;
+use std::sync::Arc;
 
 /// The stated limit: a decoded response, while it is built, takes at most this much per byte of its frame.
 const PER_BYTE: usize = 24;
@@ -51,17 +52,18 @@ fn of<R: Request>() -> impl Iterator<Item = Decoder> {
 
 fn decoders() -> impl Iterator<Item = Decoder> {
     of::<FetchRequest>()
-        .chain(of::<ListOffsetsRequest>())
+        .chain(of::<Extended<ListOffsetsRequest>>())
         .chain(of::<MetadataRequest>())
         .chain(of::<MemberCommitRequest>())
         .chain(of::<StableOffsetFetchRequest>())
         .chain(of::<FindCoordinatorRequest>())
-        .chain(of::<ApiVersionsRequest>())
+        .chain(of::<Extended<CoordinatorKey>>())
+        .chain(of::<NamedApiVersionsRequest>())
         .chain(of::<OffsetForLeaderEpochRequest>())
         .chain(of::<ListGroupsRequest>())
         .chain(of::<DescribeGroupsRequest>())
         .chain(of::<CreateTopicsRequest>())
-        .chain(of::<DeleteGroupsRequest>())
+        .chain(of::<Extended<DeleteGroupsRequest>>())
         .chain(of::<OffsetDeleteRequest>())
         .chain(of::<ConsumerGroupDescribeRequest>())
         .chain(of::<SaslHandshakeRequest>())
@@ -146,9 +148,18 @@ fn the_subscription_of_another_member_bounds_its_memory() {
     }
 }
 
+/// The version of Fetch with topic ids.
+const BY_ID: i16 = 13;
+
 /// Feeds `body` in two pieces, until an error, the end of the response or the end of the input.
 fn walk(version: i16, body: &[u8], split: usize) {
-    let mut decoder = FetchDecoder::new(version, body.len()).expect("a supported version");
+    let mut decoder = if version == BY_ID {
+        // The topics of the sample have the nil id.
+        let ids = TopicIds::of([(&Arc::from("topic"), Some(TopicId([0; 16])))]).expect("one id");
+        FetchDecoder::by_id(Arc::new(ids), body.len())
+    } else {
+        FetchDecoder::new(version, body.len()).expect("a supported version")
+    };
     let (mut at, mut arrived, mut steps) = (0, split, 0);
     loop {
         steps += 1;
@@ -172,7 +183,7 @@ fn walk(version: i16, body: &[u8], split: usize) {
 #[test]
 fn a_fetch_response_that_arrives_in_pieces_bounds_its_memory() {
     let _alone = alone();
-    for version in FetchRequest::VERSIONS.min..=FetchRequest::VERSIONS.max {
+    for version in (FetchRequest::VERSIONS.min..=FetchRequest::VERSIONS.max).chain([BY_ID]) {
         let valid = bodies(ApiKey::Fetch, version, 2);
         let all = changed(&valid).map(|(_, body)| body).chain(arbitrary(300));
         for (index, body) in all.enumerate() {

@@ -1,4 +1,4 @@
-//! Fetch 0 to 11: reads record sets.
+//! Fetch 0 to 11, and 13: reads record sets.
 //!
 //! | version | adds |
 //! |---|---|
@@ -7,14 +7,17 @@
 //! | 4, 5 | magic 2, isolation level, last stable offset, aborted transactions; log start offset |
 //! | 7 | fetch sessions: requests and responses omit unchanged partitions |
 //! | 9, 10, 11 | leader epoch; zstd; rack and preferred read replica |
+//! | 13 | topic ids instead of names (KIP-516), in the flexible encoding of version 12; see `FetchByIdRequest` |
 //!
 //! Below version 10, a broker returns error 76 for topics *configured* for zstd. Batches that a producer compressed
 //! with zstd are returned from version 4 (observed on 2.8.2).
 
+mod by_id;
 mod decoder;
 mod request;
 mod response;
 
+pub use by_id::{FetchByIdRequest, TopicIds};
 pub use decoder::{FetchDecoder, FetchPart};
 pub use request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, NEW_SESSION_EPOCH, NO_SESSION_EPOCH,

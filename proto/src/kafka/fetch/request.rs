@@ -71,6 +71,15 @@ impl Request for FetchRequest {
     type Response = FetchResponse;
 
     fn encode(&self, version: i16, out: &mut Writer) {
+        self.encode_with(version, out, &Writer::string);
+    }
+}
+
+/// Writes the field that identifies a topic, given the name of that field and the name of the topic.
+type WriteTopic<'a> = dyn Fn(&mut Writer, &'static str, &str) + 'a;
+
+impl FetchRequest {
+    pub(super) fn encode_with(&self, version: i16, out: &mut Writer, write_topic: &WriteTopic<'_>) {
         out.i32(-1); // replica_id: a consumer
         out.i32(self.max_wait_ms);
         out.i32(self.min_bytes);
@@ -85,19 +94,22 @@ impl Request for FetchRequest {
             out.i32(self.session_epoch);
         }
         out.array("FetchRequest.topics", &self.topics, |out, topic| {
-            out.string("FetchRequest.topics.topic", &topic.topic);
+            write_topic(out, "FetchRequest.topics.topic", &topic.topic);
             out.array("FetchRequest.topics.partitions", &topic.partitions, |out, p| p.encode(version, out));
+            out.no_tagged_fields();
         });
         if version >= 7 {
             out.array("FetchRequest.forgotten_topics_data", &self.forgotten, |out, forgotten| {
-                out.string("FetchRequest.forgotten_topics_data.topic", &forgotten.topic);
+                write_topic(out, "FetchRequest.forgotten_topics_data.topic", &forgotten.topic);
                 let what = "FetchRequest.forgotten_topics_data.partitions";
                 out.array(what, &forgotten.partitions, |out, partition| out.i32(*partition));
+                out.no_tagged_fields();
             });
         }
         if version >= 11 {
             out.string("FetchRequest.rack_id", &self.rack);
         }
+        out.no_tagged_fields();
     }
 }
 
@@ -108,9 +120,13 @@ impl FetchPartition {
             out.i32(self.leader_epoch);
         }
         out.i64(self.offset);
+        if version >= 12 {
+            out.i32(-1); // last_fetched_epoch: OffsetForLeaderEpoch detects a truncation instead
+        }
         if version >= 5 {
             out.i64(-1); // log_start_offset: followers only
         }
         out.i32(self.max_bytes);
+        out.no_tagged_fields();
     }
 }

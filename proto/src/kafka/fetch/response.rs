@@ -147,8 +147,10 @@ fn known(offset: i64) -> Option<i64> {
 }
 
 fn aborted<B: AsRef<[u8]>>(r: &mut Reader<B>) -> Result<AbortedTransaction, WireError> {
-    Ok(AbortedTransaction {
+    let transaction = AbortedTransaction {
         producer_id: r.i64("FetchResponse.topics.partitions.aborted_transactions.producer_id")?,
         first_offset: r.i64("FetchResponse.topics.partitions.aborted_transactions.first_offset")?,
-    })
+    };
+    r.tagged_fields("FetchResponse.topics.partitions.aborted_transactions")?;
+    Ok(transaction)
 }

@@ -148,11 +148,14 @@ proptest! {
     fn delete_groups_request(groups in vec(text(), 0..5)) {
         let request = DeleteGroupsRequest { groups };
         let judged: judge::DeleteGroupsRequest = judge_decode(&request, 0);
+        for version in [0, 1] {
+            prop_assert_eq!(&judged, &judge_decode(&crate::kafka::frame::Extended(request.clone()), version));
+        }
         prop_assert_eq!(names(&judged.groups_names), request.groups);
     }
 
     #[test]
-    fn delete_groups_response(throttle_ms: i32, results in vec((text(), any::<i16>()), 0..5)) {
+    fn delete_groups_response(version in 0..=1i16, throttle_ms: i32, results in vec((text(), any::<i16>()), 0..5)) {
         let encoded = judge::DeleteGroupsResponse::default().with_throttle_time_ms(throttle_ms).with_results(
             results.iter().map(|(group, error)| {
                 judge::delete_groups_response::DeletableGroupResult::default()
@@ -161,6 +164,6 @@ proptest! {
             }).collect(),
         );
         let results = results.into_iter().map(|(group, error)| (group, error.into())).collect();
-        decodes(0, &judge_encode(&encoded, 0), &DeleteGroupsResponse { throttle_ms, results });
+        decodes(version, &judge_encode(&encoded, version), &DeleteGroupsResponse { throttle_ms, results });
     }
 }

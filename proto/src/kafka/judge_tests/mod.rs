@@ -2,6 +2,7 @@
 
 mod consumer_groups;
 mod consumer_protocol;
+mod fetch_by_id;
 mod groups;
 mod groups_golden;
 mod leader_epoch;

@@ -1,7 +1,8 @@
 use super::{judge_decode, text};
-use crate::kafka::api_versions::ApiVersionsRequest;
+use crate::kafka::api_versions::{ApiVersionsRequest, NamedApiVersionsRequest};
 use crate::kafka::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use crate::kafka::find_coordinator::{CoordinatorKey, FindCoordinatorRequest};
+use crate::kafka::frame::Extended;
 use crate::kafka::list_offsets::{ListOffsetsRequest, ListOffsetsTopic};
 use crate::kafka::offset_commit::{CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest};
 use crate::kafka::offset_fetch::{OffsetFetchRequest, StableOffsetFetchRequest};
@@ -71,10 +72,13 @@ proptest! {
     }
 
     #[test]
-    fn list_offsets(version in 0..=2i16, read_committed: bool, asked in topics(any::<(i32, i64)>())) {
+    fn list_offsets(version in 0..=5i16, read_committed: bool, asked in topics(any::<(i32, i64)>())) {
         let topics = asked.into_iter().map(|(topic, partitions)| ListOffsetsTopic { topic, partitions });
         let request = ListOffsetsRequest { read_committed, topics: topics.collect() };
-        let judged: judge::ListOffsetsRequest = judge_decode(&request, version);
+        let judged: judge::ListOffsetsRequest = judge_decode(&Extended(request.clone()), version);
+        if version <= 2 {
+            prop_assert_eq!(&judged, &judge_decode(&request, version));
+        }
         prop_assert_eq!(judged.replica_id.0, -1);
         prop_assert!(version < 2 || (judged.isolation_level == 1) == read_committed);
         let asked: Vec<_> = judged.topics.iter().map(|topic| ListOffsetsTopic {
@@ -84,6 +88,7 @@ proptest! {
         prop_assert_eq!(asked, request.topics);
         let all = || judged.topics.iter().flat_map(|topic| &topic.partitions);
         prop_assert!(version > 0 || all().all(|p| p.max_num_offsets == 1));
+        prop_assert!(all().all(|p| p.current_leader_epoch == -1));
     }
 
     #[test]
@@ -149,6 +154,9 @@ proptest! {
         for (kind, key) in (0..).zip([CoordinatorKey::Group, CoordinatorKey::Transaction]) {
             let judged: judge::FindCoordinatorRequest = judge_decode(&key(group.clone()), 1);
             prop_assert_eq!((judged.key_type, &*judged.key), (kind, &*group));
+            for version in [1, 2] {
+                prop_assert_eq!(&judged, &judge_decode(&Extended(key(group.clone())), version));
+            }
         }
     }
 }
@@ -156,4 +164,11 @@ proptest! {
 #[test]
 fn api_versions() {
     let _: judge::ApiVersionsRequest = judge_decode(&ApiVersionsRequest, 0);
+
+    let request = NamedApiVersionsRequest { software_name: "client", software_version: "1.2" };
+    for version in 0..=3 {
+        let judged: judge::ApiVersionsRequest = judge_decode(&request, version);
+        let expected = if version == 3 { ("client", "1.2") } else { ("", "") };
+        assert_eq!((&*judged.client_software_name, &*judged.client_software_version), expected);
+    }
 }

@@ -1,4 +1,4 @@
-use super::{cuts_fail, judge_encode, judge_text, judge_topic, text};
+use super::{cuts_fail, judge_encode, judge_tags, judge_text, judge_topic, text};
 use crate::kafka::api_versions::ApiVersionsResponse;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::fetch::{FetchDecoder, FetchPart, FetchResponse, FetchedTopic};
@@ -14,9 +14,9 @@ use proptest::option;
 use proptest::prelude::*;
 use std::sync::Arc;
 
-type FetchedTuple = ((i32, i16, i64, i64, i64), Option<Vec<(i64, i64)>>, i32, Option<Vec<u8>>);
+pub(super) type FetchedTuple = ((i32, i16, i64, i64, i64), Option<Vec<(i64, i64)>>, i32, Option<Vec<u8>>);
 
-fn fetched() -> impl Strategy<Value = FetchedTuple> {
+pub(super) fn fetched() -> impl Strategy<Value = FetchedTuple> {
     (
         any::<(i32, i16, i64, i64, i64)>(),
         option::of(vec(any::<(i64, i64)>(), 0..3)),
@@ -25,7 +25,7 @@ fn fetched() -> impl Strategy<Value = FetchedTuple> {
     )
 }
 
-fn partition_data(version: i16, fetched: &FetchedTuple) -> judge::fetch_response::PartitionData {
+pub(super) fn partition_data(version: i16, fetched: &FetchedTuple) -> judge::fetch_response::PartitionData {
     let ((partition, error, high, stable, start), aborted, replica, records) = fetched.clone();
     let aborted = aborted.map(|all| {
         all.into_iter()
@@ -49,7 +49,15 @@ fn partition_data(version: i16, fetched: &FetchedTuple) -> judge::fetch_response
 
 /// Decodes the body incrementally. `until` maps the bytes available to the bytes available after the next read.
 fn decode_arriving(version: i16, body: &Bytes, until: impl Fn(usize) -> usize) -> FetchResponse {
-    let mut decoder = FetchDecoder::new(version, body.len()).expect("a supported version");
+    let decoder = FetchDecoder::new(version, body.len()).expect("a supported version");
+    decode_arriving_with(decoder, body, until)
+}
+
+pub(super) fn decode_arriving_with(
+    mut decoder: FetchDecoder,
+    body: &Bytes,
+    until: impl Fn(usize) -> usize,
+) -> FetchResponse {
     let (mut at, mut arrived, mut topics) = (0, 0, Vec::<FetchedTopic>::new());
     let mut head = None;
     loop {
@@ -73,8 +81,10 @@ fn decode_arriving(version: i16, body: &Bytes, until: impl Fn(usize) -> usize) -
                 at += records_size;
                 topics.last_mut().expect("a topic first").partitions.push(partition);
             }
-            Some((FetchPart::End, 0)) => break,
-            Some(other) => panic!("{other:?}"),
+            Some((FetchPart::End, consumed)) => {
+                at += consumed;
+                break;
+            }
         }
         arrived = arrived.max(at);
     }
@@ -152,7 +162,7 @@ proptest! {
 
     #[test]
     fn list_offsets(
-        version in 0..=2i16,
+        version in 0..=5i16,
         throttle_ms: i32,
         topics in vec((text(), vec((any::<(i32, i16, i64, i64)>(), vec(0..99i64, 0..3)), 0..4)), 0..4),
     ) {
@@ -248,14 +258,15 @@ proptest! {
     }
 
     #[test]
-    fn find_coordinator(version in 0..=1_i16, (error, id, port) in any::<(i16, i32, i32)>(), host in text()) {
+    fn find_coordinator(version in 0..=2_i16, (error, id, port) in any::<(i16, i32, i32)>(), host in text()) {
         let encoded = judge::FindCoordinatorResponse::default()
             .with_error_code(error)
             .with_node_id(id.into())
             .with_host(judge_text(&host))
             .with_port(port);
-        let body = judge_encode(&encoded, version);
+        let body = judge_encode(&encoded.with_throttle_time_ms(7), version);
         let decoded = FindCoordinatorResponse::decode(version, body.clone()).expect("we decode");
+        prop_assert_eq!(decoded.throttle_ms(), if version >= 2 { 7 } else { 0 });
         prop_assert_eq!((decoded.error.code(), decoded.id, decoded.host, decoded.port), (error, id, host, port));
         cuts_fail::<FindCoordinatorResponse>(version, &body);
     }
@@ -281,4 +292,25 @@ fn versions_are_chosen_from_what_a_broker_reports() {
     assert_eq!(decoded.versions.choose(ApiKey::Fetch, VersionRange::new(0, 11)), Some(11));
     assert_eq!(decoded.versions.choose(ApiKey::Fetch, VersionRange::new(0, 3)), None);
     assert_eq!(decoded.versions.choose(ApiKey::Metadata, VersionRange::new(0, 5)), None);
+}
+
+#[test]
+fn api_versions_are_read_in_the_requested_version_or_in_version_0() {
+    let fetch = judge::api_versions_response::ApiVersion::default().with_api_key(1).with_max_version(13);
+    let response = judge::ApiVersionsResponse::default().with_api_keys(vec![fetch]).with_throttle_time_ms(7);
+
+    for version in 1..=3 {
+        let tags = if version == 3 { judge_tags() } else { Default::default() };
+        let body = judge_encode(&response.clone().with_unknown_tagged_fields(tags), version);
+        let decoded = ApiVersionsResponse::decode(version, body).expect("we decode");
+        assert_eq!(decoded.versions.range(ApiKey::Fetch), Some(VersionRange::new(0, 13)));
+        assert_eq!(decoded.throttle_ms(), 7);
+
+        // Only from Kafka 2.4 does a refusal list the versions of ApiVersions.
+        for ranges in [&[][..], &[(18, 0, 2)]] {
+            let refusal =
+                ApiVersionsResponse::decode(version, api_versions_body(35, ranges)).expect("we decode");
+            assert_eq!(refusal.error, ErrorCode::UnsupportedVersion);
+        }
+    }
 }

@@ -68,4 +68,8 @@ pub enum WireProblem {
         /// What the bytes look like instead (TLS, HTTP), or empty.
         hint: &'static str,
     },
+    /// A response has a topic id that no request has named.
+    #[error("the topic id was not requested")]
+    #[doc(hidden)]
+    UnrequestedTopicId,
 }

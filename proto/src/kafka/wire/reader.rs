@@ -125,6 +125,11 @@ impl<B: AsRef<[u8]>> Reader<B> {
         Ok(Some(count))
     }
 
+    /// Reads only the length of a byte string, which is -1 for null. The bytes need not be in the frame.
+    pub(crate) fn bytes_len(&mut self, what: &'static str) -> Read<i64> {
+        self.length(what, |r| r.i32(what).map(i64::from))
+    }
+
     /// Skips the tagged fields that end each struct of a flexible message. Does nothing in other messages.
     pub fn tagged_fields(&mut self, what: &'static str) -> Read<()> {
         self.each_tagged_field(what, |_, _| ())
@@ -243,7 +248,7 @@ impl Reader<Bytes> {
     /// Reads a byte string, as a slice of the frame, or null.
     pub fn nullable_bytes(&mut self, what: &'static str) -> Read<Option<Bytes>> {
         let at = self.at;
-        let length = self.length(what, |r| r.i32(what).map(i64::from))?;
+        let length = self.bytes_len(what)?;
         Ok(self.sized(what, at, length)?.map(|range| self.frame.slice(range)))
     }
 
