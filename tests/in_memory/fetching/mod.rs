@@ -3,6 +3,7 @@
 mod distant;
 mod leaders;
 mod resets;
+mod topic_ids;
 
 use super::*;
 

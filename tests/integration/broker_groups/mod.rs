@@ -6,6 +6,7 @@ mod first_join;
 mod isolation;
 mod mixed;
 mod new_owners;
+mod recreated_topics;
 mod refusals;
 mod static_members;
 

@@ -1,9 +1,10 @@
 //! The I/O of a fetcher: connecting, and sending one fetch.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::kafka::fetch::{FetchRequest, FetchedPartition};
+use kafka_troupe_proto::kafka::fetch::{FetchRequest, FetchedPartition, TopicIds};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
@@ -96,15 +97,17 @@ pub(super) fn has_total_limit(connection: &BrokerConnection) -> bool {
     connection.version_of::<FetchRequest>().is_ok_and(|version| version >= 3)
 }
 
-/// Sends `request` and reads the first part of the response.
+/// Sends `request`, with `topic_ids` if the broker supports them, and reads the first part of the response.
 pub(super) async fn fetch(
     mut connection: BrokerConnection,
     request: FetchRequest,
+    topic_ids: Option<Arc<TopicIds>>,
     chunk_bytes: usize,
     span: Span,
 ) -> Result<Box<Response>, ConnectionError> {
     let sent = Instant::now();
-    let reader = connection.begin_fetch(&request, chunk_bytes).instrument(span.clone()).await;
+    let reader =
+        connection.begin_fetch(&request, topic_ids.as_ref(), chunk_bytes).instrument(span.clone()).await;
     if let Err(error) = &reader {
         fetch_span::failed(&span, error);
     }

@@ -25,6 +25,9 @@
 //! * Brokers close idle connections (`connections.max.idle.ms`), which only the next request reveals. If the first
 //!   request after an idle period finds the connection closed and gets no byte of a response, the fetcher reconnects at
 //!   once. It does so only once, or a broker that closes on every request would cause a busy loop.
+//! * From Fetch 13 (Kafka 3.1), a connection sends the topic ids of its claims if all of them have one. A broker refuses
+//!   the id of a deleted topic, and so does one that has not heard of a new topic yet. Like after any other error, the
+//!   partition then returns to the manager.
 //! * Before Fetch 3 (Kafka 0.10.1), a response has no total limit. A request then lists only as many partitions as fit,
 //!   in rotation.
 //! * Those brokers also truncate a batch that exceeds the partition's fetch size. The size is then raised, up to
@@ -203,6 +206,10 @@ impl BrokerFetcher {
             return;
         }
 
+        if connection.rotation.len() > 0 && connection.rotation.take_has_changed() {
+            connection.session.set_topic_ids(connection.rotation.topic_ids());
+        }
+
         let support = match &connection.socket {
             Some(_) if connection.session.is_open() => Support::Session,
             Some(socket) if !has_total_limit(socket) => Support::PartitionLimits,
@@ -237,7 +244,8 @@ impl BrokerFetcher {
         let span = fetch_span::fetching(&self.broker, self.index, &request);
         let metered_wait = self.meter_request(slot, &request);
 
-        let call = fetch(socket, request, self.settings.chunk_bytes(), span);
+        let topic_ids = self.connections[slot].session.topic_ids();
+        let call = fetch(socket, request, topic_ids, self.settings.chunk_bytes(), span);
         ctx.spawn(call.into_actor(self).map(move |response, fetcher, ctx| {
             drop(metered_wait);
             fetcher.answered(slot, response, ctx);

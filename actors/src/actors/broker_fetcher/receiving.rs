@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use actix::prelude::*;
+use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use super::fetch::Response;
@@ -97,6 +98,11 @@ impl BrokerFetcher {
         }
 
         let part = response.take_part();
+        // The broker's session remembers a topic that has been recreated since.
+        if part.iter().any(|(_, fetched)| fetched.error == ErrorCode::InconsistentTopicId) {
+            connection.session.renew();
+        }
+
         let outcome = connection.rotation.apply(part, &self.settings);
         for AddressedChunk { stream, chunk } in outcome.chunks {
             stream.do_send(chunk);

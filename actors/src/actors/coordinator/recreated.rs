@@ -16,7 +16,8 @@
 //! * With `bootstrap.servers`, a node of the group replaces the topic's node (`zk::topic_ids`). If brokers report an
 //!   id that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
 //! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits for its
-//!   revocation instead of a reset, and none starts while the grant and the metadata disagree.
+//!   revocation instead of a reset, and none starts while the grant and the metadata disagree. Until the member
+//!   notices the recreation, its fetches carry the id of the deleted topic, and so read nothing of the new one.
 //! * Without ZooKeeper, the member compares the ids of successive reads. Brokers delete the offsets of a deleted topic.
 
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
-use kafka_troupe_proto::group::start::{self, Origin, Stamp, Survey};
+use kafka_troupe_proto::group::start::{self, Origin, Stamp, Survey, TopicIdentity};
 use kafka_troupe_proto::group::{Generation, Input, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
 use tokio::time::Instant;
@@ -233,6 +233,12 @@ impl Core {
         };
         let claim = OwnedPartition::new(terms, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let mut claim = claim.starting_as(&decided);
+        // If the position is of a later topic than the last group read has found, the next read supplies the id.
+        if decided.stamp.topic == topic_identity
+            && let Some(TopicIdentity::Id(id)) = topic_identity
+        {
+            claim.fetch_by_topic_id(id);
+        }
         // The listener's answer, which may still be outstanding, reaches the claim through this shared state.
         claim.start = listener_choice.start;
         if self.parts.listener.as_ref().is_some_and(|listener| listener.halts_partitions()) {

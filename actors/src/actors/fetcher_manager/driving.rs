@@ -91,6 +91,12 @@ impl FetcherManager {
             self.learn_address(broker, "metadata");
         }
 
+        // Fetches fail until the member's own metadata shows the recreation. Its last poll may have asked a stale broker.
+        let may_be_recreated = self.placements.check_topic_ids(leaders, Instant::now());
+        if may_be_recreated {
+            self.settings.metadata.do_send(PollNow);
+        }
+
         let leader_of = |key: &TopicPartition| reachable_leader(leaders, key, &self.brokers);
         let needs_repair = |topic: &Arc<str>| {
             leaders.refusal(topic).is_some_and(|error| error.disposition() == Disposition::Fatal)

@@ -10,7 +10,8 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{OrderedMap, SharedSort};
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use kafka_troupe_proto::kafka::fetch::{
-    AbortedTransaction, FetchDecoder, FetchHead, FetchPart, FetchRequest, FetchedPartition,
+    AbortedTransaction, FetchByIdRequest, FetchDecoder, FetchHead, FetchPart, FetchRequest, FetchedPartition,
+    TopicIds,
 };
 use kafka_troupe_proto::kafka::records::{ControlType, DecodeOptions, RecordBatches, extent};
 
@@ -67,21 +68,36 @@ impl BrokerConnection {
     /// # Errors
     /// Fails like [`call`](Self::call), or if the response is far larger than requested. Drop the connection then.
     pub async fn fetch(&mut self, request: &FetchRequest) -> Result<FetchAnswer, ConnectionError> {
+        self.fetch_by_id(request, None).await
+    }
+
+    /// Like [`fetch`](Self::fetch), but sends topic ids instead of names, if the broker supports that and `ids` has all
+    /// topics of the request.
+    ///
+    /// # Errors
+    /// Fails like [`fetch`](Self::fetch).
+    #[doc(hidden)]
+    pub async fn fetch_by_id(
+        &mut self,
+        request: &FetchRequest,
+        ids: Option<&Arc<TopicIds>>,
+    ) -> Result<FetchAnswer, ConnectionError> {
         self.exchange = Exchange::Pending;
-        let mut reader = self.begin_fetch(request, usize::MAX).await?;
+        let mut reader = self.begin_fetch(request, ids, usize::MAX).await?;
         let partitions = self.read_fetched(&mut reader).await?;
         self.ended(Ok(FetchAnswer { partitions, head: reader.head }))
     }
 
     /// Sends a fetch request and waits for the head of the response. The rest must be read with
-    /// [`read_fetched`](Self::read_fetched) before the next request.
+    /// [`read_fetched`](Self::read_fetched) before the next request. See [`fetch_by_id`](Self::fetch_by_id) for `ids`.
     pub(crate) async fn begin_fetch(
         &mut self,
         request: &FetchRequest,
+        ids: Option<&Arc<TopicIds>>,
         chunk_bytes: usize,
     ) -> Result<FetchReader, ConnectionError> {
         let version = self.version_of::<FetchRequest>()?;
-        let begun = self.fetch_head(request, version).await;
+        let begun = self.fetch_head(request, version, ids).await;
         let (head, input) = begun.map_err(|problem| self.error(problem))?;
         Ok(FetchReader { head, input, topic: Arc::default(), chunk_bytes, split: None, is_complete: false })
     }
@@ -99,12 +115,20 @@ impl BrokerConnection {
         Ok(part)
     }
 
+    /// Sends the request by topic id if it can, and otherwise by name in `version`.
     async fn fetch_head(
         &mut self,
         request: &FetchRequest,
         version: i16,
+        ids: Option<&Arc<TopicIds>>,
     ) -> Result<(FetchHead, Input), ConnectionProblem> {
-        let id = self.send(request, version).await?;
+        let version_by_id = self.versions.choose_for::<FetchByIdRequest<'_>>();
+        let by_id = ids.and_then(|ids| FetchByIdRequest::new(request, ids)).zip(version_by_id);
+        let id = match by_id {
+            Some((request, version)) => self.send(&request, version).await?,
+            None => self.send(request, version).await?,
+        };
+
         // one system call reads the whole of a small response
         let mut ahead = BytesMut::with_capacity(READ_AHEAD);
         self.read_some(&mut ahead, READ_AHEAD).await?;
@@ -119,7 +143,12 @@ impl BrokerConnection {
             let why = "the broker sent more data than its response announced";
             return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why).into());
         }
-        let mut input = Input { decoder: FetchDecoder::new(version, body)?, ahead };
+
+        let decoder = match ids {
+            Some(ids) if by_id.is_some() => FetchDecoder::by_id(Arc::clone(ids), body),
+            _ => FetchDecoder::new(version, body)?,
+        };
+        let mut input = Input { decoder, ahead };
         match input.part(self).await? {
             FetchPart::Head(head) => Ok((head, input)),
             _ => unreachable!("the decoder yields the head first"),
@@ -148,7 +177,9 @@ impl FetchReader {
         connection: &mut BrokerConnection,
     ) -> Result<Vec<(TopicPartition, FetchedPartition)>, ConnectionProblem> {
         let (mut partitions, mut bytes) = (Vec::new(), 0);
-        while bytes <= self.chunk_bytes / 2 || (self.split.is_none() && self.input.decoder.left() == 0) {
+        while bytes <= self.chunk_bytes / 2
+            || (self.split.is_none() && self.input.decoder.is_past_last_partition())
+        {
             let unread = match self.split.take() {
                 Some(unread) => unread,
                 None => match self.input.part(connection).await? {

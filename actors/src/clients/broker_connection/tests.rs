@@ -143,7 +143,7 @@ async fn a_large_record_set_is_split_between_batches_and_each_piece_lists_only_i
     let singles = [&[0][..], &[0], &[], &[], &[4], &[4], &[]];
     for chunk_bytes in [1, 13, size - 1, size, size * 5 / 2, usize::MAX] {
         let mut connection = broker(vec![versions(), framed(&body)], 5_000).await;
-        let mut reader = connection.begin_fetch(&fetch_request(), chunk_bytes).await.expect("a head");
+        let mut reader = connection.begin_fetch(&fetch_request(), None, chunk_bytes).await.expect("a head");
         let mut pieces = Vec::new();
         while !reader.is_complete() {
             pieces.extend(
@@ -180,7 +180,7 @@ async fn a_piece_occupies_little_more_than_its_size() {
     let start = answer.windows(4).rposition(|it| it == size.to_be_bytes()).expect("the set's size") + 4;
     answer[start..][..records.len()].copy_from_slice(&records);
     let mut connection = broker(vec![versions(), answer], 5_000).await;
-    let mut reader = connection.begin_fetch(&fetch_request(), 200_000).await.expect("a head");
+    let mut reader = connection.begin_fetch(&fetch_request(), None, 200_000).await.expect("a head");
     let mut pieces = Vec::new();
     while !reader.is_complete() {
         pieces.extend(connection.read_fetched(&mut reader).await.expect("a part"));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
+use kafka_troupe_proto::kafka::frame::Extended;
 use kafka_troupe_proto::kafka::list_offsets::{EARLIEST, ListOffsetsRequest, ListOffsetsTopic};
 
 use crate::clients::broker_connection::{BrokerConnection, ConnectionError};
@@ -53,7 +54,8 @@ pub(crate) async fn denied_topics(
     }
     let topics =
         topics.into_iter().map(|topic| ListOffsetsTopic { topic, partitions: vec![(0, EARLIEST)] }).collect();
-    let mut topics = connection.call(&ListOffsetsRequest { read_committed: false, topics }).await?.topics;
+    let request = Extended(ListOffsetsRequest { read_committed: false, topics });
+    let mut topics = connection.call(&request).await?.topics;
     topics.retain(|topic| topic.partitions.iter().any(|it| it.error == ErrorCode::TopicAuthorizationFailed));
     Ok(topics.into_iter().map(|it| it.topic).collect_tree())
 }

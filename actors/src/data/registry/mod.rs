@@ -182,10 +182,13 @@ impl TopicRegistry {
     }
 
     /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers that topic.
-    /// A recreation must be marked first.
+    /// If it does, fetches use that topic's id too. A recreation must be marked first.
     pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity, is_granted: bool) {
         for claim in self.committing_claims(topic_partition) {
             claim.evidence.identify(topic, is_granted);
+            if is_granted && let TopicIdentity::Id(id) = topic {
+                claim.fetch_by_topic_id(id);
+            }
         }
     }
 

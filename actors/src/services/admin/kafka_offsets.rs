@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
-use kafka_troupe_proto::kafka::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
+use kafka_troupe_proto::kafka::offset_commit::{
+    CommitPartition, CommitTopic, MemberCommitRequest, OffsetCommitRequest,
+};
 use kafka_troupe_proto::kafka::offset_delete::OffsetDeleteRequest;
 use kafka_troupe_proto::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 
@@ -123,7 +125,8 @@ impl KafkaAdmin {
         }));
         let topics =
             topics.into_iter().map(|(topic, partitions)| CommitTopic { topic, partitions }).collect();
-        let request = OffsetCommitRequest { group: group.into(), generation: -1, member: "".into(), topics };
+        let commit = OffsetCommitRequest { group: group.into(), generation: -1, member: "".into(), topics };
+        let request = MemberCommitRequest { commit, instance: None, epochs: BTreeMap::new() };
         let what = format!("commit of offsets of group {group:?} to kafka");
         let before = self.committed(group, Some(&keys(offsets))).await?;
         let was_sent = AtomicBool::new(false);
@@ -166,9 +169,9 @@ impl KafkaAdmin {
     /// A commit is idempotent, so a retriable error on any partition retries the whole request.
     async fn send_commit(
         &self,
-        request: &OffsetCommitRequest,
+        request: &MemberCommitRequest,
     ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, AttemptError> {
-        let answer = self.coordinator(&request.group).await?.call(request).await?;
+        let answer = self.coordinator(&request.commit.group).await?.call(request).await?;
         let mut outcomes = BTreeMap::new();
         for topic in answer.topics {
             for (partition, error) in topic.partitions {
@@ -178,7 +181,7 @@ impl KafkaAdmin {
                     return Err(failure);
                 }
                 let outcome = error.ok().map_err(|error| {
-                    Acl::Read.explain_offset(error, &request.group, &topic.topic) + hint(error)
+                    Acl::Read.explain_offset(error, &request.commit.group, &topic.topic) + hint(error)
                 });
                 outcomes.insert(TopicPartition::new(Arc::clone(&topic.topic), partition), outcome);
             }

@@ -30,6 +30,9 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 pub(super) const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const LEADER_NOT_AVAILABLE: i16 = 5;
 const NOT_LEADER_FOR_PARTITION: i16 = 6;
+const UNSUPPORTED_VERSION: i16 = 35;
+const INVALID_REQUEST: i16 = 42;
+const OFFSET_NOT_AVAILABLE: i16 = 78;
 
 impl MemoryBrokers {
     /// Returns the correlation id and body of the response, or `None` if the request gets no response.
@@ -49,6 +52,12 @@ impl MemoryBrokers {
         let version = generation.read_as(api, version);
         let api = match generation.reaction(api, version) {
             Reaction::Answer(api) => api,
+            Reaction::RefuseVersion => {
+                let mut out = BytesMut::from(&header.correlation_id.to_be_bytes()[..]);
+                let refusal = wire::ApiVersionsResponse::default().with_error_code(UNSUPPORTED_VERSION);
+                refusal.encode(&mut out, 0).map_err(|error| failed(error.to_string()))?;
+                return Ok(Some(out.freeze()));
+            }
             Reaction::Ignore => return Ok(None),
             Reaction::Close => return Err(failed(format!("API {api} version {version} is not supported"))),
         };
@@ -57,7 +66,7 @@ impl MemoryBrokers {
         }
         let mut out = BytesMut::new();
         bytes::BufMut::put_i32(&mut out, header.correlation_id);
-        if is_flexible(api.code(), version) {
+        if is_flexible(api.code(), version) && api != ApiKey::ApiVersions {
             // no tagged fields
             bytes::BufMut::put_u8(&mut out, 0);
         }
@@ -118,7 +127,8 @@ impl MemoryBrokers {
                     self.answer_share(broker, (api, request), (sender, client), fate, &mut out).await;
                 answered.map_err(Into::into)
             }
-            ApiKey::ApiVersions => versions(generation).encode(&mut out, version),
+            ApiKey::ApiVersions => wire::ApiVersionsRequest::decode(&mut request, version)
+                .and_then(|request| versions(generation, &request, version).encode(&mut out, version)),
             _ => {
                 let answered =
                     self.answer_group(broker, (api, version, request), sender, fate, &mut out).await;
@@ -132,7 +142,7 @@ impl MemoryBrokers {
 
     /// Waits up to `max_wait_ms` for `min_bytes` of records.
     async fn fetch(&self, broker: i32, mut request: wire::FetchRequest, version: i16) -> wire::FetchResponse {
-        let session = self.state().sessions.begin(broker, &mut request);
+        let session = self.state().begin_fetch(broker, &mut request, version);
         let session = match session {
             Ok(session) => session,
             Err(code) => return wire::FetchResponse::default().with_error_code(code),
@@ -187,7 +197,25 @@ enum Limit {
     Whole,
 }
 
-fn versions(generation: Generation) -> wire::ApiVersionsResponse {
+/// Whether Kafka accepts `text` as the name or the version of a client's software.
+fn is_valid_software(text: &str) -> bool {
+    let is_alphanumeric = |letter: char| letter.is_ascii_alphanumeric();
+    text.starts_with(is_alphanumeric)
+        && text.ends_with(is_alphanumeric)
+        && text.chars().all(|letter| is_alphanumeric(letter) || matches!(letter, '.' | '-'))
+}
+
+fn versions(
+    generation: Generation,
+    request: &wire::ApiVersionsRequest,
+    version: i16,
+) -> wire::ApiVersionsResponse {
+    let is_valid = is_valid_software(&request.client_software_name)
+        && is_valid_software(&request.client_software_version);
+    if version >= 3 && !is_valid {
+        return wire::ApiVersionsResponse::default().with_error_code(INVALID_REQUEST);
+    }
+
     let keys = generation.supported().map(|(api, low, high)| {
         wire::api_versions_response::ApiVersion::default()
             .with_api_key(api.code())
@@ -254,6 +282,10 @@ impl State {
                     .with_high_watermark(-1)
                     .with_last_stable_offset(-1)
                     .with_records(Some(Bytes::new()));
+                if let Err(code) = self.check_topic_id(topic) {
+                    partitions.push(data.with_error_code(code));
+                    continue;
+                }
                 if let Some(follower) = self.redirect(broker, request, &topic.topic, asked.partition) {
                     partitions.push(data.with_preferred_read_replica(BrokerId(follower)));
                     continue;
@@ -284,6 +316,7 @@ impl State {
             topics.push(
                 wire::fetch_response::FetchableTopicResponse::default()
                     .with_topic(topic.topic.clone())
+                    .with_topic_id(topic.topic_id)
                     .with_partitions(partitions),
             );
         }
@@ -327,7 +360,14 @@ impl State {
             let partitions = topic.partitions.iter().map(|asked| {
                 let answer = wire::list_offsets_response::ListOffsetsPartitionResponse::default()
                     .with_partition_index(asked.partition_index);
-                let found = self.led(broker, &topic.name, asked.partition_index).map(|partition| {
+                let led = self.led(broker, &topic.name, asked.partition_index).and_then(|partition| {
+                    partition.check_epoch(asked.current_leader_epoch)?;
+                    if partition.lacks_high_watermark && asked.timestamp != EARLIEST {
+                        return Err(if version >= 5 { OFFSET_NOT_AVAILABLE } else { LEADER_NOT_AVAILABLE });
+                    }
+                    Ok(partition)
+                });
+                let found = led.map(|partition| {
                     match asked.timestamp {
                         EARLIEST => Some(partition.log.start()),
                         LATEST if request.isolation_level == 1 => Some(partition.log.stable_end()),
@@ -399,7 +439,8 @@ impl State {
                 .with_replica_nodes(replicas.clone())
                 .with_isr_nodes(self.up().filter(|it| !self.is_isolated(*it)).map(BrokerId).collect())
         });
-        let id = self.topic_ids.get(name.as_str()).copied().unwrap_or_default();
+        let id =
+            self.topic_ids.get(name.as_str()).filter(|_| !self.hides_topic_ids).copied().unwrap_or_default();
         topic
             .with_partitions(partitions.collect())
             .with_topic_id(uuid(id.into()))

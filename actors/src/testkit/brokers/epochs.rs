@@ -15,6 +15,13 @@ impl MemoryBrokers {
         self.shared().changed.notify_waiters();
     }
 
+    /// Sets whether a partition's leader refuses to list any offset but the earliest, as it does after its election until
+    /// its followers have fetched (KIP-207).
+    #[doc(hidden)]
+    pub fn withhold_high_watermark(&self, partition: &TopicPartition, is_withheld: bool) {
+        self.with(partition, |it| it.lacks_high_watermark = is_withheld);
+    }
+
     /// Keeps only the batches that lie entirely before `offset`, as an unclean leader election does, and raises the
     /// leader epoch if the partition has one. Returns the new log end offset, or `None` if the partition does not exist.
     pub fn truncate(&self, partition: &TopicPartition, offset: i64) -> Option<i64> {

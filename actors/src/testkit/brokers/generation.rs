@@ -37,6 +37,8 @@ pub enum Generation {
 /// How a broker reacts to a request.
 pub(super) enum Reaction {
     Answer(ApiKey),
+    /// Responds to ApiVersions in version 0, with `UNSUPPORTED_VERSION`.
+    RefuseVersion,
     Ignore,
     Close,
 }
@@ -106,7 +108,7 @@ impl Generation {
                 (Metadata, 0, 5),
                 (OffsetCommit, 1, 3),
                 (OffsetFetch, 1, 3),
-                (FindCoordinator, 0, 0),
+                (FindCoordinator, 0, 1),
                 (ApiVersions, 0, 1),
                 (JoinGroup, 0, 2),
                 (SyncGroup, 0, 1),
@@ -118,13 +120,13 @@ impl Generation {
                 (Produce, 0, 7),
                 (InitProducerId, 0, 1),
                 (Fetch, 0, 11),
-                (ListOffsets, 0, 2),
+                (ListOffsets, 0, 5),
                 (Metadata, 0, 8),
                 (OffsetCommit, 1, 7),
                 (OffsetFetch, 1, 5),
-                (FindCoordinator, 0, 0),
+                (FindCoordinator, 0, 2),
                 (OffsetForLeaderEpoch, 3, 3),
-                (ApiVersions, 0, 0),
+                (ApiVersions, 0, 2),
                 (JoinGroup, 0, 5),
                 (SyncGroup, 0, 3),
                 (Heartbeat, 0, 3),
@@ -135,13 +137,13 @@ impl Generation {
                 (Produce, 0, 8),
                 (InitProducerId, 0, 1),
                 (Fetch, 0, 11),
-                (ListOffsets, 0, 2),
+                (ListOffsets, 0, 5),
                 (Metadata, 0, 9),
                 (OffsetCommit, 1, 8),
                 (OffsetFetch, 1, 6),
-                (FindCoordinator, 0, 0),
+                (FindCoordinator, 0, 2),
                 (OffsetForLeaderEpoch, 3, 3),
-                (ApiVersions, 0, 0),
+                (ApiVersions, 0, 3),
                 (JoinGroup, 0, 6),
                 (SyncGroup, 0, 3),
                 (Heartbeat, 0, 3),
@@ -151,14 +153,14 @@ impl Generation {
             Self::Latest | Self::Kafka4 | Self::Kafka4_1 => &[
                 (Produce, 0, 8),
                 (InitProducerId, 0, 1),
-                (Fetch, 0, 11),
-                (ListOffsets, 0, 2),
+                (Fetch, 0, 13),
+                (ListOffsets, 0, 5),
                 (Metadata, 0, 12),
                 (OffsetCommit, 1, 9),
                 (OffsetFetch, 1, 7),
-                (FindCoordinator, 0, 1),
+                (FindCoordinator, 0, 2),
                 (OffsetForLeaderEpoch, 3, 3),
-                (ApiVersions, 0, 0),
+                (ApiVersions, 0, 3),
                 (JoinGroup, 0, 9),
                 (SyncGroup, 0, 3),
                 (Heartbeat, 0, 3),
@@ -207,8 +209,10 @@ impl Generation {
         let is_it = |(supported, low, high): &(ApiKey, i16, i16)| {
             supported.code() == api && (*low..=*high).contains(&version)
         };
+        let has_api = self.supported().any(|(supported, ..)| supported.code() == api);
         match self.supported().find(is_it) {
             Some((api, ..)) => Reaction::Answer(api),
+            None if has_api && api == ApiKey::ApiVersions.code() => Reaction::RefuseVersion,
             None if self == Self::Kafka0_9 && api == ApiKey::ApiVersions.code() => Reaction::Ignore,
             None if self == Self::Silent => Reaction::Ignore,
             None => Reaction::Close,

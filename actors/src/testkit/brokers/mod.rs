@@ -25,6 +25,7 @@ mod sessions;
 mod share;
 mod stale;
 mod stored;
+mod topic_ids;
 mod topics;
 mod transactions;
 mod znodes;
@@ -75,6 +76,8 @@ struct State {
     /// Topic ids are never reused.
     topic_ids: BTreeMap<Arc<str>, u64>,
     last_topic_id: u64,
+    /// Whether the brokers behave as if no topic had an id.
+    hides_topic_ids: bool,
     access: BTreeMap<Arc<str>, TopicAccess>,
     /// A broker, and a topic that is missing from its topic list.
     hidden_topic: Option<(i32, Arc<str>)>,
@@ -134,6 +137,8 @@ struct Partition {
     /// The replica that serves clients with a rack.
     follower: Option<i32>,
     log: Log,
+    /// Whether the leader refuses the offset lookups that depend on its high watermark.
+    lacks_high_watermark: bool,
     /// The number of fetches that included this partition.
     fetches: u64,
     /// How long reading this partition's records takes.

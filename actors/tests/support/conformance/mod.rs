@@ -4,11 +4,13 @@ pub mod groups;
 pub mod offsets;
 mod produce;
 mod transactions;
+mod versions;
 pub mod zookeeper;
 
 use kafka_troupe_proto::kafka::fetch::{
     FetchPartition, FetchRequest, FetchTopic, FetchedPartition, ForgottenTopic, NO_SESSION_EPOCH,
 };
+use kafka_troupe_proto::kafka::frame::Extended;
 use kafka_troupe_proto::kafka::list_offsets::{
     EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsTopic, ListedOffset,
 };
@@ -29,6 +31,13 @@ impl Brokers<'_> {
         match self {
             Self::Real(cluster) => cluster.create_topic(name, partitions as i32, 1).unwrap(),
             Self::Memory(brokers) => brokers.create_topic(name, partitions),
+        }
+    }
+
+    fn delete_topic(&self, name: &str) {
+        match self {
+            Self::Real(cluster) => cluster.delete_topic(name).unwrap(),
+            Self::Memory(brokers) => brokers.delete_topic(name),
         }
     }
 
@@ -97,6 +106,7 @@ pub async fn conform(brokers: &Brokers<'_>) {
     produce::conform(brokers).await;
     offsets::conform_on_topic(brokers).await;
     transactions::conform(brokers).await;
+    versions::conform(brokers).await;
 }
 
 async fn metadata_shows_brokers_topics_and_leaders(brokers: &Brokers<'_>) {
@@ -120,7 +130,7 @@ async fn metadata_shows_brokers_topics_and_leaders(brokers: &Brokers<'_>) {
 
 async fn list(connection: &mut BrokerConnection, topic: &str, partition: i32, time: i64) -> ListedOffset {
     let topics = vec![ListOffsetsTopic { topic: topic.into(), partitions: vec![(partition, time)] }];
-    let request = ListOffsetsRequest { read_committed: false, topics };
+    let request = Extended(ListOffsetsRequest { read_committed: false, topics });
     let mut listed = connection.call(&request).await.expect("offsets").topics;
     listed.remove(0).partitions.remove(0)
 }

@@ -13,9 +13,7 @@
 //! recreation, so a report suffices, and a group that has no offsets left is a new group.
 
 use std::ops::Range;
-use std::sync::{Arc, Weak};
 
-use kafka_troupe_actors::registry::OwnedPartition;
 use kafka_troupe_proto::TopicPartition;
 
 use super::{GROUP, History};
@@ -30,8 +28,6 @@ pub(super) struct Log {
     unrecognizable: Option<Range<i64>>,
     /// The number of commits to ZooKeeper before the topic was recreated. The next claim takes it.
     at_recreation: Option<u64>,
-    /// The claims that existed when the topic was recreated, each with its count of noticed recreations.
-    outlived: Vec<(Weak<OwnedPartition>, u64)>,
 }
 
 /// What may precede the group's first position.
@@ -99,15 +95,12 @@ impl History {
     pub fn recreated(&self, partition: &TopicPartition) {
         let (in_zookeeper, _) = self.has_offsets(Some(&partition.topic));
         let (_, in_kafka) = self.has_offsets(None);
-        let claims = self.brokers.owned(GROUP).into_iter().filter(|it| it.topic_partition == *partition);
-        let outlived = claims.map(|it| (Arc::downgrade(&it), it.topic_number())).collect();
         let mut inner = self.inner();
         // partitions of the deleted topic may return only later
         for (_, past) in inner.partitions.iter_mut().filter(|(it, _)| it.topic == partition.topic) {
             past.log.at_recreation = Some(past.commits);
         }
         let past = inner.partitions.entry(partition.clone()).or_default();
-        past.log.outlived = outlived;
         past.log.start = match (in_zookeeper, in_kafka) {
             (true, _) => Start::Beginning,
             (false, true) => Start::Reported,
@@ -115,18 +108,6 @@ impl History {
         };
         (past.log.is_rewritten, past.log.at_recreation) = (true, Some(past.commits));
         (past.begun, past.log.unrecognizable) = (None, None);
-    }
-
-    /// Whether a KIP-848 claim on the deleted topic is still at its old position. Fetches name a topic, so that claim
-    /// may have fetched records of the new one before it noticed. Its drain still delivers those that it has gathered.
-    pub(super) fn has_unnoticed_recreation(&self, partition: &TopicPartition) -> bool {
-        let is_unaware = |(claim, noticed): &(Weak<OwnedPartition>, u64)| {
-            claim.upgrade().is_some_and(|it| {
-                (!it.is_closed() || it.is_in_hand())
-                    && (it.topic_number() == *noticed || it.is_of_earlier_topic())
-            })
-        };
-        self.grants_by_id && self.log(partition, |log| log.outlived.iter().any(is_unaware))
     }
 
     /// Whether a claim may belong to a deleted topic, for which KIP-848 lists no owner. Its actor still flushes.

@@ -212,7 +212,7 @@ impl History {
     /// Checks that a member which acts on a partition owns it (INV-1).
     pub fn check_owner(&self, member: &str, process: &str, partition: &TopicPartition, action: impl Display) {
         let is_robbed = self.inner().partitions.get(partition).is_some_and(Past::is_robbed);
-        if !is_robbed && !self.owns(member, process, partition) && !self.has_unnoticed_recreation(partition) {
+        if !is_robbed && !self.owns(member, process, partition) {
             self.violated(format!("INV-1: {member} {action}, whose owner is {:?}", self.owners(partition)));
         }
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use actix::Recipient;
 use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition};
+use kafka_troupe_proto::kafka::metadata::TopicId;
 
 use crate::actors::broker_fetcher::{Assigned, FetchSettings};
 use crate::data::registry::{FetchedChunk, OwnedPartition};
@@ -17,6 +18,8 @@ pub(in super::super) struct Entry {
     pub(super) follows: bool,
     /// The sort key for requests. Brokers fill a response in order, so a partition that got records moves to the back.
     pub(super) order: u64,
+    /// The id of the topic to which `next` belongs, if the claim had one when the partition was added.
+    pub(super) topic_id: Option<TopicId>,
     /// The next offset to request. Starts at the claim's fetched offset,
     /// which advances only when the stream accepts a chunk.
     pub(super) next: i64,
@@ -59,6 +62,7 @@ pub(in super::super) struct AddressedChunk {
 
 impl Entry {
     pub(super) fn new(assigned: Assigned, stream: usize, follows: bool, order: u64) -> Self {
+        let topic_id = assigned.partition.log.topic_id();
         let next = assigned.partition.positions.fetched();
 
         Self {
@@ -66,6 +70,7 @@ impl Entry {
             stream,
             follows,
             order,
+            topic_id,
             next,
             size: 1,
             raised: None,

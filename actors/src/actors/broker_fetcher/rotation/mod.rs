@@ -20,7 +20,7 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::Disposition;
-use kafka_troupe_proto::kafka::fetch::FetchPartition;
+use kafka_troupe_proto::kafka::fetch::{FetchPartition, TopicIds};
 use tokio::time::Instant;
 
 use super::budget::{Budget, Reservation};
@@ -44,6 +44,8 @@ const LONGEST_REVIEW: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Rotation {
     entries: OrderedMap<TopicPartition, Entry>,
+    /// Whether a partition was added or removed since [`take_has_changed`](Self::take_has_changed).
+    has_changed: bool,
     /// The partitions that are not quiet, and those removed since the last request.
     active: BTreeSet<TopicPartition>,
     /// Entries refer to their stream by its index, so a stream is removed only together with all entries.
@@ -190,12 +192,15 @@ impl Rotation {
         self.activate(&key);
         self.active.insert(key.clone());
         self.entries.insert(key, entry);
+        self.has_changed = true;
     }
 
     pub(super) fn remove(&mut self, partition: &TopicPartition) -> Option<Entry> {
         // The key stays active, so that the next request removes the partition from the broker's session.
         self.activate(partition);
-        self.entries.remove(partition)
+        let removed = self.entries.remove(partition);
+        self.has_changed |= removed.is_some();
+        removed
     }
 
     /// Removes all partitions and returns them as failed.
@@ -209,6 +214,16 @@ impl Rotation {
 
     pub(super) fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Whether a partition was added or removed since the last call.
+    pub(super) fn take_has_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// The ids of all topics, or `None` if they must be fetched by name.
+    pub(super) fn topic_ids(&self) -> Option<TopicIds> {
+        TopicIds::of(self.entries.iter().map(|(key, entry)| (&key.topic, entry.topic_id)))
     }
 
     fn active_entries(&self) -> impl Iterator<Item = &Entry> {

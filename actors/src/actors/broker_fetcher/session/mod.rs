@@ -5,12 +5,15 @@
 //!       full fetch, epoch 0          response with an id
 //! none ---------------------> sent ----------------------> session: incremental fetches, epoch 1, 2, ...
 //!  ^                            |  response with id 0         |
-//!  '----------------------------+-----------------------------'  error 70 or 71, id 0, or a new connection
+//!  '----------------------------+-----------------------------'  a session error, id 0, or a new connection
 //! ```
 //!
 //! A broker fetches *every* partition of the session, listed or not. A paused or full partition must therefore be
 //! removed (forgotten) and added again later. Every request is a full fetch before Fetch 7, or if the broker's session
 //! cache is full. A request for a new session carries the old id, so that the broker can evict the old one.
+//!
+//! A session identifies all its topics either by name or, from Fetch 13, by id. It is replaced when that choice changes,
+//! and when a topic gets another id.
 
 use std::sync::Arc;
 
@@ -18,10 +21,13 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::{
-    FetchHead, FetchPartition, FetchTopic, ForgottenTopic, NEW_SESSION_EPOCH,
+    FetchHead, FetchPartition, FetchTopic, ForgottenTopic, NEW_SESSION_EPOCH, TopicIds,
 };
 
 const NO_SESSION: i32 = 0;
+
+/// The error code for a request by topic id in a session by name, or the reverse.
+const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
 
 /// The client's copy of a broker's fetch session.
 #[derive(Debug, Default)]
@@ -31,6 +37,8 @@ pub(super) struct FetchSession {
     epoch: i32,
     /// The session's partitions once the broker has processed the last request.
     known: OrderedMap<TopicPartition, FetchPartition>,
+    /// The ids of the topics in `known` and in the next request, or `None` if topics are identified by name.
+    topic_ids: Option<Arc<TopicIds>>,
     /// Whether the next request must start a new session.
     renew: bool,
 }
@@ -64,6 +72,28 @@ impl FetchSession {
     /// Renews the session if it has `partition`: the broker would not resend an unchanged log end for a new claim.
     pub(super) fn renew_if_knows(&mut self, partition: &TopicPartition) {
         self.renew |= self.known.contains_key(partition);
+    }
+
+    /// Sets the ids of the topics that are to be fetched; `None` fetches them by name. Renews the session if it cannot
+    /// continue with those.
+    pub(super) fn set_topic_ids(&mut self, wanted: Option<TopicIds>) {
+        let continued = match (&self.topic_ids, &wanted) {
+            (None, None) => return,
+            (Some(current), Some(wanted)) => {
+                // A topic that is no longer wanted needs its id until a request has removed it from the session.
+                let in_session = self.known.keys().map(|key| (&key.topic, current.id_of(&key.topic)));
+                TopicIds::of(wanted.iter().map(|(name, id)| (name, Some(id))).chain(in_session))
+            }
+            _ => None,
+        };
+
+        self.renew |= continued.is_none();
+        self.topic_ids = continued.or(wanted).map(Arc::new);
+    }
+
+    /// The ids for the next request and its response, or `None` if topics are identified by name.
+    pub(super) fn topic_ids(&self) -> Option<Arc<TopicIds>> {
+        self.topic_ids.clone()
     }
 
     /// Whether the next request continues the session, and so needs only the partitions that may have changed.
@@ -127,7 +157,7 @@ impl FetchSession {
         let was_new = self.epoch == NEW_SESSION_EPOCH;
         match head.error {
             ErrorCode::None => {}
-            ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch if !was_new => {
+            error if !was_new && is_session_error(error) => {
                 self.reset();
                 return Ok(Continued::Lost);
             }
@@ -154,6 +184,16 @@ impl FetchSession {
     fn reset(&mut self) {
         self.epoch = NEW_SESSION_EPOCH;
         self.known.clear();
+    }
+}
+
+/// Whether a new session may succeed where a whole request has failed with `error`.
+fn is_session_error(error: ErrorCode) -> bool {
+    match error {
+        ErrorCode::FetchSessionIdNotFound
+        | ErrorCode::InvalidFetchSessionEpoch
+        | ErrorCode::InconsistentTopicId => true,
+        other => other.code() == FETCH_SESSION_TOPIC_ID_ERROR,
     }
 }
 

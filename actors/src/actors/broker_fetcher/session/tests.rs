@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 
 use kafka_troupe_proto::kafka::fetch::{FetchRequest, FetchResponse, NEW_SESSION_EPOCH};
 use kafka_troupe_proto::kafka::frame::{Response, encode_request};
+use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::kafka::wire::Writer;
 
 use super::*;
@@ -63,7 +64,7 @@ fn only_what_changed_is_asked_for_again() {
 
 #[test]
 fn a_lost_session_is_replaced_without_an_error() {
-    for code in [70, 71] {
+    for code in [70, 71, 103, 106] {
         let mut session = FetchSession::default();
         session.ask_for_only(&[wanted("a", 0, 0)]);
         assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
@@ -99,6 +100,51 @@ fn a_new_claim_of_a_known_partition_replaces_the_session() {
     let asked = session.ask_for_only(&[wanted("a", 0, 0)]);
     assert_eq!((asked.session_id, asked.session_epoch), (7, NEW_SESSION_EPOCH));
     assert_eq!(asked.topics.len(), 1);
+}
+
+/// Gives each named topic the id that consists of its byte.
+fn ids(topics: &[(&str, u8)]) -> Option<TopicIds> {
+    let topics: Vec<_> = topics.iter().map(|&(name, byte)| (Arc::from(name), TopicId([byte; 16]))).collect();
+    TopicIds::of(topics.iter().map(|(name, id)| (name, Some(*id))))
+}
+
+#[test]
+fn a_session_is_replaced_when_a_topic_is_identified_differently() {
+    let (old, new) = (ids(&[("a", 1)]), ids(&[("a", 2)]));
+    for (before, after, continues) in [
+        (&None, &None, true),
+        (&old, &old, true),
+        (&old, &new, false),
+        (&old, &None, false),
+        (&None, &old, false),
+    ] {
+        let mut session = FetchSession::default();
+        session.set_topic_ids(before.clone());
+        session.ask_for_only(&[wanted("a", 0, 0)]);
+        assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
+
+        session.set_topic_ids(after.clone());
+        assert_eq!(session.is_open(), continues, "{before:?} to {after:?}");
+        let id = session.topic_ids().and_then(|ids| ids.id_of("a"));
+        assert_eq!(id, after.as_ref().and_then(|ids| ids.id_of("a")));
+    }
+}
+
+#[test]
+fn a_topic_keeps_its_id_until_the_session_has_forgotten_it() {
+    let mut session = FetchSession::default();
+    session.set_topic_ids(ids(&[("a", 1)]));
+    session.ask_for_only(&[wanted("a", 0, 0)]);
+    assert_eq!(session.answered(&head(0, 7)), Ok(Continued::Yes));
+    let id_of_a = |session: &FetchSession| session.topic_ids().expect("ids").id_of("a");
+
+    session.set_topic_ids(ids(&[("b", 2)]));
+    let request = session.ask_for_only(&[wanted("b", 0, 0)]);
+    assert_eq!((request.session_epoch, request.forgotten.len()), (1, 1));
+    assert_eq!(id_of_a(&session), Some(TopicId([1; 16])));
+
+    session.set_topic_ids(ids(&[("b", 2)]));
+    assert_eq!(id_of_a(&session), None);
 }
 
 #[test]

@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use super::Assigned;
 use super::placed::Placed;
 pub(super) use super::placed::{Doubt, InDoubt, Place};
-use crate::clients::brokers::Led;
+use crate::clients::brokers::{Leaders, Led};
 use crate::data::registry::OwnedPartition;
 
 /// How long a follower is used before the leader is asked again for the preferred replica.
@@ -209,6 +209,26 @@ impl Placements {
             }
         }
         work
+    }
+
+    /// Compares the topic ids of the due claims with those of a lookup. Returns whether a topic has another id there.
+    ///
+    /// A claim whose topic has no id there is fetched by name from now on. Brokers can lose the ids for a time, while
+    /// `inter.broker.protocol.version` is being raised to 2.8, and would then refuse every fetch.
+    pub(super) fn check_topic_ids(&self, leaders: &Leaders, now: Instant) -> bool {
+        let mut has_other_id = false;
+        for (key, placed) in self.0.iter() {
+            if !placed.is_due(now) || !leaders.includes(key) {
+                continue;
+            }
+
+            let log = &placed.assigned.partition.log;
+            match leaders.topic_id(&key.topic) {
+                Some(reported) => has_other_id |= log.topic_id().is_some_and(|id| id != reported),
+                None => log.set_topic_id(None),
+            }
+        }
+        has_other_id
     }
 
     /// Notes that the partitions of the topics that `is_refused` get no leader until an operator intervenes.

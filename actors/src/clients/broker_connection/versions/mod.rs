@@ -2,7 +2,8 @@
 //!
 //! | Broker | Reaction to ApiVersions |
 //! |---|---|
-//! | 0.10 and later | responds |
+//! | 2.4 and later | responds |
+//! | 0.10 to 2.3 | refuses version 3, and then responds to version 0 on the same connection |
 //! | 0.9 | never responds; the connection remains usable, but others may stall (see below) |
 //! | 0.8 | closes the connection |
 //!
@@ -25,10 +26,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::config::ServerAddress;
-use kafka_troupe_proto::kafka::api_versions::{ApiVersions, ApiVersionsRequest, ApiVersionsResponse};
-use kafka_troupe_proto::kafka::frame::{ApiKey, Response};
+use kafka_troupe_proto::kafka::api_versions::{ApiVersions, ApiVersionsResponse, NamedApiVersionsRequest};
+use kafka_troupe_proto::kafka::frame::{ApiKey, Request, Response};
 use kafka_troupe_proto::kafka::list_offsets::ListOffsetsRequest;
 use tokio::time::{Instant, timeout};
 
@@ -42,8 +44,13 @@ use crate::base::sync::lock;
 const PROBE_DELAY: Duration = Duration::from_secs(1);
 /// How long a detection is trusted: enough for the connections of one startup, too short for a broker upgrade.
 const FRESH: Duration = Duration::from_secs(10);
-/// The version of all requests that are sent during negotiation.
+/// The version of the probe, and of ApiVersions for a broker that refuses [`NEWEST`].
 const FIRST: i16 = 0;
+/// The version of the first ApiVersions request.
+const NEWEST: i16 = NamedApiVersionsRequest::VERSIONS.max;
+
+const REQUEST: NamedApiVersionsRequest =
+    NamedApiVersionsRequest { software_name: "kafka-troupe", software_version: env!("CARGO_PKG_VERSION") };
 
 /// An empty ListOffsets request. Kafka 0.8 and 0.9 respond at once; it needs no permission and has no side effect.
 fn probe() -> ListOffsetsRequest {
@@ -167,7 +174,16 @@ impl Dialling<'_> {
 
     async fn ask(&self) -> Result<BrokerConnection, ConnectionError> {
         let mut connection = self.dial().await?;
-        match connection.negotiate().await? {
+        let mut outcome = connection.negotiate(NEWEST).await?;
+
+        // The check for 0.8 also finds a broker that closes the connection only on a version that it does not know. But a
+        // SASL listener does not allow that check's probe before the login.
+        if matches!(outcome, Negotiated::Closed) && self.options.security.sasl.is_some() {
+            connection = self.dial().await?;
+            outcome = connection.negotiate(FIRST).await?;
+        }
+
+        match outcome {
             Negotiated::Closed => self.detect_0_8().await,
             outcome => self.finish(connection, outcome).await,
         }
@@ -178,7 +194,7 @@ impl Dialling<'_> {
         let mut connection = self.dial().await?;
         let probed = connection.exchange(&probe(), FIRST).await;
         probed.map_err(|problem| connection.error(problem))?;
-        let outcome = connection.negotiate().await?;
+        let outcome = connection.negotiate(FIRST).await?;
         self.finish(connection, outcome).await
     }
 
@@ -224,8 +240,8 @@ impl BrokerConnection {
         Self { versions, ..self }
     }
 
-    async fn negotiate(&mut self) -> Result<Negotiated, ConnectionError> {
-        match self.ask_versions(PROBE_DELAY.min(self.options.socket_timeout / 2)).await {
+    async fn negotiate(&mut self, version: i16) -> Result<Negotiated, ConnectionError> {
+        match self.ask_versions(version, PROBE_DELAY.min(self.options.socket_timeout / 2)).await {
             Err(problem) if problem.is_hang_up() => Ok(Negotiated::Closed),
             outcome => outcome.map_err(|problem| self.error(problem)),
         }
@@ -239,8 +255,12 @@ impl BrokerConnection {
         Ok(self.read_body(size).await?.len() == size_of::<i32>())
     }
 
-    async fn ask_versions(&mut self, patience: Duration) -> Result<Negotiated, ConnectionProblem> {
-        let asked = self.send(&ApiVersionsRequest, FIRST).await?;
+    async fn ask_versions(
+        &mut self,
+        version: i16,
+        patience: Duration,
+    ) -> Result<Negotiated, ConnectionProblem> {
+        let asked = self.send(&REQUEST, version).await?;
         let mut head = Self::head_buffer();
         let mut probed = None;
         match timeout(patience, self.fill_head(&mut head, MAX_RESPONSE_BYTES)).await {
@@ -256,12 +276,38 @@ impl BrokerConnection {
             return Ok(Negotiated::Swallowed);
         }
         check_correlation(asked, answered)?;
-        let response = ApiVersionsResponse::decode(FIRST, body)?;
-        match (response.error.ok(), probed) {
-            (Ok(()), None) => Ok(Negotiated::Versions(response.versions)),
-            (Ok(()), Some(_)) => Ok(Negotiated::Late(response.versions)),
-            (Err(error), _) => Err(ConnectionProblem::Refused { api: ApiKey::ApiVersions, error }),
+
+        let mut response = ApiVersionsResponse::decode(version, body)?;
+        if !response.error.is_ok() && version != FIRST {
+            if let Some(probe) = probed.take() {
+                self.read_during_negotiation(probe).await?;
+            }
+            let asked = self.send(&REQUEST, FIRST).await?;
+            response = ApiVersionsResponse::decode(FIRST, self.read_during_negotiation(asked).await?)?;
         }
+        response
+            .error
+            .ok()
+            .map_err(|error| ConnectionProblem::Refused { api: ApiKey::ApiVersions, error })?;
+
+        if probed.is_some() {
+            return Ok(Negotiated::Late(response.versions));
+        }
+        // The versions show whether the broker leaves the wait for a quota to its client.
+        self.versions.clone_from(&response.versions);
+        self.throttled(response.throttle_ms());
+        Ok(Negotiated::Versions(response.versions))
+    }
+
+    /// Reads the body of the response to request `asked`. A SASL listener sends it before the login, so it does not count
+    /// as proof that the address serves this client.
+    async fn read_during_negotiation(&mut self, asked: i32) -> Result<Bytes, ConnectionProblem> {
+        let mut head = Self::head_buffer();
+        self.fill_head(&mut head, MAX_RESPONSE_BYTES).await?;
+
+        let (answered, size) = split_head(&mut head);
+        check_correlation(asked, answered)?;
+        self.read_body(size).await
     }
 }
 

@@ -5,7 +5,7 @@ use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 
 use super::*;
 use crate::clients::broker_connection::Transport;
-use crate::testkit::{Generation, MemoryBrokers, RequestSeen};
+use crate::testkit::{Fate, Generation, MemoryBrokers, RequestSeen};
 
 const VERSIONS: i16 = 18;
 const METADATA: i16 = 3;
@@ -53,15 +53,60 @@ impl Bench {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_answers_is_asked_once_per_connection() {
-    for generation in [Generation::Kafka1_1, Generation::Latest, Generation::Kafka4] {
+async fn a_broker_is_asked_in_version_0_only_if_it_refuses_version_3() {
+    use Generation::{Kafka0_10, Kafka1_1, Kafka2_3, Kafka2_4, Kafka4, Latest};
+    for (generation, requests) in
+        [(Kafka0_10, 2), (Kafka1_1, 2), (Kafka2_3, 2), (Kafka2_4, 1), (Latest, 1), (Kafka4, 1)]
+    {
         let bench = bench(generation);
         for _ in 0..2 {
             let (version, took) = bench.metadata().await;
-            assert!(version >= 5 && took.is_zero(), "{generation:?}: {version} in {took:?}");
-            assert_eq!(bench.asked_versions(), 1);
+            assert!(version >= 2 && took.is_zero(), "{generation:?}: {version} in {took:?}");
+            assert_eq!(bench.asked_versions(), requests, "{generation:?}");
         }
+        assert_eq!(bench.brokers.dials(), 2, "{generation:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_of_version_3_that_follows_the_probe_leaves_the_connection_in_step() {
+    let bench = bench(Generation::Kafka1_1);
+    bench.brokers.set_pace(Arc::new(|| PROBE_DELAY * 2));
+
+    assert_eq!(bench.metadata().await.0, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_closes_on_version_3_is_not_taken_for_kafka_0_8() {
+    let bench = bench(Generation::Kafka1_1);
+    bench.brokers.set_script(|request| match (request.api, request.version) {
+        (VERSIONS, 3) => Fate::Close,
+        _ => Fate::Respond,
+    });
+
+    assert_eq!(bench.metadata().await.0, 5);
+}
+
+#[cfg(feature = "sasl")]
+#[tokio::test(start_paused = true)]
+async fn a_sasl_listener_that_closes_on_version_3_gets_version_0_without_the_probe() {
+    let mut bench = bench(Generation::Kafka1_1);
+    let config = kafka_troupe_proto::config::ConsumerConfig::from_pairs([
+        ("bootstrap.servers", "broker-0:9092"),
+        ("group.id", "g"),
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", "PLAIN"),
+        ("sasl.username", "user"),
+        ("sasl.password", "password"),
+    ]);
+    bench.options = bench.options.with_security(&config.expect("valid settings").config.security);
+    bench.brokers.set_script(|request| match (request.api, request.version) {
+        (VERSIONS, 0) => Fate::Respond,
+        _ => Fate::Close,
+    });
+
+    let connection = bench.dial().await.expect("a connection");
+    assert_eq!(connection.version_of::<FetchRequest>().expect("a common version"), 7);
 }
 
 #[tokio::test(start_paused = true)]
@@ -183,7 +228,7 @@ async fn only_supported_versions_are_sent() {
     bench.metadata().await;
     let seen = bench.seen.lock().expect("no test panics with it").clone();
     assert!(
-        seen.iter().all(|request| matches!((request.api, request.version), (VERSIONS, 0) | (METADATA, 12)))
+        seen.iter().all(|request| matches!((request.api, request.version), (VERSIONS, 3) | (METADATA, 12)))
     );
 }
 

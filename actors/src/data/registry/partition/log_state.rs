@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::*};
 use std::time::Duration;
 
+use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::kafka::records::RecordTimes;
 use tokio::time::Instant;
 
@@ -11,8 +12,9 @@ use super::{NO_EPOCH, NO_OFFSET};
 use crate::base::clock;
 use crate::base::sync::lock;
 
-/// The end offset, the leader epochs and the timestamps of a claim's log.
+/// The topic id, the end offset, the leader epochs and the timestamps of a claim's log.
 pub(crate) struct LogState {
+    topic_id: Mutex<Option<TopicId>>,
     end: Mutex<LogEnd>,
     leader_epoch: AtomicI32,
     last_epoch: AtomicI32,
@@ -59,6 +61,7 @@ impl LogState {
     pub(super) fn new(appeared: bool, read_epoch: ReadEpoch) -> Self {
         let end = LogEnd { offset: NO_OFFSET, as_of: Instant::now(), last_fetch: None };
         Self {
+            topic_id: Mutex::default(),
             end: Mutex::new(end),
             leader_epoch: NO_EPOCH.into(),
             last_epoch: NO_EPOCH.into(),
@@ -71,7 +74,20 @@ impl LogState {
     /// A copy without the end offset.
     pub(super) fn renewed(&self) -> Self {
         let new = Self::new(self.has_appeared(), self.read_epoch());
+        new.set_topic_id(self.topic_id());
         Self { leader_epoch: self.leader_epoch().into(), last_epoch: self.last_epoch().into(), ..new }
+    }
+
+    /// The id by which the partition is fetched, or `None` if it is fetched by its topic's name.
+    ///
+    /// This is the topic that the claim covers, and not the one in the latest leader lookup. Otherwise a claim at offset
+    /// 500 of a deleted topic would read on at offset 500 of the new topic, which may have another owner.
+    pub(crate) fn topic_id(&self) -> Option<TopicId> {
+        *lock(&self.topic_id)
+    }
+
+    pub(crate) fn set_topic_id(&self, id: Option<TopicId>) {
+        *lock(&self.topic_id) = id;
     }
 
     pub(super) fn read_epoch(&self) -> ReadEpoch {

@@ -5,7 +5,7 @@
 //! | the public fields | the claim: partition, generation, membership, thread | nobody |
 //! | [`DeliveryGate`] | whether records may be delivered | rebalance coordinator, stream, pauses |
 //! | [`Positions`] | the fetched, delivered and acknowledged offsets, and the [`Outbox`] with the rule for commits | stream, writer |
-//! | [`LogState`] | the log's end offset and leader epochs | fetchers |
+//! | [`LogState`] | the log's topic id, end offset and leader epochs | rebalance coordinator, fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
 //! | [`Problems`] | failed fetches, retried records | whoever meets one |
@@ -29,6 +29,7 @@ mod loom_tests;
 mod outbox;
 mod positions;
 mod problems;
+mod send_spans;
 mod transacting;
 
 /// The primitives of the gate and the positions, which `loom_tests` replaces.
@@ -45,6 +46,7 @@ use std::time::{Duration, SystemTime};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{InKafka, Origin, Stamp, Start};
 use kafka_troupe_proto::group::{Generation, SessionNumber};
+use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::kafka::records::LeaderEpochs;
 use kafka_troupe_proto::progress::Progress;
 use kafka_troupe_proto::zk::ConsumerThreadId;
@@ -184,6 +186,11 @@ impl OwnedPartition {
         }
     }
 
+    /// Makes the claim's fetches read only the topic with this id.
+    pub(crate) fn fetch_by_topic_id(&self, id: TopicId) {
+        self.log.set_topic_id(Some(id));
+    }
+
     /// Raises an offset that was just read from Kafka to this claim's last commit. The partition must have had no other
     /// owner since that commit.
     ///
@@ -293,6 +300,7 @@ impl OwnedPartition {
         if let Some(topic) = original.evidence.stamp().and_then(|stamp| stamp.topic) {
             self.evidence.identify(topic, original.evidence.is_granted());
         }
+        self.log.set_topic_id(original.log.topic_id());
 
         if let Some(write) = original.commits.unanswered() {
             self.commits.set_unanswered(self.commits.incarnation.number(), Some(write));

@@ -43,6 +43,53 @@ async fn a_recreated_topic_is_reported_whatever_the_length_of_its_new_log() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_record_of_a_recreated_topic_precedes_the_error() {
+    let brokers = brokers();
+    let mut reader = follow(&brokers, StartAt::Earliest).await;
+    assert_eq!(during(1, &mut reader).await.len(), 5);
+
+    recreate(&brokers, &["new"; 8]);
+    let first = reader.next().await.expect("the reader continues").map(|record| record.offset());
+    assert_eq!(first, Err(PartitionReadError::Recreated { partition: orders(0) }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_returns_to_the_current_topic_after_a_stale_broker_has_named_the_deleted_one() {
+    let brokers = brokers();
+    brokers.freeze_metadata(1);
+    recreate(&brokers, &["new"; 3]);
+    let mut reader = follow(&brokers, StartAt::Earliest).await;
+
+    // Each lookup goes to the next broker, so the reader sees the new id first and the old id second.
+    let mut errors = 0;
+    let reading = async {
+        while let Some(read) = reader.next().await {
+            if let Err(error) = read {
+                errors += 1;
+                reader.seek("orders", 0, error.resume_at().expect("a recreation"));
+            }
+        }
+    };
+    timeout(Duration::from_secs(60), reading).await.expect_err("the reader continues");
+    assert_eq!(errors, 2, "one for each change of the id");
+
+    brokers.append(&orders(0), &["later"]);
+    assert_eq!(during(5, &mut reader).await, ["later@3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_fetches_by_name_while_the_brokers_have_no_topic_ids() {
+    let brokers = brokers();
+    let mut reader = follow(&brokers, StartAt::Earliest).await;
+    assert_eq!(during(1, &mut reader).await.len(), 5);
+
+    brokers.hide_topic_ids(true);
+    assert!(during(2, &mut reader).await.is_empty());
+    brokers.append(&orders(0), &["f"]);
+    assert_eq!(during(2, &mut reader).await, ["f@5"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_read_that_mixes_two_topics_does_not_end_without_an_error() {
     let brokers = brokers();
     (0..2).for_each(|broker| brokers.set_generation(broker, Generation::Kafka4));

@@ -12,8 +12,12 @@ pub(super) enum Change {
 
 #[derive(Default)]
 pub(super) struct Lineage {
-    /// The ids that the topic has had. A broker that is behind still reports an earlier one.
+    /// The ids that the topic has had, with that of the position last. A broker that is behind still reports an earlier one.
     ids: Vec<TopicId>,
+    /// Whether a leader has refused the last id since the last Metadata response with an id.
+    is_id_refused: bool,
+    /// Whether the metadata that named the leader had an id for the topic. If not, the leader may know none either.
+    pub(super) leader_has_ids: bool,
     /// The leader epoch in the metadata.
     pub(super) leader_epoch: Option<i32>,
     /// The latest epoch that a record before the position can have, and the epoch of the leader that has confirmed it.
@@ -22,10 +26,30 @@ pub(super) struct Lineage {
 
 impl Lineage {
     /// Notes the topic's id in a Metadata response, and returns whether it replaces another.
+    ///
+    /// An id that was seen before counts only if the leader has refused the last one. The ids may have arrived in the
+    /// wrong order, and the reader would otherwise ask for a deleted topic for ever.
     pub(super) fn is_replaced_by(&mut self, id: Option<TopicId>) -> bool {
-        let Some(id) = id.filter(|id| !self.ids.contains(id)) else { return false };
+        let Some(id) = id else { return false };
+
+        let was_refused = std::mem::take(&mut self.is_id_refused);
+        if self.ids.last() == Some(&id) || (self.ids.contains(&id) && !was_refused) {
+            return false;
+        }
+
+        self.ids.retain(|earlier| *earlier != id);
         self.ids.push(id);
         self.ids.len() > 1
+    }
+
+    /// Notes that the leader does not have the partition under [`Self::topic_id`].
+    pub(super) fn id_refused(&mut self) {
+        self.is_id_refused = true;
+    }
+
+    /// The id by which the partition is fetched, or `None` if it is fetched by its topic's name.
+    pub(super) fn topic_id(&self) -> Option<TopicId> {
+        self.ids.last().copied().filter(|_| self.leader_has_ids)
     }
 
     pub(super) fn has_id(&self) -> bool {

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
-use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition};
+use kafka_troupe_proto::kafka::fetch::{FetchPartition, FetchedPartition, TopicIds};
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::EpochPartition;
 use tokio::time::{Instant, timeout};
 
@@ -200,11 +200,15 @@ impl PartitionReader {
             *fetches += 1;
             let first = *fetches % wanted.len();
             wanted.rotate_left(first);
+
+            let id_of = |key: &TopicPartition| self.readings.get(key)?.lineage.topic_id();
+            let topic_ids = TopicIds::of(wanted.iter().map(|(key, _)| (&key.topic, id_of(key))));
             self.under_way.push(Box::pin(requests::fetch(
                 self.client.clone(),
                 leader,
                 self.options.clone(),
                 wanted,
+                topic_ids.map(Arc::new),
             )));
         }
     }
@@ -249,6 +253,9 @@ impl PartitionReader {
         let Some(from) = asked.filter(|asked| reading.due(self.options.until) == Some(*asked)) else {
             return;
         };
+        if matches!(answer.error, ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId) {
+            reading.lineage.id_refused();
+        }
         if !answer.error.is_ok() {
             let failed = reading.refused(answer.error, &self.options);
             self.errors.extend(reading.fail(failed, &self.options));
@@ -287,5 +294,6 @@ fn led(
             _ => Failed::Try(why),
         })?;
     (reading.leader, reading.lineage.leader_epoch) = (Some(leader.clone()), led.epoch);
+    reading.lineage.leader_has_ids = leaders.topic_id(&reading.key.topic).is_some();
     Ok(())
 }

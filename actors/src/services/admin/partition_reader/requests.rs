@@ -8,7 +8,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 use kafka_troupe_proto::kafka::fetch::{
-    FetchPartition, FetchRequest, FetchTopic, FetchedPartition, NO_SESSION_EPOCH,
+    FetchPartition, FetchRequest, FetchTopic, FetchedPartition, NO_SESSION_EPOCH, TopicIds,
 };
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::kafka::offset_for_leader_epoch::{EpochEnd, EpochPartition};
@@ -114,6 +114,7 @@ pub(super) async fn fetch(
     leader: BrokerAddress,
     options: PartitionReadOptions,
     mut wanted: Vec<Wanted>,
+    topic_ids: Option<Arc<TopicIds>>,
 ) -> Event {
     let fetched = async {
         let mut connection = client.connect(&leader).await?;
@@ -121,7 +122,7 @@ pub(super) async fn fetch(
             wanted.truncate(MOST_PARTITIONS);
         }
         let sent = Instant::now();
-        let answer = connection.fetch(&request(&wanted, &options)).await?;
+        let answer = connection.fetch_by_id(&request(&wanted, &options), topic_ids.as_ref()).await?;
         if answer.partitions.iter().all(|(_, partition)| partition.records.is_empty()) {
             tokio::time::sleep_until(sent + LEAST_PERIOD).await;
         }
