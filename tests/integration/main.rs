@@ -17,6 +17,7 @@ mod examples;
 mod groups;
 mod monitoring;
 mod offsets;
+mod schemas;
 mod security;
 mod share;
 mod support;

@@ -59,7 +59,7 @@ struct Address {
     city: String,
 }
 
-fn config(group: &str, properties: &str) -> ConsumerConfig {
+pub fn config(group: &str, properties: &str) -> ConsumerConfig {
     let config = ConsumerConfig::builder().bootstrap_servers(on_3_9_1().bootstrap()).group_id(group);
     let config =
         config.property("auto.offset.reset", "earliest").property("schema.registry.url", &APICURIO.url);
@@ -67,8 +67,8 @@ fn config(group: &str, properties: &str) -> ConsumerConfig {
 }
 
 /// Runs a command of Confluent's client, and creates the topic for one that writes.
-fn python(command: &str, topic: &str) -> Vec<String> {
-    if command != "read" {
+pub fn python(command: &str, topic: &str) -> Vec<String> {
+    if !command.starts_with("read") {
         on_3_9_1().create_topic(topic, 1, 1).unwrap();
     }
     confluent_client(&[command, &on_3_9_1().bootstrap(), &APICURIO.url, topic])
@@ -161,7 +161,7 @@ async fn confluent_writes_three_versions_and_reads_what_a_member_makes_of_them()
 }
 
 /// The first records of a topic.
-async fn first(topic: &str, count: usize) -> Vec<Record> {
+pub async fn first(topic: &str, count: usize) -> Vec<Record> {
     let member = ConsumerSystem::builder(config(topic, "")).pull(topic, 1).start().await.unwrap();
     let records = member.streams(topic).remove(0).take(count).map(Result::unwrap).collect();
     let records = timeout(PATIENCE, records).await.unwrap();

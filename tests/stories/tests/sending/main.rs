@@ -20,6 +20,7 @@ mod readme;
 mod rejected_output;
 mod resending;
 mod retry_topics;
+mod schemas;
 mod second_cluster;
 mod share_groups;
 mod totals;
