@@ -1,6 +1,7 @@
 //! What a subscriber of `tracing` sees of a rebalance, a fetch, a commit and a handler.
 
 mod captured;
+mod closing;
 mod consuming;
 mod exported;
 mod manual;

@@ -1,14 +1,14 @@
 //! What the application has paused.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
 use super::{Halt, HaltReason, ListenerStart, OwnedPartition, TopicRegistry};
-use crate::base::sync::lock;
 use crate::data::lease::SessionEpoch;
+use crate::data::traces::{DeferringGuard, lock_deferring_spans};
 
 /// The reason of a pause that an operator has begun. If a rebalance ends such a pause, the member warns, because an
 /// operator does not learn of rebalances as the application does.
@@ -41,8 +41,8 @@ struct KeptPause {
 }
 
 impl Pauses {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Paused> {
-        lock(&self.0)
+    pub(super) fn lock(&self) -> DeferringGuard<'_, Paused> {
+        lock_deferring_spans(&self.0)
     }
 
     /// Keeps the pause of a revoked claim for its successor.

@@ -7,15 +7,15 @@
 //! acknowledged any, its pulls count as acknowledgements.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use tokio::time::Instant;
 
 use super::{OwnedPartition, Retried};
-use crate::base::sync::lock;
+use crate::data::traces::{DeferringGuard, lock_deferring_spans};
 
 /// How long a program may pull without any acknowledgement before it is warned.
 const WARN_AFTER: Duration = Duration::from_secs(10);
@@ -71,8 +71,8 @@ impl Puller {
         Self { stream, max_open, count, waker: AtomicWaker::new(), state: Mutex::default() }
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, PullerState> {
-        lock(&self.state)
+    pub(crate) fn state(&self) -> DeferringGuard<'_, PullerState> {
+        lock_deferring_spans(&self.state)
     }
 
     /// Notes that the application acknowledges in this way.

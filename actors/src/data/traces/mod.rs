@@ -8,6 +8,7 @@ mod context;
 #[cfg(not(feature = "opentelemetry"))]
 #[path = "no_context.rs"]
 mod context;
+mod deferral;
 mod output_spans;
 mod send_span;
 mod sending;
@@ -19,6 +20,7 @@ use kafka_troupe_proto::kafka::records::Header;
 use tracing::Span;
 
 pub(crate) use context::{TraceContext, header_names};
+pub(crate) use deferral::{DeferringGuard, SpanDeferral, drop_deferred, lock_deferring_spans};
 pub(crate) use output_spans::OutputSpans;
 pub(crate) use send_span::SendSpan;
 pub(crate) use sending::{begin_letter, begin_send};

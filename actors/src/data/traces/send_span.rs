@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use kafka_troupe_proto::{ErrorCode, Outgoing, OutputProblem};
 use tracing::Span;
 
-use super::{TraceContext, attributes};
+use super::{TraceContext, attributes, drop_deferred};
 use crate::base::sync::lock;
 
 /// A handle to the span of a produced record. The default has no span, and its methods do nothing.
 ///
 /// The span ends when its last handle is dropped, with the latest outcome that was noted. So no path that loses a record can
-/// leave its span open, or end it as a success. Ending a span runs the application's exporter, which may log, so do not drop
-/// a handle under a lock that producing a record needs.
+/// leave its span open, or end it as a success. Ending a span runs the application's exporter, so a thread that may drop a
+/// handle under a lock must hold a [`SpanDeferral`](super::SpanDeferral).
 #[derive(Clone, Default)]
 pub(crate) struct SendSpan(Option<Arc<OpenSpan>>);
 
@@ -141,6 +141,8 @@ impl Drop for OpenSpan {
                 }
             }
         }
+
+        drop_deferred(std::mem::replace(&mut self.span, Span::none()));
     }
 }
 

@@ -58,9 +58,8 @@ use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Slot};
-use crate::base::sync::lock;
 use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD, Topics};
-use crate::data::traces::Conventions;
+use crate::data::traces::{Conventions, lock_deferring_spans};
 
 /// Stops the writer. Records that are not stored yet may be lost.
 #[derive(Clone, Copy, Debug, Message)]
@@ -149,7 +148,7 @@ impl WriterSetup {
         if let Some(buffer) = &self.buffer {
             buffer.close(OutputProblem::NotRunning);
             let all_records = u64::MAX;
-            buffer.give_up(&mut lock(&self.state), all_records, why);
+            buffer.give_up(&mut lock_deferring_spans(&self.state), all_records, why);
         }
 
         self.slot.do_send(Stop);
@@ -216,7 +215,7 @@ impl Writer {
             ctx.spawn(fut::ready(()).map(|(), this: &mut Self, ctx| this.poll(ctx)));
         }
 
-        let state = &mut *lock(&self.setup.state);
+        let state = &mut *lock_deferring_spans(&self.setup.state);
         let now_ms = state.now().as_millis() as u64;
         state.producer.set_time(now_ms);
         update(state, &self.setup.sources)
@@ -268,7 +267,7 @@ impl Writer {
     fn poll(&mut self, ctx: &mut Context<Self>) {
         self.is_poll_scheduled = false;
         let state = Arc::clone(&self.setup.state);
-        let mut state = lock(&state);
+        let mut state = lock_deferring_spans(&state);
 
         // A source that drops a failed record lets those behind it proceed, so the producer is polled again after a
         // failure.
@@ -305,7 +304,7 @@ impl Writer {
         self.update(ctx, |_, _| {});
 
         let state = Arc::clone(&self.setup.state);
-        let state = &mut *lock(&state);
+        let state = &mut *lock_deferring_spans(&state);
         update(state, &self.setup.sources);
 
         let effects = state.producer.take_effects();

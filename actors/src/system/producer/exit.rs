@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use super::supervisor::Shared;
-use crate::base::sync::lock;
 use crate::base::tasks;
+use crate::data::traces::lock_deferring_spans;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -52,7 +52,7 @@ impl Exit {
         }
 
         buffer.give_up(
-            &mut lock(&self.shared.writer.state),
+            &mut lock_deferring_spans(&self.shared.writer.state),
             end,
             "troupe.shutdown.timeout.ms has passed at exit",
         );

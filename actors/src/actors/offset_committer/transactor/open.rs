@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::base::sync::lock;
 use crate::data::registry::{OwnedPartition, TakenOutput};
+use crate::data::traces::lock_deferring_spans;
 use crate::services::writer::{
     Collector, REVIEW_INTERVAL, Source, TransactionStatus, WriterSetup, WriterState,
 };
@@ -134,7 +135,7 @@ impl Transacting {
 
     /// Runs a step of the transactor, during which the writer adds nothing.
     pub(super) fn with<T>(&self, step: impl FnOnce(&mut WriterState, &mut OpenTransaction) -> T) -> T {
-        let mut writer = lock(&self.writer_state);
+        let mut writer = lock_deferring_spans(&self.writer_state);
         let mut open = lock(&self.open);
         step(&mut writer, &mut open)
     }

@@ -105,6 +105,10 @@ impl Future for Delivery {
             }
         };
 
+        if result.is_ready() && self.page.relay.withholds_before(self.number + 1, Some(task.waker())) {
+            return Poll::Pending;
+        }
+
         if let Poll::Ready(Err(failed)) = &result
             && !self.has_ended
             && let Some(buffer) = self.page.buffer.upgrade()

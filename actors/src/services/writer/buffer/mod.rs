@@ -32,7 +32,7 @@ use unsettled::Unsettled;
 use super::{Announced, Failed, Source, Undelivered, Writer, WriterState};
 use crate::base::supervise::Slot;
 use crate::base::sync::lock;
-use crate::data::traces::SendSpan;
+use crate::data::traces::{SendSpan, drop_deferred};
 
 /// The sender of a buffer's tickets. A writer has one buffer, and all its other tickets sort after the buffer's.
 const SENDER: u64 = 0;
@@ -77,7 +77,7 @@ pub(crate) struct Buffer {
     limits: Limits,
     state: Mutex<State>,
     /// Notified when records get their outcomes, an attempt fails, or the buffer closes.
-    changed: Notify,
+    changed: Arc<Notify>,
     relay: Arc<Relay>,
 }
 
@@ -133,6 +133,20 @@ pub(crate) struct TopicFailure {
     has_lost_records: bool,
 }
 
+/// Lets callers see the outcomes from the number `first` on when it is dropped, even if an exporter has panicked.
+struct Withheld {
+    first: u64,
+    relay: Arc<Relay>,
+    changed: Arc<Notify>,
+}
+
+impl Drop for Withheld {
+    fn drop(&mut self) {
+        self.relay.release(self.first);
+        self.changed.notify_waiters();
+    }
+}
+
 /// What callers do.
 impl Buffer {
     pub(crate) fn new(writer: Slot<Writer>, limits: Limits) -> Arc<Self> {
@@ -140,7 +154,7 @@ impl Buffer {
             writer,
             limits,
             state: Mutex::default(),
-            changed: Notify::new(),
+            changed: Arc::default(),
             relay: Arc::default(),
         })
     }
@@ -276,9 +290,10 @@ impl Buffer {
         end
     }
 
-    /// Whether all records before the number `end` have their outcomes.
+    /// Whether all records before the number `end` have their outcomes, and their spans have ended.
     pub(crate) fn is_settled(&self, end: u64) -> bool {
-        lock(&self.state).unsettled.first() >= end
+        let first_open = lock(&self.state).unsettled.first();
+        first_open >= end && !self.relay.withholds_before(end, None)
     }
 
     /// Repeats `attempt` whenever the buffer has changed, until it has a result.
@@ -395,12 +410,9 @@ impl Buffer {
         let mut state = lock(&self.state);
         failed.retain(|number| state.unsettled.is_open(*number));
         let first_open = state.unsettled.first();
-        let spans = Vec::from_iter(failed.iter().filter_map(|number| state.spans.remove(number)));
+        let numbers = failed.iter().map(|number| (*number, problem));
+        self.end_spans(&mut state, numbers, SendSpan::failed);
         drop(state);
-
-        for span in spans {
-            span.failed(problem);
-        }
 
         failed.shared_sort();
         let Some(&last) = failed.last() else { return };
@@ -442,6 +454,30 @@ impl Buffer {
             failed.log(records);
         }
         self.wake(wakers);
+    }
+
+    /// Notes these outcomes in the spans of their records, which end once the writer's state is unlocked. Until then, callers
+    /// cannot see the outcomes.
+    fn end_spans<T>(
+        &self,
+        state: &mut State,
+        outcomes: impl Iterator<Item = (u64, T)>,
+        note: impl Fn(&SendSpan, T),
+    ) {
+        if state.spans.is_empty() {
+            return;
+        }
+
+        let mut first = None;
+        for (number, outcome) in outcomes {
+            let Some(span) = state.spans.remove(&number) else { continue };
+            note(&span, outcome);
+            first = Some(number.min(first.unwrap_or(number)));
+        }
+        let Some(first) = first else { return };
+
+        self.relay.withhold(first);
+        drop_deferred(Withheld { first, relay: Arc::clone(&self.relay), changed: Arc::clone(&self.changed) });
     }
 
     /// Wakes the callers whose records have got outcomes, and expects them back with further records.
@@ -612,20 +648,9 @@ impl Source for Buffer {
             })
         };
 
-        // Spans end before their callers learn the outcomes, because a program may then shut its exporter down.
-        if !state.spans.is_empty() {
-            let mut ended = Vec::new();
-            for (number, written) in locations() {
-                if let Some(span) = state.spans.remove(&number) {
-                    span.stored(written.partition, written.offset);
-                    ended.push(span);
-                }
-            }
-
-            drop(state);
-            drop(ended);
-            state = lock(&self.state);
-        }
+        self.end_spans(&mut state, locations(), |span, written| {
+            span.stored(written.partition, written.offset)
+        });
 
         let outcomes = locations().map(|(number, written)| (number, Outcome::Stored(written)));
         let settled = state.unsettled.settle(outcomes);
