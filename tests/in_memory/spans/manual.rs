@@ -3,7 +3,7 @@
 use super::exported::*;
 use super::*;
 
-const PAGE: &str = include_str!("../../../docs/tracing.md");
+pub(super) const PAGE: &str = include_str!("../../../docs/tracing.md");
 
 /// The version of a crate that a manifest's dependencies require.
 fn required<'a>(manifest: &'a str, name: &str) -> &'a str {

@@ -168,6 +168,92 @@ fn a_handler_sees_the_baggage_and_passes_on_what_it_makes_of_it() {
 }
 
 #[test]
+fn an_attached_context_without_a_span_replaces_the_baggage_and_keeps_the_trace() {
+    in_own_process(|| {
+        use_w3c_with_baggage();
+
+        run_traced(async |cluster, exported| {
+            cluster.produce("orders", traced(0).header("baggage", "tenant=a,plan=free"));
+
+            let subscribe = |out: Output| {
+                topic().handle_async(async move |record: Record| {
+                    let _own = OtelContext::new().with_baggage([KeyValue::new("tenant", "b")]).attach();
+                    copy(&out, &record)?;
+
+                    let _empty = OtelContext::new().attach();
+                    copy(&out, &record)
+                })
+            };
+            let _member = start_with_output(cluster, &[], subscribe).await;
+
+            assert_eq!(baggage_of_output(cluster, 2).await, ["tenant=b", "plan=free,tenant=a"]);
+
+            let [process] = exported.ended("process orders").await;
+            let sent: [_; 2] = exported.ended("send invoices").await;
+            assert!(sent.iter().all(|span| parent_of(span) == context_of(&process)));
+        });
+    });
+}
+
+#[test]
+fn the_advice_of_the_page_changes_and_clears_the_baggage() {
+    // Evaluates an expression, which the page must show word for word.
+    macro_rules! advised {
+        ($code:expr) => {{
+            let code = stringify!($code).replace(char::is_whitespace, "");
+            assert_mentions(&manual::PAGE.replace(' ', ""), &[&format!("`{code}`")]);
+            $code
+        }};
+    }
+
+    in_own_process(|| {
+        use opentelemetry::Context;
+        use_w3c_with_baggage();
+
+        run_traced(async |cluster, _| {
+            cluster.produce("orders", traced(0).header("baggage", "tenant=a,plan=free"));
+
+            let subscribe = |out: Output| {
+                topic().handle_async(async move |record: Record| {
+                    let guard = advised!(Context::current().with_cleared_baggage()).attach();
+                    copy(&out, &record)?;
+                    drop(guard);
+
+                    let _guard =
+                        advised!(Context::current().with_baggage([KeyValue::new("tenant", "b")])).attach();
+                    copy(&out, &record)
+                })
+            };
+            let _member = start_with_output(cluster, &[], subscribe).await;
+
+            assert_eq!(baggage_of_output(cluster, 2).await, ["", "tenant=b"]);
+        });
+    });
+}
+
+#[test]
+fn without_the_property_process_span_is_a_new_span_that_follows_the_conventions() {
+    in_own_process(|| {
+        use_b3();
+
+        run_traced(async |cluster, exported| {
+            cluster.produce("orders", traced(1).header("b3", as_b3(&traceparent(2))));
+
+            let (subscribed, mut records) = topic().pull_with_replies();
+            let _member = start(cluster, &[(conventions().0, "false")], subscribed).await;
+
+            let (record, reply) = records.next().await.unwrap();
+            drop(record.process_span());
+            reply.send(HandlerResult::Ok(()));
+
+            let [call] = exported.ended("handle").await;
+            let [process] = exported.ended("process orders").await;
+            assert_eq!((parent_of(&call), parent_of(&process)), (traceparent(1), traceparent(2)));
+        });
+    });
+}
+
+#[test]
 fn output_has_the_baggage_of_its_own_input_outside_the_span_of_that_input() {
     in_own_process(|| {
         use_w3c_with_baggage();

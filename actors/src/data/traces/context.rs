@@ -3,10 +3,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use kafka_troupe_proto::kafka::records::Header;
-use opentelemetry::baggage::{Baggage, BaggageExt};
+use opentelemetry::baggage::{Baggage, BaggageExt, BaggageMetadata};
 use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator};
 use opentelemetry::trace::{Status, TraceContextExt};
-use opentelemetry::{Context, KeyValue, Value, global};
+use opentelemetry::{Context, Key, KeyValue, StringValue, Value, global};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use tracing::Span;
 use tracing_opentelemetry::{OpenTelemetrySpanExt, SetParentError};
@@ -37,9 +37,17 @@ impl TraceContext {
             return attached;
         }
 
-        // A layer `with_context_activation(false)` does not attach the context of an entered span.
+        // A layer `with_context_activation(false)` does not attach the context of an entered span. The application may also
+        // have attached a new context that only has baggage.
         let of_span = Self::of_span(&Span::current());
-        if of_span.has_span() { of_span } else { attached }
+        if !of_span.has_span() {
+            return attached;
+        }
+        if attached.0.baggage().is_empty() {
+            return of_span;
+        }
+
+        Self(of_span.0.with_baggage(baggage_of(attached.0.baggage().iter())))
     }
 
     /// The context of a span. This starts the span, so its parent, its name and its kind cannot change afterwards.
@@ -77,10 +85,7 @@ impl TraceContext {
         let has_own_baggage = self.0.get::<Processed>().is_none();
         let own_entries = self.0.baggage().iter().filter(|_| has_own_baggage);
 
-        let mut baggage = Baggage::new();
-        for (key, (value, metadata)) in of_input.0.baggage().iter().chain(own_entries) {
-            baggage.insert_with_metadata(key.clone(), value.clone(), metadata.clone());
-        }
+        let baggage = baggage_of(of_input.0.baggage().iter().chain(own_entries));
 
         let with_span = if self.has_span() { self } else { of_input };
         Self(with_span.0.with_baggage(baggage))
@@ -139,6 +144,15 @@ impl TraceContext {
             headers.0
         })
     }
+}
+
+/// Copies these entries. If a key repeats, the last value wins.
+fn baggage_of<'a>(entries: impl Iterator<Item = (&'a Key, &'a (StringValue, BaggageMetadata))>) -> Baggage {
+    let mut baggage = Baggage::new();
+    for (key, (value, metadata)) in entries {
+        baggage.insert_with_metadata(key.clone(), value.clone(), metadata.clone());
+    }
+    baggage
 }
 
 /// The names of the headers that the application's propagator uses.
