@@ -127,6 +127,32 @@ fn a_deleted_topic_is_released_without_a_commit_and_claimed_when_recreated() {
     }
 }
 
+/// A member with stale metadata can record the id of a deleted topic after that of its successor.
+#[test]
+fn deleting_the_node_of_topic_ids_as_advised_resumes_the_topic() {
+    const IDS: &str = "/consumers/g/topics/orders";
+
+    in_mode(Mode::Metadata, async |cluster| {
+        let (log, _logged) = Log::begin();
+        let (handle, mut stream) = having_read_the_old(cluster).await;
+
+        // The brokers in memory number their topics, so the next id is known.
+        let old_id = String::from_utf8(cluster.zookeeper().node(IDS).unwrap().data.to_vec()).unwrap();
+        let new_id = u128::from_str_radix(&old_id, 16).unwrap() + 1;
+        cluster.zookeeper().put(IDS, format!("{old_id}\n{new_id:032x}").as_bytes());
+        assert_eq!(all(&mut stream).await, named("old", 10));
+
+        recreate(cluster, 20);
+        assert_eq!(all(&mut stream).await, named("", 0));
+        let warning = log.lines().find(|line| line.contains("outdated topic id")).unwrap();
+        assert_mentions(&warning, &[IDS, "delete this node"]);
+
+        cluster.zookeeper().remove(IDS);
+        assert_eq!(all(&mut stream).await, named("new", 20));
+        assert_eq!(shut_down(cluster, &handle).await, Some(20));
+    });
+}
+
 #[test]
 fn uncommitted_progress_is_not_committed_to_the_recreated_topic() {
     for mode in [Mode::ZooKeeper, Mode::Metadata] {

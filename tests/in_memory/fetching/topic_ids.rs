@@ -47,6 +47,51 @@ fn an_offset_of_a_deleted_topic_reads_nothing_of_the_new_one() {
     run_on(|| TestCluster::kraft(1), a_recreated_topic_is_read_only_from_its_start);
 }
 
+/// The member's polls show the old id, then none, then the new one. Its fetch session keeps the old id meanwhile.
+async fn a_topic_is_recreated_while_polls_show_no_id(cluster: &TestCluster) {
+    produce(cluster, &["old", "old"]);
+    let (handle, mut stream) = pull(cluster, &[EARLIEST]).await;
+    assert_eq!(take(&mut stream, 2).await, ["old", "old"]);
+
+    cluster.brokers().hide_topic_ids(true);
+    sleep(secs(60)).await;
+    assert_eq!(fetch_version(cluster).await, BY_ID);
+
+    cluster.delete_topic("orders");
+    cluster.create_topic("orders", 1);
+    cluster.brokers().hide_topic_ids(false);
+    produce(cluster, &["a", "b", "c"]);
+
+    assert_eq!(take(&mut stream, 3).await, ["a", "b", "c"]);
+    handle.shutdown().await;
+}
+
+#[test]
+fn a_recreation_that_no_poll_shows_is_found_by_the_failing_fetch() {
+    run_on(|| TestCluster::kraft(1), a_topic_is_recreated_while_polls_show_no_id);
+    without_group(a_topic_is_recreated_while_polls_show_no_id);
+    each_protocol(async |cluster, _| a_topic_is_recreated_while_polls_show_no_id(cluster).await);
+}
+
+#[test]
+fn a_running_claim_fetches_by_the_id_that_a_later_group_read_finds() {
+    without_group(async |cluster| {
+        cluster.brokers().hide_topic_ids(true);
+        let (handle, mut stream) = pull(cluster, &[EARLIEST]).await;
+        assert_delivered(cluster, &mut stream, "a").await;
+        assert_eq!(fetch_version(cluster).await, BY_NAME);
+
+        // The new partition makes the member read its topics again.
+        cluster.brokers().hide_topic_ids(false);
+        cluster.create_topic("orders", 2);
+        sleep(secs(60)).await;
+
+        assert_eq!(fetch_version(cluster).await, BY_ID);
+        assert_delivered(cluster, &mut stream, "b").await;
+        handle.shutdown().await;
+    });
+}
+
 #[test]
 fn a_leader_that_refuses_the_id_is_asked_again_after_a_backoff() {
     for error in [ErrorCode::UnknownTopicId, ErrorCode::InconsistentTopicId] {

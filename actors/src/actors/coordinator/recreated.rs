@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
+use kafka_troupe_proto::group::start::TopicIdentity;
 
 use super::topics::{Incarnation, Topic, Topics};
 use super::{Core, Ctx, spawn};
@@ -63,7 +64,7 @@ impl Core {
         }
 
         self.suppress_commits_of_outdated_topics();
-        self.mark_recreated();
+        self.mark_recreated(&previous);
         for claim in &self.parts.registry.unflushed() {
             self.suppress_final_commit_if_deleted(claim);
         }
@@ -128,7 +129,7 @@ impl Core {
     }
 
     /// Marks the partitions of recreated topics. They are not committed until they have a position in the new topic.
-    fn mark_recreated(&mut self) {
+    fn mark_recreated(&mut self, previous: &Topics) {
         let registry = &self.parts.registry;
 
         // Revoked partitions are kept until their final commit is done.
@@ -136,16 +137,17 @@ impl Core {
 
         let mut recreated = Vec::new();
         for (partition, recorded) in self.incarnations.iter_mut() {
-            let Some(Topic { incarnation: Some(latest), identity, .. }) = self.topics.get(&partition.topic)
-            else {
-                continue;
-            };
+            let Some(topic) = self.topics.get(&partition.topic) else { continue };
+            let Topic { incarnation: Some(latest), identity, .. } = topic else { continue };
 
             // Upgraded brokers report ids for topics that had none. That is no recreation.
             let recorded = recorded.get_or_insert(*latest);
 
+            let has_new_record =
+                previous.get(&partition.topic).is_some_and(|before| is_recorded_anew(topic, before));
+
             // `latest` can also be the older one, because the group read may predate the partition's start.
-            if latest > recorded {
+            if latest > recorded || has_new_record {
                 *recorded = *latest;
                 tracing::warn!(%partition, "topic was deleted and recreated; resetting the position");
                 registry.topic_remade(partition);
@@ -175,4 +177,15 @@ impl Core {
             claim.topic_recreated();
         }
     }
+}
+
+/// Whether a topic has another id than at the previous read, but no higher incarnation. An operator has then deleted
+/// the group's node of topic ids, and the new node starts again at incarnation 0.
+fn is_recorded_anew(now: &Topic, before: &Topic) -> bool {
+    let has_other_id = match (now.identity, before.identity) {
+        (Some(TopicIdentity::Id(id)), Some(TopicIdentity::Id(earlier_id))) => id != earlier_id,
+        _ => false,
+    };
+
+    has_other_id && now.incarnation <= before.incarnation
 }

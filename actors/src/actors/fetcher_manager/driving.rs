@@ -11,6 +11,7 @@ use crate::actors::fetcher_manager::placements::{FailureReport, InDoubt, LookupW
 use crate::actors::fetcher_manager::positions::{PositionOutcome, Resolution, ResolveError, resolve};
 use crate::base::mailbox::Address;
 use crate::clients::brokers::{Led, OUTAGE_QUIET_PERIOD, RETRY_QUIET_PERIOD};
+use crate::services::topic_metadata::DisputedId;
 
 /// How long the last lookup is reused for starting partitions. If a leader has moved, the first fetch fails and
 /// triggers a new lookup.
@@ -92,9 +93,8 @@ impl FetcherManager {
         }
 
         // Fetches fail until the member's own metadata shows the recreation. Its last poll may have asked a stale broker.
-        let may_be_recreated = self.placements.check_topic_ids(leaders, Instant::now());
-        if may_be_recreated {
-            self.settings.metadata.do_send(PollNow);
+        for (topic, id) in self.placements.check_topic_ids(leaders, Instant::now()) {
+            self.settings.metadata.do_send(DisputedId { topic, id });
         }
 
         let leader_of = |key: &TopicPartition| reachable_leader(leaders, key, &self.brokers);

@@ -13,7 +13,7 @@
 //!   fetched offsets. The fetchers stop whenever the manager does.
 //! - *Talks to*: brokers (Metadata, ListOffsets and OffsetForLeaderEpoch, through the cluster client); its fetchers;
 //!   the [`OffsetCommitter`](crate::offset_committer) ([`CommitReset`](crate::offset_committer::CommitReset));
-//!   [`TopicMetadata`](crate::topic_metadata) ([`PollNow`]).
+//!   [`TopicMetadata`](crate::topic_metadata) ([`PollNow`], `DisputedId`).
 //!
 //! # Rules
 //! * A failed partition waits `refresh.leader.backoff.ms`, then its leader is looked up; other partitions continue. The

@@ -51,6 +51,18 @@ pub struct Outdated {
     pub id: TopicId,
 }
 
+/// Reports that a claim fetches with an id that a leader lookup does not show. Acts like [`PollNow`]. If the snapshot
+/// has another id too, the topic is also reported as changed, because only a group read gives a claim a new id.
+///
+/// Polls alone can miss a recreation: the ids A, none and B in successive snapshots are no [`Changes`].
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct DisputedId {
+    pub(crate) topic: Arc<str>,
+    /// The id that the claim has.
+    pub(crate) id: TopicId,
+}
+
 /// Names the subscribed topics. If a response lacks one, the poll checks whether an ACL hides it.
 #[derive(Message)]
 #[rtype(result = "()")]

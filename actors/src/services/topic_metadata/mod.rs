@@ -4,7 +4,7 @@
 //! `metadata.max.age.ms`, when the group is read, and when fetching fails, and reports the changes.
 //!
 //! - *Mailbox*: requests [`ReadTopics`], [`PollNow`], [`Outdated`], [`Describe`], [`Stop`]. Internal: `Follow`,
-//!   `ReadScope`, `Watch`.
+//!   `ReadScope`, `Watch`, `DisputedId`.
 //! - *State*: the last snapshot ([`MetadataSnapshot`]) and its age, the topics to poll, and the readers that wait for a poll.
 //! - *Supervision*: restarted by the `ConsumerSystem` after a panic. The new actor starts empty, polls at once, and
 //!   reports the first response as a change.
@@ -59,6 +59,8 @@ const READER_TIMEOUT: Duration = Duration::from_secs(1);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much each partition of an unwatched topic adds to the interval between requests for all topics.
 const LISTING_COST: Duration = Duration::from_millis(10);
+/// The time that the group has to apply a change of a watched topic, before a [`DisputedId`] reports one again.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 const NO_METADATA: &str = "cannot get metadata from bootstrap.servers";
 const NO_ANSWER: &str = "the brokers of bootstrap.servers have not answered yet";
@@ -73,6 +75,8 @@ pub struct TopicMetadata {
     scope: Scope,
     /// The subscribed topics. If a response lacks one, the poll checks whether an ACL hides it.
     watched: Topics,
+    /// When a change of a watched topic was last reported.
+    reported_at: Instant,
     /// When a broker last listed all topics.
     listed_at: Instant,
     /// `troupe.filter.max.age.ms`: the limit of the interval between two requests for all topics.
@@ -127,6 +131,7 @@ impl TopicMetadata {
             parts,
             known: None,
             watched: Topics::new(),
+            reported_at: Instant::now(),
             listed_at: Instant::now(),
             listing_max_age: Duration::ZERO,
             polling: false,
@@ -281,10 +286,18 @@ impl TopicMetadata {
 
         self.known = Some(KnownSnapshot { snapshot, arrived: Instant::now() });
         if has_changed {
-            (self.parts.tell)(changes);
+            self.report(changes);
         }
 
         has_changed
+    }
+
+    fn report(&mut self, changes: Changes) {
+        if changes.partitions.iter().any(|topic| self.watched.contains(topic)) {
+            self.reported_at = Instant::now();
+        }
+
+        (self.parts.tell)(changes);
     }
 
     fn failed(&mut self, why: String, ctx: &mut Context<Self>) {
@@ -438,6 +451,21 @@ impl Handler<PollNow> for TopicMetadata {
     fn handle(&mut self, _: PollNow, ctx: &mut Self::Context) {
         self.prompted = true;
         self.poll_soon(ctx);
+    }
+}
+
+impl Handler<DisputedId> for TopicMetadata {
+    type Result = ();
+
+    fn handle(&mut self, DisputedId { topic, id }: DisputedId, ctx: &mut Self::Context) {
+        let polled_id = self.last_snapshot().and_then(|snapshot| snapshot.id_of(&topic));
+        let is_claim_behind = polled_id.is_some_and(|polled| polled != id);
+        let is_report_due = self.watched.contains(&topic) && self.reported_at.elapsed() >= REPORT_INTERVAL;
+        if is_claim_behind && is_report_due {
+            self.report(Changes { partitions: [topic].into(), ..Changes::default() });
+        }
+
+        self.handle(PollNow, ctx);
     }
 }
 

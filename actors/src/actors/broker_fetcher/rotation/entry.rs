@@ -18,7 +18,7 @@ pub(in super::super) struct Entry {
     pub(super) follows: bool,
     /// The sort key for requests. Brokers fill a response in order, so a partition that got records moves to the back.
     pub(super) order: u64,
-    /// The id of the topic to which `next` belongs, if the claim had one when the partition was added.
+    /// The id of the topic to which `next` belongs. It is the first id that the claim has, and never changes.
     pub(super) topic_id: Option<TopicId>,
     /// The next offset to request. Starts at the claim's fetched offset,
     /// which advances only when the stream accepts a chunk.
@@ -80,6 +80,16 @@ impl Entry {
             due_by: None,
             is_new: true,
         }
+    }
+
+    /// Takes over an id that the claim has got since the partition was added without one. Returns whether it did.
+    pub(super) fn adopt_topic_id(&mut self) -> bool {
+        if self.topic_id.is_some() {
+            return false;
+        }
+
+        self.topic_id = self.assigned.partition.log.topic_id();
+        self.topic_id.is_some()
     }
 
     /// Whether fetched records would be used. They would be discarded if the partition is closed or halted or its

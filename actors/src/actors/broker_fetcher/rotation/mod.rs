@@ -44,7 +44,7 @@ const LONGEST_REVIEW: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Rotation {
     entries: OrderedMap<TopicPartition, Entry>,
-    /// Whether a partition was added or removed since [`take_has_changed`](Self::take_has_changed).
+    /// Whether the partitions or their topic ids have changed since [`take_has_changed`](Self::take_has_changed).
     has_changed: bool,
     /// The partitions that are not quiet, and those removed since the last request.
     active: BTreeSet<TopicPartition>,
@@ -216,7 +216,7 @@ impl Rotation {
         self.entries.len()
     }
 
-    /// Whether a partition was added or removed since the last call.
+    /// Whether a partition was added or removed, or has got a topic id, since the last call.
     pub(super) fn take_has_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
@@ -259,7 +259,7 @@ impl Rotation {
     }
 
     /// Activates the quiet partitions that must be requested differently. A change of the session or of a whole stream
-    /// is found at once; a change of one partition, such as a pause, at the next review.
+    /// is found at once; a change of one partition, such as a pause or its first topic id, at the next review.
     fn review(&mut self, support: Support) {
         let mut changed = Vec::with_capacity(self.streams.len());
         for stream in &mut self.streams {
@@ -277,6 +277,8 @@ impl Rotation {
         }
 
         for (key, entry) in self.entries.iter_mut() {
+            self.has_changed |= entry.adopt_topic_id();
+
             let Some(epoch) = entry.quiet_epoch else { continue };
             let has_same_leader = entry.assigned.partition.log.leader_epoch() == epoch;
             let stays_quiet =

@@ -26,6 +26,7 @@ use std::time::Duration;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::kafka::error_code::Disposition;
+use kafka_troupe_proto::kafka::metadata::TopicId;
 use tokio::time::Instant;
 
 use super::Assigned;
@@ -211,24 +212,30 @@ impl Placements {
         work
     }
 
-    /// Compares the topic ids of the due claims with those of a lookup. Returns whether a topic has another id there.
+    /// Compares the topic ids of the due claims with those of a lookup. Returns the claims' ids of the topics that
+    /// have another id there.
     ///
     /// A claim whose topic has no id there is fetched by name from now on. Brokers can lose the ids for a time, while
     /// `inter.broker.protocol.version` is being raised to 2.8, and would then refuse every fetch.
-    pub(super) fn check_topic_ids(&self, leaders: &Leaders, now: Instant) -> bool {
-        let mut has_other_id = false;
+    pub(super) fn check_topic_ids(&self, leaders: &Leaders, now: Instant) -> OrderedMap<Arc<str>, TopicId> {
+        let mut disputed = OrderedMap::new();
         for (key, placed) in self.0.iter() {
             if !placed.is_due(now) || !leaders.includes(key) {
                 continue;
             }
 
             let log = &placed.assigned.partition.log;
+            let Some(claimed) = log.topic_id() else { continue };
+
             match leaders.topic_id(&key.topic) {
-                Some(reported) => has_other_id |= log.topic_id().is_some_and(|id| id != reported),
+                Some(reported) if reported == claimed => {}
+                Some(_) => {
+                    disputed.insert(Arc::clone(&key.topic), claimed);
+                }
                 None => log.set_topic_id(None),
             }
         }
-        has_other_id
+        disputed
     }
 
     /// Notes that the partitions of the topics that `is_refused` get no leader until an operator intervenes.
