@@ -207,6 +207,7 @@ mod calls {
             registry.subject("orders-value").json().look_up("{}");
             registry.subject("orders-value").json().register("{}");
             registry.subject("orders-value").json().latest();
+            registry.subject("money").register_import("");
             registry.subject("orders-value").protobuf::<String>().look_up("{}");
             registry.subject("orders-value").protobuf::<String>().register("{}");
             registry.subject("orders-value").protobuf::<String>().latest();

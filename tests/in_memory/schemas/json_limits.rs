@@ -91,3 +91,28 @@ fn a_value_with_too_many_errors_to_collect_is_still_refused() {
         );
     });
 }
+
+#[test]
+fn the_longest_chain_at_each_level_of_a_value_fits_the_stack_of_a_stream() {
+    // The reference in `items`, the root and the array are 3 of the 32 or 31 subschemas.
+    let of_references = (chain(29, |next| next), "29", 32);
+    let of_alternatives = (chain(14, |next| json!({ "oneOf": [next, false] })), "14", 33);
+
+    for (mut schema, last, max_levels) in [of_references, of_alternatives] {
+        schema["definitions"][last] = json!({ "type": "array", "items": { "$ref": "#" } });
+        let encoder = kafka_troupe::testkit::run(async { encoder_of(&schema).await.unwrap() });
+
+        let encode = move || {
+            let with_levels =
+                |levels: usize, innermost| nested(levels - 1, innermost, |inner| json!([inner]));
+            encoder.encode(&with_levels(max_levels, json!([]))).unwrap();
+            assert_mentions(&violation(encoder.encode(&with_levels(max_levels, json!(1)))), &["at /0/0/0/"]);
+
+            for levels in [max_levels + 1, 127] {
+                let refused = violation(encoder.encode(&with_levels(levels, json!([]))));
+                assert_mentions(&refused, &[&format!("over {max_levels} levels")]);
+            }
+        };
+        std::thread::Builder::new().stack_size(2 << 20).spawn(encode).unwrap().join().unwrap();
+    }
+}

@@ -288,7 +288,14 @@ fn an_encoder_needs_a_schema_that_defines_its_message() {
             &missing_import,
             &["orders-value", "its reference to \"money\" version 1 is missing"],
         );
-        insert(&registry, "money", MONEY);
+
+        let only_an_enum = "enum State { OPEN = 0; }";
+        assert_eq!(client.subject("state").register_import(only_an_enum).await, Ok(2));
+        assert_mentions(
+            &refusal(client.subject("money").register_import("enum {").await),
+            &["not valid Protobuf"],
+        );
+        client.subject("money").register_import(MONEY).await.unwrap();
 
         let imported = refusal(events().protobuf::<Money>().register(EVENTS).await);
         assert_mentions(

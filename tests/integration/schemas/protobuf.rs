@@ -162,7 +162,7 @@ async fn a_registered_text_gives_the_bytes_of_confluents_serializer() {
     let theirs = first("protobuf-theirs", 3).await;
 
     let registry = registry();
-    registry.subject("protobuf-money").protobuf::<Money>().register(MONEY).await.unwrap();
+    registry.subject("protobuf-money").register_import(MONEY).await.unwrap();
     let subject =
         || registry.subject("protobuf-text-value").reference("shop/money.proto", "protobuf-money", 1);
 

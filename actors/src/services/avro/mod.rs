@@ -14,16 +14,16 @@ pub use generic::Generic;
 use kafka_troupe_proto::avro::Schema;
 
 pub use crate::services::schema_registry::subject::Subject;
-use crate::services::schema_registry::{Format, ParsedSchema, Sources};
+use crate::services::schema_registry::{Flaw, Format, ParsedSchema, Sources};
 pub use crate::services::schema_registry::{Registry, RegistryError as AvroError};
 
 impl ParsedSchema for Schema {
     const FORMAT: Option<Format> = Some(Format::Avro);
     const NEEDS_REFERENCES: bool = true;
 
-    fn parse(sources: Sources) -> Result<Self, String> {
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
         let in_order = sources.references.iter().chain([&sources.root]);
         let texts: Vec<&str> = in_order.map(|source| source.text.as_str()).collect();
-        Schema::parse(&texts).map_err(|why| why.to_string())
+        Schema::parse(&texts).map_err(|why| Flaw::Invalid(why.to_string()))
     }
 }

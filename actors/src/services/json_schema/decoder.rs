@@ -10,7 +10,7 @@ use super::parse_document;
 use crate::data::record::Record;
 use crate::data::record::decoder::{Decoder, Json};
 use crate::services::schema_registry::{
-    Decoded, Format, Located, MAX_QUOTED_BYTES, Nullable, ParsedSchema, Part, Registry, Sources,
+    Decoded, Flaw, Format, Located, MAX_QUOTED_BYTES, Nullable, ParsedSchema, Part, Registry, Sources,
     WriterSchemas,
 };
 
@@ -50,7 +50,7 @@ impl ParsedSchema for Title {
     const FORMAT: Option<Format> = Some(Format::Json);
     const NEEDS_REFERENCES: bool = false;
 
-    fn parse(sources: Sources) -> Result<Self, String> {
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
         let document = parse_document(&sources.root.text)?;
         Ok(Self(document["title"].as_str().unwrap_or_default().to_owned()))
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::documents::Documents;
 use super::subschemas::Subschemas;
-use crate::services::schema_registry::{Format, ParsedSchema, Sources};
+use crate::services::schema_registry::{Flaw, Format, ParsedSchema, Sources};
 
 /// The most bytes of a path or of a message of the validator that an error quotes. A message may contain a whole subschema.
 const MAX_MESSAGE_BYTES: usize = 500;
@@ -25,11 +25,11 @@ impl ParsedSchema for Validator {
     const FORMAT: Option<Format> = Some(Format::Json);
     const NEEDS_REFERENCES: bool = true;
 
-    fn parse(sources: Sources) -> Result<Self, String> {
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
         let documents = Documents::parse(&sources).map_err(|why| shortened(&why))?;
 
         // The limits come first, because compiling a schema that is past them takes long.
-        let subschemas = subschemas_of(&documents).map_err(|why| shortened(&why))?;
+        let subschemas = subschemas_of(&documents)?;
 
         let options = jsonschema::options().with_draft(documents.draft).with_retriever(documents.references);
         let compiled = options.build(&documents.root).map_err(|error| located(&error, &error))?;
@@ -37,8 +37,8 @@ impl ParsedSchema for Validator {
     }
 }
 
-fn subschemas_of(documents: &Documents) -> Result<Subschemas, String> {
-    let unresolved = |error: ReferencingError| error.to_string();
+fn subschemas_of(documents: &Documents) -> Result<Subschemas, Flaw> {
+    let unresolved = |error: ReferencingError| Flaw::Unusable(shortened(&error.to_string()));
 
     let root = documents.draft.create_resource_ref(&documents.root);
     let builder = jsonschema::Registry::new().draft(documents.draft).retriever(documents.references.clone());
@@ -46,13 +46,16 @@ fn subschemas_of(documents: &Documents) -> Result<Subschemas, String> {
     let resources = builder.prepare().map_err(unresolved)?;
 
     let resolved = resources.resolver(documents.base.clone()).lookup("").map_err(unresolved)?;
-    Subschemas::within_limits(&SchemaGraph::build(resolved).map_err(unresolved)?)
+    let graph = SchemaGraph::build(resolved).map_err(unresolved)?;
+
+    Subschemas::within_limits(&graph).map_err(|why| Flaw::Unusable(shortened(&why)))
 }
 
 impl Validator {
     /// Validates a value whose text has `bytes` bytes. The error may end up in a log, so it has none of the value's data
     /// except the names of members.
     pub(super) fn validate(&self, value: &Value, bytes: usize) -> Result<(), String> {
+        self.subschemas.check_nesting(value)?;
         if self.compiled.is_valid(value) {
             return Ok(());
         }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::messages::{Messages, Named};
 use crate::data::record::Record;
-use crate::services::schema_registry::{Decoded, Format, ParsedSchema, Registry, Sources, WriterSchemas};
+use crate::services::schema_registry::{
+    Decoded, Flaw, Format, ParsedSchema, Registry, Sources, WriterSchemas,
+};
 
 /// Gives each message with the files that define it. An unknown schema id makes a record undecodable.
 pub struct MessageDescriber(WriterSchemas<Arc<Files>>);
@@ -29,7 +31,7 @@ impl ParsedSchema for Files {
     const FORMAT: Option<Format> = Some(Format::Protobuf);
     const NEEDS_REFERENCES: bool = true;
 
-    fn parse(sources: Sources) -> Result<Self, String> {
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
         let messages = Messages::of(&sources.root.text)?;
         Ok(Self { sources: Arc::new(sources), messages })
     }

@@ -8,7 +8,7 @@ use prost::Name;
 
 use super::messages::Messages;
 use crate::services::schema_registry::subject::{EncodingSchema, Opened, Subject, Wanted, prefix};
-use crate::services::schema_registry::{Format, ParsedSchema, RegistryError, Sources};
+use crate::services::schema_registry::{Flaw, Format, ParsedSchema, RegistryError, Sources};
 
 /// A subject whose schema defines the Protobuf message `M`, from [`Subject::protobuf`].
 ///
@@ -28,6 +28,20 @@ impl Subject {
     pub fn protobuf<M: Name + 'static>(self) -> ProtobufSubject<M> {
         ProtobufSubject { subject: self, message: PhantomData }
     }
+
+    /// Registers a Protobuf file that others import, unless the subject has it, and returns its schema id. The file may
+    /// define only enums. `schema` is its text, or its `FileDescriptorProto` in Base64.
+    ///
+    /// # Errors
+    /// [`RegistryError::Schema`] if the schema is invalid or incompatible with the subject, or [`RegistryError::Unavailable`].
+    pub async fn register_import(self, schema: &str) -> Result<u32, RegistryError> {
+        let opened = self.open::<Messages>(Wanted::Registered(schema.to_owned())).await?;
+        Ok(opened.id)
+    }
+}
+
+impl EncodingSchema for Messages {
+    const ENCODES: Format = Format::Protobuf;
 }
 
 impl<M: Name + 'static> ProtobufSubject<M> {
@@ -76,15 +90,14 @@ impl<M: Name + 'static> ParsedSchema for IndexesOf<M> {
     const FORMAT: Option<Format> = Some(Format::Protobuf);
     const NEEDS_REFERENCES: bool = false;
 
-    fn parse(sources: Sources) -> Result<Self, String> {
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
         let messages = Messages::parse(sources)?;
 
         let full_name = M::full_name();
         let Some(encoded) = messages.encoded_indexes(&full_name) else {
-            return Err(format!(
-                "the encoder writes {full_name}, which is not in the file; {}",
-                messages.listed()
-            ));
+            let why =
+                format!("the encoder writes {full_name}, which is not in the file; {}", messages.listed());
+            return Err(Flaw::Unusable(why));
         };
         Ok(Self { encoded, message: PhantomData })
     }
@@ -95,10 +108,6 @@ impl<M: Name + 'static> EncodingSchema for IndexesOf<M> {
 
     /// Readers count the indexes in the registry's copy. It may be the text where the application has given the descriptor.
     const USES_REGISTERED_COPY: bool = true;
-
-    fn compact(text: &str) -> Result<String, String> {
-        Ok(text.to_owned())
-    }
 }
 
 /// Encodes keys or values of the Protobuf message `M`, and puts the schema id and the message's indexes before each. It never

@@ -17,7 +17,7 @@ use prost_types::field_descriptor_proto::Type;
 
 use super::file::File;
 use crate::data::record::decoder::take_message_indexes;
-use crate::services::schema_registry::{Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Sources};
+use crate::services::schema_registry::{Flaw, Format, Located, MAX_QUOTED_BYTES, ParsedSchema, Sources};
 
 /// How many of a file's messages an error lists.
 const MAX_LISTED: usize = 10;
@@ -43,8 +43,8 @@ impl ParsedSchema for Messages {
     const FORMAT: Option<Format> = Some(Format::Protobuf);
     const NEEDS_REFERENCES: bool = false;
 
-    fn parse(sources: Sources) -> Result<Self, String> {
-        Self::of(&sources.root.text)
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
+        Ok(Self::of(&sources.root.text)?)
     }
 }
 

@@ -66,15 +66,29 @@ pub(crate) trait ParsedSchema: Sized + Send + Sync + 'static {
     /// Whether [`parse`](Self::parse) reads the schemas that this one refers to. They are only fetched if it does.
     const NEEDS_REFERENCES: bool;
 
-    /// Parses a schema. The error says why the schema is not valid.
-    fn parse(sources: Sources) -> Result<Self, String>;
+    fn parse(sources: Sources) -> Result<Self, Flaw>;
+}
+
+/// Why a schema was not parsed.
+pub(crate) enum Flaw {
+    /// It breaks a rule of its format.
+    Invalid(String),
+    /// It may be valid, but is past a limit or lacks the encoder's type.
+    #[cfg(any(feature = "json-schema", feature = "protobuf"))]
+    Unusable(String),
+}
+
+impl From<String> for Flaw {
+    fn from(why: String) -> Self {
+        Self::Invalid(why)
+    }
 }
 
 impl ParsedSchema for Format {
     const FORMAT: Option<Format> = None;
     const NEEDS_REFERENCES: bool = false;
 
-    fn parse(sources: Sources) -> Result<Self, String> {
+    fn parse(sources: Sources) -> Result<Self, Flaw> {
         Ok(sources.format)
     }
 }

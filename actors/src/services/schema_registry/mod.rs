@@ -25,7 +25,7 @@ pub(crate) mod subject;
 mod writer_schemas;
 
 pub use error::RegistryError;
-pub(crate) use format::ParsedSchema;
+pub(crate) use format::{Flaw, ParsedSchema};
 pub use format::{Format, FormatDetector};
 pub use nullable::Nullable;
 pub(crate) use part::{Located, Part};

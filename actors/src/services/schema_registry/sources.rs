@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kafka_troupe_proto::input::excerpt;
 use serde_json::Value;
 
-use super::{Format, MAX_QUOTED_BYTES, ParsedSchema};
+use super::{Flaw, Format, MAX_QUOTED_BYTES, ParsedSchema};
 use crate::clients::schema_registry::{MAX_BYTES, Problem, RegistryClient, context_of, escaped};
 
 /// The most references of a schema, direct or not.
@@ -45,7 +45,11 @@ pub(super) async fn load<S: ParsedSchema>(client: &RegistryClient, schema: &Valu
 
 pub(super) fn parse<S: ParsedSchema>(sources: Sources) -> Result<S, Problem> {
     let format = sources.format;
-    S::parse(sources).map_err(|why| invalid(format, &why))
+    S::parse(sources).map_err(|flaw| match flaw {
+        Flaw::Invalid(why) => invalid(format, &why),
+        #[cfg(any(feature = "json-schema", feature = "protobuf"))]
+        Flaw::Unusable(why) => Problem::Refused(why),
+    })
 }
 
 pub(super) fn invalid(format: Format, why: &str) -> Problem {

@@ -37,7 +37,9 @@ pub(crate) trait EncodingSchema: ParsedSchema {
     const USES_REGISTERED_COPY: bool = false;
 
     /// Returns the text in the form that Confluent's Java client registers. The error says why the text is not valid.
-    fn compact(text: &str) -> Result<String, String>;
+    fn compact(text: &str) -> Result<String, String> {
+        Ok(text.to_owned())
+    }
 }
 
 /// Which schema of a subject an encoder gets.

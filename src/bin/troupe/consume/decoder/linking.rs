@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use kafka_troupe::actors::schema_registry::console::{Sources, parse_file};
 use kafka_troupe::proto::input::excerpt;
 use prost_reflect::DescriptorPool;
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
@@ -14,17 +16,8 @@ const ROOT: &str = "schema in the registry";
 
 /// Files that Confluent's registry knows without a reference, and that Kafka Connect's converter imports.
 const BUILT_IN: [(&str, &str); 5] = [
-    (
-        "confluent/meta.proto",
-        r#"syntax = "proto3"; package confluent; import "google/protobuf/descriptor.proto";
-        message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; repeated Rule rules = 4; }
-        message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
-        extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-        extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-        extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-        extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-        extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#,
-    ),
+    // it defines only options, which are removed
+    ("confluent/meta.proto", ""),
     (
         "confluent/type/decimal.proto",
         r#"syntax = "proto3"; package confluent.type;
@@ -60,11 +53,60 @@ fn compile(sources: &Sources) -> Result<DescriptorPool, String> {
         files.insert(import.name.clone(), parse_file(&import.name, &import.text)?);
     }
     files.insert(ROOT.to_owned(), parse_file(ROOT, &sources.root.text)?);
+    files.values_mut().for_each(remove_custom_options);
 
     let mut compiler =
         Compiler::with_file_resolver(Files { from_registry: files, google: GoogleFileResolver::new() });
     compiler.open_file(ROOT).map_err(|error| error.to_string())?;
     Ok(compiler.descriptor_pool())
+}
+
+/// Removes the custom options of a file. They do not affect a message's JSON, and the linker would recurse into their values
+/// without a limit.
+fn remove_custom_options(file: &mut FileDescriptorProto) {
+    file.options = None;
+    file.service.clear();
+
+    file.message_type.iter_mut().for_each(remove_from_message);
+    file.enum_type.iter_mut().for_each(remove_from_enum);
+    file.extension.iter_mut().for_each(remove_from_field);
+}
+
+fn remove_from_message(message: &mut DescriptorProto) {
+    if let Some(options) = &mut message.options {
+        options.uninterpreted_option.retain(is_standard);
+    }
+    for oneof in &mut message.oneof_decl {
+        oneof.options = None;
+    }
+    for range in &mut message.extension_range {
+        range.options = None;
+    }
+
+    message.nested_type.iter_mut().for_each(remove_from_message);
+    message.enum_type.iter_mut().for_each(remove_from_enum);
+    message.field.iter_mut().chain(&mut message.extension).for_each(remove_from_field);
+}
+
+fn remove_from_enum(enumeration: &mut EnumDescriptorProto) {
+    if let Some(options) = &mut enumeration.options {
+        options.uninterpreted_option.retain(is_standard);
+    }
+    for value in &mut enumeration.value {
+        value.options = None;
+    }
+}
+
+fn remove_from_field(field: &mut FieldDescriptorProto) {
+    if let Some(options) = &mut field.options {
+        options.uninterpreted_option.retain(is_standard);
+    }
+}
+
+/// Whether an option is a plain one of Protobuf itself, such as `map_entry` or `allow_alias`.
+fn is_standard(option: &UninterpretedOption) -> bool {
+    let is_custom = option.name.iter().any(|part| part.is_extension);
+    !is_custom && option.aggregate_value.is_none()
 }
 
 struct Files {
@@ -136,6 +178,17 @@ mod tests {
                 message NotesEntry { option map_entry = true; string key = 1; string value = 2; }
             }"#;
         assert_eq!(print(schema, b"\x0a\x06\x0a\x01k\x12\x01v").unwrap(), r#"{"notes":{"k":"v"}}"#);
+    }
+
+    #[test]
+    fn a_deeply_nested_option_is_not_interpreted() {
+        let value = format!("{{ {} {} }}", "r {".repeat(20_000), "}".repeat(20_000));
+        let schema = format!(
+            r#"import "google/protobuf/descriptor.proto";
+            message Row {{ option (deep) = {value}; optional Row r = 1; }}
+            extend google.protobuf.MessageOptions {{ optional Row deep = 5000; }}"#
+        );
+        assert_eq!(print(&schema, b"\x0a\x00").unwrap(), r#"{"r":{}}"#);
     }
 
     #[test]
