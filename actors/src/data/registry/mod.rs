@@ -28,6 +28,7 @@ use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::group::start::TopicIdentity;
 
 use crate::base::clock;
+use crate::data::traces::SpanDeferral;
 pub use chunk::FetchedChunk;
 pub use claim::{Claim, Position};
 pub(crate) use credit::QueueLoad;
@@ -307,6 +308,9 @@ fn sorted_claims(
     // A test that locks a claim's progress may wake tasks. A simulation repeats only if they wake in a fixed order, so it
     // tests the sorted claims. Otherwise the test comes first, which leaves less to sort.
     let tests_in_order = clock::is_paused();
+
+    // A test runs under the lock of a map, and may end spans if it locks an outbox.
+    let _deferral = SpanDeferral::begin();
 
     let entries = maps.iter().flat_map(|map| map.iter()).filter(|entry| tests_in_order || test(entry));
     let mut claims: Vec<_> = entries.map(|entry| Arc::clone(&entry)).collect();
