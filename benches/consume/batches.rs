@@ -1,16 +1,15 @@
-//! Batches of JSON-like or Avro values, the same in each run.
+//! Batches of JSON-like values or of orders, the same in each run.
 
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use kafka_troupe::ConsumerConfig;
-use kafka_troupe::avro::{Encoder, Registry};
 use kafka_troupe::proto::kafka::compression::Compression;
 use kafka_troupe::proto::kafka::records::{NewRecord, RecordBatchWriter};
 
 use crate::Result;
 use crate::cases::Topic;
+use crate::orders::Orders;
 
 /// A producer's default `batch.size`; here it limits a batch before compression.
 const BATCH_BYTES: usize = 16 << 10;
@@ -57,15 +56,15 @@ pub fn capacity(size: usize) -> usize {
 }
 
 /// Returns distinct batches for a topic.
-pub fn encode(topic: &Topic, avro: Option<&Encoder>) -> Result<Vec<Bytes>> {
+pub fn encode(topic: &Topic, orders: Option<&Orders>) -> Result<Vec<Bytes>> {
     let Topic { size, codec, is_keyed, .. } = *topic;
     let mut random = fastrand::Rng::with_seed(1);
     let timestamp = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
     let batch = |_| {
         let mut writer = RecordBatchWriter::new(0);
         for _ in 0..topic.in_batch() {
-            let value = match avro {
-                Some(encoder) => order(encoder, &mut random, size)?,
+            let value = match orders {
+                Some(orders) => orders.draw(&mut random, size)?,
                 None => value(&mut random, size).into_bytes(),
             };
             let key = is_keyed.then(|| format!("{:0KEY_BYTES$x}", random.u64(..)));
@@ -88,31 +87,4 @@ fn value(random: &mut fastrand::Rng, size: usize) -> String {
     }
     text.truncate(size);
     text
-}
-
-/// Registers the schema of [`order`].
-pub fn register(url: &str) -> Result<Encoder> {
-    let config = ConsumerConfig::builder().bootstrap_servers("unused:1").group_id("unused");
-    let registry = Registry::from_config(&config.property("schema.registry.url", url).build()?)?;
-    Ok(actix::System::new()
-        .block_on(registry.subject("orders").register(include_str!("../peers/avro/order.avsc")))?)
-}
-
-/// Returns an order with one or two lines, whose note pads it to `size` bytes.
-fn order(encoder: &Encoder, random: &mut fastrand::Rng, size: usize) -> Result<Vec<u8>> {
-    #[derive(serde::Serialize)]
-    enum State {
-        Open,
-        Paid,
-    }
-    let line = |_| (format!("sku-{}", random.u32(..100_000)), random.i32(1..200), random.f64());
-    let lines: Vec<_> = (0..2).map(line).collect();
-    let (lines, state) =
-        (&lines[random.usize(..2)..], if random.bool() { &State::Open } else { &State::Paid });
-    let (id, customer, coupon) =
-        (random.i64(0..1 << 40), format!("user-{}", random.u32(..5000)), random.bool().then_some("WINTER"));
-    let encode = |note: usize| {
-        encoder.encode(&(id, &customer, state, 1_800_000_000_000_i64, coupon, lines, ".".repeat(note)))
-    };
-    Ok(encode(size - encode(0)?.len())?)
 }

@@ -10,6 +10,7 @@ use troupe_cluster::KafkaVersion;
 use crate::Arguments;
 use crate::batches::{self, Codec};
 use crate::contender::Contender::{self, *};
+use crate::orders::Format;
 
 /// The clients that are compared at every distance, tuned and with their defaults.
 const PEERS: [Contender; 10] = [
@@ -82,6 +83,8 @@ pub enum Case {
     Letters,
     /// CPU time per Avro record, against the Avro library alone
     Avro,
+    /// CPU time per checked Protobuf record, against prost alone
+    Protobuf,
     /// The age of records, and CPU time, at 1,000 records/s
     Latency,
     /// Memory with a backlog and a handler that has stopped
@@ -171,21 +174,21 @@ pub struct Topic {
     pub size: usize,
     pub codec: Codec,
     pub is_keyed: bool,
-    pub is_avro: bool,
+    /// The format of its orders, if their schema is in a registry.
+    pub format: Option<Format>,
     /// The records that it is filled with; with none, it is fed while it is read.
     pub records: i64,
 }
 
 impl Topic {
     pub fn name(&self) -> String {
-        let keyed = if self.is_keyed {
-            "-keyed"
-        } else if self.is_avro {
-            "-avro"
-        } else {
-            ""
+        let suffix = match self.format {
+            Some(Format::Avro) => "-avro",
+            Some(Format::Protobuf) => "-protobuf",
+            None if self.is_keyed => "-keyed",
+            None => "",
         };
-        format!("{}-{}x{}-p{}{keyed}", self.codec.compression(), self.records, self.size, self.partitions)
+        format!("{}-{}x{}-p{}{suffix}", self.codec.compression(), self.records, self.size, self.partitions)
     }
 
     fn share(&self) -> usize {
@@ -252,6 +255,7 @@ impl Workload {
             },
             Case::Quota => format!("{size} B, {link}, {} KiB/s", self.quota.unwrap_or_default() >> 10),
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
+            Case::Protobuf => format!("{size} B"),
             Case::Avro | Case::Sinks => self.variant.to_owned(),
             Case::Latency | Case::Idle => partitions,
         }
@@ -287,7 +291,8 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
-        Case::Cost | Case::Handlers | Case::Sinks | Case::Groups | Case::Tls | Case::Avro => &[8],
+        Case::Cost | Case::Handlers | Case::Sinks | Case::Groups | Case::Tls => &[8],
+        Case::Avro | Case::Protobuf => &[8],
         Case::Pipeline | Case::Transactions | Case::Producer | Case::Quota | Case::Letters => &[8],
         Case::Distance | Case::Backlog => &[1, 8, 64],
         Case::Latency => &[8, 1000],
@@ -312,7 +317,11 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 size,
                 codec: Codec::None,
                 is_keyed: case.copies() || case.is_service(),
-                is_avro: case == Case::Avro,
+                format: match case {
+                    Case::Avro => Some(Format::Avro),
+                    Case::Protobuf => Some(Format::Protobuf),
+                    _ => None,
+                },
                 records,
             },
             contenders: contenders.to_vec(),
@@ -364,6 +373,7 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 let base = new(100, 3_000_000, 20_000, &[AvroLibrary, Avro, Converter]);
                 ["typed", "resolved", "generic"].map(|variant| Workload { variant, ..base.clone() }).into()
             }
+            Case::Protobuf => vec![new(100, 10_000_000, 20_000, &[Prost, Protobuf])],
             Case::Latency => vec![new(100, 0, 4000, &[Handler, Async, Rdkafka, RdkafkaDefaults])],
             Case::Memory => {
                 let backlog =

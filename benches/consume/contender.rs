@@ -44,6 +44,8 @@ pub enum Contender {
     Avro,
     AvroLibrary,
     Converter,
+    Protobuf,
+    Prost,
     Rdkafka,
     RdkafkaDefaults,
     RdkafkaWaiting,
@@ -93,7 +95,8 @@ impl Contender {
             Self::Producer => "Troupe, `Producer`",
             Self::Letters => "Troupe, 1% dead letters",
             Self::NoLetters => "Troupe, no failures",
-            Self::Avro => "Troupe, handler",
+            Self::Avro | Self::Protobuf => "Troupe, handler",
+            Self::Prost => "floor and prost",
             Self::AvroLibrary => "floor and apache-avro",
             Self::Converter => "rdkafka and schema_registry_converter",
             Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaGathered => "rdkafka",
@@ -121,6 +124,7 @@ impl Contender {
         match self {
             Self::Floor => Program::Rust("floor"),
             Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
+            Self::Protobuf | Self::Prost => Program::Rust("protobuf"),
             Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaWaiting | Self::RdkafkaGathered => {
                 Program::Rust("rdkafka")
             }
@@ -146,7 +150,7 @@ impl Contender {
     }
 
     pub fn is_peer(self) -> bool {
-        self != Self::Avro && self.program() != Self::Handler.program()
+        !matches!(self, Self::Avro | Self::Protobuf) && self.program() != Self::Handler.program()
     }
 
     /// Returns the linger of a peer's producer, in ms. It is short if the senders wait, because no more records can come.
@@ -236,7 +240,7 @@ impl Contender {
             words.push(format!("bootstrap={}", servers.bootstrap(link)));
         }
         words.extend(servers.security());
-        if let Some(registry) = servers.registry.as_ref().filter(|_| topic.is_avro) {
+        if let Some(registry) = servers.registry.as_ref().filter(|_| topic.format.is_some()) {
             words.push(format!("schema.registry.url={}", registry.url));
             words.push(format!("bench.decoding={}", workload.variant));
         }

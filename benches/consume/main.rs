@@ -12,6 +12,7 @@ mod cases;
 mod commits;
 mod contender;
 mod link;
+mod orders;
 mod output;
 mod produce;
 mod produce_request;

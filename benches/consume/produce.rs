@@ -4,12 +4,12 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kafka_troupe::avro::Encoder;
 use kafka_troupe::proto::kafka::records::{NewRecord, write_record};
 use troupe_cluster::Cluster;
 
 use crate::cases::Topic;
 use crate::link::Link;
+use crate::orders::Orders;
 use crate::produce_request::{VERSION, confirm, send};
 use crate::{Result, batches};
 
@@ -23,9 +23,9 @@ const PARTITIONS: usize = 32;
 const INTERVAL: Duration = Duration::from_millis(1);
 
 /// Writes `topic.end()` records to each partition, by sending a few batches again and again.
-pub fn fill(cluster: &Cluster, topic: &Topic, avro: Option<&Encoder>) -> Result {
+pub fn fill(cluster: &Cluster, topic: &Topic, orders: Option<&Orders>) -> Result {
     let name = topic.name();
-    let batches = batches::encode(topic, avro)?;
+    let batches = batches::encode(topic, orders)?;
     let version = if topic.codec == batches::Codec::Zstd { ZSTD_VERSION } else { VERSION };
     let partitions = cluster.client().partitions(&name)?;
     for broker in cluster.brokers() {

@@ -9,10 +9,11 @@ use std::time::Instant;
 use troupe_cluster::secure::{Keys, Listener, SecureCluster};
 use troupe_cluster::{Cluster, ClusterBuilder, SchemaRegistry};
 
+use crate::Result;
 use crate::cases::{Distance, Setup, Topic, Workload};
 use crate::contender::Program;
+use crate::orders::Orders;
 use crate::produce::{self, Trickle};
-use crate::{Result, batches};
 
 pub const PROXY: Program = Program::Rust("proxy");
 
@@ -70,9 +71,12 @@ impl Servers {
             self.log_end_offsets(&name)?;
             // creates the offsets topic, for which the first contender would otherwise wait
             self.client().coordinator("bench")?;
-            let registry = topic.is_avro.then(|| self.registry.get_or_insert_with(SchemaRegistry::start));
-            let encoder = registry.map(|registry| batches::register(&registry.url)).transpose()?;
-            produce::fill(self, topic, encoder.as_ref())?;
+            let mut orders = None;
+            if let Some(format) = topic.format {
+                let registry = self.registry.get_or_insert_with(SchemaRegistry::start);
+                orders = Some(Orders::register(format, &registry.url)?);
+            }
+            produce::fill(self, topic, orders.as_ref())?;
             // or the kernel would write the records to disk during a measurement
             Command::new("sync").arg("--file-system").arg(self.folder()).status()?;
             eprintln!("prepared topic {name} in {:.0?}", began.elapsed());

@@ -63,6 +63,7 @@ pub fn print(results: &[Measured]) {
             Case::Cost | Case::Handlers | Case::Groups => cost(&results, Contender::Floor),
             Case::Sinks => sinks(&results),
             Case::Avro => cost(&results, Contender::AvroLibrary),
+            Case::Protobuf => cost(&results, Contender::Prost),
             Case::Tls => cost(&results, Contender::Rdkafka),
             Case::Distance | Case::Backlog => distance(&results),
             Case::Jobs => jobs(&results),
