@@ -20,6 +20,7 @@ BADGES = {
     "avro/index.html": "avro",
     "decoder/struct.Json.html": "json",
     "metrics/index.html": "metrics",
+    "schema_registry/index.html": "registry",
     "testkit/index.html": "testkit",
     "web/fn.router.html": "axum",
     "web/fn.scope.html": "web",

@@ -1,6 +1,7 @@
 //! Avro keys and values whose schemas are in a schema registry.
 //!
-//! Requires the `avro` feature. [The guide](crate::guide::avro) has the recipes, and the mapping of types.
+//! Requires the `avro` feature. [The guide](crate::guide::avro) has the recipes and the mapping of types, and
+//! [another](crate::guide::schema_registry) says what happens when the registry fails.
 //!
 //! | To | Use |
 //! |---|---|

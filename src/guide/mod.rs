@@ -3,9 +3,10 @@
 //! | Subject | Guides |
 //! |---|---|
 //! | A first path | [Tutorial](self::tutorial) · [Actors](self::actors) · [ZooKeeper groups](self::zookeeper_groups) · [For users of rdkafka](self::rdkafka) · [Examples](self::examples) · [Glossary](self::glossary) |
-//! | Consuming and producing | [Handlers](self::handlers) · [Failures, retries and dead letters](self::failures) · [Writing to a database](self::database) · [State per partition](self::state) · [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) · [Avro and the schema registry](self::avro) · [Producing](self::producing) · [Exactly once](self::exactly_once) · [Testing](self::testing) |
+//! | Consuming and producing | [Handlers](self::handlers) · [Failures, retries and dead letters](self::failures) · [Writing to a database](self::database) · [State per partition](self::state) · [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) · [Producing](self::producing) · [Exactly once](self::exactly_once) · [Testing](self::testing) |
+//! | Formats | [The schema registry](self::schema_registry) · [Protobuf](self::protobuf) · [JSON Schema](self::json_schema) · [Avro](self::avro) |
 //! | Guarantees | [Delivery guarantees](self::guarantees) · [Groups without ZooKeeper](self::broker_groups) |
-//! | Running | [Configuration](self::configuration) · [Security](self::security) · [Input files](self::input_files) · [Deployment](self::deployment) · [Operations](self::operations) · [Metrics](self::metrics) · [Tools](self::tools) · [Migration](self::migration) · [Replacing Kafka's scripts](self::old_scripts) |
+//! | Running | [Configuration](self::configuration) · [Security](self::security) · [Input files](self::input_files) · [Deployment](self::deployment) · [Operations](self::operations) · [Metrics](self::metrics) · [Tracing](self::tracing) · [Tools](self::tools) · [Migration](self::migration) · [Replacing Kafka's scripts](self::old_scripts) |
 //!
 //! # Only in the repository
 //!
@@ -65,6 +66,8 @@ guides! {
     handlers: "handlers.md",
     /// The formats and limits of the files that you supply.
     input_files: "input-files.md",
+    /// JSON keys and values that are checked against the schemas of a registry.
+    json_schema: "json-schema.md",
     /// Every Prometheus series.
     metrics: "metrics.md",
     /// Moving a group between consumers, offset stores and clusters.
@@ -75,8 +78,12 @@ guides! {
     operations: "operations.md",
     /// Writing records, from a handler or with a producer.
     producing: "producing.md",
+    /// Protobuf keys and values, with a schema registry.
+    protobuf: "protobuf.md",
     /// What replaces each call of the crate rdkafka.
     rdkafka: "rdkafka.md",
+    /// What Avro, Protobuf and JSON Schema share: connecting to a registry, encoders, and failures.
+    schema_registry: "schema-registry.md",
     /// TLS, SASL and ACLs, for brokers and ZooKeeper.
     security: "security.md",
     /// A topic as a queue.
@@ -89,6 +96,8 @@ guides! {
     testing: "testing.md",
     /// The program `troupe`.
     tools: "tools.md",
+    /// Traces across topics with OpenTelemetry: spans, links, propagators and baggage.
+    tracing: "tracing.md",
     /// Builds a whole service, step by step.
     tutorial: "tutorial.md",
     /// Groups that ZooKeeper coordinates, beside or instead of Kafka's Scala consumer.
