@@ -177,6 +177,8 @@ impl TopicRegistry {
 
     /// Suspends the commits of an owned or revoked partition of a recreated topic until its offset is reset.
     pub fn topic_remade(&self, topic_partition: &TopicPartition) {
+        // Without this lock, the mark could reach a claim that `renew` has just copied.
+        let _renewing = self.paused.lock();
         for claim in self.committing_claims(topic_partition) {
             claim.topic_recreated();
         }
@@ -185,6 +187,8 @@ impl TopicRegistry {
     /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers that topic.
     /// If it does, fetches use that topic's id too. A recreation must be marked first.
     pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity, is_granted: bool) {
+        // Without this lock, a renewed claim could keep the id of a deleted topic.
+        let _renewing = self.paused.lock();
         for claim in self.committing_claims(topic_partition) {
             claim.evidence.identify(topic, is_granted);
             if is_granted && let TopicIdentity::Id(id) = topic {
