@@ -38,7 +38,15 @@ fn share_and_streams_groups_are_identified_and_never_changed(cluster: &Cluster) 
             other => Err(format!("{other:?}")),
         });
     }
+    let mut attempts = 0;
     until_eq(json!([{ "topic": "typed", "partitions": [0, 1] }]), || {
+        // The share coordinator of this release gets its metadata only with the next change after its start. Until then it
+        // logs "Metadata image is null", and the group gets no partitions.
+        if version == V4_1_1 {
+            attempts += 1;
+            cluster.create_topic(&format!("typed-change-{attempts}"), 1, 1).unwrap();
+        }
+
         ours(cluster, Of::Kafka, "describe", &["--group", "typed-share", "--members"]).rows()[0]["partitions"]
             .clone()
     });
