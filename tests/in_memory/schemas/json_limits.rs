@@ -39,7 +39,8 @@ fn a_schema_at_each_limit_works_and_one_past_it_is_refused() {
         let with_chain = |length: usize| chain(length - 2, |next| next);
         let with_subschemas = |count: usize| json!({ "items": vec![json!({}); count - 1] });
 
-        let cases: [(&dyn Fn(usize) -> Value, usize, &str); 4] = [
+        type OfSize<'a> = &'a dyn Fn(usize) -> Value;
+        let cases: [(OfSize<'_>, usize, &str); 4] = [
             (&with_text, 4 << 20, "exceed 4194304 bytes"),
             (&with_depth, 127, "recursion limit exceeded"),
             (&with_chain, 32, "one of over 32, which is the limit"),

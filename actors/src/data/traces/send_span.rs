@@ -130,7 +130,7 @@ impl Drop for OpenSpan {
         match &*lock(&self.outcome) {
             Outcome::Discarded => fail("discarded", "the record was dropped before it was sent"),
             Outcome::Abandoned => {
-                fail("abandoned", "the record was given up, and may still have been stored")
+                fail("abandoned", "the record was given up, and may still have been stored");
             }
             Outcome::Failed(problem) => fail(&error_type(problem), &problem.to_string()),
             Outcome::Uncommitted(_) => fail("aborted", "no commit of the record's transaction was confirmed"),

@@ -113,15 +113,15 @@ impl Subschemas {
             match (to, value) {
                 (Target::Same, _) => apply(value)?,
                 (Target::Member(name), Value::Object(members)) => {
-                    members.get(&**name).into_iter().try_for_each(apply)?
+                    members.get(&**name).into_iter().try_for_each(apply)?;
                 }
                 (Target::AnyMember, Value::Object(members)) => members.values().try_for_each(apply)?,
                 // a name has no parts, like null
                 (Target::MemberName, Value::Object(members)) => {
-                    members.keys().try_for_each(|_| apply(&Value::Null))?
+                    members.keys().try_for_each(|_| apply(&Value::Null))?;
                 }
                 (Target::Item(index), Value::Array(items)) => {
-                    items.get(*index).into_iter().try_for_each(apply)?
+                    items.get(*index).into_iter().try_for_each(apply)?;
                 }
                 (Target::AnyItem, Value::Array(items)) => items.iter().try_for_each(apply)?,
                 _ => {}

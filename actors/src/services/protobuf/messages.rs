@@ -12,8 +12,8 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe_proto::input::excerpt;
-use prost_types::DescriptorProto;
 use prost_types::field_descriptor_proto::Type;
+use prost_types::{DescriptorProto, FieldDescriptorProto, MessageOptions};
 
 use super::file::File;
 use crate::data::record::decoder::take_message_indexes;
@@ -145,11 +145,11 @@ impl Message {
     /// therefore `[0, 0]` if the registry has the text, and `[0, 1]` if it has the descriptor.
     fn new(descriptor: &DescriptorProto, is_text: bool) -> Self {
         let groups = descriptor.field.iter().filter(|field| field.r#type == Some(Type::Group.into()));
-        let groups: BTreeSet<&str> = groups.map(|field| field.type_name()).collect();
+        let groups: BTreeSet<&str> = groups.map(FieldDescriptorProto::type_name).collect();
 
         // The parser interprets no option of the text, so `map_entry` is only set on the entries that it has added.
         let is_implied = |nested: &DescriptorProto| {
-            let is_map_entry = nested.options.as_ref().is_some_and(|options| options.map_entry());
+            let is_map_entry = nested.options.as_ref().is_some_and(MessageOptions::map_entry);
             is_map_entry || groups.contains(nested.name())
         };
 

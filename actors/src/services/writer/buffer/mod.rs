@@ -649,7 +649,7 @@ impl Source for Buffer {
         };
 
         self.end_spans(&mut state, locations(), |span, written| {
-            span.stored(written.partition, written.offset)
+            span.stored(written.partition, written.offset);
         });
 
         let outcomes = locations().map(|(number, written)| (number, Outcome::Stored(written)));
