@@ -1,5 +1,6 @@
 //! The decoder that checks the type of each Protobuf message.
 
+use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
@@ -13,7 +14,9 @@ use crate::services::schema_registry::{
     Decoded, Located, MAX_QUOTED_BYTES, Nullable, Part, Registry, WriterSchemas,
 };
 
-type Decode<T> = Box<dyn Fn(&[u8]) -> Result<T, DecodeError> + Send + Sync>;
+/// Decodes a payload. It is given the means to wrap an error, so that no caller has to move a large `T` into another `Result`.
+type Decode<T> = Box<dyn Fn(&[u8], &WrapError<'_>) -> Decoded<T> + Send + Sync>;
+type WrapError<'a> = dyn Fn(DecodeError) -> Box<dyn Error + Send + Sync> + 'a;
 type Fallback<T> = Box<dyn Fn(&str) -> T + Send + Sync>;
 
 /// Decodes Protobuf values, or [keys](Self::key), after checking their message type in a [`Registry`].
@@ -47,6 +50,18 @@ struct KnownCase {
     position: usize,
 }
 
+impl KnownCase {
+    /// Returns the message that follows these indexes.
+    #[inline]
+    fn strip_from<'r>(&self, after_id: &'r [u8]) -> Option<&'r [u8]> {
+        // The first message of a file has one byte, which is compared without a call of `memcmp`.
+        match self.encoded_indexes.as_slice() {
+            [only] => after_id.strip_prefix(&[*only]),
+            several => after_id.strip_prefix(several),
+        }
+    }
+}
+
 impl<M: Name + Default + 'static> Protobuf<M> {
     /// Decodes the wire format of a schema registry, and checks in the registry that each message is an `M`.
     ///
@@ -74,7 +89,11 @@ impl<T> CheckedProtobuf<T> {
         let is_repeated = self.cases.iter().any(|case| case.full_name == full_name);
         assert!(!is_repeated, "the decoder has two cases for the message {full_name}; remove one");
 
-        let decode = Box::new(move |payload: &[u8]| M::decode(payload).map(&convert));
+        let decode: Decode<T> = Box::new(move |payload, wrap_error| {
+            let mut message = M::default();
+            message.merge(payload).map_err(wrap_error)?;
+            Ok(convert(message))
+        });
         self.cases.push(Case { full_name, decode });
         self.writers.forget();
         self
@@ -122,7 +141,7 @@ impl<T> CheckedProtobuf<T> {
     fn read(&self, writer: &Writer, located: &Located<'_>) -> Decoded<T> {
         if located.header_rest.is_none() {
             for known in &writer.known {
-                if let Some(payload) = located.payload.strip_prefix(known.encoded_indexes.as_slice()) {
+                if let Some(payload) = known.strip_from(located.payload) {
                     return self.decode_case(&self.cases[known.position], payload, located);
                 }
             }
@@ -149,7 +168,7 @@ impl<T> CheckedProtobuf<T> {
 
     #[inline]
     fn decode_case(&self, case: &Case<T>, payload: &[u8], located: &Located<'_>) -> Decoded<T> {
-        (case.decode)(payload).map_err(|why| self.writers.error(located.id, &why))
+        (case.decode)(payload, &|why| self.writers.error(located.id, &why))
     }
 
     /// Lists the names of the cases.

@@ -18,7 +18,20 @@ pub(crate) struct WriterSchemas<R: Send> {
     /// Whether an id that the registry does not know makes its record undecodable, instead of stopping its partition.
     pub(crate) blames_record: bool,
     /// Each stream has its own copy, which it reads without a lock.
-    seen: ThreadLocal<RefCell<BTreeMap<SchemaId, ByTopic<R>>>>,
+    seen: ThreadLocal<RefCell<Seen<R>>>,
+}
+
+/// The schemas of one stream.
+struct Seen<R> {
+    /// The schema that was prepared last. Most streams have no other, and then need no search.
+    latest: Option<Latest<R>>,
+    earlier: BTreeMap<SchemaId, ByTopic<R>>,
+}
+
+struct Latest<R> {
+    id: SchemaId,
+    topic: Box<str>,
+    prepared: R,
 }
 
 /// An id can name another schema in each topic.
@@ -54,9 +67,7 @@ impl<R: Send> WriterSchemas<R> {
     ) -> Decoded<T> {
         let topic = original_topic(record);
 
-        if let Some(topics) = self.seen.get_or_default().borrow().get(&located.id)
-            && let Some(prepared) = topics.get(topic)
-        {
+        if let Some(prepared) = self.seen.get_or_default().borrow().find(located.id, topic) {
             return read(prepared);
         }
 
@@ -77,12 +88,14 @@ impl<R: Send> WriterSchemas<R> {
     fn remember(&self, id: SchemaId, topic: &str, prepared: R) {
         let mut seen = self.seen.get_or_default().borrow_mut();
 
-        let count: usize = seen.values().map(ByTopic::len).sum();
-        if count >= self.registry.0.capacity {
-            seen.pop_first();
+        if let Some(previous) = seen.latest.replace(Latest { id, topic: topic.into(), prepared }) {
+            seen.earlier.entry(previous.id).or_default().insert(previous.topic, previous.prepared);
         }
 
-        seen.entry(id).or_default().insert(topic.into(), prepared);
+        let earlier_count: usize = seen.earlier.values().map(ByTopic::len).sum();
+        if earlier_count >= self.registry.0.capacity {
+            seen.earlier.pop_first();
+        }
     }
 
     /// Says which part of a record and which schema an error is about.
@@ -93,5 +106,21 @@ impl<R: Send> WriterSchemas<R> {
         why: &dyn std::fmt::Display,
     ) -> Box<dyn std::error::Error + Send + Sync> {
         format!("{} with {id}: {why}", self.part).into()
+    }
+}
+
+impl<R> Seen<R> {
+    #[inline]
+    fn find(&self, id: SchemaId, topic: &str) -> Option<&R> {
+        match &self.latest {
+            Some(latest) if latest.id == id && *latest.topic == *topic => Some(&latest.prepared),
+            _ => self.earlier.get(&id)?.get(topic),
+        }
+    }
+}
+
+impl<R> Default for Seen<R> {
+    fn default() -> Self {
+        Self { latest: None, earlier: BTreeMap::new() }
     }
 }
