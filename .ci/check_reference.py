@@ -80,7 +80,8 @@ def examples(page: Path) -> Iterator[str]:
 
 def paths_in(code: str) -> Iterator[list[str]]:
     """The segments of each path into the facade. `kafka_troupe::{A, b::C}` has the paths `A` and `b::C`."""
-    for prefix, group in re.findall(rf"\b{FACADE}((?:::\w+)*)(?:::\{{([^{{}}]*)\}})?", code):
+    # a path that begins a string is the target of a log line or a span
+    for prefix, group in re.findall(rf"(?<!\")\b{FACADE}((?:::\w+)*)(?:::\{{([^{{}}]*)\}})?", code):
         for member in group.split(","):
             name = member.split(" as ")[0].strip()
             yield [segment for segment in f"{prefix}::{name}".split("::") if segment not in ("", "self")]
