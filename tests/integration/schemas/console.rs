@@ -25,16 +25,20 @@ async fn one_decoder_prints_all_three_formats() {
         protobuf.encode(&()),
         b"no schema".to_vec(),
     ];
-    on_3_9_1().create_topic("mixed", 1, 1).unwrap();
-    on_3_9_1().produce("mixed", values.map(ProduceRecord::value)).unwrap();
+    on_3_9_1().create_topic("schemas-mixed", 1, 1).unwrap();
+    on_3_9_1().produce("schemas-mixed", values.map(ProduceRecord::value)).unwrap();
 
-    assert_eq!(printed("mixed", 3, "--value-decoder registry"), [r#"{"avro":1}"#, r#"{"json":2}"#, "{}"]);
-    troupe_line(&consume_line("mixed", 4, "--value-decoder registry"))
+    assert_eq!(
+        printed("schemas-mixed", 3, "--value-decoder registry"),
+        [r#"{"avro":1}"#, r#"{"json":2}"#, "{}"]
+    );
+    troupe_line(&consume_line("schemas-mixed", 4, "--value-decoder registry"))
         .assert(3, "does the producer use a schema registry?");
-    troupe_line(&consume_line("mixed", 1, "--value-decoder protobuf")).assert(3, "is \"AVRO\", not Protobuf");
+    troupe_line(&consume_line("schemas-mixed", 1, "--value-decoder protobuf"))
+        .assert(3, "is \"AVRO\", not Protobuf");
 
     let without_registry = format!(
-        "consume --bootstrap-server {} --topic mixed --value-decoder protobuf",
+        "consume --bootstrap-server {} --topic schemas-mixed --value-decoder protobuf",
         on_3_9_1().bootstrap()
     );
     troupe_line(&without_registry)
