@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future};
 use kafka_troupe_proto::config::{ConsumerConfig, ProducerConfig};
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -55,7 +55,7 @@ struct Cache {
     entries: BTreeMap<Key, Entry>,
     /// The keys of `entries`, oldest first.
     order: VecDeque<Key>,
-    lookups: BTreeMap<Key, Weak<watch::Sender<Progress>>>,
+    lookups: BTreeMap<Key, Weak<Lookup>>,
 }
 
 /// Identifies a lookup, and its place in the cache.
@@ -74,6 +74,14 @@ enum Entry {
     Foreign(String),
     /// The registry has denied the id.
     Unknown { why: String, expires: Instant },
+}
+
+/// A lookup that is running.
+struct Lookup {
+    progress: watch::Sender<Progress>,
+    /// Completes when the lookup's task ends. `progress` would wake its waiters in a random order, and a simulation's story
+    /// would then not be repeatable.
+    ended: future::Shared<oneshot::Receiver<()>>,
 }
 
 /// The state of a lookup, with its latest problem.
@@ -158,31 +166,43 @@ impl Registry {
             _ => {}
         }
 
-        let mut progress = match cache.lookups.get(&key).and_then(Weak::upgrade) {
-            Some(lookup) => lookup.subscribe(),
-            None => {
-                let why = self.0.cannot_fetch(key.query.id, "no response yet");
-                let (lookup, progress) = watch::channel(Progress { state: State::Trying, why });
-                let lookup = Arc::new(lookup);
-                cache.lookups.insert(key.clone(), Arc::downgrade(&lookup));
-                self.spawn(Arc::clone(&self.0).look_up::<S>(key, lookup));
-                progress
-            }
-        };
+        let running = cache.lookups.get(&key).and_then(Weak::upgrade);
+        let lookup = running.unwrap_or_else(|| {
+            let lookup = self.start_lookup::<S>(key.clone());
+            cache.lookups.insert(key, Arc::downgrade(&lookup));
+            lookup
+        });
+
+        // The lookup checks for receivers under the cache's lock, so it cannot miss this one.
+        let progress = lookup.progress.subscribe();
+        let ended = lookup.ended.clone();
+
         let why = Latest(progress.clone());
         Err(Box::new(NotReady::until(why, async move {
-            match progress.wait_for(|it| it.state != State::Trying).await.as_deref() {
-                Ok(Progress { state: State::Unknown, .. }) if blames_record => Ok(()),
-                Ok(Progress { state: State::Unknown | State::Refused, why }) => Err(why.clone()),
+            let _ = ended.await;
+            match &*progress.borrow() {
+                Progress { state: State::Unknown, .. } if blames_record => Ok(()),
+                Progress { state: State::Unknown | State::Refused, why } => Err(why.clone()),
                 _ => Ok(()),
             }
         })))
+    }
+
+    fn start_lookup<S: ParsedSchema>(&self, key: Key) -> Arc<Lookup> {
+        let why = self.0.cannot_fetch(key.query.id, "no response yet");
+        let progress = watch::Sender::new(Progress { state: State::Trying, why });
+        let (is_running, ended) = oneshot::channel();
+        let lookup = Arc::new(Lookup { progress, ended: ended.shared() });
+
+        let task = Arc::clone(&self.0).look_up::<S>(key, Arc::clone(&lookup));
+        self.spawn(task.map(|()| drop(is_running)));
+        lookup
     }
 }
 
 impl Shared {
     /// Asks for a schema until the registry gives a verdict, or until nobody waits.
-    async fn look_up<S: ParsedSchema>(self: Arc<Self>, key: Key, lookup: Arc<watch::Sender<Progress>>) {
+    async fn look_up<S: ParsedSchema>(self: Arc<Self>, key: Key, lookup: Arc<Lookup>) {
         let query = &key.query;
         let id = query.id;
         let mut denials = 0;
@@ -210,7 +230,7 @@ impl Shared {
                 }
                 Err(problem) => (State::Trying, self.cannot_fetch(id, problem), None),
             };
-            if state == State::Trying && denials == 0 && lookup.borrow().why != why {
+            if state == State::Trying && denials == 0 && lookup.progress.borrow().why != why {
                 tracing::warn!(
                     target: LOG_TARGET,
                     why,
@@ -224,8 +244,8 @@ impl Shared {
                 if let Some(entry) = entry {
                     cache.insert(&key, entry, self.capacity);
                 }
-                lookup.send_replace(Progress { state, why });
-                if state != State::Trying || lookup.is_closed() {
+                lookup.progress.send_replace(Progress { state, why });
+                if state != State::Trying || lookup.progress.is_closed() {
                     cache.lookups.remove(&key);
                     return;
                 }
