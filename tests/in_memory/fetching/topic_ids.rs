@@ -93,6 +93,26 @@ fn a_running_claim_fetches_by_the_id_that_a_later_group_read_finds() {
 }
 
 #[test]
+fn an_id_that_returns_after_a_group_read_without_ids_is_no_recreation() {
+    without_group(async |cluster| {
+        let (handle, mut stream) = pull(cluster, &[EARLIEST]).await;
+        assert_delivered(cluster, &mut stream, "a").await;
+
+        // Each new partition makes the member read its topics again.
+        cluster.brokers().hide_topic_ids(true);
+        cluster.create_topic("orders", 2);
+        sleep(secs(60)).await;
+
+        cluster.brokers().hide_topic_ids(false);
+        cluster.create_topic("orders", 3);
+        sleep(secs(60)).await;
+
+        assert_delivered(cluster, &mut stream, "b").await;
+        handle.shutdown().await;
+    });
+}
+
+#[test]
 fn a_leader_that_refuses_the_id_is_asked_again_after_a_backoff() {
     for error in [ErrorCode::UnknownTopicId, ErrorCode::InconsistentTopicId] {
         with_one_broker(async |cluster| {

@@ -1,6 +1,7 @@
 //! Members that find topics and brokers through `bootstrap.servers`. ZooKeeper holds only the group.
 
 mod clusters;
+mod holds;
 
 use super::*;
 

@@ -15,16 +15,17 @@
 //!   after creating the topics.
 //! * With `bootstrap.servers`, a node of the group replaces the topic's node (`zk::topic_ids`). If brokers report an
 //!   id that this node lists as superseded, the topic gets no new partitions and no commits. Other topics continue.
+//!   Its claims keep their positions, and commit them again if the hold ends with the same id.
 //! * KIP-848 grants topics by id, and other members may get the new topic at once. A claim therefore waits for its
 //!   revocation instead of a reset, and none starts while the grant and the metadata disagree. Until the member
 //!   notices the recreation, its fetches carry the id of the deleted topic, and so read nothing of the new one.
-//! * Without ZooKeeper, the member compares the ids of successive reads. Brokers delete the offsets of a deleted topic.
+//! * Without ZooKeeper, the member compares each id with the last one that it has read. Brokers delete the offsets of a
+//!   deleted topic.
 
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
-use kafka_troupe_proto::group::start::TopicIdentity;
 
 use super::topics::{Incarnation, Topic, Topics};
 use super::{Core, Ctx, spawn};
@@ -63,8 +64,9 @@ impl Core {
             counts.insert(Arc::clone(name), count);
         }
 
-        self.suppress_commits_of_outdated_topics();
+        // In the other order, a hold could end before the positions in a deleted topic are marked.
         self.mark_recreated(&previous);
+        self.update_holds();
         for claim in &self.parts.registry.unflushed() {
             self.suppress_final_commit_if_deleted(claim);
         }
@@ -88,12 +90,14 @@ impl Core {
         });
     }
 
-    /// Stops commits for topics with a superseded id, whose offsets would be attributed to the new topic.
-    fn suppress_commits_of_outdated_topics(&self) {
+    /// Holds the commits of topics with a superseded id, whose offsets would be attributed to the new topic. A hold ends
+    /// with a read that finds a current id, but not with one that finds no id.
+    fn update_holds(&self) {
         for partition in self.incarnations.keys() {
-            let is_outdated = self.topics.get(&partition.topic).is_some_and(|topic| topic.is_outdated);
-            if is_outdated && let Some(claim) = self.parts.registry.get(partition) {
-                claim.topic_recreated();
+            let Some(topic) = self.topics.get(&partition.topic) else { continue };
+
+            if topic.is_outdated || topic.incarnation.is_some() {
+                self.parts.registry.set_on_hold(partition, topic.is_outdated);
             }
         }
     }
@@ -182,10 +186,8 @@ impl Core {
 /// Whether a topic has another id than at the previous read, but no higher incarnation. An operator has then deleted
 /// the group's node of topic ids, and the new node starts again at incarnation 0.
 fn is_recorded_anew(now: &Topic, before: &Topic) -> bool {
-    let has_other_id = match (now.identity, before.identity) {
-        (Some(TopicIdentity::Id(id)), Some(TopicIdentity::Id(earlier_id))) => id != earlier_id,
+    match (now.last_id, before.last_id) {
+        (Some(latest), Some(earlier)) => latest.id != earlier.id && latest.incarnation <= earlier.incarnation,
         _ => false,
-    };
-
-    has_other_id && now.incarnation <= before.incarnation
+    }
 }

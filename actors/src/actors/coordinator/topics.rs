@@ -10,6 +10,7 @@ use kafka_troupe_proto::collections::{CollectTree, OrderedMap};
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::start::TopicIdentity;
 use kafka_troupe_proto::group::{Input, Phase, Reason};
+use kafka_troupe_proto::kafka::metadata::TopicId;
 use kafka_troupe_proto::zk::broker::SecurityProtocol;
 use kafka_troupe_proto::zk::paths;
 use kafka_troupe_proto::zk::topic_filter::INTERNAL_TOPICS;
@@ -30,6 +31,13 @@ use crate::services::topic_metadata::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Incarnation(pub(super) i64);
 
+/// A topic id, and the incarnation that it was recorded with.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordedId {
+    pub(super) id: TopicId,
+    pub(super) incarnation: Incarnation,
+}
+
 pub(super) type Topics = OrderedMap<Arc<str>, Topic>;
 
 /// A topic as it was read.
@@ -45,6 +53,8 @@ pub(super) struct Topic {
     /// The topic's id, or the transaction that created its node in Kafka's ZooKeeper. Stamps name the topic by this. It is
     /// known whenever the incarnation is, but independent of the group's own nodes.
     pub(super) identity: Option<TopicIdentity>,
+    /// The last current id that the brokers have reported. Unlike `identity`, it outlasts reads in which they report none.
+    pub(super) last_id: Option<RecordedId>,
     /// Another member has recorded a newer topic id. The other fields keep their previous values.
     pub(super) is_outdated: bool,
     /// An ACL hides the topic. It has no partitions, so that members that never saw it compute the same assignment, but
@@ -214,22 +224,24 @@ impl TopicReader {
                 return Ok(Topic::default());
             }
         };
+
+        topic.last_id = previous.and_then(|previous| previous.last_id);
         let Some(id) = id else { return Ok(topic) };
         topic.identity = Some(TopicIdentity::Id(id));
 
         let record = match ids {
             TopicIdStore::Znodes(znodes) => znodes.in_session(session).record_topic_id(name, id).await?,
-            TopicIdStore::Memory(ids_seen) => {
-                let unchanged = previous.filter(|previous| previous.identity == topic.identity);
-                match unchanged.and_then(|previous| previous.incarnation) {
-                    Some(incarnation) => IdRecord::Current(incarnation),
-                    None => IdRecord::Current(Incarnation(ids_seen.fetch_add(1, Relaxed))),
-                }
-            }
+            TopicIdStore::Memory(ids_seen) => match topic.last_id {
+                Some(last) if last.id == id => IdRecord::Current(last.incarnation),
+                _ => IdRecord::Current(Incarnation(ids_seen.fetch_add(1, Relaxed))),
+            },
         };
 
         match record {
-            IdRecord::Current(incarnation) => Ok(Topic { incarnation: Some(incarnation), ..topic }),
+            IdRecord::Current(incarnation) => {
+                let last_id = Some(RecordedId { id, incarnation });
+                Ok(Topic { incarnation: Some(incarnation), last_id, ..topic })
+            }
             // The topic keeps its previous state, or has no partitions if it is new to us. A change of its node or of
             // the brokers' metadata triggers another read.
             IdRecord::Superseded => {

@@ -282,7 +282,7 @@ fn validate_explicit(
     let stored = claim.commits.committed();
     let delivered = claim.positions.delivered();
 
-    if claim.commits.incarnation.is_outdated() {
+    if claim.commits.may_be_outdated() {
         let why = "not committed, the topic was deleted or recreated".to_owned();
         return Err(CommitError::Store { partition, why });
     }

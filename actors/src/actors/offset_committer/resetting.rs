@@ -101,6 +101,9 @@ fn reply_if_obsolete(reset: &CommitReset) -> Option<Result<i64, CommitError>> {
     if claim.commits.incarnation.number() != reset.topic {
         return refuse("the topic was recreated during the reset".to_owned());
     }
+    if claim.commits.is_on_hold() {
+        return refuse("the reset waits while the brokers report an outdated topic id".to_owned());
+    }
     if claim.positions.has_chunk_in_transit() {
         return refuse("a fetched chunk has not reached its stream yet".to_owned());
     }

@@ -206,6 +206,9 @@ impl ZookeeperStore {
             if commits.incarnation.number() != incarnation {
                 return Err(failed("not committed, the topic was recreated".to_owned()));
             }
+            if purpose != Purpose::Seek && commits.is_on_hold() {
+                return Err(failed("not committed, the brokers report an outdated topic id".to_owned()));
+            }
 
             if let Purpose::Reset { instead_of } = purpose {
                 commits.set_unanswered(incarnation, Some(Unanswered::Reset { instead_of, made: value }));

@@ -184,6 +184,16 @@ impl TopicRegistry {
         }
     }
 
+    /// Begins or ends the hold on the commits of an owned or revoked partition. A recreation must be marked before the
+    /// hold ends.
+    pub(crate) fn set_on_hold(&self, topic_partition: &TopicPartition, is_on_hold: bool) {
+        // Without this lock, the change could reach a claim that `renew` has just copied.
+        let _renewing = self.paused.lock();
+        for claim in self.committing_claims(topic_partition) {
+            claim.commits.set_on_hold(is_on_hold);
+        }
+    }
+
     /// Names the topic in the stamps of a partition's commits, and records whether the member's grant covers that topic.
     /// If it does, fetches use that topic's id too. A recreation must be marked first.
     pub(crate) fn identify(&self, topic_partition: &TopicPartition, topic: TopicIdentity, is_granted: bool) {

@@ -16,6 +16,8 @@ pub(crate) struct Commits {
     unanswered: Mutex<Option<UnansweredWrite>>,
     /// The claim commits nothing more. This is never cleared.
     superseded: AtomicBool,
+    /// See [`is_on_hold`](Self::is_on_hold).
+    on_hold: AtomicBool,
     /// Held while an offset reset is stored and applied.
     resetting: tokio::sync::Mutex<()>,
 }
@@ -129,6 +131,7 @@ impl Commits {
             stored,
             unanswered: Mutex::default(),
             superseded: AtomicBool::new(false),
+            on_hold: AtomicBool::new(false),
             resetting: tokio::sync::Mutex::default(),
         }
     }
@@ -137,6 +140,7 @@ impl Commits {
     pub(super) fn renewed(&self) -> Self {
         let renewed = Self::sharing(Arc::clone(&self.stored), self.incarnation.copy());
         renewed.set_unanswered(renewed.incarnation.number(), self.unanswered());
+        renewed.set_on_hold(self.is_on_hold());
         renewed
     }
 
@@ -308,8 +312,24 @@ impl Commits {
         self.superseded.load(Acquire)
     }
 
+    /// Whether commits and offset resets wait, because the group lists the id that the brokers report for the topic as
+    /// superseded. Unlike a recreation, this keeps the positions, which are still valid if the same id prevails.
+    pub(crate) fn is_on_hold(&self) -> bool {
+        self.on_hold.load(Acquire)
+    }
+
+    pub(in crate::data::registry) fn set_on_hold(&self, is_on_hold: bool) {
+        self.on_hold.store(is_on_hold, Release);
+    }
+
+    /// Whether the positions belong to a deleted topic of the same name, or may turn out to.
+    pub(crate) fn may_be_outdated(&self) -> bool {
+        // A recreation is marked before its hold ends. Reading in the other order could miss both.
+        self.is_on_hold() || self.incarnation.is_outdated()
+    }
+
     pub(crate) fn may_commit(&self) -> bool {
-        !self.incarnation.is_outdated() && !self.is_superseded()
+        !self.may_be_outdated() && !self.is_superseded()
     }
 
     /// Serializes offset resets: the guard is held while one is stored and applied.

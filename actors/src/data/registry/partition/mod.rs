@@ -296,6 +296,7 @@ impl OwnedPartition {
         if self.commits.incarnation.number() != original.commits.incarnation.number() {
             self.topic_recreated();
         }
+        self.commits.set_on_hold(original.commits.is_on_hold());
 
         if let Some(topic) = original.evidence.stamp().and_then(|stamp| stamp.topic) {
             self.evidence.identify(topic, original.evidence.is_granted());
@@ -374,7 +375,7 @@ impl OwnedPartition {
         if offset <= 0 {
             return false;
         }
-        incarnation.is_outdated() || (awaits_first_flush && offset > self.positions.finished())
+        self.commits.may_be_outdated() || (awaits_first_flush && offset > self.positions.finished())
     }
 
     /// Restarts delivery at the acknowledged position, or returns `false` if a reason to halt remains. No handler may

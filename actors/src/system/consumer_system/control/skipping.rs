@@ -166,7 +166,7 @@ impl Parts {
 
         let why = match timeout(self.config.socket_timeout, Box::pin(first_record)).await {
             // in a recreated topic, this offset belongs to another record
-            Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.incarnation.is_outdated() => {
+            Ok(Some(Ok(record))) if record.offset() == offset && !claim.commits.may_be_outdated() => {
                 return Ok(record);
             }
             Ok(Some(Err(error))) => error.to_string(),
