@@ -158,7 +158,7 @@ class Client:
         names: list[str] = []
 
         class Revealing(ProtobufDeserializer):
-            def _get_message_desc(self, *arguments: Any) -> Any:  # type: ignore[override]
+            def _get_message_desc(self, *arguments: Any) -> Any:
                 found = super()._get_message_desc(*arguments)
                 names.append(found.full_name)
                 return found
