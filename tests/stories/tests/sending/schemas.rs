@@ -41,7 +41,7 @@ impl Format {
     }
 }
 
-/// Emits each order as its invoice, and skips what cannot be decoded.
+/// Emits each order as its invoice, and skips undecodable records.
 fn subscribe(builder: Builder, decoder: impl Decoder<Output = u64>, encode: Encode) -> Builder {
     let out = builder.output();
     let policy = FailurePolicy::default().undecodable(Then::Skip);
