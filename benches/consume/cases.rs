@@ -26,18 +26,31 @@ const PEERS: [Contender; 10] = [
     JavaDefaults,
 ];
 
-/// The handlers that services use, beside the cheapest ones, and the peers in Rust with and without a wait.
-const HANDLERS: [Contender; 14] = [
+/// Each way to consume in `docs/handlers.md`, and the peers in Rust with and without a wait.
+const HANDLERS: &[Contender] = &[
     Floor,
     Handler,
+    Batches,
     Pull,
+    PullAcks,
+    PullReplies,
     Async,
     AsyncPending,
     AsyncWaiting,
+    ByPartitionWaiting,
     ByKey,
     ByKeyWaiting,
+    StreamRuntimeByKey,
+    OnRuntime,
+    OnRuntimeByPartition,
+    OnRuntimeByKey,
     Gathered,
+    GatheredReordered,
     PartitionActors,
+    AttachTo,
+    SendTo,
+    SendToByKey,
+    SendBatchesTo,
     Rdkafka,
     RdkafkaWaiting,
     Rskafka,
@@ -50,6 +63,11 @@ const SINKS: [(&str, &[Contender]); 3] = [
     ("256 calls by key", &[ByKey, ByKeyWaiting, ParallelConsumer]),
     ("inserts of 50 ms", &[OneInsert, FourInserts]),
 ];
+
+/// The variant of the case `postgres` that stores gathered batches with their offsets.
+pub const GATHERED: &str = "gathered";
+/// Its variant that inserts each record under a unique key.
+const BY_KEY: &str = "by-key";
 
 /// The members of the case `jobs`.
 pub const MEMBERS: u32 = 8;
@@ -65,6 +83,8 @@ pub enum Case {
     Handlers,
     /// Gathered batches and calls by key against peers that also commit, and the rate of slow inserts
     Sinks,
+    /// Rate, CPU time and memory of the manual's two recipes for PostgreSQL, against rdkafka with the same SQL
+    Postgres,
     /// CPU time per record in each kind of group
     Groups,
     /// Rate and memory with the brokers at a distance
@@ -73,7 +93,7 @@ pub enum Case {
     Backlog,
     /// Rate and CPU time of copying keyed records to another topic
     Pipeline,
-    /// The same in transactions of 100 ms
+    /// The same in transactions of 100 ms; at a distance, with a backlog that lasts over 10 s
     Transactions,
     /// Rate and CPU time of a producer alone
     Producer,
@@ -102,7 +122,7 @@ pub enum Case {
 impl Case {
     /// Whether the case models a service, which reads keyed records in a broker group.
     pub fn is_service(self) -> bool {
-        matches!(self, Self::Handlers | Self::Sinks)
+        matches!(self, Self::Handlers | Self::Sinks | Self::Postgres)
     }
 
     pub fn has_broker_group(self) -> bool {
@@ -230,6 +250,11 @@ pub struct Workload {
 }
 
 impl Workload {
+    /// Whether the topic must be so long that a run's slow start is a small part of it.
+    pub fn has_long_backlog(&self) -> bool {
+        self.case == Case::Transactions && self.link != LOOPBACK
+    }
+
     /// Returns what distinguishes the workload within its case.
     pub fn label(&self) -> String {
         let Topic { size, codec, partitions, .. } = self.topic;
@@ -256,7 +281,7 @@ impl Workload {
             Case::Quota => format!("{size} B, {link}, {} KiB/s", self.quota.unwrap_or_default() >> 10),
             Case::Memory => format!("{partitions}, {}", if self.latest { "no records" } else { "backlog" }),
             Case::Protobuf => format!("{size} B"),
-            Case::Avro | Case::Sinks => self.variant.to_owned(),
+            Case::Avro | Case::Sinks | Case::Postgres => self.variant.to_owned(),
             Case::Latency | Case::Idle => partitions,
         }
     }
@@ -292,7 +317,7 @@ fn or<T: Clone>(given: &[T], default: &[T]) -> Vec<T> {
 fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
     let default: &[i32] = match case {
         Case::Cost | Case::Handlers | Case::Sinks | Case::Groups | Case::Tls => &[8],
-        Case::Avro | Case::Protobuf => &[8],
+        Case::Postgres | Case::Avro | Case::Protobuf => &[8],
         Case::Pipeline | Case::Transactions | Case::Producer | Case::Quota | Case::Letters => &[8],
         Case::Distance | Case::Backlog => &[1, 8, 64],
         Case::Latency => &[8, 1000],
@@ -337,9 +362,14 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
         let service = |contenders: &[Contender]| new(100, 15_000_000, 3000, contenders);
         match case {
             Case::Cost => cost(&new(0, 0, 3000, &[Floor, Handler]), arguments),
-            Case::Handlers => vec![service(&HANDLERS)],
+            Case::Handlers => vec![service(HANDLERS)],
             Case::Sinks => {
                 SINKS.map(|(variant, contenders)| Workload { variant, ..service(contenders) }).into()
+            }
+            Case::Postgres => {
+                let base = new(100, 5_000_000, 5000, &[Postgres, RdkafkaPostgres, RdkafkaPostgresDefaults]);
+                // as in the manual's recipes
+                [GATHERED, BY_KEY].map(|variant| Workload { variant, streams: 2, ..base.clone() }).into()
             }
             Case::Groups => vec![new(100, 20_000_000, 3000, &[Floor, Handler, Classic, Kip848])],
             Case::Distance => {
@@ -447,10 +477,17 @@ fn distance(base: &Workload, links: &[Distance], arguments: &Arguments) -> Vec<W
 
 fn pipeline(base: &Workload, arguments: &Arguments) -> Vec<Workload> {
     let mut all = vary(base, &[100, 1000], &[LOOPBACK, FAR], arguments);
-    for Workload { topic, link, contenders, .. } in &mut all {
-        topic.records = (750_000_000 / topic.size.max(250)) as i64;
+    for workload in &mut all {
+        let size = workload.topic.size as i64;
+        workload.topic.records = if workload.has_long_backlog() {
+            // 10 s at 2.4 million records or 400 MB a second
+            (4_000_000_000 / size.max(1)).min(24_000_000)
+        } else {
+            750_000_000 / size.max(250)
+        };
+
         // the case `distance` shows what a round trip does to the peers' defaults
-        contenders.retain(|it| *link == LOOPBACK || !it.has_defaults());
+        workload.contenders.retain(|contender| workload.link == LOOPBACK || !contender.has_defaults());
     }
     all
 }

@@ -15,6 +15,10 @@ use crate::{Arguments, Result};
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers");
 /// Seconds after which a run counts as failed, beyond the time that it measures.
 const PATIENCE: u64 = 90;
+/// The records per second that the slowest contender may copy of a long backlog.
+const SLOWEST_COPY: u64 = 100_000;
+/// The second program of the package `bench-troupe`. It is apart, so that sqlx adds nothing to the memory of the first.
+const TROUPE_POSTGRES: &str = "troupe-postgres";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Contender {
@@ -22,17 +26,29 @@ pub enum Contender {
     Batches,
     Handler,
     Pull,
+    PullAcks,
+    PullReplies,
     Async,
     AsyncPending,
     AsyncWaiting,
+    ByPartitionWaiting,
     ByKey,
     ByKeyWaiting,
+    StreamRuntimeByKey,
+    OnRuntime,
+    OnRuntimeByPartition,
+    OnRuntimeByKey,
     Gathered,
+    GatheredReordered,
     OneInsert,
     FourInserts,
     PartitionActors,
+    AttachTo,
     #[value(name = "send_to")]
     SendTo,
+    SendToByKey,
+    SendBatchesTo,
+    Postgres,
     Classic,
     Kip848,
     Share,
@@ -50,6 +66,8 @@ pub enum Contender {
     RdkafkaDefaults,
     RdkafkaWaiting,
     RdkafkaGathered,
+    RdkafkaPostgres,
+    RdkafkaPostgresDefaults,
     Rskafka,
     RskafkaDefaults,
     RskafkaWaiting,
@@ -78,16 +96,28 @@ impl Contender {
             Self::Batches => "Troupe, batches",
             Self::Handler => "Troupe, handler",
             Self::Pull => "Troupe, pulled",
+            Self::PullAcks => "Troupe, `pull_with_acks`",
+            Self::PullReplies => "Troupe, `pull_with_replies`",
             Self::Async | Self::Share => "Troupe, `handle_async`",
             Self::AsyncPending => "Troupe, `handle_async`, pending once",
             Self::AsyncWaiting => "Troupe, `handle_async`, waiting",
+            Self::ByPartitionWaiting => "Troupe, `by_partition`, waiting",
             Self::ByKey => "Troupe, `by_key(256)`, pending once",
             Self::ByKeyWaiting => "Troupe, `by_key(256)`, waiting",
+            Self::StreamRuntimeByKey => "Troupe, `StreamRuntime`, `by_key(256)`",
+            Self::OnRuntime => "Troupe, `on_runtime`, one call at a time",
+            Self::OnRuntimeByPartition => "Troupe, `on_runtime`, `by_partition`",
+            Self::OnRuntimeByKey => "Troupe, `on_runtime`, `by_key(256)`",
             Self::Gathered => "Troupe, gathered batches",
+            Self::GatheredReordered => "Troupe, gathered batches in any order",
             Self::OneInsert => "Troupe, 1 batch in flight",
             Self::FourInserts => "Troupe, 4 batches in flight",
             Self::PartitionActors => "Troupe, partition actors",
+            Self::AttachTo => "Troupe, `attach_to`",
             Self::SendTo => "Troupe, `send_to` another thread",
+            Self::SendToByKey => "Troupe, `send_to` another thread, `by_key(256)`",
+            Self::SendBatchesTo => "Troupe, `send_batches_to` another thread",
+            Self::Postgres => "Troupe",
             Self::Classic => "Troupe, classic protocol",
             Self::Kip848 => "Troupe, KIP-848",
             Self::Emit => "Troupe, `emit`",
@@ -100,6 +130,7 @@ impl Contender {
             Self::AvroLibrary => "floor and apache-avro",
             Self::Converter => "rdkafka and schema_registry_converter",
             Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaGathered => "rdkafka",
+            Self::RdkafkaPostgres | Self::RdkafkaPostgresDefaults => "rdkafka",
             Self::RdkafkaWaiting => "rdkafka, waiting",
             Self::Rskafka | Self::RskafkaDefaults => "rskafka",
             Self::RskafkaWaiting => "rskafka, waiting",
@@ -124,6 +155,8 @@ impl Contender {
         match self {
             Self::Floor => Program::Rust("floor"),
             Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
+            Self::Postgres => Program::Rust(TROUPE_POSTGRES),
+            Self::RdkafkaPostgres | Self::RdkafkaPostgresDefaults => Program::Rust("rdkafka-postgres"),
             Self::Protobuf | Self::Prost => Program::Rust("protobuf"),
             Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaWaiting | Self::RdkafkaGathered => {
                 Program::Rust("rdkafka")
@@ -150,7 +183,8 @@ impl Contender {
     }
 
     pub fn is_peer(self) -> bool {
-        !matches!(self, Self::Avro | Self::Protobuf) && self.program() != Self::Handler.program()
+        !matches!(self, Self::Avro | Self::Protobuf | Self::Postgres)
+            && self.program() != Self::Handler.program()
     }
 
     /// Returns the linger of a peer's producer, in ms. It is short if the senders wait, because no more records can come.
@@ -288,13 +322,15 @@ impl Program {
     pub fn build(self) -> Result {
         let (tool, arguments, needs) = match self {
             Self::Rust(name) => {
-                if name == "rdkafka" || name == "avro" {
+                if name.starts_with("rdkafka") || name == "avro" {
                     debian_program("make", "make")?;
                     debian_program("g++", "g++")?;
                     debian_program("pkg-config", "pkg-config")?;
                     debian_headers("/usr/include/openssl/ssl.h", "libssl-dev");
                 }
-                let arguments = format!("build --release --target-dir target -p bench-{name}");
+                let package = if name == TROUPE_POSTGRES { "troupe" } else { name };
+                let arguments =
+                    format!("build --release --target-dir target -p bench-{package} --bin bench-{name}");
                 (
                     env!("CARGO"),
                     arguments,
@@ -372,8 +408,13 @@ pub struct Report(String);
 impl Report {
     /// Runs a contender's command, and checks that it has read what the topic holds.
     pub fn of(command: &[String], workload: &Workload) -> Result<Self> {
+        let mut seconds = PATIENCE + workload.millis / 1000;
+        if workload.has_long_backlog() {
+            seconds += workload.topic.records.unsigned_abs() / SLOWEST_COPY;
+        }
+
         let mut timeout = Command::new("timeout");
-        timeout.args(["--foreground", &(PATIENCE + workload.millis / 1000).to_string()]).args(command);
+        timeout.args(["--foreground", &seconds.to_string()]).args(command);
         let output = timeout.stdin(Stdio::null()).output()?;
         if !output.status.success() {
             let status = output.status;

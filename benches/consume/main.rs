@@ -5,12 +5,13 @@
 //! It prints Markdown tables of medians and ranges. Machines are noisy: only ratios of one run count. Results are kept
 //! in `benches/RESULTS.md`.
 //!
-//! A full run needs about 12 GB of page cache, and as much space in the temporary folder.
+//! A full run needs about 18 GB of page cache, and as much space in the temporary folder.
 
 mod batches;
 mod cases;
 mod commits;
 mod contender;
+mod database;
 mod link;
 mod orders;
 mod output;
@@ -120,6 +121,9 @@ fn main() -> Result {
             } else {
                 results.extend(rounds::measure(turn, &servers, &arguments));
                 trickles.clear();
+                for workload in turn.iter().filter(|workload| workload.has_long_backlog()) {
+                    servers.discard(&workload.topic)?;
+                }
             }
         }
         if arguments.keep {
@@ -156,9 +160,11 @@ fn print_commands(workload: &Workload, servers: &Servers, arguments: &Arguments)
             output::create(&mut words, workload, servers)?;
         } else if workload.case.has_share_group() {
             shares::create(&mut words, servers)?;
+        } else if workload.case == Case::Postgres {
+            database::prepare(&mut words, workload, servers)?;
         }
         let quote =
-            |word: &String| if word.contains([' ', '*']) { format!("'{word}'") } else { word.clone() };
+            |word: &String| if word.contains([' ', '*', '?']) { format!("'{word}'") } else { word.clone() };
         let words: Vec<_> = words.iter().map(quote).collect();
         println!("# {workload}: {contender}\n{}", words.join(" "));
     }

@@ -2,7 +2,6 @@
 
 use std::process::Command;
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
 
 use troupe_cluster::KafkaVersion;
 
@@ -42,7 +41,7 @@ pub fn run(
     let name = create(&mut command, workload, servers)?;
     let report = Report::of(&command, workload);
     let counts = count(&name, workload, servers);
-    delete(&name, servers)?;
+    servers.delete_with_files(&name)?;
     let (report, counts) = (report?, counts?);
     let (stored, expected) = (counts.iter().sum::<i64>(), expected(contender, workload, &report));
     if stored != expected {
@@ -84,18 +83,4 @@ fn count(name: &str, workload: &Workload, servers: &Servers) -> Result<Vec<i64>>
         return Err(format!("counting the output failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
     String::from_utf8(output.stdout)?.lines().map(|line| Ok(line.parse()?)).collect()
-}
-
-/// Waits until the topic's files are gone, so that they are neither written nor deleted during the next run.
-fn delete(name: &str, servers: &Servers) -> Result {
-    servers.delete_topic(name)?;
-    let (mut find, began) = (Command::new("find"), Instant::now());
-    find.arg(servers.folder()).args(["-name", &format!("{name}-*"), "-prune"]);
-    while !find.output()?.stdout.is_empty() {
-        if began.elapsed() > Duration::from_secs(90) {
-            return Err(format!("the broker has not deleted the files of topic {name}").into());
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
 }

@@ -7,7 +7,7 @@ use crate::cases::{Case, Workload};
 use crate::contender::{Contender, Report};
 use crate::servers::Servers;
 use crate::table::Measured;
-use crate::{Arguments, Result, commits, output, shares};
+use crate::{Arguments, Result, commits, database, output, shares};
 
 /// Measures the workloads of one turn. They are several only if their case runs side by side.
 pub fn measure<'a>(workloads: &'a [Workload], servers: &Servers, arguments: &Arguments) -> Vec<Measured<'a>> {
@@ -22,6 +22,7 @@ fn measure_one<'a>(workload: &'a Workload, servers: &Servers, arguments: &Argume
         let command = contender.command(workload, servers, arguments)?;
         match case {
             Case::Sinks => commits::run(command, workload, servers),
+            Case::Postgres => database::run(command, workload, servers),
             Case::Share | Case::Jobs => shares::run(command, workload, servers),
             _ if case.writes() => output::run(contender, command, workload, servers, &first_output),
             _ => Report::of(&command, workload),

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::ops::Deref;
 use std::process::{Child, Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use troupe_cluster::secure::{Keys, Listener, SecureCluster};
-use troupe_cluster::{Cluster, ClusterBuilder, SchemaRegistry};
+use troupe_cluster::{Cluster, ClusterBuilder, Postgres, SchemaRegistry};
 
-use crate::Result;
-use crate::cases::{Distance, Setup, Topic, Workload};
+use crate::cases::{Case, Distance, Setup, Topic, Workload};
 use crate::contender::Program;
 use crate::orders::Orders;
 use crate::produce::{self, Trickle};
+use crate::{Result, database};
 
 pub const PROXY: Program = Program::Rust("proxy");
 
@@ -23,6 +23,7 @@ pub struct Servers {
     cluster: Kind,
     topics: Vec<Topic>,
     pub registry: Option<SchemaRegistry>,
+    pub database: Option<Postgres>,
 }
 
 enum Kind {
@@ -55,9 +56,12 @@ impl Servers {
             let builder = Cluster::builder().kafka(kafka).brokers(brokers).listeners(listeners);
             Kind::Plain(tune(builder.forwarded_listeners()).start()?)
         };
-        let mut servers = Self { _proxy: None, cluster, topics: Vec::new(), registry: None };
+        let mut servers = Self { _proxy: None, cluster, topics: Vec::new(), registry: None, database: None };
         if !links.is_empty() {
             servers._proxy = Some(start_proxy(&servers, &links)?);
+        }
+        if workloads.iter().any(|workload| workload.case == Case::Postgres) {
+            servers.database = Some(database::start(&servers)?);
         }
         Ok(servers)
     }
@@ -83,6 +87,29 @@ impl Servers {
             self.topics.push(*topic);
         }
         (topic.records == 0).then(|| Trickle::start(self, *topic)).transpose()
+    }
+
+    /// Deletes a prepared topic, to free its disk space and page cache.
+    pub fn discard(&mut self, topic: &Topic) -> Result {
+        self.topics.retain(|prepared| prepared != topic);
+        self.delete_with_files(&topic.name())
+    }
+
+    /// Waits until the topic's files are gone, so that they are neither written nor deleted during the next run.
+    pub fn delete_with_files(&self, name: &str) -> Result {
+        self.delete_topic(name)?;
+
+        let mut find = Command::new("find");
+        find.arg(self.folder()).args(["-name", &format!("{name}-[0-9]*"), "-prune"]);
+
+        let began = Instant::now();
+        while !find.output()?.stdout.is_empty() {
+            if began.elapsed() > Duration::from_secs(90) {
+                return Err(format!("the broker has not deleted the files of topic {name}").into());
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
 
     /// Returns the brokers' addresses at this distance.

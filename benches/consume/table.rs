@@ -62,6 +62,7 @@ pub fn print(results: &[Measured]) {
         match case {
             Case::Cost | Case::Handlers | Case::Groups => cost(&results, Contender::Floor),
             Case::Sinks => sinks(&results),
+            Case::Postgres => postgres(&results),
             Case::Avro => cost(&results, Contender::AvroLibrary),
             Case::Protobuf => cost(&results, Contender::Prost),
             Case::Tls => cost(&results, Contender::Rdkafka),
@@ -73,8 +74,10 @@ pub fn print(results: &[Measured]) {
             Case::Letters => letters(&results),
             Case::Transactions => {
                 pipeline(&results, 0);
-                by_contender(&results, ["rate x Troupe without transactions"], |it, contender| {
-                    [it.ratio(contender, Contender::Classic, "rate")]
+                by_contender(&results, ["rate x Troupe without transactions", "s"], |it, contender| {
+                    let records = it.workload.topic.records as f64;
+                    let seconds = it.values(contender, "rate").iter().map(|rate| records / rate).collect();
+                    [it.ratio(contender, Contender::Classic, "rate"), show(seconds, 1)]
                 });
             }
             Case::Latency => {
@@ -110,6 +113,22 @@ fn sinks(results: &[&Measured]) {
         let cpu_ratio = it.best_peer("cpu").map(|peer| it.ratio(contender, peer, "cpu")).unwrap_or_default();
         let rate_ratio = it.ratio(contender, Contender::OneInsert, "rate");
         [show("cpu", 1.0, 3), cpu_ratio, show("rate", 1e-3, 1), rate_ratio, show("rss", 1.0, 0)]
+    });
+}
+
+fn postgres(results: &[&Measured]) {
+    let head = ["1,000 rows/s", "x rdkafka", "CPU s per M rows", "x rdkafka", "peak RSS MB", "x rdkafka"];
+    by_contender(results, head, |measured, contender| {
+        let show = |key, scale, digits| measured.show(contender, key, scale, digits);
+        let ratio = |key| measured.ratio(contender, Contender::RdkafkaPostgres, key);
+        [
+            show("rate", 1e-3, 1),
+            ratio("rate"),
+            show("cpu", 1.0, 2),
+            ratio("cpu"),
+            show("rss", 1.0, 0),
+            ratio("rss"),
+        ]
     });
 }
 
