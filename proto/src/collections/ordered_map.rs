@@ -7,6 +7,9 @@ use std::ops::Index;
 
 use slab::Slab;
 
+/// An empty map keeps room for at most this many values.
+const IDLE_CAPACITY: usize = 1024;
+
 /// A map that iterates in the order of its keys, like a `BTreeMap`, whose methods it mirrors.
 ///
 /// The tree holds only the places of the values, so all maps with one type of key share its 10 to 15 KB of code.
@@ -94,7 +97,9 @@ impl<K: Ord, V> OrderedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.values.try_remove(self.places.remove(key)?)
+        let value = self.values.try_remove(self.places.remove(key)?);
+        self.free_if_empty();
+        value
     }
 
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
@@ -113,6 +118,14 @@ impl<K: Ord, V> OrderedMap<K, V> {
             }
             is_kept
         });
+        self.free_if_empty();
+    }
+
+    /// Frees the room of a map that was large for a moment, such as that of the partitions which are starting.
+    fn free_if_empty(&mut self) {
+        if self.values.is_empty() && self.values.capacity() > IDLE_CAPACITY {
+            self.values = Slab::new();
+        }
     }
 }
 
@@ -207,6 +220,20 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for OrderedMap<K, V> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_map_frees_its_room_when_it_becomes_empty() {
+        let mut removed = OrderedMap::new();
+        removed.extend((0..5000).map(|key| (key, key)));
+        let mut filtered = removed.clone();
+
+        for key in 0..5000 {
+            assert_eq!(removed.remove(&key), Some(key));
+        }
+        filtered.retain(|_, _| false);
+
+        assert_eq!((removed.values.capacity(), filtered.values.capacity()), (0, 0));
+    }
 
     #[test]
     fn every_short_history_matches_a_btree_map() {

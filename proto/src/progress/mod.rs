@@ -516,7 +516,11 @@ impl Progress {
         // A record that is given up is not delivered again, so nothing would stage its dead letter a second time.
         self.dropped.add(self.staging.discard(inputs.clone(), |input| self.given_up.contains(input)));
 
-        self.ended.insert(inputs);
+        // Nothing is delivered before a claim has a position, so its first reset has no attempt to remember.
+        let has_position = self.acked >= 0;
+        if has_position {
+            self.ended.insert(inputs);
+        }
     }
 }
 

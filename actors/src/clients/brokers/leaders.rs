@@ -19,15 +19,25 @@ pub(crate) struct Leaders {
     /// Topic-level errors.
     refused: OrderedMap<Arc<str>, ErrorCode>,
     ids: OrderedMap<Arc<str>, TopicId>,
-    leaders: OrderedMap<TopicPartition, Result<Led, ErrorCode>>,
-    /// The in-sync replicas of the partitions that have a leader.
-    in_sync: OrderedMap<TopicPartition, Vec<i32>>,
+    partitions: OrderedMap<Arc<str>, OrderedMap<i32, Replicas>>,
+}
+
+/// What a response says about one partition.
+#[derive(Debug)]
+struct Replicas {
+    leader: Result<Led, ErrorCode>,
+    in_sync: Vec<i32>,
 }
 
 impl Leaders {
+    fn replicas(&self, key: &TopicPartition) -> Option<&Replicas> {
+        self.partitions.get(&key.topic)?.get(&key.partition)
+    }
+
     /// The leader of a partition, or why there is none.
     pub(crate) fn of(&self, key: &TopicPartition) -> Result<Led, String> {
-        match (self.leaders.get(key), self.refused.get(&key.topic)) {
+        let leader = self.replicas(key).map(|replicas| &replicas.leader);
+        match (leader, self.refused.get(&key.topic)) {
             (Some(Ok(led)), _) => Ok(*led),
             (Some(Err(error)), _) => Err(format!("no leader: {error}")),
             (None, Some(error)) => {
@@ -46,22 +56,23 @@ impl Leaders {
 
     /// Whether the response covers more than these topics.
     pub(crate) fn has_other_topics(&self, topics: &Topics) -> bool {
-        self.leaders.keys().any(|key| !topics.contains(&key.topic))
+        self.partitions.keys().any(|topic| !topics.contains(topic))
     }
 
     /// The number of the topic's partitions in the response.
     pub(crate) fn partitions_of(&self, topic: &str) -> usize {
-        self.leaders.keys().filter(|key| *key.topic == *topic).count()
+        self.partitions.get(topic).map_or(0, OrderedMap::len)
     }
 
     /// Whether the response lists the partition, with or without a leader.
     pub(crate) fn includes(&self, key: &TopicPartition) -> bool {
-        self.leaders.contains_key(key)
+        self.replicas(key).is_some()
     }
 
     /// Whether the partition has a leader, and `replica` is not among its in-sync replicas.
     pub(crate) fn is_out_of_sync(&self, key: &TopicPartition, replica: i32) -> bool {
-        self.in_sync.get(key).is_some_and(|replicas| !replicas.contains(&replica))
+        self.replicas(key)
+            .is_some_and(|replicas| replicas.leader.is_ok() && !replicas.in_sync.contains(&replica))
     }
 
     /// The topic's id, which brokers report from Kafka 2.8.
@@ -76,8 +87,8 @@ impl Leaders {
 
     /// The answer of a broker that knows no topics.
     pub(super) fn none(source: BrokerAddress) -> Self {
-        let (brokers, refused, ids, leaders, in_sync) = Default::default();
-        Self { source, brokers, refused, ids, leaders, in_sync }
+        let (brokers, refused, ids, partitions) = Default::default();
+        Self { source, brokers, refused, ids, partitions }
     }
 
     pub(super) fn new(source: BrokerAddress, response: MetadataResponse) -> Self {
@@ -88,12 +99,11 @@ impl Leaders {
             }
             leaders.ids.extend(topic.id.map(|id| (Arc::clone(&topic.name), id)));
             for partition in topic.partitions {
-                let key = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
                 let led = |broker| Led { broker, epoch: partition.leader_epoch };
-                leaders.leaders.insert(key.clone(), partition.leader.map(led).ok_or(partition.error));
-                if partition.leader.is_some() {
-                    leaders.in_sync.insert(key, partition.isr);
-                }
+                let leader = partition.leader.map(led).ok_or(partition.error);
+
+                let of_topic = leaders.partitions.entry(Arc::clone(&topic.name)).or_default();
+                of_topic.insert(partition.partition, Replicas { leader, in_sync: partition.isr });
             }
         }
         leaders

@@ -236,3 +236,30 @@ fn an_offset_from_a_former_coordinator_is_raised_to_the_last_commit_of_the_same_
     partition.topic_recreated();
     assert_eq!(corrected(10), Some(10));
 }
+
+/// A member may own thousands of claims. Put what few of them need behind a pointer, instead of raising this limit.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_claim_takes_little_memory() {
+    let size = size_of::<OwnedPartition>();
+    assert!(size <= 1152, "{size} bytes");
+}
+
+#[test]
+fn a_claim_has_no_outbox_until_it_holds_more_than_a_position() {
+    let (partition, _lease) = claim(None);
+    let positions = &partition.positions;
+
+    partition.reset(10);
+    positions.advance_delivered(13);
+    positions.ack(12);
+    assert_eq!((positions.settled(), positions.finished(), positions.handled()), (12, 12, 12));
+    assert_eq!(positions.held_by_output(), None);
+    assert!(!positions.has_allocated_outbox());
+    assert!(!partition.renewed().positions.has_allocated_outbox());
+
+    positions.progress(|progress| progress.open([12]));
+    positions.ack(13);
+    assert!(positions.has_allocated_outbox());
+    assert_eq!(positions.settled(), 12, "record 12 is open");
+}

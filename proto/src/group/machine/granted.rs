@@ -165,6 +165,7 @@ impl Machine {
         // The topics of a filter share their streams, so the load over all topics breaks ties.
         let mut topic_load = BTreeMap::<_, usize>::new();
         let mut total_load = BTreeMap::<_, usize>::new();
+        let mut threads = BTreeMap::new();
         let mut plan = Plan::new();
         for Placement { partition, streams, fixed } in placements {
             let load = |index: &u32| (topic_load.get(&(&partition.topic, *index)), total_load.get(index));
@@ -175,7 +176,10 @@ impl Machine {
 
             *topic_load.entry((&partition.topic, index)).or_default() += 1;
             *total_load.entry(index).or_default() += 1;
-            plan.insert(partition.clone(), ConsumerThreadId::new(id, index));
+
+            // The partitions of a stream share the text of its id.
+            let thread = threads.entry(index).or_insert_with(|| ConsumerThreadId::new(id, index));
+            plan.insert(partition.clone(), thread.clone());
         }
 
         plan

@@ -24,7 +24,7 @@ pub(crate) struct PartitionActor {
     instances: AtomicUsize,
     /// The actor may hold results that it has not stored.
     is_unflushed: AtomicBool,
-    failure: Mutex<Option<FailedStep>>,
+    failure: Mutex<Option<Box<FailedStep>>>,
     /// The step that is in progress.
     running: Mutex<Option<ActorStep>>,
     start: Mutex<StartFacts>,
@@ -174,7 +174,7 @@ impl PartitionActor {
     pub(crate) fn failed(&self, step: ActorStep, offset: i64, why: String) {
         let earlier = self.failure(offset);
         let report = Retried::after(earlier, offset, why);
-        *lock(&self.failure) = Some(FailedStep { step, report });
+        *lock(&self.failure) = Some(Box::new(FailedStep { step, report }));
     }
 
     pub(crate) fn succeeded(&self, step: ActorStep) {

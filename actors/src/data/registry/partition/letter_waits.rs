@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 /// The inputs whose letters are awaited: until they are stored or, with transactions, committed.
-#[derive(Default)]
+#[derive(Default, PartialEq, Eq)]
 pub(crate) struct LetterWaits {
     /// All later records of the partition wait for these.
     of_partition: BTreeSet<i64>,

@@ -21,7 +21,7 @@ use kafka_troupe_proto::progress::{Attempt, Caller, Progress};
 use loom::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use loom::thread::{JoinHandle, spawn};
 
-use super::{Halt, HaltReason, NO_OFFSET, Outbox};
+use super::{Halt, HaltReason, LazyOutbox, NO_OFFSET, Outbox};
 use crate::data::lease::{BootInstant, Lease, SessionEpoch};
 use crate::data::registry::Credit;
 use gate::{DeliveryGate, Gate};

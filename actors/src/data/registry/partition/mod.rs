@@ -62,6 +62,7 @@ pub(crate) use give_up_counts::{GiveUpCounts, GiveUpLimit};
 pub use halt::{Halt, HaltReason};
 pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
 pub(crate) use log_state::{LogState, ReadEpoch};
+use outbox::lazy::LazyOutbox;
 pub(crate) use outbox::{Binding, LetterNote, Outbox, OutputReport, TakenOutput};
 pub use positions::Joint;
 pub(crate) use positions::Positions;

@@ -9,14 +9,14 @@
 //! A handler acknowledges the records 0 to 999 without the lock, so the machine is still at 0. The offset committer
 //! then takes the lock, advances the machine to 1000, and only then asks it what may be committed.
 
-use std::ops::Range;
+use std::ops::{DerefMut, Range};
 
 use kafka_troupe_proto::progress::{Attempt, Caller, Progress};
 use tokio::sync::Notify;
 
 use super::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::*};
 use super::sync::{Mutex, lock};
-use super::{NO_OFFSET, Outbox};
+use super::{LazyOutbox, NO_OFFSET, Outbox};
 
 /// The value of [`Positions::letter_barrier`] while no dead letter or retry is awaited. No offset is greater.
 const NO_LETTER_BARRIER: i64 = i64::MAX;
@@ -85,7 +85,7 @@ pub(crate) struct Positions {
     delivered: AtomicI64,
     acked: AtomicI64,
     deferred: DeferredRun,
-    outbox: Mutex<Outbox>,
+    outbox: Mutex<LazyOutbox>,
 
     // These four are copies of the outbox's answers. They are written under the lock, and spare each record that lock.
     /// See [`Progress::awaits_ack`].
@@ -119,7 +119,7 @@ impl Positions {
             delivered: offset.into(),
             acked: offset.into(),
             deferred: DeferredRun { attempt: 0.into(), end: NO_OFFSET.into(), unreported: NO_OFFSET.into() },
-            outbox: outbox.into(),
+            outbox: LazyOutbox::new(outbox).into(),
             awaits_ack: false.into(),
             is_full: false.into(),
             attempt: 0.into(),
@@ -137,17 +137,44 @@ impl Positions {
     /// its answers afterwards.
     #[inline]
     pub(crate) fn with<T>(&self, step: impl FnOnce(&mut Outbox) -> T) -> T {
-        let mut outbox = lock(&self.outbox);
+        self.with_locked(lock(&self.outbox), step)
+    }
+
+    #[inline]
+    fn with_locked<T>(
+        &self,
+        mut guard: impl DerefMut<Target = LazyOutbox>,
+        step: impl FnOnce(&mut Outbox) -> T,
+    ) -> T {
+        let was_blank = guard.blank_at().is_some();
+        let outbox = guard.get();
         self.catch_up(&mut outbox.progress);
 
-        let result = step(&mut outbox);
+        let result = step(outbox);
 
-        self.publish(&mut outbox);
+        self.publish(outbox);
         if outbox.spans().is_some() {
             let _ended = outbox.take_ended_spans();
-            drop(outbox);
+            drop(guard);
+        } else if was_blank {
+            // An outbox that has once been needed stays, so that a handler does not allocate one for each record.
+            guard.free_if_blank();
         }
         result
+    }
+
+    /// Reads one of the machine's positions. While the outbox is blank, each of them is the acknowledged one.
+    fn position(&self, of: impl FnOnce(&Progress) -> i64) -> i64 {
+        let guard = lock(&self.outbox);
+        match guard.blank_at() {
+            Some(position) => position.max(self.acked()),
+            None => self.with_locked(guard, |outbox| of(&outbox.progress)),
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn has_allocated_outbox(&self) -> bool {
+        lock(&self.outbox).blank_at().is_none()
     }
 
     /// Tells the machine of the deferrals and acknowledgements that have bypassed it.
@@ -278,7 +305,7 @@ impl Positions {
 
     /// Like [`acked`](Self::acked), but a pulled record counts only once the application has acknowledged it.
     pub(crate) fn handled(&self) -> i64 {
-        self.progress(|progress| match progress.open_records().first() {
+        self.position(|progress| match progress.open_records().first() {
             Some(first_open) => *first_open,
             None => progress.acked(),
         })
@@ -286,12 +313,12 @@ impl Positions {
 
     /// See [`Progress::finished`].
     pub(crate) fn finished(&self) -> i64 {
-        self.progress(|progress| progress.finished())
+        self.position(Progress::finished)
     }
 
     /// See [`Progress::settled`].
     pub(crate) fn settled(&self) -> i64 {
-        self.progress(|progress| progress.settled())
+        self.position(Progress::settled)
     }
 
     /// The position that no commit may pass, if any released output is not stored.
@@ -313,12 +340,12 @@ impl Positions {
 
     /// Like [`is_full`](Self::is_full), unless the partition only waits for a letter.
     pub(crate) fn is_out_of_room(&self) -> bool {
-        self.is_full() && lock(&self.outbox).is_out_of_room()
+        self.is_full() && lock(&self.outbox).get().is_out_of_room()
     }
 
     /// See [`Outbox::letter_needs_flush`].
     pub(crate) fn letter_needs_flush(&self) -> bool {
-        self.is_full() && lock(&self.outbox).letter_needs_flush()
+        self.is_full() && lock(&self.outbox).get().letter_needs_flush()
     }
 
     /// Whether the record at `offset` must wait for the letter of an earlier one.
@@ -349,7 +376,8 @@ impl Positions {
     }
 
     fn defer_with_lock(&self, offset: i64, attempt: Attempt, caller: Caller) {
-        let mut outbox = lock(&self.outbox);
+        let mut guard = lock(&self.outbox);
+        let outbox = guard.get();
         self.catch_up(&mut outbox.progress);
 
         outbox.progress.defer(offset, attempt);
@@ -359,7 +387,7 @@ impl Positions {
 
         // Without staged output there is nothing to publish.
         if self.awaits_ack.load(Acquire) {
-            self.publish(&mut outbox);
+            self.publish(outbox);
         }
     }
 

@@ -17,10 +17,18 @@ use crate::base::sync::lock;
 pub(crate) struct Problems {
     /// Spares successful fetches the lock of `fetch_failure`.
     has_fetch_failure: AtomicBool,
-    /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for long.
-    fetch_failure: Mutex<Option<FetchFailure>>,
     /// The last failure of a fetch persists until an operator intervenes.
     is_fetch_failure_lasting: AtomicBool,
+    /// Allocated at the first problem, because most claims never have one.
+    details: OnceLock<Box<Details>>,
+    /// The member's counters, set when the claim enters the registry.
+    pub(in crate::data::registry) skipped: OnceLock<Arc<SkippedByReset>>,
+}
+
+#[derive(Default)]
+struct Details {
+    /// Kept here because a failing partition moves between fetcher and manager, so neither sees it fail for long.
+    fetch_failure: Mutex<Option<FetchFailure>>,
     /// The offset of the last batch that was too large to be fetched.
     oversized_batch: Mutex<Option<i64>>,
     /// The offset up to which the attempts of an unfinished reset have counted skipped records.
@@ -32,8 +40,6 @@ pub(crate) struct Problems {
     delayed: Mutex<Option<Delayed>>,
     /// The records whose decoder is not ready, by offset.
     decoder_waits: Mutex<BTreeMap<i64, WaitingRecord>>,
-    /// The member's counters, set when the claim enters the registry.
-    pub(in crate::data::registry) skipped: OnceLock<Arc<SkippedByReset>>,
 }
 
 /// Fetches that have failed in a row.
@@ -162,12 +168,17 @@ impl Problems {
         Self { skipped: self.skipped.clone(), ..Self::default() }
     }
 
+    /// The details, for recording a problem.
+    fn details(&self) -> &Details {
+        self.details.get_or_init(Box::default)
+    }
+
     /// Counts a reset that skips `records` on its way to `offset`. Returns how many of them an earlier attempt has not
     /// counted, or `None` if that attempt went as far.
     ///
     /// A reset from 0 to 100 is counted, but cannot be stored. If the next attempt goes to 130, it adds only 30 records.
     pub(crate) fn note_skip(&self, offset: i64, records: i64) -> Option<i64> {
-        let mut counted_to = lock(&self.skip_counted_to);
+        let mut counted_to = lock(&self.details().skip_counted_to);
         let uncounted = match *counted_to {
             Some(earlier) if earlier >= offset => return None,
             Some(earlier) => records.min(offset - earlier),
@@ -186,16 +197,18 @@ impl Problems {
 
     /// Ends the attempts of a reset.
     pub(crate) fn end_skip(&self) {
-        *lock(&self.skip_counted_to) = None;
+        if let Some(details) = self.details.get() {
+            *lock(&details.skip_counted_to) = None;
+        }
     }
 
     /// Since when fetches have failed or found no leader, and the last error.
     pub(crate) fn fetch_failure(&self) -> Option<FetchFailure> {
-        lock(&self.fetch_failure).clone()
+        lock(&self.details.get()?.fetch_failure).clone()
     }
 
     pub(crate) fn set_fetch_failure(&self, why: &str) {
-        let mut failure = lock(&self.fetch_failure);
+        let mut failure = lock(&self.details().fetch_failure);
         let since = match &*failure {
             Some(earlier) => earlier.since,
             None => clock::now(),
@@ -218,18 +231,18 @@ impl Problems {
     }
 
     pub(crate) fn set_oversized_batch(&self, offset: i64) {
-        *lock(&self.oversized_batch) = Some(offset);
+        *lock(&self.details().oversized_batch) = Some(offset);
     }
 
     /// Whether the batch at `offset` is too large to be fetched.
     pub(crate) fn is_batch_oversized(&self, offset: i64) -> bool {
-        *lock(&self.oversized_batch) == Some(offset)
+        self.details.get().is_some_and(|details| *lock(&details.oversized_batch) == Some(offset))
     }
 
     /// Records that a fetch succeeded, or that none is needed because the stream is full.
     pub(crate) fn clear_fetch_failure(&self) {
         if self.has_fetch_failure.load(Relaxed) {
-            let mut failure = lock(&self.fetch_failure);
+            let mut failure = lock(&self.details().fetch_failure);
             *failure = None;
             self.has_fetch_failure.store(false, Relaxed);
         }
@@ -240,7 +253,9 @@ impl Problems {
     /// `driver_attempts` is the driver's own count. If that is lower, the driver has restarted its count, and the result
     /// is zero too.
     pub(crate) fn attempts_before_resume(&self, offset: i64, driver_attempts: u32) -> u32 {
-        let retries = lock(&self.retries);
+        let Some(details) = self.details.get() else { return 0 };
+
+        let retries = lock(&details.retries);
         match retries.get(&offset) {
             Some(retry) if retry.is_resumed && retry.attempts <= driver_attempts => retry.attempts,
             _ => 0,
@@ -249,7 +264,7 @@ impl Problems {
 
     /// Records a failed attempt. The time of the record's first failure is kept, and so is a reported stop.
     pub(crate) fn set_retry(&self, offset: i64, attempts: u32, why: &str) {
-        let mut retries = lock(&self.retries);
+        let mut retries = lock(&self.details().retries);
         let why = why.to_owned();
 
         let retry = match retries.get(&offset) {
@@ -261,14 +276,14 @@ impl Problems {
 
     /// Reports the partition as stopped for as long as this record is retried.
     pub(crate) fn report_stopped(&self, offset: i64) {
-        if let Some(retried) = lock(&self.retries).get_mut(&offset) {
+        if let Some(retried) = lock(&self.details().retries).get_mut(&offset) {
             retried.stopped.get_or_insert_with(clock::now);
         }
     }
 
     /// The first record at or after `acked` that reports its partition as stopped.
     pub(crate) fn reported_stop(&self, acked: i64) -> Option<Halt> {
-        let retries = lock(&self.retries);
+        let retries = lock(&self.details.get()?.retries);
         retries.range(acked..).find_map(|(_, retry)| {
             let since = retry.stopped?;
             Some(Halt {
@@ -283,7 +298,7 @@ impl Problems {
 
     /// Ends the reported stops, and gives the records all their retries again.
     pub(super) fn restart_retries(&self) {
-        for retry in lock(&self.retries).values_mut() {
+        for retry in lock(&self.details().retries).values_mut() {
             retry.is_resumed = true;
             retry.stopped = None;
             retry.began = Instant::now();
@@ -293,37 +308,42 @@ impl Problems {
 
     /// Takes over the retries of a claim whose records are the same.
     pub(crate) fn inherit_retries(&self, earlier: &Self) {
-        let retries = lock(&earlier.retries).clone();
-        *lock(&self.retries) = retries;
+        let retries = lock(&earlier.details().retries).clone();
+        *lock(&self.details().retries) = retries;
     }
 
     pub(crate) fn clear_retry(&self, offset: i64) {
-        lock(&self.retries).remove(&offset);
+        if let Some(details) = self.details.get() {
+            lock(&details.retries).remove(&offset);
+        }
     }
 
     pub(super) fn clear_retries(&self) {
-        lock(&self.retries).clear();
-        *lock(&self.delayed) = None;
+        if let Some(details) = self.details.get() {
+            lock(&details.retries).clear();
+            *lock(&details.delayed) = None;
+        }
     }
 
     pub(crate) fn delayed(&self) -> Option<Delayed> {
-        *lock(&self.delayed)
+        *lock(&self.details.get()?.delayed)
     }
 
     pub(crate) fn set_delayed(&self, delayed: Delayed) {
-        *lock(&self.delayed) = Some(delayed);
+        *lock(&self.details().delayed) = Some(delayed);
     }
 
     /// The first retry at or after `acked`. Earlier ones are removed here, so that a success costs no lock.
     pub(super) fn first_retry(&self, acked: i64) -> Option<Retried> {
-        let mut retries = lock(&self.retries);
+        let mut retries = lock(&self.details.get()?.retries);
         retries.retain(|offset, _| *offset >= acked);
         retries.values().next().cloned()
     }
 
     /// The first record whose decoder is not ready. It has no attempts.
     pub(crate) fn first_wait(&self) -> Option<Retried> {
-        let WaitingRecord { report, why } = lock(&self.decoder_waits).values().next().cloned()?;
+        let details = self.details.get()?;
+        let WaitingRecord { report, why } = lock(&details.decoder_waits).values().next().cloned()?;
         Some(Retried { attempts: 0, why: why.to_string(), ..report })
     }
 }
@@ -342,7 +362,7 @@ impl<'p> DecoderWait<'p> {
     ) -> Self {
         let problems = &claim.problems;
         let record = WaitingRecord { report: Retried::first(offset, String::new()), why: Arc::new(why) };
-        lock(&problems.decoder_waits).insert(offset, record);
+        lock(&problems.details().decoder_waits).insert(offset, record);
 
         Self { problems, offset }
     }
@@ -350,6 +370,6 @@ impl<'p> DecoderWait<'p> {
 
 impl Drop for DecoderWait<'_> {
     fn drop(&mut self) {
-        lock(&self.problems.decoder_waits).remove(&self.offset);
+        lock(&self.problems.details().decoder_waits).remove(&self.offset);
     }
 }

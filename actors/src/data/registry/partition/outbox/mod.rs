@@ -6,6 +6,8 @@
 //! *letter* is a dead letter or a retry: the output of an input that was given up. A *collector* is the part of a writer
 //! that takes records from outboxes. It may *linger* first, to fill its batches.
 
+pub(super) mod lazy;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
