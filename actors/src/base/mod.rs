@@ -6,6 +6,7 @@ pub(crate) mod deadline;
 pub(crate) mod failure_log;
 pub(crate) mod mailbox;
 pub(crate) mod occupancy;
+pub(crate) mod pacing;
 pub(crate) mod panics;
 pub(crate) mod platform;
 #[cfg(feature = "testkit")]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kafka_troupe_proto::config::{ConsumerConfig, IsolationLevel, OffsetReset};
 
+use crate::base::pacing;
 use crate::base::supervise::Slot;
 use crate::clients::broker_connection::ConnectOptions;
 use crate::clients::brokers::Cluster;
@@ -51,6 +52,8 @@ pub struct FetchSettings {
     pub(crate) adaptive_max_bytes: i32,
     /// `troupe.fetch.adaptive.connection` (true): whether a fetcher may open a second connection.
     pub(crate) adaptive_connection: bool,
+    /// How many offset resets of one leader are stored at once.
+    pub(crate) resets_at_once: usize,
     /// What the member knows about its brokers.
     pub(crate) cluster: Arc<Cluster>,
 }
@@ -59,6 +62,7 @@ impl From<&ConsumerConfig> for FetchSettings {
     fn from(config: &ConsumerConfig) -> Self {
         // The protocol uses signed lengths.
         let bytes = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
+        let has_zookeeper = config.zookeeper().is_some();
 
         Self {
             connect: ConnectOptions::from(config),
@@ -79,6 +83,7 @@ impl From<&ConsumerConfig> for FetchSettings {
             leader_max_age: config.metadata_max_age,
             adaptive_max_bytes: bytes(config.fetch_adaptive_max_bytes),
             adaptive_connection: config.fetch_adaptive_connection,
+            resets_at_once: if has_zookeeper { pacing::OWN_REQUESTS } else { pacing::SHARED_REQUESTS },
         }
     }
 }

@@ -15,6 +15,7 @@ use super::starting::PartitionStart;
 use super::zookeeper::{self, MarkerPolicy, ZooKeeperGroup};
 use super::{CoordinatorParts, Core, Ctx, TopicSource, machine_settings, spawn};
 use crate::actors::group_session::MembershipEvent;
+use crate::base::pacing;
 
 /// The parts of a rebalance coordinator that depend on the kind of group.
 pub(super) struct BackendSetup {
@@ -50,6 +51,11 @@ pub(super) fn choose(parts: &CoordinatorParts) -> BackendSetup {
             BackendSetup::with_owner_nodes(Box::new(group), parts)
         }
     }
+}
+
+/// How many starting partitions read their positions at once.
+pub(super) fn position_reads_at_once(parts: &CoordinatorParts) -> usize {
+    if parts.config.zookeeper().is_some() { pacing::OWN_REQUESTS } else { pacing::SHARED_REQUESTS }
 }
 
 /// How a member joins one kind of group, learns its assignment, and excludes other readers from its partitions.

@@ -79,6 +79,7 @@ use crate::actors::zk_session::ZkSession;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::deadline::Deadline;
 use crate::base::mailbox::metered;
+use crate::base::pacing::{self, PacedTasks};
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::clients::brokers::ClusterClient;
 use crate::data::lease::{Lease, SessionEpoch};
@@ -232,7 +233,12 @@ struct Core {
     incarnations: OrderedMap<TopicPartition, Option<Incarnation>>,
     /// Whether any member subscribed with a filter at the last group read.
     has_topic_filter: bool,
-    /// The tasks that work on single partitions. As futures of the context, they would all be polled at every wake-up.
+    /// The tasks that read the positions of starting partitions. As futures of the context, they would all be polled at
+    /// every wake-up.
+    position_reads: PacedTasks,
+    /// The tasks that work on owner nodes. They have their own limit, so that no release waits for reads of offsets.
+    owner_nodes: PacedTasks,
+    /// The tasks that begin without waiting for others.
     operations: JoinSet<()>,
     traces: Traces,
     /// The callers of [`WaitRegistered`] that have no reply yet.
@@ -261,6 +267,8 @@ impl RebalanceCoordinator {
             subscribed: None,
             incarnations: OrderedMap::new(),
             has_topic_filter: false,
+            position_reads: PacedTasks::new(backend::position_reads_at_once(&parts)),
+            owner_nodes: PacedTasks::new(pacing::OWN_REQUESTS),
             operations: JoinSet::new(),
             traces: Traces::new(&parts.config.group_id, parts.consumer_id.as_str()),
             registration_waiters: Vec::new(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::prelude::*;
+use futures_util::FutureExt;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::start::{self, Origin, Stamp, Survey, TopicIdentity};
@@ -75,20 +76,22 @@ impl Core {
         &mut self,
         start: PartitionStart,
         is_bridge_under_grant: bool,
-        complete_survey: impl AsyncFnOnce(Survey, Option<i64>) -> Result<Survey, String> + 'static,
+        complete_survey: impl AsyncFnOnce(Survey, Option<i64>) -> Result<Survey, String> + Send + 'static,
         ctx: &mut Ctx,
     ) {
         self.starting.insert(start.partition.clone(), start.generation);
 
         let topic_nodes = self.source.topic_nodes();
         let known_incarnation = self.incarnation(&start.partition.topic);
-        let read = ReadPosition { partition: start.partition.clone(), topics: topic_nodes };
-        let reply = self.parts.committer.send(ReadStores { read, is_granted: is_bridge_under_grant });
         let survey = self.survey(&start);
+        let parts = Arc::clone(&self.parts);
         let actor = Address::of(ctx);
 
-        self.spawn_operation(async move {
-            let read_stores = async {
+        self.position_reads.spawn(move || {
+            let read = ReadPosition { partition: start.partition.clone(), topics: topic_nodes };
+            let reply = parts.committer.send(ReadStores { read, is_granted: is_bridge_under_grant });
+
+            let read_stores = async move {
                 let found = reply.await.map_err(|_| "the offset committer is not running".to_owned())?;
                 let mut found = found.map_err(|error| error.to_string())?;
 
@@ -106,8 +109,7 @@ impl Core {
                 Ok(StoredOffsets { found, incarnation })
             };
 
-            let stored = read_stores.await;
-            actor.do_send(PositionRead { start, stored });
+            read_stores.map(move |stored| actor.do_send(PositionRead { start, stored }))
         });
     }
 

@@ -12,6 +12,10 @@ use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
 /// Takes an offset to the group coordinator, or to the memory that stands in for it.
 pub(super) trait CommitTransport: Send + Sync {
+    /// See [`Sink::commits_at_once`]. There is no limit by default, because the offsets of one commit belong in one
+    /// transaction.
+    const COMMITS_AT_ONCE: usize = usize::MAX;
+
     /// Stores the offset. If it is an ordinary commit, also records on the claim that Kafka holds it.
     async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError>;
 }
@@ -59,6 +63,10 @@ impl<T: CommitTransport> KafkaSink<T> {
 }
 
 impl<T: CommitTransport> Sink for KafkaSink<T> {
+    fn commits_at_once(&self) -> usize {
+        T::COMMITS_AT_ONCE
+    }
+
     /// Passes no offset, because the channel chooses one before each attempt.
     fn prove<'a>(&'a self, claim: &'a Arc<OwnedPartition>) -> Write<'a, WriteOutcome> {
         let incarnation = claim.commits.incarnation.number();

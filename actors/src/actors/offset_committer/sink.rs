@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 
 use super::{CommitError, CommitReset};
+use crate::base::pacing;
 use crate::data::registry::OwnedPartition;
 
 /// Whether a commit that did not fail has written its offset.
@@ -23,6 +24,11 @@ pub(super) type Write<'a, T> = LocalBoxFuture<'a, Result<T, CommitError>>;
 pub(super) trait Sink: Send + Sync {
     /// Stores `offset` as the claim's progress, but never lowers the stored offset.
     fn commit<'a>(&'a self, claim: &'a Arc<OwnedPartition>, offset: i64) -> Write<'a, WriteOutcome>;
+
+    /// How many calls of [`commit`](Self::commit) should run at once. The default suits writes that send their own requests.
+    fn commits_at_once(&self) -> usize {
+        pacing::OWN_REQUESTS
+    }
 
     /// Rewrites the claim's stored offset, if that proves the membership.
     fn prove<'a>(&'a self, _: &'a Arc<OwnedPartition>) -> Write<'a, WriteOutcome> {

@@ -14,7 +14,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::start::{self, Evidence, InKafka, InZookeeper, Stamp, Survey};
 
@@ -27,6 +26,7 @@ use super::totals::Totals;
 use super::transactor::TransactorHandle;
 use super::zookeeper_store::{ZookeeperStore, has_no_position};
 use super::{CommitError, CommitReset, Found, Stored, TopicNodes};
+use crate::base::pacing;
 use crate::data::registry::{NO_OFFSET, OwnedPartition, Position};
 
 /// The reason for a write, which determines how a conflicting stored value is handled.
@@ -199,7 +199,7 @@ impl Stores {
                     result => outcome.result = result,
                 }
             });
-            join_all(writes).await;
+            pacing::join_in_batches(sink.commits_at_once(), writes).await;
         }
 
         outcomes

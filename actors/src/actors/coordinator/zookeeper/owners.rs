@@ -23,13 +23,13 @@ impl ZooKeeperGroup {
         core: &mut Core,
         partition: TopicPartition,
         ctx: &mut Ctx,
-        operation: impl AsyncFnOnce(Znodes, TopicPartition) -> Input + 'static,
+        operation: impl AsyncFnOnce(Znodes, TopicPartition) -> Input + Send + 'static,
     ) {
         let node_lock = Arc::clone(self.node_locks.entry(partition.clone()).or_default());
         let znodes = self.znodes.in_session(core.session);
         let actor = Address::of(ctx);
 
-        core.spawn_operation(async move {
+        core.owner_nodes.spawn(move || async move {
             let node_lock = node_lock.lock_owned().await;
             let result = AssertUnwindSafe(operation(znodes, partition)).catch_unwind().await;
             actor.do_send(OperationDone { result, _guard: node_lock });

@@ -6,7 +6,6 @@ mod storing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::stream::{FuturesOrdered, StreamExt};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::OffsetReset;
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
@@ -18,6 +17,7 @@ use super::reset_rule::{ResetRule, reset_rule};
 use super::truncation::{self, EpochEnds, TruncationCheck, epoch_ends, may_be_truncated};
 use super::{BrokerAddress, FetchSettings};
 use crate::base::clock;
+use crate::base::pacing;
 use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::log_ends::{Ends, LeaderConnection, Listed};
 use crate::clients::brokers::{Acl, ClusterClient};
@@ -125,10 +125,8 @@ pub(super) async fn resolve(
 
     match answers {
         Ok(answers) => {
-            // Unlike `join_all`, this polls only the resets that have progressed.
-            let resets: FuturesOrdered<_> =
-                queries.into_iter().map(|query| conclude_and_store(&store, query, &answers)).collect();
-            done.extend(resets.collect::<Vec<_>>().await);
+            let resets = queries.into_iter().map(|query| conclude_and_store(&store, query, &answers));
+            done.extend(pacing::join_in_batches(settings.resets_at_once, resets).await);
         }
         Err(error) => {
             for query in queries {
