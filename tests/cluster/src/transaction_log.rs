@@ -8,7 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A transaction that changed nodes, or ended a session with its nodes.
+/// A transaction that changed a node, or ended a session with its nodes. A multi yields one for each of its changes, all
+/// with the same number.
 pub struct Transaction {
     /// The session of the client that asked for it.
     pub session: i64,
@@ -98,8 +99,8 @@ impl TransactionLog {
         let mut rest = Reader(&bytes);
         // one that is being written is read the next time
         let mut whole = bytes.len();
-        while let Ok(transaction) = next(&mut rest) {
-            all.extend(transaction);
+        while let Ok(transactions) = next(&mut rest) {
+            all.extend(transactions);
             whole = rest.0.len();
         }
         self.read.1 += (bytes.len() - whole) as u64;
@@ -125,8 +126,8 @@ fn read_used(path: &Path, from: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// The next transaction, if it is of interest. Fails at the end of the log, and at a transaction that is being written.
-fn next(log: &mut Reader<'_>) -> io::Result<Option<Transaction>> {
+/// What is of interest in the next transaction. Fails at the end of the log, and at a transaction that is being written.
+fn next(log: &mut Reader<'_>) -> io::Result<Vec<Transaction>> {
     log.i64()?; // checksum
     let mut body = Reader(log.bytes()?);
     if body.0.is_empty() || log.i8()?.cast_unsigned() != b'B' {
@@ -134,19 +135,40 @@ fn next(log: &mut Reader<'_>) -> io::Result<Option<Transaction>> {
     }
     let (session, _cxid) = (body.i64()?, body.i32()?);
     let (zxid, time) = (body.i64()?, body.i64()?);
-    let change = match body.i32()? {
+    let changes = changes(body.i32()?, &mut body)?;
+    Ok(changes.into_iter().map(|change| Transaction { session, zxid, time, change }).collect())
+}
+
+/// What a transaction of this `kind` has changed.
+fn changes(kind: i32, body: &mut Reader<'_>) -> io::Result<Vec<Change>> {
+    let change = match kind {
         1 | 15 => Change::Create {
-            path: text(&mut body)?,
-            data: buffer(&mut body)?,
+            path: text(body)?,
+            data: buffer(body)?,
             acl: body.vec(|entry| Ok((entry.i32()?, text(entry)?, text(entry)?)))?,
             ephemeral: body.i8()? == 1,
         },
-        2 => Change::Delete { path: text(&mut body)? },
-        5 => Change::SetData { path: text(&mut body)?, data: buffer(&mut body)?, version: body.i32()? },
+        2 => Change::Delete { path: text(body)? },
+        5 => Change::SetData { path: text(body)?, data: buffer(body)?, version: body.i32()? },
+        14 => return changes_of_multi(body),
         -11 => Change::CloseSession,
-        _ => return Ok(None),
+        _ => return Ok(Vec::new()),
     };
-    Ok(Some(Transaction { session, zxid, time, change }))
+    Ok(vec![change])
+}
+
+/// A multi that failed is logged too, with the operations before its first error. None of them was applied.
+fn changes_of_multi(body: &mut Reader<'_>) -> io::Result<Vec<Change>> {
+    const ERROR: i32 = -1;
+
+    let mut has_failed = false;
+    let operations = body.vec(|operation| {
+        let kind = operation.i32()?;
+        has_failed |= kind == ERROR;
+        changes(kind, &mut Reader(operation.bytes()?))
+    })?;
+
+    Ok(if has_failed { Vec::new() } else { operations.into_iter().flatten().collect() })
 }
 
 /// `None` is null, which is not the same as empty.

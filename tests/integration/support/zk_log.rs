@@ -40,19 +40,26 @@ impl Tenure {
 /// server's log may have a gap that a snapshot filled.
 fn of_cluster(cluster: &Cluster) -> Vec<Transaction> {
     let servers = cluster.ensemble().servers();
-    let mut written: BTreeMap<i64, (usize, Transaction)> = BTreeMap::new();
+    let mut written: BTreeMap<i64, (usize, Vec<Transaction>)> = BTreeMap::new();
     for server in servers {
+        let log = server.transaction_log().more().expect("ZooKeeper has a log");
+        let mut log = log.into_iter().peekable();
         let mut last = -1;
-        for transaction in server.transaction_log().more().expect("ZooKeeper has a log") {
+        while let Some(first) = log.next() {
+            // the changes of a multi have the same number
+            let zxid = first.zxid;
+            let mut changes = vec![first];
+            changes.extend(std::iter::from_fn(|| log.next_if(|next| next.zxid == zxid)));
+
             // a server that joined again may have written one twice
-            if transaction.zxid > last {
-                last = transaction.zxid;
-                written.entry(last).or_insert((0, transaction)).0 += 1;
+            if zxid > last {
+                last = zxid;
+                written.entry(zxid).or_insert((0, changes)).0 += 1;
             }
         }
     }
     let committed = written.into_values().filter(|(count, _)| *count > servers.len() / 2);
-    committed.map(|(_, transaction)| transaction).collect()
+    committed.flat_map(|(_, changes)| changes).collect()
 }
 
 /// Keeps a group's history current. A shared server's log is long, so each read continues the previous one.
