@@ -1,26 +1,64 @@
 //! A ZooKeeper connector that records its requests, except heartbeats.
 
+use std::sync::atomic::AtomicUsize;
+
 use kafka_troupe::actors::testkit::MemoryZooKeeper;
 use kafka_troupe::actors::zk_session::port::{
-    ConnectSpec, EventSink, NodeMode, Stat, ZkClient, ZkConnector, ZkFuture, ZkTask,
+    ConnectSpec, EventSink, MultiAction, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector,
+    ZkFuture, ZkTask,
 };
 
 use super::*;
 
-/// Records each request as its operation and path.
-pub struct Counting<T>(pub T, pub Recorder);
+/// Sends a multi. It receives the multi's line in the record, and the request, which is sent when it is awaited.
+type MultiScript = Arc<dyn Fn(&str, ZkFuture<MultiOutcome>) -> ZkFuture<MultiOutcome> + Send + Sync>;
+
+/// Records each request as its operation and path, and a multi as, for example, `multi create` and its first path.
+pub struct Counting<T> {
+    inner: T,
+    requests: Recorder,
+    script: MultiScript,
+}
+
+impl Counting<MemoryZooKeeper> {
+    pub fn new(cluster: &TestCluster, requests: &Recorder) -> Self {
+        Self {
+            inner: cluster.zookeeper().clone(),
+            requests: requests.clone(),
+            script: Arc::new(|_, multi| multi),
+        }
+    }
+
+    /// Lets `disturb` send one multi: the first whose line begins with `prefix`, after `skipped` such multis.
+    pub fn disturbing(
+        self,
+        prefix: &'static str,
+        skipped: usize,
+        disturb: impl Fn(ZkFuture<MultiOutcome>) -> ZkFuture<MultiOutcome> + Send + Sync + 'static,
+    ) -> Self {
+        let seen = AtomicUsize::new(0);
+        let script = move |line: &str, multi| {
+            let is_chosen = line.starts_with(prefix) && seen.fetch_add(1, SeqCst) == skipped;
+            if is_chosen { disturb(multi) } else { multi }
+        };
+        Self { script: Arc::new(script), ..self }
+    }
+}
 
 impl ZkConnector for Counting<MemoryZooKeeper> {
     fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
-        let (client, requests) = (self.0.connect(spec, events), self.1.clone());
-        Box::pin(async move { Ok(Arc::new(Counting(client.await?, requests)) as Arc<dyn ZkClient>) })
+        let client = self.inner.connect(spec, events);
+        let (requests, script) = (self.requests.clone(), self.script.clone());
+        Box::pin(async move {
+            Ok(Arc::new(Counting { inner: client.await?, requests, script }) as Arc<dyn ZkClient>)
+        })
     }
 }
 
 impl<T> Counting<T> {
     fn note(&self, operation: &str, path: &str) -> &T {
-        self.1.push(format!("{operation} {path}"));
-        &self.0
+        self.requests.push(format!("{operation} {path}"));
+        &self.inner
     }
 }
 
@@ -49,27 +87,40 @@ impl ZkClient for Counting<Arc<dyn ZkClient>> {
         self.note("delete", path).delete(path, version)
     }
 
+    fn multi(&self, operations: Vec<MultiOp>) -> ZkFuture<MultiOutcome> {
+        let kind = match operations[0].action {
+            MultiAction::Create { .. } => "create",
+            MultiAction::SetData { .. } => "set",
+            MultiAction::Delete { .. } => "delete",
+            MultiAction::Check { .. } => "check",
+        };
+        let line = format!("multi {kind} {}", operations[0].path);
+
+        self.requests.push(line.clone());
+        (self.script)(&line, self.inner.multi(operations))
+    }
+
     fn beat(&self, path: &str) -> ZkFuture<Stat> {
-        self.0.beat(path)
+        self.inner.beat(path)
     }
 
     fn close(&self) -> ZkFuture<()> {
-        self.0.close()
+        self.inner.close()
     }
 
     fn end(&self) {
-        self.0.end();
+        self.inner.end();
     }
 
     fn spawn(&self, task: ZkTask) {
-        self.0.spawn(task);
+        self.inner.spawn(task);
     }
 
     fn session_timeout(&self) -> Duration {
-        self.0.session_timeout()
+        self.inner.session_timeout()
     }
 
     fn in_flight(&self) -> usize {
-        self.0.in_flight()
+        self.inner.in_flight()
     }
 }

@@ -2,6 +2,8 @@
 
 mod batches;
 mod counting;
+mod multis;
+mod registrations;
 
 use counting::Counting;
 
@@ -12,6 +14,11 @@ const AFTERMATH: Duration = secs(15);
 const RARE_FETCHES: Property = ("fetch.wait.max.ms", "20000");
 const MEMBERS: usize = 4;
 
+/// How many of `requests` begin with `prefix`.
+fn count(requests: &[String], prefix: &str) -> usize {
+    requests.iter().filter(|request| request.starts_with(prefix)).count()
+}
+
 /// Four members read `orders` and `kept`, and a fifth joins them on `orders`. Returns the number of partitions that
 /// move, and the ZooKeeper requests of all members.
 fn join(orders: usize, kept: usize) -> (usize, Vec<String>) {
@@ -21,7 +28,7 @@ fn join(orders: usize, kept: usize) -> (usize, Vec<String>) {
         cluster.create_topic("kept", kept);
         let requests = Recorder::default();
         let member = |id: &str| {
-            let connector = Counting(cluster.zookeeper().clone(), requests.clone());
+            let connector = Counting::new(cluster, &requests);
             builder(cluster, id, &[RARE_FETCHES]).connector(Arc::new(connector)).pull("orders", 1)
         };
         let owners = || (0..orders as i32).map(|it| owner(cluster, it).unwrap()).collect::<Vec<_>>();
@@ -45,9 +52,9 @@ fn the_requests_of_a_join_grow_with_the_partitions_that_move() {
         [join(20, 20), join(20, 400), join(200, 20)];
     assert_eq!((few, same, many), (10, 10, 100));
     assert_eq!(with_more_kept.len(), base.len());
-    // Two to release, then the claim, its watch, the offset and the topic's stat. A claim that comes too early adds up to
-    // four: it fails, reads the owner, finds the node gone when it sets its watch, and watches for a new node instead.
-    assert!(with_more_moved.len() <= base.len() + 10 * (many - few), "{with_more_moved:#?}");
+    // A read before the release, the new owner's watch and its read of the offset. A claim that comes too early adds a
+    // read of the owner. The writes and the topic's stat are shared.
+    assert!(with_more_moved.len() <= base.len() + 4 * (many - few), "{with_more_moved:#?}");
     let reads = with_more_moved.iter().filter(|it| *it == "read /brokers/topics/orders").count();
     assert_eq!(
         reads,
@@ -62,7 +69,7 @@ fn members_without_a_topic_a_partition_or_a_readable_peer_do_not_poll_zookeeper(
         cluster.zookeeper().put("/consumers/g/ids/g_unreadable", b"not-json");
         let (requests, mut members) = (Recorder::default(), Vec::new());
         for (id, topic) in [("owner", "orders"), ("spare", "orders"), ("waiting", "missing")] {
-            let connector = Arc::new(Counting(cluster.zookeeper().clone(), requests.clone()));
+            let connector = Arc::new(Counting::new(cluster, &requests));
             let member = builder(cluster, id, &[RARE_FETCHES]).connector(connector).pull(topic, 1);
             members.push(member.start().await.unwrap());
         }

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
+use super::shared_stats::SharedStats;
 use super::watches::Watches;
+use super::write_queue::WriteQueue;
 use super::{News, SessionNews, ZkSession, heartbeat};
 use crate::base::actor_meter::{ActorMeter, Counter};
 use crate::base::mailbox::WeakAddress;
@@ -155,6 +157,8 @@ impl Drop for ClientHolder {
 pub(super) struct LiveSession {
     pub(super) session: SessionEpoch,
     pub(super) client: Arc<dyn ZkClient>,
+    pub(super) writes: WriteQueue,
+    pub(super) stats: SharedStats,
     /// The actor's meter, for the tasks that run on the client's runtime.
     pub(super) meter: ActorMeter,
     /// Set when the session ends, so that a restarted actor notices.
@@ -197,6 +201,8 @@ impl LiveSession {
     fn new(session: SessionEpoch, client: Arc<dyn ZkClient>, past_ids: BTreeSet<i64>) -> Self {
         Self {
             session,
+            writes: WriteQueue::new(Arc::clone(&client)),
+            stats: SharedStats::new(Arc::clone(&client)),
             client,
             has_ended: AtomicBool::new(false),
             beat_now: Notify::new(),

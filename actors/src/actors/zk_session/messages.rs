@@ -38,6 +38,20 @@ pub(crate) struct ReadStat {
     pub(crate) path: String,
 }
 
+/// Finds out in few requests whether all `nodes` exist with their versions. The reply is also `false` if the client
+/// cannot tell.
+#[derive(Message)]
+#[rtype(result = "Result<bool, ZkError>")]
+pub(crate) struct CheckVersions {
+    pub(crate) nodes: Vec<NodeVersion>,
+}
+
+/// A node, and the version of its data.
+pub(crate) struct NodeVersion {
+    pub(crate) path: String,
+    pub(crate) version: i32,
+}
+
 /// Creates an ephemeral node and any missing persistent parents. A conflicting node is watched, as by [`ReadData`].
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<Claim, ZkError>")]

@@ -4,9 +4,9 @@
 //! session ends, the client is replaced. Subscribers receive `Expired`, then `Connected` with a higher
 //! [`SessionEpoch`].
 //!
-//! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], `ReadStat`, [`CreateEphemeral`], [`CreatePersistent`],
-//!   [`SetData`], [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`], [`Describe`], [`Shutdown`].
-//!   Internal: `ConnectAgain`, `Opened`, `SessionNews`, `Closed`.
+//! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], `ReadStat`, `CheckVersions`, [`CreateEphemeral`],
+//!   [`CreatePersistent`], [`SetData`], [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`],
+//!   [`Describe`], [`Shutdown`]. Internal: `ConnectAgain`, `Opened`, `SessionNews`, `Closed`.
 //! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested watches and
 //!   the session counter are in a [`ClientHolder`], which outlives the actor.
 //! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the lease survive.
@@ -25,6 +25,7 @@
 //! * Every connection logs in before it carries any other request, including those that restore watches.
 //! * Any reconnect can shorten the session timeout, even one whose reply is lost; see `zookeeper::negotiation`.
 //! * After a lost reply, another request through the leader determines the outcome; see `operations`.
+//! * Concurrent writes share a multi (`write_queue`), and concurrent reads of one stat share a request (`shared_stats`).
 //! * At most 32 operations and 8 heartbeats are submitted to the client library, including those that timed out but have
 //!   not completed. A full request channel would block the library's ping.
 mod heartbeat;
@@ -33,7 +34,9 @@ mod messages;
 mod operations;
 mod reading;
 mod requests;
+mod shared_stats;
 mod watches;
+mod write_queue;
 
 use std::future::Future;
 use std::sync::Arc;

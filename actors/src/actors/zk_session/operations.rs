@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::holder::{LiveSession, NO_OWNER};
 use super::watches::{WatchKey, WatchKind, Watches};
-use super::{Claim, NO_WATCH, Registered, WATCH};
-use crate::clients::zookeeper::port::{NodeMode, Stat, ZkFuture};
+use super::{Claim, NO_WATCH, NodeVersion, Registered, WATCH, write_queue};
+use crate::clients::zookeeper::port::{MultiAction, MultiOp, MultiOutcome, NodeMode, Stat, ZkFuture};
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
 /// The delay before a retry after a lost reply.
@@ -16,6 +16,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_REFUSAL_BACKOFF: Duration = Duration::from_millis(400);
 /// The number of attempts when a node is created or deleted between two operations.
 const ATTEMPTS: usize = 8;
+/// How many of those attempts to create an ephemeral node share a multi, in which another node's conflict fails them too.
+const SHARED_ATTEMPTS: usize = 2;
 
 /// Lists a node's children. With `watch`, a missing node is watched for creation.
 pub(super) async fn read_children(
@@ -59,6 +61,22 @@ pub(super) async fn read_data(
     Err(ZkError::NoNode(ZkCall::new("get data of", path)))
 }
 
+/// Whether all `nodes` are known to exist with their versions.
+pub(super) async fn check_versions(live: &LiveSession, nodes: Vec<NodeVersion>) -> Result<bool, ZkError> {
+    let check = |NodeVersion { path, version }| MultiOp { path, action: MultiAction::Check { version } };
+    let mut checks: Vec<_> = nodes.into_iter().map(check).collect();
+
+    while !checks.is_empty() {
+        let count = write_queue::fitting(&checks);
+        match live.client.multi(checks.drain(..count).collect()).await {
+            Ok(MultiOutcome::Applied(_)) => {}
+            Err(error) if error.is_in_doubt() => return Err(error),
+            Ok(_) | Err(_) => return Ok(false),
+        }
+    }
+    Ok(true)
+}
+
 /// Creates an ephemeral node and its parents, or returns the conflicting node, which is watched if `watches` is set.
 ///
 /// After a lost reply the create is repeated. The leader orders the retry after the first attempt, so either it finds
@@ -81,15 +99,16 @@ pub(super) async fn create_ephemeral(
     claim
 }
 
-/// Creates the node or reads who holds it, and starts over if the node disappears in between.
+/// Creates the node or reads who holds it, and starts over if that read finds no node.
 async fn create_or_read_holder(
     live: &LiveSession,
     path: &str,
     data: &[u8],
     watches: Option<&Watches>,
 ) -> Result<Claim, ZkError> {
-    for _ in 0..ATTEMPTS {
-        match create_until_answered(live, path, data).await {
+    for attempt in 0..ATTEMPTS {
+        let may_share_multi = attempt < SHARED_ATTEMPTS;
+        match create_until_answered(live, path, data, may_share_multi).await {
             Ok(()) => {
                 // If the read fails, the next attempt must still recognise the node as ours.
                 live.mark_in_doubt(path);
@@ -170,18 +189,29 @@ async fn retry_until_answered<T>(operation: impl Fn() -> ZkFuture<T>) -> Result<
 }
 
 /// Creates an ephemeral node and its parents. Retries after a lost reply, so `NodeExists` may refer to our own node.
-async fn create_until_answered(live: &LiveSession, path: &str, data: &[u8]) -> Result<(), ZkError> {
+/// With `may_share_multi` it may also refer to another path.
+async fn create_until_answered(
+    live: &LiveSession,
+    path: &str,
+    data: &[u8],
+    may_share_multi: bool,
+) -> Result<(), ZkError> {
     let mut parent_attempts = 0;
     loop {
         let mut create = CreateGuard { live, path, answered: false };
-        let answer = live.client.create(path, data.to_vec(), NodeMode::Ephemeral).await;
+        let answer = if may_share_multi {
+            live.writes.create(path, data, NodeMode::Ephemeral).await
+        } else {
+            live.client.create(path, data.to_vec(), NodeMode::Ephemeral).await
+        };
         create.answered = !answer.as_ref().is_err_and(ZkError::is_in_doubt);
 
         match answer {
             Err(error) if error.is_in_doubt() => sleep(RETRY_DELAY).await,
             Err(ZkError::NoNode(_)) if parent_attempts < ATTEMPTS => {
                 parent_attempts += 1;
-                make_parents(live, path).await?;
+                // Boxed, because it is rare and would enlarge each of thousands of concurrent creates.
+                Box::pin(make_parents(live, path)).await?;
             }
             answer => return answer,
         }
@@ -227,8 +257,8 @@ async fn make_parents(live: &LiveSession, path: &str) -> Result<(), ZkError> {
 /// Creates a persistent node and its parents. A caller that retries after a lost reply may get `NodeExists`.
 pub(super) async fn create_persistent(live: &LiveSession, path: &str, data: &[u8]) -> Result<(), ZkError> {
     for _ in 0..ATTEMPTS {
-        match live.client.create(path, data.to_vec(), NodeMode::Persistent).await {
-            Err(ZkError::NoNode(_)) => make_parents(live, path).await?,
+        match live.writes.create(path, data, NodeMode::Persistent).await {
+            Err(ZkError::NoNode(_)) => Box::pin(make_parents(live, path)).await?,
             answer => return answer,
         }
     }
@@ -250,7 +280,7 @@ pub(super) async fn delete(live: &LiveSession, path: &str, version: Option<i32>)
 
 async fn delete_until_answered(live: &LiveSession, path: &str, version: Option<i32>) -> Result<(), ZkError> {
     loop {
-        let error = match live.client.delete(path, version).await {
+        let error = match live.writes.delete(path, version).await {
             Ok(()) | Err(ZkError::NoNode(_)) => return Ok(()),
             Err(error) if error.is_in_doubt() => error,
             Err(error) => return Err(error),

@@ -11,12 +11,12 @@ use tokio::time::timeout;
 
 use super::holder::LiveSession;
 use super::messages::{
-    Claim, CreateEphemeral, CreatePersistent, Delete, Describe, ReadChildren, ReadData, ReadStat, Register,
-    Registered, SessionEvent, SessionState, SessionStatus, SetData, Shutdown, Subscribe, SubscribeOutlet,
-    Unwatch, WaitConnected,
+    CheckVersions, Claim, CreateEphemeral, CreatePersistent, Delete, Describe, ReadChildren, ReadData,
+    ReadStat, Register, Registered, SessionEvent, SessionState, SessionStatus, SetData, Shutdown, Subscribe,
+    SubscribeOutlet, Unwatch, WaitConnected,
 };
 use super::watches::{NodeState, WatchKey, WatchKind};
-use super::{CLOSE_TIMEOUT, Closed, NO_WATCH, ZkSession, operations};
+use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations};
 use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::port::Stat;
@@ -75,8 +75,21 @@ impl Handler<ReadStat> for ZkSession {
     type Result = ResponseFuture<Result<Option<Stat>, ZkError>>;
 
     fn handle(&mut self, ReadStat { path }: ReadStat, _: &mut Self::Context) -> Self::Result {
-        self.run(ZkCall::new("stat", &path), Duration::ZERO, |live| async move {
-            live.client.exists(&path, NO_WATCH).await
+        self.run(
+            ZkCall::new("stat", &path),
+            Duration::ZERO,
+            |live| async move { live.stats.read(&path).await },
+        )
+    }
+}
+
+impl Handler<CheckVersions> for ZkSession {
+    type Result = ResponseFuture<Result<bool, ZkError>>;
+
+    fn handle(&mut self, CheckVersions { nodes }: CheckVersions, _: &mut Self::Context) -> Self::Result {
+        let first_path = nodes.first().map_or("/", |first| &first.path);
+        self.run(ZkCall::new("check", first_path), Duration::ZERO, |live| async move {
+            operations::check_versions(&live, nodes).await
         })
     }
 }
@@ -130,7 +143,7 @@ impl Handler<SetData> for ZkSession {
     fn handle(&mut self, request: SetData, _: &mut Self::Context) -> Self::Result {
         let SetData { session, path, data, version } = request;
         self.run_in(session, ZkCall::new("set data of", &path), |live| async move {
-            live.client.set_data(&path, data, Some(version)).await
+            live.writes.set_data(&path, data, version).await
         })
     }
 }

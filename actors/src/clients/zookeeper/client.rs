@@ -12,7 +12,9 @@ use zookeeper_async::ZkResult;
 
 use super::client_thread::{self, Shared};
 use super::error::{ZkCall, ZkError};
-use super::port::{ConnectSpec, EventSink, NodeMode, Stat, ZkClient, ZkConnector, ZkFuture, ZkTask};
+use super::port::{
+    ConnectSpec, EventSink, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector, ZkFuture, ZkTask,
+};
 use super::servers::Servers;
 use crate::base::tasks;
 
@@ -66,6 +68,11 @@ pub(super) trait Library: Send + Sync + 'static {
         version: Option<i32>,
     ) -> impl Future<Output = ZkResult<Stat>> + Send;
     fn delete(&self, path: &str, version: Option<i32>) -> impl Future<Output = ZkResult<()>> + Send;
+    fn multi(
+        &self,
+        operations: Vec<MultiOp>,
+        writers: Writers,
+    ) -> impl Future<Output = ZkResult<MultiOutcome>> + Send;
     fn close(&self) -> impl Future<Output = ZkResult<()>> + Send;
     fn leave_server(&self, or_connect_again: bool);
 }
@@ -192,6 +199,22 @@ impl<L: Library> ZkClient for Client<L> {
         self.call(ZkCall::new("delete", path), move |library, full| async move {
             library.delete(&full, version).await
         })
+    }
+
+    fn multi(&self, mut operations: Vec<MultiOp>) -> ZkFuture<MultiOutcome> {
+        // The new nodes of a multi share one ACL, but the parent of all groups has its own.
+        if operations.iter().any(|operation| operation.path == CONSUMERS) {
+            return Box::pin(async { Ok(MultiOutcome::NotApplied) });
+        }
+
+        let spec = &self.shared.spec;
+        let writers = if spec.security.set_acl { Writers::Creator } else { Writers::Anyone };
+        let call = ZkCall::multi(&operations);
+        for operation in &mut operations {
+            operation.path = spec.servers.absolute(&operation.path);
+        }
+
+        self.call(call, move |library, _| async move { library.multi(operations, writers).await })
     }
 
     fn close(&self) -> ZkFuture<()> {

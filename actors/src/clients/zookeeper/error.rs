@@ -2,6 +2,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::port::MultiOp;
 use crate::data::lease::SessionEpoch;
 
 pub(super) const DIGEST_REJECTED: &str = "the server rejected digest authentication; enable it there, or replace \
@@ -24,6 +25,11 @@ impl ZkCall {
     /// Describes `operation` on `path`.
     pub fn new(operation: &'static str, path: &str) -> Self {
         Self { operation, path: path.to_owned() }
+    }
+
+    /// Describes a multi by its first node.
+    pub(crate) fn multi(operations: &[MultiOp]) -> Self {
+        Self::new("multi beginning at", operations.first().map_or("/", |first| &first.path))
     }
 }
 

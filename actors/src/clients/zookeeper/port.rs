@@ -41,6 +41,8 @@ pub struct Stat {
     pub mtime: i64,
     /// Number of children.
     pub num_children: i32,
+    /// How many children have been created, plus how many have been deleted.
+    pub(crate) cversion: i32,
 }
 
 impl Stat {
@@ -57,6 +59,47 @@ pub enum NodeMode {
     Persistent,
     /// The node is deleted when its session ends.
     Ephemeral,
+}
+
+/// One operation of a [multi](ZkClient::multi). The fields are the arguments of the single operations.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MultiOp {
+    pub path: String,
+    pub action: MultiAction,
+}
+
+/// What a [`MultiOp`] does with its node.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MultiAction {
+    Create {
+        data: Vec<u8>,
+        mode: NodeMode,
+    },
+    SetData {
+        data: Vec<u8>,
+        version: i32,
+    },
+    Delete {
+        version: Option<i32>,
+    },
+    /// Changes nothing, and fails unless the node exists and has this version.
+    Check {
+        version: i32,
+    },
+}
+
+/// The known outcome of a [multi](ZkClient::multi).
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MultiOutcome {
+    /// All operations were applied. There is one stat for each `SetData`, in their order.
+    Applied(Vec<Stat>),
+    /// Nothing was applied, because one of the nodes to create exists.
+    NodeExists,
+    /// Nothing was applied, because an operation failed in another way or the client cannot send this multi.
+    NotApplied,
 }
 
 /// What happened to a watched node.
@@ -164,6 +207,12 @@ pub trait ZkClient: Send + Sync + 'static {
     fn beat(&self, path: &str) -> ZkFuture<Stat>;
     /// Deletes a node if its version matches. `None` matches any version.
     fn delete(&self, path: &str, version: Option<i32>) -> ZkFuture<()>;
+    /// Applies all operations in one transaction, or none of them. Troupe sends single operations to a client that
+    /// keeps this default.
+    #[doc(hidden)]
+    fn multi(&self, _operations: Vec<MultiOp>) -> ZkFuture<MultiOutcome> {
+        Box::pin(async { Ok(MultiOutcome::NotApplied) })
+    }
     /// Closes the session, which deletes its ephemeral nodes immediately.
     fn close(&self) -> ZkFuture<()>;
     /// Drops the client's thread, socket and pending operations without closing the session.

@@ -10,7 +10,8 @@ use super::session::{Delivery, Link, Request, Session};
 use super::tree::Tree;
 use super::{Ensemble, MemoryZooKeeper};
 use crate::clients::zookeeper::port::{
-    ConnectSpec, EventSink, NodeMode, Stat, ZkClient, ZkConnector, ZkEvent, ZkFuture, ZkTask,
+    ConnectSpec, EventSink, MultiOp, MultiOutcome, NodeMode, Stat, ZkClient, ZkConnector, ZkEvent, ZkFuture,
+    ZkTask,
 };
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
@@ -212,6 +213,26 @@ impl ZkClient for MemoryClient {
             let changes = state.tree.delete(full, version, call)?;
             state.changed(changes);
             Ok(())
+        })
+    }
+
+    fn multi(&self, mut operations: Vec<MultiOp>) -> ZkFuture<MultiOutcome> {
+        let id = self.id;
+        let call = ZkCall::multi(&operations);
+        self.ensemble.with(id, |session| {
+            for operation in &mut operations {
+                operation.path = session.servers.absolute(&operation.path);
+            }
+        });
+
+        let writes = true;
+        self.ask(call, writes, move |state, _| match state.tree.multi(operations, id) {
+            Ok(applied) => {
+                state.changed(applied.changes);
+                Ok(MultiOutcome::Applied(applied.stats))
+            }
+            Err(ZkError::NodeExists(_)) => Ok(MultiOutcome::NodeExists),
+            Err(_) => Ok(MultiOutcome::NotApplied),
         })
     }
 

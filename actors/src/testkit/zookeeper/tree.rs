@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::clock;
-use crate::clients::zookeeper::port::{NodeChange, Stat};
+use crate::clients::zookeeper::port::{MultiAction, MultiOp, NodeChange, NodeMode, Stat};
 use crate::clients::zookeeper::{ZkCall, ZkError};
 
 /// A snapshot of a ZooKeeper node.
@@ -27,6 +27,14 @@ pub(super) struct Tree {
 
 /// Nodes that a transaction changed, in order.
 pub(super) type Changes = Vec<(String, NodeChange)>;
+
+/// What a successful multi has done.
+#[derive(Default)]
+pub(super) struct AppliedMulti {
+    pub(super) changes: Changes,
+    /// The new stat of each node whose data was set.
+    pub(super) stats: Vec<Stat>,
+}
 
 impl Tree {
     pub(super) fn get(&self, full: &str) -> Option<&Znode> {
@@ -108,6 +116,59 @@ impl Tree {
         Ok(self.remove(full))
     }
 
+    /// Applies all operations for `session`. If one fails, undoes the earlier ones and returns its error.
+    pub(super) fn multi(&mut self, operations: Vec<MultiOp>, session: i64) -> Result<AppliedMulti, ZkError> {
+        let mut before = BTreeMap::new();
+        for operation in &operations {
+            for path in [&operation.path, parent(&operation.path)] {
+                before.insert(path.to_owned(), self.nodes.get(path).cloned());
+            }
+        }
+
+        let applied = self.apply_each(operations, session);
+        if applied.is_err() {
+            for (path, node) in before {
+                match node {
+                    Some(node) => self.nodes.insert(path, node),
+                    None => self.nodes.remove(&path),
+                };
+            }
+        }
+        applied
+    }
+
+    fn apply_each(&mut self, operations: Vec<MultiOp>, session: i64) -> Result<AppliedMulti, ZkError> {
+        let mut applied = AppliedMulti::default();
+        let last_zxid = self.zxid;
+
+        for MultiOp { path, action } in operations {
+            let call = ZkCall::new("multi on", &path);
+            // All operations of a multi have the same transaction id.
+            self.zxid = last_zxid;
+
+            match action {
+                MultiAction::Create { data, mode } => {
+                    let owner = if mode == NodeMode::Ephemeral { session } else { 0 };
+                    applied.changes.extend(self.create(&path, data, owner, call)?);
+                }
+                MultiAction::SetData { data, version } => {
+                    let (stat, changes) = self.set_data(&path, data, Some(version), call)?;
+                    applied.stats.push(stat);
+                    applied.changes.extend(changes);
+                }
+                MultiAction::Delete { version } => applied.changes.extend(self.delete(&path, version, call)?),
+                MultiAction::Check { version } => match self.stat(&path) {
+                    Some(stat) if stat.version == version => {}
+                    Some(_) => return Err(ZkError::BadVersion(call)),
+                    None => return Err(ZkError::NoNode(call)),
+                },
+            }
+        }
+
+        self.zxid = last_zxid + 1;
+        Ok(applied)
+    }
+
     fn remove(&mut self, full: &str) -> Changes {
         self.nodes.remove(full);
         let zxid = self.next_zxid();
@@ -125,6 +186,7 @@ impl Tree {
         let parent = parent(full).to_owned();
         if let Some(node) = self.nodes.get_mut(&parent) {
             node.children_zxid = zxid;
+            node.stat.cversion = node.stat.cversion.wrapping_add(1);
             node.stat.num_children += if change == NodeChange::Created { 1 } else { -1 };
         }
         vec![(full.to_owned(), change), (parent, NodeChange::Children)]

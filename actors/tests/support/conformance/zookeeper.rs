@@ -1,6 +1,6 @@
 //! The behaviour that the real ZooKeeper client and the in-memory one must share.
 
-use kafka_troupe_actors::zk_session::port::NodeChange;
+use kafka_troupe_actors::zk_session::port::{MultiAction, MultiOp, MultiOutcome, NodeChange};
 
 use super::*;
 
@@ -10,6 +10,7 @@ pub async fn conform(connector: &dyn ZkConnector, connect: &str) {
     let rooted = format!("{connect}/chroot");
     let (mut us, mut them) = (Client::open(connector, &rooted).await, Client::open(connector, &rooted).await);
     nodes_are_created_set_and_deleted(&*us.client).await;
+    a_multi_applies_all_or_nothing(&mut us).await;
     watches_fire_once(&mut us, &mut them).await;
     heartbeats_leave_no_trace(&mut us, &mut them).await;
     ephemeral_nodes_end_with_their_session(&mut us, them).await;
@@ -46,6 +47,55 @@ async fn nodes_are_created_set_and_deleted(client: &dyn ZkClient) {
     client.delete("/parent/a", Some(0)).await.unwrap();
     assert!(matches!(client.delete("/parent/a", None).await, Err(ZkError::NoNode(_))));
     client.delete("/parent/b", None).await.unwrap();
+}
+
+async fn a_multi_applies_all_or_nothing(us: &mut Client) {
+    use MultiAction::{Check, Create, Delete, SetData};
+
+    let client = us.client.clone();
+    let on_both = |on_a: MultiAction, on_b: MultiAction| {
+        let a = MultiOp { path: "/parent/a".to_owned(), action: on_a };
+        let b = MultiOp { path: "/parent/b".to_owned(), action: on_b };
+        client.multi(vec![a, b])
+    };
+    let create = || Create { data: b"1".to_vec(), mode: NodeMode::Ephemeral };
+    let set = |version| SetData { data: b"2".to_vec(), version };
+    let delete = |version| Delete { version: Some(version) };
+    let nothing_set = Ok(MultiOutcome::Applied(Vec::new()));
+
+    client.create("/parent/b", Vec::new(), NodeMode::Ephemeral).await.unwrap();
+    let (_, made_alone) = client.data("/parent/b", false).await.unwrap();
+    let conflict = on_both(create(), create()).await.unwrap();
+    assert_eq!(client.exists("/parent/a", false).await, Ok(None));
+    client.delete("/parent/b", None).await.unwrap();
+
+    if conflict == MultiOutcome::NotApplied {
+        // The client for TLS and SASL sends no multi that creates a node.
+        for path in ["/parent/a", "/parent/b"] {
+            client.create(path, b"1".to_vec(), NodeMode::Ephemeral).await.unwrap();
+        }
+    } else {
+        assert_eq!(conflict, MultiOutcome::NodeExists);
+        assert_eq!(on_both(create(), create()).await, nothing_set);
+    }
+    let (data, stat) = client.data("/parent/a", true).await.unwrap();
+    assert_eq!((data.as_slice(), stat.ephemeral_owner), (b"1".as_slice(), made_alone.ephemeral_owner));
+
+    assert_eq!(on_both(Check { version: 0 }, Check { version: 0 }).await, nothing_set);
+    assert_eq!(on_both(Check { version: 0 }, Check { version: 1 }).await, Ok(MultiOutcome::NotApplied));
+    assert_eq!(on_both(set(0), set(1)).await, Ok(MultiOutcome::NotApplied));
+    assert_eq!(on_both(delete(0), delete(1)).await, Ok(MultiOutcome::NotApplied));
+    assert_eq!(client.data("/parent/a", false).await, Ok((data, stat)));
+
+    let written = on_both(set(0), set(0)).await;
+    us.fired("/parent/a", NodeChange::Data).await;
+    let (data, a) = client.data("/parent/a", false).await.unwrap();
+    let (_, b) = client.data("/parent/b", false).await.unwrap();
+    assert_eq!(written, Ok(MultiOutcome::Applied(vec![a, b])));
+    assert_eq!((data.as_slice(), a.version, a.mzxid), (b"2".as_slice(), 1, b.mzxid));
+
+    assert_eq!(on_both(delete(1), delete(1)).await, nothing_set);
+    assert_eq!(client.children("/parent", false).await, Ok(Vec::new()));
 }
 
 async fn watches_fire_once(us: &mut Client, them: &mut Client) {

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
 use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::config::{AssignmentStrategy, ConsumerConfig};
 use kafka_troupe_proto::group::bridge::{MARKER, Marker, marker_path};
@@ -12,10 +11,11 @@ use kafka_troupe_proto::group::{Generation, Input, Member, SessionNumber};
 use kafka_troupe_proto::zk::registration::{Registration, Subscription};
 use kafka_troupe_proto::zk::topic_filter::TopicFilterError;
 
+use super::id_nodes::{self, IdNodes};
 use super::{MarkerPolicy, Znodes, ZooKeeperGroup, cluster};
 use crate::actors::coordinator::snapshot::{GroupRead, own_member};
 use crate::actors::coordinator::{Core, Ctx, requirements, security, spawn};
-use crate::actors::zk_session::{NO_WATCH, Registered, WATCH};
+use crate::actors::zk_session::Registered;
 use crate::base::clock;
 use crate::clients::zookeeper::ZkError;
 
@@ -36,14 +36,6 @@ struct Registrations {
 struct RegisteredMember {
     id: String,
     subscription: Subscription,
-}
-
-/// A node under `ids`, which is either a registration or the marker.
-struct IdNode {
-    name: String,
-    data: Vec<u8>,
-    /// The transaction that created the node.
-    czxid: i64,
 }
 
 impl ZooKeeperGroup {
@@ -75,7 +67,8 @@ impl ZooKeeperGroup {
 
             // With a filter in the group that it cannot evaluate, this member cannot compute the assignment. If it
             // registered anyway, the others would leave it partitions that it never claims.
-            let registrations = read_registrations(&znodes, NO_WATCH, marker_policy).await?;
+            let nodes = id_nodes::read_once(&znodes).await.map_err(|error| error.to_string())?;
+            let registrations = parse_nodes(&znodes, nodes, marker_policy)?;
             for member in registrations.members {
                 if let Some(Err(error)) = member.subscription.topic_filter() {
                     return Err(unsupported_filter(&znodes, &member.id, &error));
@@ -112,14 +105,15 @@ impl ZooKeeperGroup {
         let source = core.source.clone();
         let session = core.session;
         let znodes = self.znodes.in_session(session);
+        let ids = self.ids.clone();
         let previous_topics = core.topics.clone();
         let marker_policy = self.marker_policy;
 
         async move {
             let mut reader = source.open(session).await?;
             let brokers = reader.brokers().await?;
-            let Registrations { members: registered, marker } =
-                read_registrations(&znodes, WATCH, marker_policy).await?;
+            let nodes = ids.read(&znodes, session).await.map_err(|error| error.to_string())?;
+            let Registrations { members: registered, marker } = parse_nodes(&znodes, nodes, marker_policy)?;
 
             // Under range, another member's filter matters only where it matches one of this member's topics.
             let has_topic_filter =
@@ -154,24 +148,13 @@ impl ZooKeeperGroup {
     }
 }
 
-/// Reads all registrations and the marker. Skips nodes that are deleted between the listing and the read; the watch
-/// reports them.
-async fn read_registrations(
+/// Parses the nodes under `ids` into the registrations and the marker.
+fn parse_nodes(
     znodes: &Znodes,
-    watch: bool,
+    mut nodes: IdNodes,
     marker_policy: MarkerPolicy,
 ) -> Result<Registrations, String> {
-    let names = znodes.children(&znodes.paths.ids(), watch).await.map_err(|error| error.to_string())?;
-    let reads =
-        names.into_iter().map(async |name| match znodes.data(&znodes.paths.id(&name), NO_WATCH).await {
-            Ok((data, stat)) => Ok(Some(IdNode { name, data, czxid: stat.czxid })),
-            Err(ZkError::NoNode(_)) => Ok(None),
-            Err(error) => Err(error.to_string()),
-        });
-    let mut nodes: Vec<_> = try_join_all(reads).await?.into_iter().flatten().collect();
-
-    let marker_node = nodes.extract_if(.., |node| node.name == MARKER).next();
-    let marker = marker_node.map(|node| Marker(node.czxid));
+    let marker = nodes.remove(MARKER).map(|node| Marker(node.stat.czxid));
     if marker.is_some() && marker_policy == MarkerPolicy::Refuse {
         return Err(format!(
             "the group has moved to the brokers ({} exists): set troupe.coordination=bridge, or move the group back \
@@ -180,17 +163,19 @@ async fn read_registrations(
         ));
     }
 
-    let members = nodes.into_iter().filter_map(|node| parse_registration(znodes, node)).collect();
-    Ok(Registrations { members, marker })
+    let members = nodes.iter().filter_map(|(name, node)| parse_registration(znodes, name, &node.data));
+    Ok(Registrations { members: members.collect(), marker })
 }
 
 /// Skips an invalid registration with a warning, so that the assignment is computed without that member (rule 11). Such
 /// a node stops every Scala member.
-fn parse_registration(znodes: &Znodes, node: IdNode) -> Option<RegisteredMember> {
-    match Registration::parse(&node.name, &node.data) {
-        Ok(registration) => Some(RegisteredMember { id: node.name, subscription: registration.subscription }),
+fn parse_registration(znodes: &Znodes, name: &str, data: &[u8]) -> Option<RegisteredMember> {
+    match Registration::parse(name, data) {
+        Ok(registration) => {
+            Some(RegisteredMember { id: name.to_owned(), subscription: registration.subscription })
+        }
         Err(error) => {
-            let path = znodes.paths.id(&node.name);
+            let path = znodes.paths.id(name);
             tracing::warn!(path, %error, "invalid registration; planning without this member");
             None
         }

@@ -2,6 +2,7 @@
 //! all registrations, and locks each of its partitions with an owner node.
 
 mod cluster;
+mod id_nodes;
 mod members;
 mod owners;
 mod peers;
@@ -49,6 +50,7 @@ pub(super) struct ZooKeeperGroup {
     /// Set while the machine handles a conflicting claim for this partition. That claim has read and watched the node,
     /// so the resulting `ReadOwner` is skipped.
     just_watched: Option<TopicPartition>,
+    ids: id_nodes::IdReader,
     surveys: survey::Surveys,
     /// Checks that other members follow the assignment.
     peers: PeerCheck,
@@ -74,6 +76,7 @@ impl ZooKeeperGroup {
             last_connected: None,
             node_locks: OrderedMap::new(),
             just_watched: None,
+            ids: id_nodes::IdReader::default(),
             surveys: survey::Surveys::default(),
             peers: peers::new_check(parts),
             peer_timer: None,

@@ -9,8 +9,8 @@ use kafka_troupe_proto::zk::paths::GroupPaths;
 
 use crate::actors::coordinator::CoordinatorParts;
 use crate::actors::zk_session::{
-    Claim, CreateEphemeral, CreatePersistent, Delete, NO_WATCH, ReadChildren, ReadData, ReadStat, Register,
-    Registered, SetData, Unwatch, WATCH, ZkSession,
+    CheckVersions, Claim, CreateEphemeral, CreatePersistent, Delete, NO_WATCH, NodeVersion, ReadChildren,
+    ReadData, ReadStat, Register, Registered, SetData, Unwatch, WATCH, ZkSession,
 };
 use crate::base::supervise::Slot;
 use crate::clients::zookeeper::{ZkCall, ZkError, port::Stat};
@@ -87,6 +87,12 @@ impl Znodes {
     pub async fn stat(&self, path: &str) -> Result<Option<Stat>, ZkError> {
         let read = ReadStat { path: path.to_owned() };
         self.actor.send(read).await.unwrap_or_else(|_| Err(session_gone("read", path)))
+    }
+
+    /// Whether all `nodes` are known to exist with their versions.
+    pub async fn have_versions(&self, nodes: Vec<NodeVersion>) -> Result<bool, ZkError> {
+        let checked = self.actor.send(CheckVersions { nodes }).await;
+        checked.unwrap_or_else(|_| Err(session_gone("check", &self.paths.ids())))
     }
 
     pub async fn create(&self, path: &str, data: String) -> Result<(), ZkError> {

@@ -11,6 +11,7 @@
 //! | reports every TLS failure as "no available hosts" | the probe uses our own TLS client, which names the cause |
 //! | keeps one watcher per read, and panics in a watcher that outlives it | the [`Connection`] owns and deduplicates them |
 //! | creates nodes with a request that ZooKeeper 3.4 lacks | we declare the server to be 3.4 |
+//! | ignores that declaration inside a multi | we send no multi that creates a node |
 
 mod connection;
 mod login;
@@ -22,12 +23,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use zookeeper_async::{ZkError as Code, ZkResult};
-use zookeeper_client::{Acls, CreateMode, Error, SessionState};
+use zookeeper_client::{Acls, CreateMode, Error, MultiWriteError, MultiWriteResult, SessionState};
 
 use super::client::{Library, Writers};
 use super::client_thread::Shared;
 use super::negotiation::check_granted;
-use super::port::{NodeMode, Stat};
+use super::port::{MultiAction, MultiOp, MultiOutcome, NodeMode, Stat};
 use super::servers::{LONGEST_PROBE, Probed, Servers};
 use crate::base::sync::lock;
 use crate::base::tasks;
@@ -176,6 +177,36 @@ impl Library for Direct {
         self.current()?.client.delete(path, version).await.map_err(code)
     }
 
+    async fn multi(&self, operations: Vec<MultiOp>, _: Writers) -> ZkResult<MultiOutcome> {
+        let handle = self.current()?;
+        let mut multi = handle.client.new_multi_writer();
+
+        for MultiOp { path, action } in &operations {
+            let added = match action {
+                MultiAction::Create { .. } => return Ok(MultiOutcome::NotApplied),
+                MultiAction::SetData { data, version } => multi.add_set_data(path, data, Some(*version)),
+                MultiAction::Delete { version } => multi.add_delete(path, *version),
+                MultiAction::Check { version } => multi.add_check_version(path, *version),
+            };
+            added.map_err(code)?;
+        }
+
+        let results = match multi.commit().await {
+            Ok(results) => results,
+            Err(MultiWriteError::OperationFailed { .. }) => return Ok(MultiOutcome::NotApplied),
+            Err(MultiWriteError::RequestFailed { source }) => return Err(code(source)),
+        };
+        if results.len() != operations.len() {
+            return Err(Code::MarshallingError);
+        }
+
+        let stats = results.into_iter().filter_map(|result| match result {
+            MultiWriteResult::SetData { stat: written } => Some(stat(written)),
+            _ => None,
+        });
+        Ok(MultiOutcome::Applied(stats.collect()))
+    }
+
     async fn close(&self) -> ZkResult<()> {
         self.shared.authenticated().await;
         let mut ended = self.ended.subscribe();
@@ -213,5 +244,5 @@ fn code(error: Error) -> Code {
 fn stat(stat: zookeeper_client::Stat) -> Stat {
     let zookeeper_client::Stat { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children, .. } =
         stat;
-    Stat { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children }
+    Stat { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children, cversion: stat.cversion }
 }

@@ -14,8 +14,12 @@ pub(super) const MAX_FRAME: u32 = 128 << 20;
 
 // operations
 pub(super) const CREATE: i32 = 1;
+pub(super) const DELETE: i32 = 2;
 pub(super) const GET_DATA: i32 = 4;
+pub(super) const SET_DATA: i32 = 5;
 pub(super) const GET_CHILDREN: i32 = 8;
+pub(super) const CHECK: i32 = 13;
+pub(super) const MULTI: i32 = 14;
 pub(super) const AUTH: i32 = 100;
 const CLOSE_SESSION: i32 = -11;
 /// The `xid` of a watch event.
@@ -83,7 +87,7 @@ pub(super) fn check_reply(frame: &[u8], oldest: impl FnOnce() -> Option<Request>
             Some(GET_CHILDREN) => {
                 body.try_get_u32().is_ok_and(|count| (0..count).all(|_| is_text(&mut body)))
             }
-            // the replies to our other requests have a fixed size
+            // the library never parses the reply to a multi, and those to our other requests have a fixed size
             Some(_) => true,
         },
     };
@@ -91,7 +95,7 @@ pub(super) fn check_reply(frame: &[u8], oldest: impl FnOnce() -> Option<Request>
 }
 
 /// Consumes a length and that many bytes. A negative length stands for null.
-fn buffer<'a>(body: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn buffer<'a>(body: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(body.try_get_i32().ok()?).unwrap_or(0);
     body.split_off(..length)
 }

@@ -16,8 +16,10 @@
 //! | strips the chroot from event paths by length | we apply the chroot ourselves |
 //! | allocates whatever a length in a reply claims, and panics on invalid UTF-8 | [`Relay`] validates each reply first |
 //! | does not repeat `addauth` after a reconnect | we do, and requests wait for the reply |
+//! | has no multi | we encode it, and pass it through the library as a create that [`Relay`] unwraps; see [`multi`] |
 
 mod frames;
+mod multi;
 mod relay;
 #[cfg(test)]
 mod tests;
@@ -33,7 +35,7 @@ use zookeeper_async::{
 
 use super::client::{Library, Writers};
 use super::client_thread::Shared;
-use super::port::{NodeChange, NodeMode, Stat};
+use super::port::{MultiOp, MultiOutcome, NodeChange, NodeMode, Stat};
 use super::servers::{Probed, Servers};
 use crate::base::sync::lock;
 use relay::Relay;
@@ -154,6 +156,15 @@ impl Library for Relayed {
         self.library.delete(path, version).await
     }
 
+    async fn multi(&self, operations: Vec<MultiOp>, writers: Writers) -> ZkResult<MultiOutcome> {
+        let body = multi::encode(&operations, writers);
+        let unused_acl = Vec::new();
+        let reply =
+            self.library.create(multi::WRAPPER_PATH, body, unused_acl, CreateMode::Persistent).await?;
+
+        multi::decode(&operations, &reply).ok_or(LibraryError::MarshallingError)
+    }
+
     async fn close(&self) -> ZkResult<()> {
         self.library.close().await?;
         self.relay.drained().await;
@@ -175,6 +186,7 @@ impl From<&zookeeper_async::Stat> for Stat {
             ctime: stat.ctime,
             mtime: stat.mtime,
             num_children: stat.num_children,
+            cversion: stat.cversion,
         }
     }
 }

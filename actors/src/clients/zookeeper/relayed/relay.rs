@@ -22,6 +22,7 @@ use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::frames::{self, Request};
+use super::multi;
 use crate::base::sync::lock;
 use crate::base::tasks;
 use crate::clients::zookeeper::client_thread::Shared;
@@ -186,6 +187,7 @@ impl Relay {
         server.write_all(connect).await?;
         loop {
             let frame = frames::read(&mut library, frames::MAX_FRAME).await?;
+            let frame = multi::unwrap_request(&frame).unwrap_or(frame);
             let request = Request::of(&frame).ok_or(io::ErrorKind::InvalidData)?;
             // a request that was in the library's queue when the last connection broke would run anonymously
             if std::mem::take(&mut must_log_in) && request.needs_identity() {
@@ -213,7 +215,16 @@ impl Relay {
         loop {
             library.write_all(&frame).await?;
             frame = frames::read(&mut server, frames::MAX_FRAME).await?;
-            frames::check_reply(&frame, || unanswered.try_recv().ok())?;
+
+            let mut answers_multi = false;
+            frames::check_reply(&frame, || {
+                let request = unanswered.try_recv().ok()?;
+                answers_multi = request.operation == frames::MULTI;
+                Some(request)
+            })?;
+            if answers_multi {
+                frame = multi::wrap_reply(&frame);
+            }
         }
     }
 
