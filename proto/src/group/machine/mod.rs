@@ -124,8 +124,8 @@ pub struct Machine {
     waiting: BTreeMap<TopicPartition, String>,
     /// Held nodes whose watch could not be set.
     unwatched: BTreeSet<TopicPartition>,
-    /// The partitions of our topics at the last plan, by which `appeared` is found; `None` before the first plan.
-    known: Option<BTreeSet<TopicPartition>>,
+    /// The ascending partitions of our topics at the last plan, by which `appeared` is found; `None` before the first plan.
+    known: Option<BTreeMap<Arc<str>, Vec<i32>>>,
     /// Partitions that were added after the first plan.
     appeared: BTreeSet<TopicPartition>,
     /// When the member stopped being stable; `None` while it is stable.

@@ -1,7 +1,8 @@
 //! Reads the group and computes the plan.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::sync::Arc;
 
 use super::{Asked, Effect, Generation, GroupSnapshot, Holding, Machine, Phase, Progress, Reason};
 use crate::TopicPartition;
@@ -97,19 +98,25 @@ impl Machine {
 
     /// Notes which partitions of this member's topics have been added since its first plan.
     fn note_appeared(&mut self, snapshot: &GroupSnapshot) {
-        let existing: BTreeSet<_> = snapshot
+        let existing: BTreeMap<_, _> = snapshot
             .member(&self.settings.consumer_id)
             .into_iter()
             .flat_map(|member| member.topics.keys())
-            .flat_map(|topic| {
-                let numbers = snapshot.partitions_of(topic).iter();
-                numbers.map(|partition| TopicPartition::new(topic.clone(), *partition))
-            })
+            .map(|topic| (Arc::clone(topic), snapshot.partitions_of(topic).to_vec()))
+            .filter(|(_, numbers)| !numbers.is_empty())
             .collect_tree();
+        let lists = |topics: &BTreeMap<Arc<str>, Vec<i32>>, tp: &TopicPartition| {
+            topics.get(&tp.topic).is_some_and(|numbers| numbers.binary_search(&tp.partition).is_ok())
+        };
 
-        self.appeared.retain(|tp| existing.contains(tp));
-        if let Some(known) = &self.known {
-            self.appeared.extend(existing.difference(known).cloned());
+        self.appeared.retain(|tp| lists(&existing, tp));
+        if let Some(known) = &self.known
+            && *known != existing
+        {
+            for (topic, numbers) in &existing {
+                let partitions = numbers.iter().map(|number| TopicPartition::new(Arc::clone(topic), *number));
+                self.appeared.extend(partitions.filter(|tp| !lists(known, tp)));
+            }
         }
         self.known = Some(existing);
     }

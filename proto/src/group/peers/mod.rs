@@ -12,7 +12,7 @@
 mod faults;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub use faults::{Likely, PeerFault, Problem};
 
@@ -42,8 +42,9 @@ pub struct PeerCheck {
     late: u64,
     /// The group as it was last read.
     snapshot: GroupSnapshot,
-    /// The whole group's assignment for `snapshot`.
-    plan: Arc<Plan>,
+    /// The whole group's assignment for `snapshot`. It is computed at its first use, so that it does not delay the
+    /// rebalance, and clones share it.
+    plan: Arc<OnceLock<Arc<Plan>>>,
     /// When the next check is due.
     due: Option<u64>,
     /// When the pending read of owner nodes was requested.
@@ -85,7 +86,7 @@ impl PeerCheck {
 
     /// The whole group's assignment for the last snapshot.
     pub fn plan(&self) -> &Arc<Plan> {
-        &self.plan
+        self.plan.get_or_init(|| Arc::new(self.settings.strategy.assign(&self.snapshot)))
     }
 
     /// When to [`look`](Self::look) next, if at all, in the driver's milliseconds.
@@ -105,7 +106,7 @@ impl PeerCheck {
         }
 
         self.snapshot = snapshot.clone();
-        self.plan = Arc::new(self.settings.strategy.assign(snapshot));
+        self.plan = Arc::default();
         self.suspected.clear();
         self.asked = None;
         self.faults.retain(|fault| snapshot.member(&fault.member).is_some());
@@ -168,10 +169,10 @@ impl PeerCheck {
     }
 
     fn mismatches(&self, owners: &Owners) -> BTreeMap<TopicPartition, Mismatch> {
-        let mut found = faults::mismatches(&self.plan, owners, &self.settings.consumer_id);
+        let mut found = faults::mismatches(self.plan(), owners, &self.settings.consumer_id);
 
         // Members that subscribe to a deleted topic by name keep its nodes.
-        found.retain(|tp, _| self.plan.contains_key(tp) || !self.is_subscribed(&tp.topic));
+        found.retain(|tp, _| self.plan().contains_key(tp) || !self.is_subscribed(&tp.topic));
 
         if !self.suspected.is_empty() {
             // Only these nodes were read.
@@ -188,7 +189,7 @@ impl PeerCheck {
         let involved = |mismatch: &Mismatch| [mismatch.planned.clone(), mismatch.owner.clone()];
         let members: BTreeSet<String> = self.suspected.values().flat_map(involved).flatten().collect_tree();
 
-        let theirs = self.plan.iter().filter(|(_, thread)| members.contains(thread.consumer()));
+        let theirs = self.plan().iter().filter(|(_, thread)| members.contains(thread.consumer()));
         theirs.map(|(tp, _)| tp).chain(self.suspected.keys()).cloned().collect_tree()
     }
 }
