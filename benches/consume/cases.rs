@@ -367,7 +367,12 @@ fn workloads(case: Case, arguments: &Arguments) -> Vec<Workload> {
                 SINKS.map(|(variant, contenders)| Workload { variant, ..service(contenders) }).into()
             }
             Case::Postgres => {
-                let base = new(100, 5_000_000, 5000, &[Postgres, RdkafkaPostgres, RdkafkaPostgresDefaults]);
+                let base = new(
+                    100,
+                    5_000_000,
+                    5000,
+                    &[Postgres, PostgresTuned, RdkafkaPostgres, RdkafkaPostgresDefaults],
+                );
                 // as in the manual's recipes
                 [GATHERED, BY_KEY].map(|variant| Workload { variant, streams: 2, ..base.clone() }).into()
             }

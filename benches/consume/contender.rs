@@ -10,7 +10,7 @@ use troupe_cluster::{KafkaVersion, debian_program, jars};
 
 use crate::cases::{Case, JOB_MILLIS, MEMBERS, Workload};
 use crate::servers::Servers;
-use crate::{Arguments, Result};
+use crate::{Arguments, Result, database};
 
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers");
 /// Seconds after which a run counts as failed, beyond the time that it measures.
@@ -49,6 +49,7 @@ pub enum Contender {
     SendToByKey,
     SendBatchesTo,
     Postgres,
+    PostgresTuned,
     Classic,
     Kip848,
     Share,
@@ -117,7 +118,8 @@ impl Contender {
             Self::SendTo => "Troupe, `send_to` another thread",
             Self::SendToByKey => "Troupe, `send_to` another thread, `by_key(256)`",
             Self::SendBatchesTo => "Troupe, `send_batches_to` another thread",
-            Self::Postgres => "Troupe",
+            Self::Postgres => "Troupe, the recipe",
+            Self::PostgresTuned => "Troupe, tuned",
             Self::Classic => "Troupe, classic protocol",
             Self::Kip848 => "Troupe, KIP-848",
             Self::Emit => "Troupe, `emit`",
@@ -155,7 +157,7 @@ impl Contender {
         match self {
             Self::Floor => Program::Rust("floor"),
             Self::Avro | Self::AvroLibrary | Self::Converter => Program::Rust("avro"),
-            Self::Postgres => Program::Rust(TROUPE_POSTGRES),
+            Self::Postgres | Self::PostgresTuned => Program::Rust(TROUPE_POSTGRES),
             Self::RdkafkaPostgres | Self::RdkafkaPostgresDefaults => Program::Rust("rdkafka-postgres"),
             Self::Protobuf | Self::Prost => Program::Rust("protobuf"),
             Self::Rdkafka | Self::RdkafkaDefaults | Self::RdkafkaWaiting | Self::RdkafkaGathered => {
@@ -183,7 +185,7 @@ impl Contender {
     }
 
     pub fn is_peer(self) -> bool {
-        !matches!(self, Self::Avro | Self::Protobuf | Self::Postgres)
+        !matches!(self, Self::Avro | Self::Protobuf | Self::Postgres | Self::PostgresTuned)
             && self.program() != Self::Handler.program()
     }
 
@@ -258,9 +260,12 @@ impl Contender {
             let bytes = match case {
                 Case::Distance | Case::Backlog => ((arguments.fetch_mib << 20) / partitions).max(1 << 20),
                 Case::Pipeline | Case::Transactions => 2 << 20,
+                Case::Postgres => database::fetch_bytes(workload),
                 _ => 1 << 20,
             };
             words.push(format!("fetch={bytes}"));
+        } else if self == Self::PostgresTuned {
+            words.push(format!("fetch.message.max.bytes={}", database::fetch_bytes(workload)));
         }
         if case == Case::Producer {
             words.extend([format!("size={}", topic.size), format!("awaiting={}", workload.awaiting)]);

@@ -23,6 +23,11 @@ pub fn start(servers: &Servers) -> Result<Postgres> {
     Ok(database)
 }
 
+/// Returns the bytes that a tuned contender fetches per partition. With 32 KiB, rdkafka would gather too slowly.
+pub fn fetch_bytes(workload: &Workload) -> i32 {
+    if workload.variant == GATHERED { 128 << 10 } else { 32 << 10 }
+}
+
 /// Creates empty tables, and adds the database and the recipe to a contender's command.
 pub fn prepare<'a>(
     command: &mut Vec<String>,

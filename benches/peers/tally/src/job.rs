@@ -55,6 +55,10 @@ pub struct Job {
     pub fetch: Option<i32>,
     pub bootstrap: String,
     pub zookeeper: String,
+    /// The URL of a PostgreSQL database.
+    pub database: String,
+    /// How records are stored there: `gathered` or `by-key`.
+    pub recipe: String,
     pub properties: Vec<(String, String)>,
 }
 
@@ -89,6 +93,8 @@ impl Job {
             "fetch" => self.fetch = Some(value.parse()?),
             "bootstrap" => self.bootstrap = value.to_owned(),
             "zookeeper" => self.zookeeper = value.to_owned(),
+            "database" => self.database = value.to_owned(),
+            "recipe" => self.recipe = value.to_owned(),
             _ if key.contains('.') => self.properties.push((key.to_owned(), value.to_owned())),
             _ => return Err("unknown key".into()),
         }

@@ -130,6 +130,13 @@ impl Counter {
         }
     }
 
+    /// Adds the remaining records to the report of [`Task::Read`], which otherwise lacks up to 255 of them.
+    pub fn close(mut self) {
+        if self.records > 0 {
+            self.publish(&[]);
+        }
+    }
+
     #[cold]
     fn publish(&mut self, value: &[u8]) {
         let (course, job) = (self.course, &self.course.job);
