@@ -2,6 +2,7 @@
 
 mod attempts;
 mod copied_letters;
+mod early_partitions;
 mod faults;
 mod letters;
 mod progress;

@@ -1,4 +1,4 @@
-//! A TCP or TLS connection to a broker, with one request in flight at a time, except for Produce.
+//! A TCP or TLS connection to a broker, with one request in flight at a time, except through `pipelining`.
 //!
 //! API versions are negotiated per connection, so reconnecting detects an upgraded broker. `versions` also
 //! recognises Kafka 0.8 and 0.9, which lack ApiVersions. Requests use only versions that the broker supports.
@@ -15,6 +15,7 @@ mod fetch;
 #[cfg(feature = "testkit")]
 pub(crate) mod memory;
 mod options;
+mod pipelining;
 mod produce;
 mod record_buffers;
 #[cfg(feature = "sasl")]
@@ -42,6 +43,7 @@ pub use error::{ConnectionError, ConnectionProblem};
 pub use fetch::FetchAnswer;
 pub(crate) use fetch::FetchReader;
 pub use options::ConnectOptions;
+pub(crate) use pipelining::SentRequest;
 use transport::Socket;
 pub use transport::Transport;
 use versions::Dialling;
@@ -274,6 +276,15 @@ impl BrokerConnection {
     /// Sends a request and returns its correlation id.
     async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, ConnectionProblem> {
         self.prepare_request().erased().await?;
+        self.write_request(request, version).await
+    }
+
+    /// Like [`Self::send`], without waiting for a throttle or renewing the login.
+    async fn write_request<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<i32, ConnectionProblem> {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
         self.has_received = false;

@@ -2,24 +2,14 @@
 
 use std::io::{ErrorKind, IoSlice};
 
-use bytes::BytesMut;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::frame::{ApiKey, RequestHeader};
-use kafka_troupe_proto::kafka::produce::{ProduceResponse, frame_around};
+use kafka_troupe_proto::kafka::produce::frame_around;
 use tokio::io::AsyncWriteExt;
 
-use super::{BrokerConnection, ConnectionError, ConnectionProblem, Exchange, MAX_RESPONSE_BYTES, within};
+use super::{BrokerConnection, ConnectionError, ConnectionProblem, Exchange, within};
 
 impl BrokerConnection {
-    /// Whether a request can follow the unanswered ones now. A new login must wait for their responses.
-    pub(crate) fn can_pipeline(&self) -> bool {
-        #[cfg(feature = "sasl")]
-        if self.session.as_ref().is_some_and(|session| session.is_due()) {
-            return false;
-        }
-        self.deaf_for().is_zero()
-    }
-
     /// Sends the record sets, which are sorted by topic, with `acks=all`. Returns the correlation id.
     pub(crate) async fn send_produce(
         &mut self,
@@ -63,28 +53,5 @@ impl BrokerConnection {
         }
         within(limit, "to send a request", self.stream.flush()).await?;
         Ok(correlation_id)
-    }
-
-    /// Waits for the next response to begin. Cancel safe: another call with the same `head` resumes the read.
-    pub(crate) async fn response_begun(&mut self, head: &mut BytesMut) -> Result<(), ConnectionError> {
-        let begun = self.fill_head(head, MAX_RESPONSE_BYTES).await;
-        begun.or_else(|problem| self.ended(Err(problem)))
-    }
-
-    /// Reads the response to the earliest unanswered request, whose correlation id is `id`.
-    pub(crate) async fn receive_produce(
-        &mut self,
-        head: &mut BytesMut,
-        version: i16,
-        id: i32,
-    ) -> Result<ProduceResponse, ConnectionError> {
-        let read = async {
-            let size = self.complete_head(head, id, MAX_RESPONSE_BYTES).await?;
-            self.read_response(version, size).await
-        };
-        match read.await {
-            Ok(response) if id.wrapping_add(1) != self.next_correlation_id => Ok(response),
-            last => self.ended(last),
-        }
     }
 }

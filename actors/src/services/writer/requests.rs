@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::occupancy::Stay;
 use crate::base::tasks;
-use crate::clients::broker_connection::ConnectionError;
+use crate::clients::broker_connection::{ConnectionError, SentRequest};
 use crate::clients::brokers::{self, BrokerAddress, ClusterClient, Connection};
 use crate::data::traces::{self, Conventions};
 
@@ -185,7 +185,8 @@ impl<F: Fn(Vec<Outcome>, Duration)> ProduceConnection<F> {
                     biased;
                     begun = connection.response_begun(&mut head) => {
                         begun?;
-                        let response = connection.receive_produce(&mut head, version, id).await?;
+                        let request = SentRequest { version, correlation_id: id };
+                        let response = connection.receive(&mut head, request).await?;
                         self.report_outcomes(Some(response), connection);
                         continue;
                     }

@@ -15,6 +15,7 @@
 //! - A transaction that holds the cut of a lost or released claim is aborted. The generation would not fence it, because
 //!   the member may have rejoined.
 
+mod ending;
 mod offsets;
 mod open;
 mod requests;
@@ -38,6 +39,7 @@ use crate::base::supervise::Inbox;
 use crate::clients::brokers::{ClusterClient, RETRY_QUIET_PERIOD};
 use crate::data::registry::{Outbox, OwnedPartition, TopicRegistry};
 use crate::services::writer::WriterState;
+use ending::{Delay, EarlyRequest};
 use offsets::{PendingOffset, TransactionOutcome};
 pub(crate) use open::{Acceptance, Transacting};
 use open::{OpenTransaction, unstored_bytes};
@@ -134,6 +136,9 @@ pub(super) struct Transactor {
     /// When the open transaction is sealed. The interval counts from the end of the last transaction, so that slow
     /// responses of distant brokers do not shorten the time for output.
     seal_at: Instant,
+    /// The first AddPartitionsToTxn of the open transaction, if it has followed the last EndTxn.
+    early_request: Option<EarlyRequest>,
+    early_delay: Delay,
 }
 
 impl Transactor {
@@ -160,6 +165,8 @@ impl Transactor {
             aborts: 0,
             log: FailureLog::default(),
             seal_at: Instant::now(),
+            early_request: None,
+            early_delay: Delay::default(),
         }
     }
 
@@ -262,7 +269,7 @@ impl Transactor {
         self.with(|writer, open| {
             open.machine.step(Contents {
                 has_begun: open.began.is_some(),
-                lacks_partitions: !writer.producer.wanted().is_empty(),
+                lacks_partitions: self.early_request.is_some() || !writer.producer.wanted().is_empty(),
                 is_stored: writer.producer.batches().next().is_none(),
             })
         })
@@ -319,7 +326,15 @@ impl Transactor {
                     if is_confirmed { TransactionOutcome::Committed } else { TransactionOutcome::Aborted };
                 self.conclude(writer, open, outcome);
             }
-            Step::End => self.conclude(writer, open, TransactionOutcome::Committed),
+            Step::End => {
+                self.conclude(writer, open, TransactionOutcome::Committed);
+
+                // An early request opens a transaction, which must end even if it gets no output. A new epoch does that too.
+                if !open.machine.is_open() {
+                    self.early_request = None;
+                }
+                open.began = self.early_request.as_ref().map(|request| request.since);
+            }
             Step::AddPartitions => {}
             Step::AddGroup | Step::SendOffsets => return,
         }
@@ -329,6 +344,8 @@ impl Transactor {
 
     /// Gives up the current transaction. Its requests are answered once the coordinator has ended it.
     fn abort(&mut self, why: String) {
+        self.early_request = None;
+
         let had_begun = self.with(|writer, open| {
             if open.began.is_some_and(|began| began.elapsed() >= self.setup.timeout) {
                 open.timed_out(writer, self.setup.timeout);

@@ -85,7 +85,8 @@ impl Transactor {
             }
         }
 
-        open.fill(writer, claims.clone());
+        let no_limit = usize::MAX;
+        open.fill(writer, claims.clone(), no_limit);
 
         // Even if the transaction has no room left, a cut can pass the inputs that have no output.
         for claim in &claims {

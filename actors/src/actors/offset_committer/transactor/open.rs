@@ -21,10 +21,15 @@ use crate::services::writer::{
 
 /// Once this many bytes are added, the producer's queues are looked at again.
 const MAX_STEP_BYTES: usize = 1 << 20;
+/// The writer sends after adding this much, which is a full request. Otherwise the brokers would be idle at the start of
+/// each transaction, while it copies all the output that has waited.
+const MAX_COLLECTED_BYTES: usize = 4 << 20;
 /// The fewest bytes that a claim may add at a time, if there is room for them.
 const MIN_CLAIM_BYTES: usize = 4 << 10;
 /// A transaction with less indivisible output has timed out because of an outage, and not because of its size.
 const SMALL_OVERRUN_BYTES: usize = 64 << 10;
+/// A partition that has stored this much in one transaction is expected in the next. A wrong guess costs a marker.
+const BUSY_PARTITION_BYTES: usize = 32 << 10;
 
 /// The open transaction, as the source of a transactional writer. It survives the restarts of the writer and of the
 /// committer.
@@ -75,6 +80,8 @@ pub(super) struct OpenTransaction {
     pace: Pace,
     /// The bytes of this transaction that brokers have stored.
     stored_bytes: usize,
+    /// The same bytes, by output partition.
+    stored_by_partition: OrderedMap<TopicPartition, usize>,
     largest_overrun: Option<Overrun>,
     /// The partition that was last allowed to add output.
     last_served: Option<TopicPartition>,
@@ -110,6 +117,7 @@ impl Transacting {
             collector: Arc::clone(collector),
             pace: Pace::new(timeout),
             stored_bytes: 0,
+            stored_by_partition: OrderedMap::new(),
             largest_overrun: None,
             last_served: None,
             has_backlog: false,
@@ -146,11 +154,16 @@ pub(super) fn unstored_bytes(writer: &WriterState) -> usize {
 }
 
 impl OpenTransaction {
-    /// Adds as much output of these claims as the pace allows.
+    /// Adds as much output of these claims as the pace allows, up to about `max_bytes`.
     ///
     /// The claims are served in rotation, beginning after the one that was served last, so that a partition with much
     /// output cannot starve the others.
-    pub(super) fn fill(&mut self, writer: &mut WriterState, mut claims: Vec<Arc<OwnedPartition>>) {
+    pub(super) fn fill(
+        &mut self,
+        writer: &mut WriterState,
+        mut claims: Vec<Arc<OwnedPartition>>,
+        max_bytes: usize,
+    ) {
         claims.retain(|claim| claim.positions.progress(|progress| progress.released().untaken_memory() > 0));
         claims.shared_sort_by(|one, other| one.topic_partition.cmp(&other.topic_partition));
 
@@ -159,8 +172,9 @@ impl OpenTransaction {
             waiting.partition_point(|claim| Some(&claim.topic_partition) <= self.last_served.as_ref());
         waiting.rotate_left(served);
 
+        let mut left = max_bytes;
         while !waiting.is_empty() {
-            let room = self.room(writer).min(MAX_STEP_BYTES);
+            let room = self.room(writer).min(MAX_STEP_BYTES).min(left);
             if room == 0 {
                 break;
             }
@@ -180,6 +194,7 @@ impl OpenTransaction {
                 }
             }
 
+            left = left.saturating_sub(added);
             if added > 0 {
                 self.pace.added(writer.now(), unstored_bytes(writer));
             }
@@ -275,10 +290,21 @@ impl OpenTransaction {
         }
     }
 
+    /// The partitions that the next transaction will probably write to at once, in order.
+    pub(super) fn expected_partitions(&self) -> Vec<TopicPartition> {
+        if !self.has_backlog {
+            return Vec::new();
+        }
+
+        let busy = self.stored_by_partition.iter().filter(|(_, bytes)| **bytes >= BUSY_PARTITION_BYTES);
+        busy.map(|(partition, _)| partition.clone()).collect()
+    }
+
     /// Prepares for the next transaction, and returns the claims of the last.
     pub(super) fn end(&mut self) -> OrderedMap<TopicPartition, Arc<OwnedPartition>> {
         self.began = None;
         self.stored_bytes = 0;
+        self.stored_by_partition.clear();
         self.largest_overrun = None;
         self.is_awaited = false;
 
@@ -298,7 +324,7 @@ impl Source for Transacting {
         for claim in &claims {
             self.collector.drop_rejected(writer, claim);
         }
-        lock(&self.open).fill(writer, claims);
+        lock(&self.open).fill(writer, claims, MAX_COLLECTED_BYTES);
 
         collect_again
     }
@@ -320,6 +346,7 @@ impl Source for Transacting {
 
         let mut open = lock(&self.open);
         open.stored_bytes += batch.bytes();
+        *open.stored_by_partition.entry(partition.clone()).or_default() += batch.bytes();
         open.pace.stored(writer.now(), batch.bytes());
     }
 

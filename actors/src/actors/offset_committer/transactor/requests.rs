@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use kafka_troupe_proto::kafka::error_code::{Disposition, ErrorCode};
 use kafka_troupe_proto::kafka::find_coordinator::CoordinatorKey;
-use kafka_troupe_proto::kafka::frame::Request;
+use kafka_troupe_proto::kafka::frame::{ApiKey, Request};
 use kafka_troupe_proto::kafka::init_producer_id::InitProducerIdRequest;
 use kafka_troupe_proto::kafka::transactions::{
-    AddOffsetsToTxn, AddPartitionsToTxn, ByPartition, EndTxn, TxnOffsetCommit,
+    AddOffsetsToTxn, AddPartitionsToTxn, ByPartition, TxnOffsetCommit,
 };
 use kafka_troupe_proto::producer::transaction::{Setback, Step};
 use kafka_troupe_proto::{OutputProblem, TopicPartition};
+use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
 use super::{Transactor, backoff};
+use crate::clients::broker_connection::ConnectionError;
 use crate::clients::brokers::{Acl, BrokerAddress, Connection};
 
 /// The first delay of a transaction that follows an abort, in milliseconds.
@@ -41,18 +43,39 @@ fn is_of_partition(error: ErrorCode) -> bool {
     matches!(error, None | UnknownTopicOrPartition | TopicAuthorizationFailed | OperationNotAttempted)
 }
 
+/// The error of AddPartitionsToTxn that concerns the whole request.
+pub(super) fn error_of_request(response: &ByPartition<3>) -> ErrorCode {
+    let partitions = response.0.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut errors = partitions.map(|(_, error)| *error);
+    errors.find(|error| !is_of_partition(*error)).unwrap_or(ErrorCode::None)
+}
+
+/// Describes a request and its broker in messages.
+fn place_of(api: ApiKey, broker: &BrokerAddress) -> String {
+    format!("{api:?} at the transaction coordinator {}", broker.address())
+}
+
+/// A response without an error, and the connection that it came on.
+pub(super) struct Answer<T> {
+    pub(super) response: T,
+    pub(super) connection: Connection,
+}
+
 impl Transactor {
     pub(super) async fn perform(&mut self, step: Step) -> Result<(), StepError> {
         match step {
             Step::Fence => self.fence().await,
             Step::Resolve => self.resolve().await,
-            Step::AddPartitions => self.add_partitions().await,
+            Step::AddPartitions => match self.early_request.take() {
+                Some(request) => self.finish_early_request(request).await,
+                None => self.add_partitions().await,
+            },
             Step::AddGroup => {
                 let request = AddOffsetsToTxn(&self.producer, &self.setup.group);
                 self.ask(&request, |response| response.error).await.map(drop)
             }
             Step::SendOffsets => self.send_offsets().await,
-            Step::End => self.ask(&EndTxn(&self.producer), |response| response.error).await.map(drop),
+            Step::End => self.end().await,
         }
     }
 
@@ -96,12 +119,6 @@ impl Transactor {
 
     async fn add_partitions(&self) -> Result<(), StepError> {
         let wanted = self.with(|writer, _| writer.producer.wanted());
-
-        let error_of_request = |response: &ByPartition<3>| {
-            let partitions = response.0.topics.iter().flat_map(|topic| &topic.partitions);
-            let mut errors = partitions.map(|(_, error)| *error);
-            errors.find(|error| !is_of_partition(*error)).unwrap_or(ErrorCode::None)
-        };
         let response = self.ask(&AddPartitionsToTxn(&self.producer, &wanted), error_of_request).await?;
 
         self.with(|writer, _| {
@@ -123,48 +140,80 @@ impl Transactor {
         Ok(())
     }
 
-    /// Makes one attempt at a request. Connecting and the response may each take a third of the transaction timeout.
+    /// How long finding the coordinator, connecting and a response may each take.
+    pub(super) fn request_limit(&self) -> Duration {
+        self.setup.timeout / 3
+    }
+
+    fn coordinator_key(&self) -> CoordinatorKey {
+        CoordinatorKey::Transaction(Arc::clone(&self.producer.transactional_id))
+    }
+
+    /// Makes one attempt at a request.
     async fn ask<R: Request>(
         &self,
         request: &R,
         error_of: impl Fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, StepError> {
-        let client = &self.setup.client;
-        let limit = self.setup.timeout / 3;
-        let key = CoordinatorKey::Transaction(Arc::clone(&self.producer.transactional_id));
-        let broker = self.find_coordinator(&key, limit).await?;
+        let mut connection = self.connect(R::API).await?;
+        let received = timeout(self.request_limit(), connection.call(request)).await;
 
-        let place = format!("{:?} at the transaction coordinator {}", R::API, broker.address());
-        let leave_broker = |setback, why: String| {
-            client.cluster.forget_coordinator(&key, &broker);
-            StepError::Setback(setback, format!("{place}: {why}"))
+        let answer = self.check_response(R::API, connection, received, error_of)?;
+        Ok(answer.response)
+    }
+
+    /// Connects to the transaction coordinator for a request of this `api`.
+    pub(super) async fn connect(&self, api: ApiKey) -> Result<Connection, StepError> {
+        let limit = self.request_limit();
+        let broker = self.find_coordinator(&self.coordinator_key(), limit).await?;
+
+        let why = match timeout(limit, self.setup.client.connect(&broker)).await {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(error)) => error.problem.to_string(),
+            Err(_) => format!("not connected in {limit:?}"),
         };
 
-        let mut connection = match timeout(limit, client.connect(&broker)).await {
-            Ok(Ok(connection)) => connection,
-            Ok(Err(error)) => return Err(leave_broker(Setback::Retriable, error.problem.to_string())),
-            Err(_) => return Err(leave_broker(Setback::Retriable, format!("not connected in {limit:?}"))),
+        self.forget_coordinator(&broker);
+        Err(retriable(format!("{}: {why}", place_of(api, &broker))))
+    }
+
+    /// Interprets what has become of a request that was sent. The broker may execute it even if no response arrives.
+    pub(super) fn check_response<T>(
+        &self,
+        api: ApiKey,
+        connection: Connection,
+        received: Result<Result<T, ConnectionError>, Elapsed>,
+        error_of: impl Fn(&T) -> ErrorCode,
+    ) -> Result<Answer<T>, StepError> {
+        let broker = connection.broker.clone();
+        let place = place_of(api, &broker);
+        let leave_broker = |why: String| {
+            self.forget_coordinator(&broker);
+            StepError::Setback(Setback::Silent, format!("{place}: {why}"))
         };
 
-        // From here on, the broker may execute the request even if no response arrives.
-        let response = match timeout(limit, connection.call(request)).await {
+        let response = match received {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => return Err(leave_broker(Setback::Silent, error.problem.to_string())),
+            Ok(Err(error)) => return Err(leave_broker(error.problem.to_string())),
             Err(_) => {
                 connection.abort_all();
-                return Err(leave_broker(Setback::Silent, format!("no response in {limit:?}")));
+                return Err(leave_broker(format!("no response in {:?}", self.request_limit())));
             }
         };
 
         let error = error_of(&response);
         if error.disposition() == Disposition::Reconnect || error == ErrorCode::RequestTimedOut {
-            client.cluster.forget_coordinator(&key, &broker);
+            self.forget_coordinator(&broker);
         }
 
         match error.ok() {
-            Ok(()) => Ok(response),
+            Ok(()) => Ok(Answer { response, connection }),
             Err(error) => Err(self.classify(error, &place)),
         }
+    }
+
+    fn forget_coordinator(&self, broker: &BrokerAddress) {
+        self.setup.client.cluster.forget_coordinator(&self.coordinator_key(), broker);
     }
 
     async fn find_coordinator(
