@@ -1,4 +1,4 @@
-//! How well `InFlight::by_key` uses its window when a call takes 50 ms, and what a hot key costs the other keys.
+//! How well `InFlight::by_key` and `by_partition` use their places when calls are slow, and what a hot key costs the other keys.
 //!
 //! `cargo bench --bench keys` runs a whole member with default settings against a real broker, for about 90 s. It prints
 //! Markdown tables. Results are kept in `benches/RESULTS.md`.
@@ -24,8 +24,37 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const CALL: Duration = Duration::from_millis(50);
 const WARM_UP: Duration = Duration::from_millis(500);
-/// The partitions of a topic, the bytes of its values, and the windows that read it.
-const BACKLOGS: [(i32, usize, &[usize]); 2] = [(8, 100, &[16, 256, 2_048, 10_000]), (1, 1_000, &[2_048])];
+
+/// A topic, and the handlers that read it. The last of them is the fastest.
+struct Backlog {
+    partitions: i32,
+    value_bytes: usize,
+    handlers: &'static [SlowHandler],
+}
+
+#[derive(Clone, Copy)]
+struct SlowHandler {
+    limit: InFlight,
+    call: Duration,
+}
+
+const BACKLOGS: [Backlog; 3] = [
+    Backlog {
+        partitions: 8,
+        value_bytes: 100,
+        handlers: &[by_key(16), by_key(256), by_key(2_048), by_key(10_000)],
+    },
+    Backlog { partitions: 1, value_bytes: 1_000, handlers: &[by_key(2_048)] },
+    Backlog {
+        partitions: 64,
+        value_bytes: 1_000,
+        handlers: &[SlowHandler { limit: InFlight::by_partition(64), call: Duration::from_millis(10) }],
+    },
+];
+
+const fn by_key(calls: usize) -> SlowHandler {
+    SlowHandler { limit: InFlight::by_key(calls), call: CALL }
+}
 
 #[derive(Parser)]
 struct Arguments {
@@ -45,19 +74,30 @@ fn main() -> Result {
     let time = Duration::from_millis(Arguments::parse().millis);
     let cluster = Cluster::start(KafkaVersion::V3_9_1, 1)?;
     let system = actix::System::new();
-    println!("| Partitions | Value bytes | Calls | Records/s | Of the ideal rate |\n|---|---|---|---|---|");
-    for (partitions, size, windows) in BACKLOGS {
-        let topic = format!("backlog-{size}");
-        let needed = ideal(windows[windows.len() - 1]) * (time + WARM_UP * 2).as_secs_f64();
+    println!(
+        "| Partitions | Value bytes | Order | Calls | ms | Records/s | Of the ideal rate | Of the timer's rate |"
+    );
+    println!("|---|---|---|---|---|---|---|---|");
+    for Backlog { partitions, value_bytes, handlers } in BACKLOGS {
+        let topic = format!("backlog-{partitions}");
+        let needed = handlers[handlers.len() - 1].ideal_rate() * (time + WARM_UP * 4).as_secs_f64();
         cluster.create_topic(&topic, partitions, 1)?;
         let record = |key: u64| ProduceRecord {
             key: Some(key.to_string().into()),
-            ..ProduceRecord::value(vec![b'x'; size])
+            ..ProduceRecord::value(vec![b'x'; value_bytes])
         };
         cluster.produce(&topic, (0..needed as u64).map(record))?;
-        for &calls in windows {
-            let rate = system.block_on(rate(&cluster, &topic, calls, time))?;
-            println!("| {partitions} | {size} | {calls} | {rate:.0} | {:.1}% |", 100.0 * rate / ideal(calls));
+
+        for &handler in handlers {
+            let rate = system.block_on(rate(&cluster, &topic, handler, time))?;
+            let of_ideal = 100.0 * rate / handler.ideal_rate();
+            let of_timer = 100.0 * rate / system.block_on(handler.rate_of_timer());
+
+            let order = if handler.limit.is_by_key() { "key" } else { "partition" };
+            let (calls, millis) = (handler.limit.most(), handler.call.as_millis());
+            println!(
+                "| {partitions} | {value_bytes} | {order} | {calls} | {millis} | {rate:.0} | {of_ideal:.1}% | {of_timer:.1}% |"
+            );
         }
     }
     println!("\n| Wait of the other keys, ms | Median | 99th percentile | Longest |\n|---|---|---|---|");
@@ -69,42 +109,55 @@ fn main() -> Result {
     Ok(())
 }
 
-fn ideal(calls: usize) -> f64 {
-    calls as f64 / CALL.as_secs_f64()
+impl SlowHandler {
+    fn ideal_rate(self) -> f64 {
+        self.limit.most() as f64 / self.call.as_secs_f64()
+    }
+
+    /// The rate if each call took as long as tokio's `sleep` does in a plain loop. The timer rounds up to a millisecond.
+    async fn rate_of_timer(self) -> f64 {
+        const SLEEPS: u32 = 20;
+
+        let began = Instant::now();
+        for _ in 0..SLEEPS {
+            sleep(self.call).await;
+        }
+        self.limit.most() as f64 / (began.elapsed() / SLEEPS).as_secs_f64()
+    }
 }
 
-/// Starts a member of a new group, whose handler passes each record to `begin` and then waits for [`CALL`].
+/// Starts a member of a new group, whose handler passes each record to `begin` and then sleeps.
 async fn member(
     cluster: &Cluster,
     topic: &str,
-    calls: usize,
+    handler: SlowHandler,
     begin: impl Fn(&Record) + Send + Sync + 'static,
 ) -> Result<ConsumerHandle> {
     let config = ConsumerConfig::builder()
         .zookeeper_connect(cluster.zookeeper_connect())
-        .group_id(format!("{topic}-{calls}"))
+        .group_id(format!("{topic}-{}", handler.limit.most()))
         .property("auto.offset.reset", "smallest");
-    let subscription = Subscription::topic(topic).in_flight(InFlight::by_key(calls));
+    let subscription = Subscription::topic(topic).in_flight(handler.limit);
     let subscribed = subscription.handle_async(async move |record| {
         begin(&record);
-        sleep(CALL).await;
+        sleep(handler.call).await;
         anyhow::Ok(())
     });
     Ok(ConsumerSystem::builder(config.build()?).subscription(subscribed).start().await?)
 }
 
 /// The calls per second on a backlog.
-async fn rate(cluster: &Cluster, topic: &str, calls: usize, time: Duration) -> Result<f64> {
+async fn rate(cluster: &Cluster, topic: &str, handler: SlowHandler, time: Duration) -> Result<f64> {
     let begun = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&begun);
-    let member = member(cluster, topic, calls, move |_| _ = counter.fetch_add(1, Relaxed)).await?;
+    let member = member(cluster, topic, handler, move |_| _ = counter.fetch_add(1, Relaxed)).await?;
     let started = Instant::now();
     while begun.load(Relaxed) == 0 {
         assert!(started.elapsed().as_secs() < 30, "no record of {topic} has arrived");
         sleep(CALL / 10).await;
     }
     // calls start in waves, so both readings are taken between two waves as far as possible
-    sleep(WARM_UP + CALL / 2).await;
+    sleep(WARM_UP + handler.call / 2).await;
     let (before, began) = (begun.load(Relaxed), Instant::now());
     sleep(time).await;
     let rate = (begun.load(Relaxed) - before) as f64 / began.elapsed().as_secs_f64();
@@ -128,7 +181,7 @@ async fn waits(cluster: &Cluster, is_hot: bool, time: Duration) -> Result<Vec<Du
             noted.lock().expect("no call panics").push(epoch.elapsed() - sent);
         }
     };
-    let member = member(cluster, &topic, 256, note).await?;
+    let member = member(cluster, &topic, by_key(256), note).await?;
     sleep(WARM_UP).await;
     let (mut link, began, mut others) = (Link::connect(cluster.broker(0).port())?, Instant::now(), 0);
     for tick in 0..time.div_duration_f64(TICK) as u32 {

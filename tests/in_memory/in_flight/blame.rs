@@ -28,7 +28,7 @@ fn a_decoder_panic_fails_only_its_record() {
 
 #[test]
 fn the_policy_applies_when_a_handler_returns_an_error_and_stops() {
-    for limit in limits(4) {
+    for limit in limits(4).into_iter().chain([InFlight::by_partition(4)]) {
         run(async |cluster| {
             produce_keyed(cluster, 0, 20, 20);
             let subscription = topic().in_flight(limit).on_failure(retry(2).then(Then::Skip));
@@ -79,7 +79,7 @@ fn a_pause_ends_the_backoff_of_records_in_flight() {
 
 #[test]
 fn nothing_begins_once_a_policy_has_stopped_the_stream() {
-    for limit in limits(4) {
+    for limit in limits(4).into_iter().chain([InFlight::by_partition(4)]) {
         run(async |cluster| {
             cluster.create_topic("orders", 2);
             produce_keyed(cluster, 0, 1, 1);

@@ -98,8 +98,22 @@ impl Journal {
 }
 
 impl Inner {
+    /// Every earlier record of the partition must be done, and none may be in flight at this member.
+    fn check_partition_order(&mut self, member: &str, place: Place) {
+        self.wrong.extend(self.audit.delivered(&place.0, place.1, Order::Sequential).err());
+
+        let mut running = self.running.get(member).into_iter().flat_map(BTreeMap::keys);
+        if let Some(beside) = running.find(|(partition, _)| *partition == place.0) {
+            self.wrong.push(format!("{place:?} began at {member} while {beside:?} was in flight"));
+        }
+    }
+
     /// The record must keep the order of its limit, and no other with its key may be in flight at this member.
     fn check_order(&mut self, member: &str, limit: InFlight, place: Place, key: Option<&String>) {
+        if limit.is_by_partition() {
+            return self.check_partition_order(member, place);
+        }
+
         let order = if limit.is_by_key() || limit.is_one() { Order::ByKey } else { Order::Window };
         key.inspect(|key| self.audit.set_key(&place.0, place.1, key));
         self.wrong.extend(self.audit.delivered(&place.0, place.1, order).err());

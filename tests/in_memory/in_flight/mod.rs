@@ -1,6 +1,7 @@
 //! Several records of one stream in flight at once.
 
 mod blame;
+mod by_partition;
 mod gathered;
 mod isolation;
 mod journal;
@@ -152,6 +153,7 @@ fn a_retry_delays_only_the_records_that_must_stay_ordered_behind_it() {
     for (limit, expected) in [
         (InFlight::window(4), [1, 2, 3, 4, 0]),
         (InFlight::by_key(4), [1, 3, 0, 2, 4]),
+        (InFlight::by_partition(4), [0, 1, 2, 3, 4]),
         (InFlight::one(), [0, 1, 2, 3, 4]),
     ] {
         run(async |cluster| {
@@ -324,6 +326,7 @@ fn check_random_faults(seed: u64, limit: InFlight) {
 #[test]
 fn random_faults_lose_no_record_and_commit_none_early() {
     limits(16).into_iter().for_each(|limit| check_random_faults(0, limit));
+    check_random_faults(0, InFlight::by_partition(2));
 }
 
 #[test]
@@ -331,5 +334,6 @@ fn random_faults_lose_no_record_and_commit_none_early() {
 fn random_faults_with_more_seeds() {
     for seed in (troupe_audit::seed(1)..).take(2) {
         limits(16).into_iter().for_each(|limit| check_random_faults(seed, limit));
+        check_random_faults(seed, InFlight::by_partition(2));
     }
 }

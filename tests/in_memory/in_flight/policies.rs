@@ -211,7 +211,7 @@ fn records_in_flight_during_a_seek_do_not_move_the_offset() {
 }
 
 /// Unlike the closure that it calls, this handler ends with a panic.
-struct AsActor<F>(Arc<F>);
+pub(super) struct AsActor<F>(pub(super) Arc<F>);
 
 impl<F: 'static> Actor for AsActor<F> {
     type Context = Context<Self>;

@@ -85,7 +85,8 @@ impl Cell {
     fn subscribed(&self) -> Subscribed {
         let (topic, soon) = (Subscription::topic(INPUT), Duration::from_millis(200));
         let topic = match self.feature {
-            "`in_flight`" => topic.in_flight(InFlight::by_key(4)),
+            "`by_key`, `window`" => topic.in_flight(InFlight::by_key(4)),
+            "`by_partition`" => topic.in_flight(InFlight::by_partition(4)),
             "`timeout`" => topic.timeout(soon),
             "`flush_after`" => topic.flush_after(soon),
             "Retry topics" => topic.on_failure(FailurePolicy::retry(0).retry_topics([(&*self.name, soon)])),

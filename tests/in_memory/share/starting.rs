@@ -49,6 +49,7 @@ fn what_needs_order_or_offsets_fails_at_the_start_with_the_reason() {
         let (new, make) = (|| builder(cluster, "a", &[]), || Script::default().factory());
         let with = |subscribed| new().subscription(subscribed);
         for (builder, reason) in [
+            (with(topic().in_flight(InFlight::by_partition(2)).handle(make())), "by_partition needs order"),
             (with(topic().in_flight(InFlight::by_key(2)).handle(make())), "by_key needs order"),
             (with(topic().handle_partitions(async |_| anyhow::Ok(Stateful))), "needs all its records"),
             (with(topic().handle_batches_async(2, async |_| anyhow::Ok(()))), "batches keep the order"),

@@ -4,14 +4,15 @@
 //! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler with the driver of its mode
 //! (`delivery`). An actor runs that driver in its context, and a closure in a plain task. An existing actor does so on
 //! its own thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
-//! (`partition_actors`), each of them is a consumer of its own queue.
+//! (`partition_actors`), each of them is a consumer of its own queue. With `InFlight::by_partition`, the consumer has turns
+//! of several partitions at once.
 //!
 //! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`],
 //!   [`ChunkFailed`], [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`;
 //!   decisions of the failure policy ([`PartitionFailed`], [`StreamFailed`], [`Skipped`], `GivenUp`); [`DeadLettered`]
 //!   once a letter is stored; `ActorEnded`, `ActorReplaced` and `StandInRelieved`, if the handler is an actor of the
 //!   application.
-//! - *State*: the queues, the consumer's pending request, the partitions with their gaps and read errors, the handler
+//! - *State*: the queues, the consumer's pending requests, the partitions with their gaps and read errors, the handler
 //!   factory, failures that survive handler restarts, and the failure that stopped the stream. The status is shared
 //!   (`telemetry/report.rs`), because this actor runs on the handler's thread and cannot reply while the handler blocks.
 //! - *Supervision*: reports its own panic through an [`ExitGuard`]. Restarts its handler with a backoff, then resumes
@@ -32,7 +33,8 @@
 //!   slow or waiting partitions hold all those bytes while another has nothing, the stream lowers the fetch size to a
 //!   share per partition and evicts the largest queue, which is fetched again. Eviction averages at most 1 MiB a
 //!   second. The fetch size grows back whenever the consumer runs out of records. A fetch that has grown for a distant
-//!   broker raises the number of chunks in proportion, but not the bytes.
+//!   broker raises the number of chunks in proportion, but not the bytes. A chunk cannot be evicted during its turn, so
+//!   partitions that have turns at the same time always keep to their shares.
 
 mod delivery;
 mod failure;
@@ -40,7 +42,7 @@ mod handling;
 mod queue;
 mod telemetry;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use actix::prelude::*;
@@ -56,6 +58,7 @@ pub(crate) use delivery::commit_after::{CommitDue, Tally};
 pub use delivery::factory::HandlerFactory;
 pub(crate) use delivery::handler::{Actors, Host, RecordHost, SharedClosure};
 pub(crate) use delivery::mode::Mode;
+pub(crate) use delivery::outbound;
 pub(crate) use delivery::partition_actors::Claimed;
 use delivery::partition_actors::PartitionActorEntry;
 pub use delivery::partition_actors::{Flush, PartitionClaim, Receipt};
@@ -189,8 +192,10 @@ pub struct StreamQueue {
     next_eviction: Instant,
     /// A timer will call `make_room`.
     will_make_room: bool,
-    /// The consumer's request, while no chunk is ready.
-    waiting: Option<queue::scheduling::Request>,
+    /// The shares of the stream's bytes will be computed again once the mailbox is read.
+    will_divide_bytes: bool,
+    /// The consumer's requests, while no chunk is ready. Only a consumer of several partitions at once has more than one.
+    waiting: VecDeque<queue::scheduling::Request>,
     /// The consumers, if each partition has its own actor.
     partition_actors: OrderedMap<TopicPartition, PartitionActorEntry>,
     decompressor: delivery::sequential::SharedDecompressor,
@@ -233,7 +238,8 @@ impl StreamQueue {
             yielded: Instant::now(),
             next_eviction: Instant::now(),
             will_make_room: false,
-            waiting: None,
+            will_divide_bytes: false,
+            waiting: VecDeque::new(),
             partition_actors: OrderedMap::new(),
             decompressor: Arc::default(),
             committer,
@@ -341,6 +347,7 @@ impl Actor for StreamQueue {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        self.divide_bytes_soon(ctx);
         self.launch_handler(ctx);
 
         // The previous instance of this actor may have ended with `ActorReplaced` in its mailbox.
@@ -387,6 +394,7 @@ impl Handler<Clear> for StreamQueue {
 
     fn handle(&mut self, Clear(partitions): Clear, ctx: &mut Self::Context) {
         self.drop_stale();
+        self.divide_bytes_soon(ctx);
 
         for partition in partitions {
             self.ensure_partition_actor(&partition, ctx);
@@ -455,7 +463,7 @@ impl Handler<Stop> for StreamQueue {
         self.queues = Queues::default();
         self.partition_actors.clear();
 
-        if let Some(waiting) = self.waiting.take() {
+        for waiting in self.waiting.drain(..) {
             // The consumer may already be gone.
             let _ = waiting.send(None);
         }

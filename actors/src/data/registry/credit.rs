@@ -35,6 +35,8 @@ pub struct Credit {
     bytes: AtomicUsize,
     /// The bytes that one partition may queue; [`UNLIMITED_SHARE`] until partitions compete for `max_bytes`.
     share: AtomicUsize,
+    /// The most that `share` may grow to.
+    widest_share: AtomicUsize,
     /// How often the queued bytes have fallen below `max_bytes`.
     openings: AtomicUsize,
     /// The memory of the stream's unstored output, which has a limit of its own.
@@ -79,6 +81,7 @@ impl Credit {
             chunks: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
             share: AtomicUsize::new(UNLIMITED_SHARE),
+            widest_share: AtomicUsize::new(UNLIMITED_SHARE),
             openings: AtomicUsize::new(0),
             output_bytes: AtomicUsize::new(0),
             open_records: AtomicUsize::new(0),
@@ -166,9 +169,11 @@ impl Credit {
         share_before > share
     }
 
-    /// Like [`share_among`](Self::share_among), but also raises the share.
+    /// Like [`share_among`](Self::share_among), but also raises the share, and keeps it from widening any further.
     pub(crate) fn divide_among(&self, partitions: usize) {
-        self.share.store(self.share_of(partitions), SeqCst);
+        let share = self.share_of(partitions);
+        self.widest_share.store(share, SeqCst);
+        self.share.store(share, SeqCst);
     }
 
     /// The share at which this many partitions fit.
@@ -183,8 +188,9 @@ impl Credit {
     /// Doubles the share because the consumer ran out of records, unless waiting partitions hold many of the bytes.
     pub(crate) fn widen_share(&self) {
         let share = self.share();
-        if share < UNLIMITED_SHARE && !self.is_half_full() {
-            self.share.store(share.saturating_mul(2), SeqCst);
+        let widest = self.widest_share.load(SeqCst);
+        if share < widest && !self.is_half_full() {
+            self.share.store(share.saturating_mul(2).min(widest), SeqCst);
             self.wake_fetchers();
         }
     }

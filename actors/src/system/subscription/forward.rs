@@ -12,9 +12,10 @@ use std::sync::{Arc, Mutex};
 
 use actix::prelude::*;
 use kafka_troupe_proto::{Decision, FailurePolicy, TopicPartition};
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, RwLockReadGuard};
 
-use crate::actors::stream_queue::{Current, Target};
+use super::mailing::Mailer;
+use crate::actors::stream_queue::Target;
 use crate::base::sync::lock;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::{Detached, HandlerError, HandlerResult, Record};
@@ -33,7 +34,11 @@ pub(super) struct FirstRecord {
 
 impl<T: Send + 'static> Forwarded for Record<T> {
     fn first_record(&self) -> FirstRecord {
-        FirstRecord { partition: TopicPartition::new(self.topic(), self.partition()), offset: self.offset() }
+        let partition = match self.claim() {
+            Some(claim) => claim.topic_partition.clone(),
+            None => TopicPartition::new(self.topic(), self.partition()),
+        };
+        FirstRecord { partition, offset: self.offset() }
     }
 }
 
@@ -57,31 +62,36 @@ pub(super) fn to<M: Forwarded>(
     let unanswered = UnansweredRecords { policy, records: Mutex::default() };
     // A call that must be alone with the actor holds this lock for writing, and every other call for reading.
     let exclusion = RwLock::new(());
+    let mailer = Mailer::new(Arc::clone(&target));
 
     async move |message: M| {
         let first_record = message.first_record();
-        let sending = unanswered.decide(&first_record, target.current().generation)?;
+        let sending = unanswered.decide(&first_record, target.generation())?;
 
         let is_alone = sending == Sending::Alone;
         let _exclusive = if is_alone { Some(exclusion.write().await) } else { None };
-        let _shared = if is_alone { None } else { Some(exclusion.read().await) };
+        let _shared = if is_alone { None } else { Some(share(&exclusion).await) };
 
-        // This is a clone. A full mailbox parks each sender separately, so concurrent calls must not share one.
-        let Current { mailbox, generation } = target.current();
-        if !mailbox.connected() {
-            return Err(Detached.into());
-        }
-
-        let Ok(result) = mailbox.send(message).await else {
-            unanswered.note_ending(first_record, generation, is_alone);
-            if mailbox.connected() {
+        let Some(sender) = mailer.sender() else { return Err(Detached.into()) };
+        let Ok(result) = mailer.send(&sender, message).await else {
+            unanswered.note_ending(first_record, sender.generation, is_alone);
+            if sender.is_connected() {
                 return Err("the handler stopped while handling the record".into());
             }
             return Err(Detached.into());
         };
 
+        mailer.reuse(sender);
         unanswered.note_reply(&first_record);
         result
+    }
+}
+
+/// Locks for reading. Unless it has to wait, that takes none of tokio's budget, which limits the calls of a batch.
+async fn share(exclusion: &RwLock<()>) -> RwLockReadGuard<'_, ()> {
+    match exclusion.try_read() {
+        Ok(shared) => shared,
+        Err(_) => exclusion.read().await,
     }
 }
 

@@ -4,7 +4,7 @@
 //! record, and [single records through a mailbox](Subscription::send_to) the most; `benches/RESULTS.md` has the figures.
 //!
 //! A partition's records are delivered in order, each after the previous one is acknowledged, unless you set
-//! [`Subscription::in_flight`]. Automatic commits cover only acknowledged records. The partitions of a stream take
+//! [`InFlight::by_key`] or [`InFlight::window`]. Automatic commits cover only acknowledged records. The partitions of a stream take
 //! turns of 100 ms, and one that waits for a retry or a dead letter delays no other.
 //!
 //! ```
@@ -33,7 +33,9 @@
 //! ```
 
 mod forward;
+mod mailing;
 mod per_partition;
+mod remote_call;
 mod replies;
 pub(crate) mod retry_topics;
 mod runtime;
@@ -354,7 +356,8 @@ impl<D: Decoder> Subscription<D> {
 
     /// Sends each record to the mailbox of an existing actor, which may run on any thread and serve other senders. A
     /// record is acknowledged when the actor replies `Ok`. With the default of one record [in flight](Self::in_flight),
-    /// each record costs a round trip between threads: 10 to 40 us of CPU time. [`attach_to`](Self::attach_to) avoids it.
+    /// each record costs a round trip between threads: 10 to 40 us of CPU time. [`attach_to`](Self::attach_to) avoids it,
+    /// and the records of a higher limit share it.
     ///
     /// Troupe cannot restart this actor. If it ends, its streams stop, no further record is acknowledged, and the
     /// partitions are reported as failed, until [`replace_recipient`](crate::ConsumerHandle::replace_recipient) gives
@@ -391,8 +394,7 @@ impl<D: Decoder> Subscription<D> {
     }
 
     fn one_by_one(self, host: impl Host<Record<D::Output>>) -> Subscribed {
-        let mode = if self.in_flight.is_one() { Mode::Sequential } else { Mode::Concurrent(self.in_flight) };
-        let handling = self.handling_in(mode);
+        let handling = self.handling_in(Mode::of_records(self.in_flight));
 
         let host = RecordHost::new(self.decoder, host);
         Subscribed::new(self.topics, self.streams).one_by_one(host, handling)

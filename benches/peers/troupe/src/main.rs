@@ -11,9 +11,11 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt;
+use kafka_troupe::Attach;
+use kafka_troupe::pull::ReplyStream;
 use kafka_troupe::{
     ConsumerConfig, ConsumerSystem, Flush, Gather, HandlerError, HandlerResult, InFlight, KafkaStream,
-    PartitionClaim, Record, RecordBatch, Subscription,
+    PartitionClaim, Record, RecordBatch, StreamRuntime, Subscription, on_runtime,
 };
 use tally::{Counter, Course, Job, Task};
 
@@ -21,7 +23,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// The most records in a batch; the Java consumer's `max.poll.records`.
 const BATCH: usize = 500;
-/// The most concurrent calls of `by-key`.
+/// The most concurrent calls by key or by partition.
 const CALLS: usize = 256;
 /// How long a sink takes to store a batch.
 const INSERT: Duration = Duration::from_millis(50);
@@ -41,7 +43,7 @@ fn main() -> Result {
 async fn consume(course: &'static Course) -> Result {
     let job = &course.job;
     let make = move || Reader(course.counter());
-    let pending = async move |record: Record| {
+    let pending = move |record: Record| async move {
         // a counter expects a partition's last record last, and calls begin in that order
         count(course, [&record])?;
         pending_once().await;
@@ -53,15 +55,27 @@ async fn consume(course: &'static Course) -> Result {
         HandlerResult::Ok(())
     };
     let gather = Gather::records(BATCH);
-    let subscription = Subscription::topic(&job.topic).streams(job.streams);
+    let elsewhere = move || Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make());
+
+    let subscription = Subscription::topic(&job.topic).streams(job.streams).in_flight(in_flight(&job.mode));
     let subscription = match job.mode.as_str() {
         "batches" => subscription.handle_batches(BATCH, make),
         "handler" | "classic" | "kip848" => subscription.handle(make),
         "async" | "share" => subscription.handle_async(async move |record| count(course, [&record])),
-        "async-pending" => subscription.handle_async(pending),
-        "async-waiting" => subscription.handle_async(waiting),
-        "by-key" => subscription.in_flight(InFlight::by_key(CALLS)).handle_async(pending),
-        "by-key-waiting" => subscription.in_flight(InFlight::by_key(CALLS)).handle_async(waiting),
+        "async-pending" | "by-key" | "stream-runtime-by-key" => subscription.handle_async(pending),
+        "async-waiting" | "by-key-waiting" | "by-partition-waiting" => subscription.handle_async(waiting),
+        "on-runtime" | "on-runtime-by-key" | "on-runtime-by-partition" => {
+            // One worker, because a counter on each of several threads would not see its partitions' last records.
+            let runtime =
+                tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+            let runtime = Box::leak(Box::new(runtime));
+            let counting = move |record: Record| async move { count(course, [&record]) };
+            subscription.handle_async(on_runtime(runtime.handle().clone(), counting))
+        }
+        "gathered-reordered" => {
+            let gather = gather.in_flight(4).allow_reordering();
+            subscription.handle_gathered_async(gather, async move |batch| count(course, batch.iter()))
+        }
         "gathered" => {
             subscription.handle_gathered_async(gather, async move |batch| count(course, batch.iter()))
         }
@@ -76,24 +90,46 @@ async fn consume(course: &'static Course) -> Result {
             Ok::<_, HandlerError>(Deferring { claim, counter: course.counter() })
         }),
         "pull" => subscription.pull(),
-        "send_to" => {
-            let actor = Reader::start_in_arbiter(&Arbiter::new().handle(), move |_| make());
-            subscription.send_to(actor.recipient())
+        "pull-acks" => subscription.pull_with_acks(),
+        "pull-replies" => {
+            let (subscribed, records) = subscription.pull_with_replies();
+            actix::spawn(reply(records, course.counter()));
+            subscribed
         }
+        "attach-to" => subscription.attach_to(elsewhere()),
+        "send_to" | "send-to-by-key" => subscription.send_to(elsewhere().recipient()),
+        "send-batches-to" => subscription.send_batches_to(BATCH, elsewhere().recipient()),
         other => return Err(format!("unknown mode {other}").into()),
     };
-    let system = ConsumerSystem::builder(config(job)?).subscription(subscription).start().await?;
-    if job.mode == "pull" {
+
+    let mut builder = ConsumerSystem::builder(config(job)?);
+    if job.mode == "stream-runtime-by-key" {
+        builder = builder.stream_runtime(&StreamRuntime::new());
+    }
+    let system = builder.subscription(subscription).start().await?;
+
+    if job.mode == "pull" || job.mode == "pull-acks" {
         for stream in system.streams(&job.topic) {
-            actix::spawn(pull(stream, course.counter()));
+            actix::spawn(pull(stream, course.counter(), job.mode == "pull-acks"));
         }
     }
+
     let figures = tokio::task::spawn_blocking(|| course.wait()).await?;
     // the last commit and leaving the group are part of the cost of reading
     if job.task == Task::Read {
         system.shutdown().await;
     }
     course.finish(figures)
+}
+
+fn in_flight(mode: &str) -> InFlight {
+    if mode.contains("by-key") {
+        InFlight::by_key(CALLS)
+    } else if mode.contains("by-partition") {
+        InFlight::by_partition(CALLS)
+    } else {
+        InFlight::one()
+    }
 }
 
 fn config(job: &Job) -> Result<ConsumerConfig> {
@@ -203,11 +239,34 @@ impl Handler<RecordBatch> for Reader {
     }
 }
 
-async fn pull(mut stream: KafkaStream, mut counter: Counter) {
-    while let Some(record) = stream.next().await {
-        match record {
-            Ok(record) => counter.add(record.offset(), record.value()),
-            Err(error) => eprintln!("{error}"),
+impl Handler<Attach<Self>> for Reader {
+    type Result = ();
+
+    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
+        attach.to(ctx);
+    }
+}
+
+async fn pull(mut stream: KafkaStream, mut counter: Counter, uses_tokens: bool) {
+    while let Some(pulled) = stream.next().await {
+        let record = match pulled {
+            Ok(record) => record,
+            Err(error) => {
+                eprintln!("{error}");
+                continue;
+            }
+        };
+
+        counter.add(record.offset(), record.value());
+        if uses_tokens {
+            record.ack_token().expect("the stream has explicit acknowledgements").ack();
         }
+    }
+}
+
+async fn reply(mut records: ReplyStream, mut counter: Counter) {
+    while let Some((record, reply)) = records.next().await {
+        counter.add(record.offset(), record.value());
+        reply.send(HandlerResult::Ok(()));
     }
 }

@@ -21,10 +21,12 @@ pub use tracker::OffsetTracker;
 /// | Mode | Records start | Records finish | A failed record is retried |
 /// |---|---|---|---|
 /// | [`one`](Self::one) | in order | in order | before the next one starts |
+/// | [`by_partition`](Self::by_partition) | in order | in order | before the next one starts |
 /// | [`window`](Self::window) | in order | in any order | while later ones continue |
 /// | [`by_key`](Self::by_key) | in order per key | in order per key | before the next one with its key starts |
 ///
-/// These orders apply within a partition. No mode orders the records of different partitions.
+/// These orders apply within a partition. No mode orders the records of different partitions. The two sections below
+/// concern `window` and `by_key`, which let a partition have several records in flight.
 ///
 /// # Slow and hot keys
 /// A call that hangs occupies one place of the window. With `by_key`, the later records of a hung or hot key wait in
@@ -45,24 +47,48 @@ pub use tracker::OffsetTracker;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlight {
     most: usize,
-    by_key: bool,
+    order: Order,
+}
+
+/// Which records wait for each other, besides waiting for a place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Order {
+    None,
+    ByKey,
+    ByPartition,
 }
 
 impl InFlight {
     /// Handles one record at a time. This is the default.
     pub const fn one() -> Self {
-        Self { most: 1, by_key: false }
+        Self::window(1)
     }
 
     /// Handles up to `n` records at once (0 counts as 1). They start in order and finish in any order.
     pub const fn window(n: usize) -> Self {
-        Self { most: if n == 0 { 1 } else { n }, by_key: false }
+        Self { most: if n == 0 { 1 } else { n }, order: Order::None }
     }
 
     /// Handles up to `n` records at once (0 counts as 1). Records with the same key and partition stay in order, even
     /// across retries. Records without a key are unordered.
     pub const fn by_key(n: usize) -> Self {
-        Self { by_key: n > 1, ..Self::window(n) }
+        Self::ordered(n, Order::ByKey)
+    }
+
+    /// Handles one record at a time in each partition, and up to `n` partitions of a stream at once (0 counts as 1).
+    ///
+    /// Each partition behaves as with [`one`](Self::one): a record starts when the one before it has finished, also
+    /// across retries, and a rebalance repeats no finished record. Further partitions than `n` take turns of 100 ms.
+    ///
+    /// A call that hangs holds up its partition, and keeps one of the `n` places. Only the subscription's `timeout` ends
+    /// it. Its partition still waits for it after a seek, or after a rebalance that leaves it in the same stream.
+    pub const fn by_partition(n: usize) -> Self {
+        Self::ordered(n, Order::ByPartition)
+    }
+
+    /// One record at a time keeps every order, so it has only one representation.
+    const fn ordered(n: usize, order: Order) -> Self {
+        if n > 1 { Self { most: n, order } } else { Self::one() }
     }
 
     /// The maximum number of records in flight, at least 1.
@@ -72,10 +98,15 @@ impl InFlight {
 
     /// Whether records of one key are handled one after the other.
     pub const fn is_by_key(&self) -> bool {
-        self.by_key
+        matches!(self.order, Order::ByKey)
     }
 
-    /// Whether the order of each partition is kept.
+    /// Whether several partitions are handled at once, each with one record at a time.
+    pub const fn is_by_partition(&self) -> bool {
+        matches!(self.order, Order::ByPartition)
+    }
+
+    /// Whether a stream handles one record at a time.
     pub const fn is_one(&self) -> bool {
         self.most == 1
     }
@@ -84,13 +115,14 @@ impl InFlight {
     /// Different keys may share a lane.
     #[inline]
     pub fn lane(&self, partition: &TopicPartition, key: Option<&[u8]>) -> Option<u64> {
-        if !self.by_key {
-            return None;
-        }
-        let key = key?;
+        let shared_bytes = match self.order {
+            Order::None => return None,
+            Order::ByKey => key?,
+            Order::ByPartition => partition.topic.as_bytes(),
+        };
 
         let mut lane = DefaultHasher::new();
-        lane.write(key);
+        lane.write(shared_bytes);
         Some(lane.finish() ^ partition.partition as u64)
     }
 }

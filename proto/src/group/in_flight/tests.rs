@@ -195,3 +195,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn by_partition_has_one_lane_for_each_partition() {
+    let limit = InFlight::by_partition(2);
+    let lane = |topic, partition, key| limit.lane(&TopicPartition::new(topic, partition), key);
+
+    assert!(limit.is_by_partition() && !limit.is_by_key() && !limit.is_one());
+    assert_eq!([InFlight::by_partition(0), InFlight::by_partition(1)], [InFlight::one(); 2]);
+    assert!(lane("a", 0, None).is_some());
+    assert_eq!(lane("a", 0, None), lane("a", 0, Some(b"key")));
+    assert_ne!(lane("a", 0, None), lane("a", 1, None));
+    assert_ne!(lane("a", 0, None), lane("b", 0, None));
+}

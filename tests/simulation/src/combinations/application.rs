@@ -278,6 +278,9 @@ impl Application {
             topic = topic.in_flight(InFlight::window(WIDTH));
         } else if scene.has(ByKey) {
             topic = topic.in_flight(InFlight::by_key(WIDTH));
+        } else if scene.has(ByPartition) {
+            // one partition fewer than there are, so that they also take turns
+            topic = topic.in_flight(InFlight::by_partition(super::PARTITIONS - 1));
         }
         let mut gather = Gather::records(WIDTH);
         if scene.has(SeveralBatches) {

@@ -73,6 +73,8 @@ pub enum Choice {
     TransientTimeouts,
     /// `on_assigned` is slow and fails, and then chooses the committed offsets.
     RebalanceClosures,
+    /// A stream's actor or closure has several partitions at once.
+    ByPartition,
 
     SlowCalls,
     HungCalls,
@@ -135,7 +137,7 @@ const OF_READERS: &[Choice] = &[NoGroup, Job, Lookups];
 const OF_SUBSCRIPTIONS: &[Choice] = &[KeepRetrying, Replies, CoPartitioned];
 /// Choices that come from a hash of the seed and their name. Add new ones here.
 const BY_NAME: &[Choice] =
-    &[WaitsForLetters, PassesLetters, PullsWithAcks, TransientTimeouts, RebalanceClosures];
+    &[WaitsForLetters, PassesLetters, PullsWithAcks, TransientTimeouts, RebalanceClosures, ByPartition];
 
 impl Choice {
     /// The choice without which this one cannot be made.
@@ -172,6 +174,7 @@ impl Choice {
             | (Pull | NoPolicy | StopPartition | StopStream, Limit)
             | (StreamActor | Batches | GatheredBatches | PartitionActor | Pull | Timeouts, Replies)
             | (Replies, PanickingCalls)
+            | (Batches | GatheredBatches | Window | ByKey | PartitionActor | Pull, ByPartition)
             | (Pull | NoPolicy, SettledRejections) => true,
             // the retry topic has fewer partitions than the input, which the member reports
             (RetryTopics, CoPartitioned) => true,

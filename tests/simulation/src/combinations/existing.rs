@@ -48,7 +48,7 @@ impl Existing {
     pub fn chosen_in(scene: &Scene) -> Option<Self> {
         let is_chosen = |name| scene.seed >= CHOICES_BY_NAME && chooses(scene.seed, name, 2);
 
-        if scene.has(StreamActor) && is_chosen("AttachedActor") {
+        if scene.has(StreamActor) && !scene.has(ByPartition) && is_chosen("AttachedActor") {
             Some(Self::Attached)
         } else {
             // a timeout cannot cancel a message

@@ -25,6 +25,8 @@ pub enum Recipe {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     OneAtATime,
+    /// One at a time in each partition.
+    ByPartition,
     ByKey,
     Batches,
     Gathered,
@@ -166,7 +168,12 @@ impl Plan {
         let recipe = picks(seed, "Recipe", &recipes);
         let group =
             picks(seed, "Group", &[Group::ZooKeeper, Group::Eager, Group::Cooperative, Group::Kip848]);
-        let delivery = picks(seed, "Delivery", recipe.deliveries());
+        let delivery = match picks(seed, "Delivery", recipe.deliveries()) {
+            Delivery::OneAtATime if recipe.deliveries().len() > 1 && chooses(seed, "ByPartition", 2) => {
+                Delivery::ByPartition
+            }
+            delivery => delivery,
+        };
         let commits = picks(seed, "Commits", recipe.commits(delivery));
 
         let mut plan = Self { seed, recipe, delivery, group, commits, features: BTreeSet::new() };

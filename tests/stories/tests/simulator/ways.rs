@@ -19,8 +19,10 @@ use troupe_stories::{Group, number};
 pub enum Way {
     Closure,
     ByKey,
+    ByPartition,
     WithTimeout,
     OnRuntime,
+    OnRuntimeByKey,
     Batches,
     GatheredClosure,
     Actor,
@@ -36,11 +38,13 @@ pub enum Way {
 }
 
 impl Way {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Closure,
         Self::ByKey,
+        Self::ByPartition,
         Self::WithTimeout,
         Self::OnRuntime,
+        Self::OnRuntimeByKey,
         Self::Batches,
         Self::GatheredClosure,
         Self::Actor,
@@ -98,12 +102,18 @@ fn subscribe(way: Way, work: Work) -> Subscribed {
         Way::ByKey => orders
             .in_flight(InFlight::by_key(4))
             .handle_async(async move |order| work(numbers([order])).await),
+        Way::ByPartition => orders
+            .in_flight(InFlight::by_partition(4))
+            .handle_async(async move |order| work(numbers([order])).await),
         Way::WithTimeout => orders
             .timeout(Duration::from_secs(5))
             .handle_async(async move |order| work(numbers([order])).await),
         Way::OnRuntime => {
             orders.handle_async(on_runtime(Handle::current(), move |order: Record| work(numbers([order]))))
         }
+        Way::OnRuntimeByKey => orders
+            .in_flight(InFlight::by_key(4))
+            .handle_async(on_runtime(Handle::current(), move |order: Record| work(numbers([order])))),
         Way::Batches => {
             orders.handle_batches_async(4, async move |batch| work(numbers(batch.records())).await)
         }

@@ -14,6 +14,7 @@ enum Closure {
     Upsert,
     AppendWithCommitAfterEach,
     AppendUnlessFenced,
+    ByPartition,
     ByKey,
     Window,
     CommitAfterWrite,
@@ -25,7 +26,9 @@ impl Closure {
         let row = Row::of(&record);
 
         match self {
-            Self::Upsert | Self::ByKey | Self::Window => insert(database, vec![row]).await?,
+            Self::Upsert | Self::ByPartition | Self::ByKey | Self::Window => {
+                insert(database, vec![row]).await?
+            }
             Self::AppendUnlessFenced if record.is_fenced() => return Err("the partition has moved".into()),
             Self::AppendWithCommitAfterEach | Self::AppendUnlessFenced => {
                 database.transact("insert", move |table| table.append(row)).await?;
@@ -47,6 +50,7 @@ impl Closure {
         let orders = Subscription::topic(TOPIC);
 
         match self {
+            Self::ByPartition => orders.in_flight(InFlight::by_partition(16)),
             Self::ByKey => orders.streams(2).in_flight(InFlight::by_key(16)),
             Self::Window => orders.streams(2).in_flight(InFlight::window(16)),
             _ => orders,
@@ -95,6 +99,11 @@ impl Variant for Closure {
 recipe! {
     /// `guarantees.md`: with its origin as the key, a redelivered record overwrites its own row.
     upsert: Closure::Upsert, Group::ZooKeeper
+}
+
+recipe! {
+    /// `handlers.md`, "Concurrency": `InFlight::by_partition` keeps each partition, and so each key, in order.
+    by_partition: Closure::ByPartition, Group::ZooKeeper
 }
 
 recipe! {

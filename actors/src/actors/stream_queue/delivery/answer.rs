@@ -12,6 +12,7 @@ use tracing::Span;
 
 use super::cancelling::cancel;
 use super::handler::{Callee, OwnCall};
+use super::outbound::StartTime;
 use crate::actors::stream_queue::telemetry::handler_span::note;
 use crate::actors::stream_queue::telemetry::running_calls::RunningCall;
 use crate::data::observed::ObservedCall;
@@ -52,6 +53,27 @@ pub(crate) struct TimeLimited {
     limit: Duration,
     timer: Pin<Box<Sleep>>,
     later: Later,
+    has_been_polled: bool,
+    /// Set if the call may have waited for others, to start with them on another thread.
+    batch_start: Option<StartTime>,
+}
+
+impl TimeLimited {
+    /// Ready when the time is up. Call it after each poll of the call.
+    fn poll_timer(&mut self, task: &mut Task<'_>) -> Poll<()> {
+        if !self.has_been_polled {
+            self.has_been_polled = true;
+            self.batch_start = StartTime::of_open_batch();
+        }
+
+        loop {
+            // The timer ignores tokio's budget. Otherwise a call that keeps using that up would never time out.
+            ready!(Pin::new(&mut tokio::task::unconstrained(self.timer.as_mut())).poll(task));
+
+            let Some(batch_start) = self.batch_start.take() else { return Poll::Ready(()) };
+            self.timer.as_mut().reset(batch_start.get() + self.limit);
+        }
+    }
 }
 
 /// The error of a call that exceeded the subscription's timeout.
@@ -81,7 +103,9 @@ impl Later {
             Self::Channel(_) => self,
             _ => {
                 let timer = Box::pin(sleep(limit));
-                Self::Limited(Box::new(TimeLimited { limit, timer, later: self }))
+                let limited =
+                    TimeLimited { limit, timer, later: self, has_been_polled: false, batch_start: None };
+                Self::Limited(Box::new(limited))
             }
         }
     }
@@ -129,16 +153,13 @@ impl Later {
                 result
             }
             Self::Limited(limited) => {
-                let TimeLimited { limit, timer, later } = &mut **limited;
-                if let Poll::Ready(result) = later.poll(callee, task) {
+                if let Poll::Ready(result) = limited.later.poll(callee, task) {
                     return Poll::Ready(result);
                 }
+                ready!(limited.poll_timer(task));
 
-                // The timer ignores tokio's budget. Otherwise a call that keeps using that up would never time out.
-                ready!(Pin::new(&mut tokio::task::unconstrained(timer.as_mut())).poll(task));
-
-                let timed_out = TimedOut(*limit);
-                let call = std::mem::replace(later, Self::Future(Box::pin(pending())));
+                let timed_out = TimedOut(limited.limit);
+                let call = std::mem::replace(&mut limited.later, Self::Future(Box::pin(pending())));
                 let remainders = cancel(call);
 
                 // The error waits for the rest of the call, which would otherwise run beside its retry.

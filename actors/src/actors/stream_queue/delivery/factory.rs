@@ -20,6 +20,7 @@ use super::mode::Mode;
 use super::partition_actors::{Load, load_and_run};
 use super::sequential::Driver;
 use super::sequential::attach::{ExistingActor, attach};
+use super::sequential::by_partition::ByPartitionDriver;
 use super::sequential::callee::{BatchDecoder, InBatches, Unit};
 use super::sequential::hosted::{SharedDecompressor, starter};
 use crate::actors::stream_queue::failure::policy::Executor;
@@ -71,6 +72,24 @@ pub(crate) struct DriverParts {
 }
 
 impl DriverParts {
+    /// The parts of another driver of the same handler instance. It inherits no failures, and has no tally of its own.
+    pub(super) fn for_sibling(&self) -> Self {
+        Self {
+            queue: self.queue.clone(),
+            options: self.options,
+            commit_tally: Tally::default(),
+            instance: self.instance,
+            known_failures: KnownFailures::default(),
+            dead_letters: self.dead_letters.clone(),
+            handling: Arc::clone(&self.handling),
+            running: Arc::clone(&self.running),
+            credit: Arc::clone(&self.credit),
+            registry: Arc::clone(&self.registry),
+            claim: None,
+            decompressor: Arc::clone(&self.decompressor),
+        }
+    }
+
     /// Creates the executor of the subscription's failure policy.
     pub(super) fn executor(&self) -> Executor {
         Executor::new(Arc::clone(&self.handling), self.queue.clone(), self.dead_letters.clone())
@@ -90,6 +109,7 @@ impl HandlerFactory {
         let mode = handling.mode;
         let launch = move |parts| match mode {
             Mode::Concurrent(limit) => host.start(Box::new(ConcurrentDriver::new(parts, limit))),
+            Mode::ByPartition { places } => host.start(Box::new(ByPartitionDriver::new(parts, places))),
             _ => host.start(Box::new(Driver::new(parts, Unit::Record))),
         };
 

@@ -4,6 +4,7 @@
 //! | Driver | Serves | Reads with |
 //! |---|---|---|
 //! | `sequential` | Single records, batches of one partition, and the actors of `partition_actors` | `reader`, in place |
+//! | `sequential::by_partition` | One record in flight in each of several partitions | `reader`, in place |
 //! | `pull` | A pulled stream | `reader`, in place |
 //! | `concurrent` | Several records in flight | `in_flight`, as copies |
 //! | `gathering` | Gathered batches | `in_flight`, as copies |
@@ -21,6 +22,7 @@ mod gathering;
 pub(super) mod handler;
 pub(super) mod in_flight;
 pub(super) mod mode;
+pub(crate) mod outbound;
 pub(super) mod partition_actors;
 pub(super) mod pull;
 pub(super) mod reader;

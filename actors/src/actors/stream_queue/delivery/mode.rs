@@ -16,13 +16,26 @@ pub(crate) enum Mode {
     PerPartition { flush_after: Option<Duration> },
     /// One batch of one partition at a time.
     Batches,
-    /// Several records at a time.
+    /// One record at a time in each partition, and up to `places` partitions at once.
+    ByPartition { places: usize },
+    /// Several records at a time, also of one partition.
     Concurrent(InFlight),
     /// Batches of all partitions of the stream.
     Gathered(Gather),
 }
 
 impl Mode {
+    /// The mode of a handler of single records with this limit.
+    pub(crate) fn of_records(in_flight: InFlight) -> Self {
+        if in_flight.is_one() {
+            Self::Sequential
+        } else if in_flight.is_by_partition() {
+            Self::ByPartition { places: in_flight.most() }
+        } else {
+            Self::Concurrent(in_flight)
+        }
+    }
+
     pub(crate) fn is_per_partition(self) -> bool {
         matches!(self, Self::PerPartition { .. })
     }

@@ -47,6 +47,11 @@ impl<T: Mailbox> Target<T> {
         lock(&self.0).clone()
     }
 
+    /// How many actors the current one has replaced.
+    pub(crate) fn generation(&self) -> u64 {
+        lock(&self.0).generation
+    }
+
     /// Makes `mailbox` the current one. Returns `false` instead if the current actor is still running.
     pub(crate) fn replace_ended(&self, mailbox: &T) -> bool {
         let mut current = lock(&self.0);

@@ -109,7 +109,7 @@ impl Handler<StandInRelieved> for StreamQueue {
 
     fn handle(&mut self, _: StandInRelieved, ctx: &mut Self::Context) {
         self.instance += 1;
-        self.waiting = None;
+        self.forget_consumer();
 
         self.refetch(ctx);
         self.launch_handler(ctx);

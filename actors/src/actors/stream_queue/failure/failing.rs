@@ -307,6 +307,7 @@ impl Handler<HaltsChanged> for StreamQueue {
 
     fn handle(&mut self, HaltsChanged(claims): HaltsChanged, ctx: &mut Self::Context) {
         self.drop_stale();
+        self.divide_bytes_soon(ctx);
 
         for claim in &claims {
             // A seek may have replaced the claim.
@@ -347,7 +348,7 @@ impl Handler<HandlerGone> for StreamQueue {
         }
 
         self.instance += 1;
-        self.waiting = None;
+        self.forget_consumer();
 
         let delay = restart_delay(&self.known, &failed, &mut self.budget);
         let is_explained = false;

@@ -1,6 +1,6 @@
 //! The chunks of a stream: one queue per partition, served round-robin.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use kafka_troupe_proto::TopicPartition;
@@ -12,15 +12,19 @@ use crate::data::registry::OwnedPartition;
 #[derive(Default)]
 pub(crate) struct Queues {
     queues: OrderedMap<TopicPartition, VecDeque<FetchedChunk>>,
-    /// The keys of `queues`, in the order of their next turns.
+    /// The keys of `queues` that are not `in_turn`, in the order of their next turns.
     order: VecDeque<TopicPartition>,
+    /// The partitions whose turn has not ended, if several have turns at once.
+    in_turn: BTreeSet<TopicPartition>,
 }
 
 impl Queues {
     fn queue_of(&mut self, chunk: &FetchedChunk) -> &mut VecDeque<FetchedChunk> {
         let key = &chunk.partition.topic_partition;
         self.queues.entry(key.clone()).or_insert_with(|| {
-            self.order.push_back(key.clone());
+            if !self.in_turn.contains(key) {
+                self.order.push_back(key.clone());
+            }
             VecDeque::new()
         })
     }
@@ -35,7 +39,7 @@ impl Queues {
         self.queue_of(&chunk).push_front(chunk);
     }
 
-    /// Takes the first chunk of the next partition that is not waiting.
+    /// Takes the first chunk of the next partition that is neither waiting nor in a turn.
     pub(crate) fn next(&mut self) -> Option<FetchedChunk> {
         for _ in 0..self.order.len() {
             let Some(key) = self.order.pop_front() else { continue };
@@ -61,6 +65,29 @@ impl Queues {
         None
     }
 
+    /// Gives a partition no further turn until [`end_turn`](Self::end_turn).
+    pub(crate) fn begin_turn(&mut self, partition: &TopicPartition) {
+        // Taking its chunk has moved the partition to the back.
+        if let Some(position) = self.order.iter().rposition(|key| key == partition) {
+            self.order.remove(position);
+        }
+        self.in_turn.insert(partition.clone());
+    }
+
+    /// Lets a partition have turns again, after all that are waiting for one.
+    pub(crate) fn end_turn(&mut self, partition: TopicPartition) {
+        let was_in_turn = self.in_turn.remove(&partition);
+        if was_in_turn && self.queues.contains_key(&partition) {
+            self.order.push_back(partition);
+        }
+    }
+
+    pub(crate) fn end_all_turns(&mut self) {
+        while let Some(partition) = self.in_turn.first().cloned() {
+            self.end_turn(partition);
+        }
+    }
+
     /// Takes the first chunk of one claim, unless it is waiting. A stream uses either this or [`next`](Self::next).
     pub(crate) fn next_of(&mut self, claim: &Arc<OwnedPartition>) -> Option<FetchedChunk> {
         let queue = self.queues.get_mut(&claim.topic_partition)?;
@@ -70,7 +97,7 @@ impl Queues {
         if is_ready { queue.pop_front() } else { None }
     }
 
-    /// Whether no partition has a queue. A queue may outlast its chunks.
+    /// Whether no partition outside a turn has a queue. A queue may outlast its chunks.
     pub(crate) fn is_empty(&self) -> bool {
         self.order.is_empty()
     }

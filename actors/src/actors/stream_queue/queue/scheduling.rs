@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::turn::TURN;
 use crate::actors::stream_queue::{
-    FetchedChunk, HandlerFactory, NextChunk, PartitionActorEntry, Queues, StreamQueue,
+    FetchedChunk, HandlerFactory, Mode, NextChunk, PartitionActorEntry, Queues, StreamQueue,
 };
 use crate::base::mailbox::Address;
 use crate::base::tasks;
@@ -40,6 +40,8 @@ pub(crate) struct NextTurn {
 pub(crate) enum Consumer {
     /// The only consumer of all the stream's partitions.
     OfStream,
+    /// One of several consumers of all the stream's partitions. Its request ends its turn of the partition `last_turn`.
+    OneOfSeveral { last_turn: Option<TopicPartition> },
     /// The actor of one partition. `instance` is its number.
     OfPartition { partition: TopicPartition, instance: u64 },
 }
@@ -69,11 +71,47 @@ pub(crate) struct TurnEnded(pub(crate) FetchedChunk);
 pub(crate) struct WaitEnded(pub(crate) TopicPartition);
 
 impl StreamQueue {
-    /// Grants the next turn, if the consumer has asked for one.
+    /// Grants the next turns, as far as the consumer has asked for them.
     pub(crate) fn offer(&mut self, ctx: &mut Context<Self>) {
-        if let Some(request) = self.waiting.take() {
-            self.waiting = self.grant(request, Queues::next, ctx);
+        while let Some(request) = self.waiting.pop_front() {
+            if let Some(request) = self.grant(request, Queues::next, ctx) {
+                self.waiting.push_front(request);
+                return;
+            }
         }
+    }
+
+    /// Drops the requests and the turns of a consumer that has ended.
+    pub(crate) fn forget_consumer(&mut self) {
+        self.waiting.clear();
+        self.queues.end_all_turns();
+    }
+
+    /// How many partitions may have turns at once, if the handler has `InFlight::by_partition`.
+    fn places(&self) -> Option<usize> {
+        match self.parts.handler.as_ref()?.handling().mode {
+            Mode::ByPartition { places } => Some(places),
+            _ => None,
+        }
+    }
+
+    /// Divides the stream's bytes among the partitions that can have turns at once, after its claims have changed.
+    /// Otherwise the first 16 of 64 slow partitions would take all 16 MiB, and the other places would stay empty.
+    pub(crate) fn divide_bytes_soon(&mut self, ctx: &mut Context<Self>) {
+        let Some(places) = self.places() else { return };
+        if self.will_divide_bytes {
+            return;
+        }
+
+        // Counting visits all partitions of the member, so a whole assignment is counted once.
+        self.will_divide_bytes = true;
+        ctx.spawn(fut::ready(()).map(move |(), this: &mut Self, _| {
+            this.will_divide_bytes = false;
+
+            let claims = this.assigned_partitions();
+            let partitions = claims.iter().filter(|claim| !claim.gate.is_closed()).count();
+            this.parts.credit.divide_among(partitions.min(places));
+        }));
     }
 
     /// Grants a turn to the actor of one partition, if there is one and it has asked.
@@ -103,6 +141,10 @@ impl StreamQueue {
             // The first record is about to begin, so only the others count as waiting for the handler.
             let starting_records = 1;
             chunk.count_backlog(starting_records);
+
+            if self.places().is_some() {
+                self.queues.begin_turn(&chunk.partition.topic_partition);
+            }
 
             // The consumer may already be gone.
             if let Err(Some(chunk)) = request.send(Some(chunk)) {
@@ -238,9 +280,18 @@ impl StreamQueue {
 
         let has_backlog = match consumer {
             Consumer::OfStream => {
-                self.waiting = Some(request);
+                self.waiting.clear();
+                self.waiting.push_back(request);
                 self.offer(ctx);
-                self.waiting.is_none()
+                self.waiting.is_empty()
+            }
+            Consumer::OneOfSeveral { last_turn } => {
+                if let Some(partition) = last_turn {
+                    self.queues.end_turn(partition);
+                }
+                self.waiting.push_back(request);
+                self.offer(ctx);
+                self.waiting.is_empty()
             }
             Consumer::OfPartition { partition, instance } => {
                 // The request of an earlier instance is dropped.

@@ -28,6 +28,9 @@ fn refusal(subscribed: &Subscribed) -> Option<&'static str> {
         Mode::Concurrent(limit) if limit.is_by_key() => {
             "by_key needs order, and a share group gives the records of a key to any member; use InFlight::window"
         }
+        Mode::ByPartition { .. } => {
+            "by_partition needs order, and a share group gives the records of a partition to any member; use InFlight::window"
+        }
         Mode::PerPartition { .. } => {
             "a partition's actor needs all its records, and a share group divides them among its members; use handle"
         }

@@ -282,8 +282,9 @@ impl Builder {
     /// 12 while record 10 waits in a retry topic, the handler then ignores 10 as a repeat, and it is lost.
     ///
     /// The member therefore lets later records wait for each dead letter, as with `troupe.dead.letters.wait=true`. The start
-    /// refuses `false` for that property, retry topics, `in_flight`, `Gather::allow_reordering` and a share group. An
-    /// [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the refusals.
+    /// refuses `false` for that property, retry topics, `InFlight::by_key` and `window`, `Gather::allow_reordering` and a
+    /// share group. An [added](ConsumerHandle::subscribe) member inherits the wait, but needs its own declaration for the
+    /// refusals.
     pub fn stores_offsets(mut self) -> Self {
         self.stores_offsets = true;
         self

@@ -23,6 +23,9 @@ pub fn subscribe(process: &Arc<Process>, orders: Subscription) -> Subscribed {
         Delivery::OneAtATime => {
             orders.handle_async(async move |record| handle_record(&process, record).await)
         }
+        Delivery::ByPartition => orders
+            .in_flight(InFlight::by_partition(WIDTH))
+            .handle_async(async move |record| handle_record(&process, record).await),
         Delivery::ByKey => orders
             .in_flight(InFlight::by_key(WIDTH))
             .handle_async(async move |record| handle_record(&process, record).await),

@@ -21,6 +21,7 @@ use super::handler::{RecordCallee, RecordDriver};
 use super::in_flight::{
     Attempts, Awaited, Blame, Intake, Memory, OVERHEAD, OnDrain, Pending, PendingOutcome, RecordRun, Size,
 };
+use super::outbound;
 use crate::actors::stream_queue::queue::holding_back::{lacks_room, room_for_output};
 use crate::actors::stream_queue::queue::turn::{OwnTurns, TURN};
 use crate::data::record::{HandlerError, HandlerResult};
@@ -377,6 +378,7 @@ impl ConcurrentDriver {
 impl RecordDriver for ConcurrentDriver {
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         self.pending.register(task.waker());
+        let _calls_start_together = outbound::Batching::begin();
 
         for _ in 0..STEPS_PER_POLL {
             if self.advance(callee, task).is_pending() {

@@ -39,6 +39,7 @@ pub(crate) use failed::{Attempts, decode};
 pub(super) use memory::{HeldBytes, Memory, OVERHEAD};
 pub(crate) use pending::{Awaited, Blame, Cancelled, Pending, PendingOutcome};
 pub(super) use run::{RecordRun, Size};
+pub(super) use slots::Slots;
 
 /// Takes a stream's records from its chunks, one turn at a time, and settles them.
 pub(super) struct Intake {

@@ -11,6 +11,7 @@ use super::slots::Slots;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::handler::Callee;
+use crate::actors::stream_queue::delivery::outbound;
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::actors::stream_queue::telemetry::meter::CallTimer;
 use crate::base::occupancy::Stay;
@@ -190,7 +191,7 @@ impl<T> Pending<T> {
     /// The records of each unanswered call, and when it began.
     #[cfg(feature = "share")]
     pub(crate) fn running(&self) -> impl Iterator<Item = (&T, u64)> {
-        self.slots.values().filter_map(|entry| match entry.state {
+        self.slots.iter().filter_map(|(_, entry)| match entry.state {
             EntryState::Called { began, .. } => Some((&entry.records, began)),
             EntryState::Calling | EntryState::Waiting(_) => None,
         })
@@ -217,6 +218,7 @@ impl<T> Pending<T> {
         let began = self.timer.begin();
         let (Entry { records, state }, waker) = self.slots.get_mut(slot);
 
+        outbound::expect_call(waker);
         self.active = Some(slot);
         let answer = match begin(callee, records, handler_span::if_wanted(&self.handling)) {
             Ok(answer) => answer,

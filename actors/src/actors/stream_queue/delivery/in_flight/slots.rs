@@ -10,7 +10,7 @@ use slab::Slab;
 use crate::base::sync::lock;
 
 /// Values in numbered slots, and which of them were woken.
-pub(super) struct Slots<S> {
+pub(crate) struct Slots<S> {
     values: Slab<S>,
     /// The waker of each slot, which all its values share.
     wakers: Vec<Waker>,
@@ -78,7 +78,7 @@ impl<S> Default for Slots<S> {
 
 impl<S> Slots<S> {
     /// Registers the task to wake when any slot is woken. Call it at the start of each poll.
-    pub(super) fn register(&self, task: &Waker) {
+    pub(crate) fn register(&self, task: &Waker) {
         let mut woken = lock(&self.shared.woken);
         match &mut woken.task {
             Some(registered) => registered.clone_from(task),
@@ -87,7 +87,7 @@ impl<S> Slots<S> {
     }
 
     #[inline]
-    pub(super) fn insert(&mut self, value: S) -> usize {
+    pub(crate) fn insert(&mut self, value: S) -> usize {
         let slot = self.values.insert(value);
         self.provide_waker(slot);
         slot
@@ -96,7 +96,7 @@ impl<S> Slots<S> {
     /// The waker that the next inserted value will have.
     #[cfg(feature = "share")]
     #[inline]
-    pub(super) fn next_waker(&mut self) -> &Waker {
+    pub(crate) fn next_waker(&mut self) -> &Waker {
         let slot = self.values.vacant_key();
         self.provide_waker(slot);
         &self.wakers[slot]
@@ -114,17 +114,17 @@ impl<S> Slots<S> {
 
     /// Makes [`next_woken`](Self::next_woken) return a new slot before those of older values. The task is not woken.
     #[inline]
-    pub(super) fn poll_soon(&mut self, slot: usize) {
+    pub(crate) fn poll_soon(&mut self, slot: usize) {
         self.new.push_back(slot);
     }
 
-    pub(super) fn has_new(&self) -> bool {
+    pub(crate) fn has_new(&self) -> bool {
         !self.new.is_empty()
     }
 
     /// Returns the next woken slot. The wake-up may be a spurious one from the slot's previous value.
     #[inline]
-    pub(super) fn next_woken(&mut self) -> Option<usize> {
+    pub(crate) fn next_woken(&mut self) -> Option<usize> {
         if let Some(slot) = self.new.pop_front() {
             return Some(slot);
         }
@@ -146,28 +146,28 @@ impl<S> Slots<S> {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.values.len()
     }
 
     /// The value of an occupied slot, and its waker.
     #[inline]
-    pub(super) fn get_mut(&mut self, slot: usize) -> (&mut S, &Waker) {
+    pub(crate) fn get_mut(&mut self, slot: usize) -> (&mut S, &Waker) {
         (&mut self.values[slot], &self.wakers[slot])
     }
 
     /// Empties an occupied slot.
     #[inline]
-    pub(super) fn take(&mut self, slot: usize) -> S {
+    pub(crate) fn take(&mut self, slot: usize) -> S {
         self.values.remove(slot)
     }
 
-    #[cfg(feature = "share")]
-    pub(super) fn values(&self) -> impl Iterator<Item = &S> {
-        self.values.iter().map(|(_, value)| value)
+    /// The occupied slots, each with its value.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &S)> {
+        self.values.iter()
     }
 
-    pub(super) fn into_values(self) -> impl Iterator<Item = (usize, S)> {
+    pub(crate) fn into_values(self) -> impl Iterator<Item = (usize, S)> {
         self.values.into_iter()
     }
 }

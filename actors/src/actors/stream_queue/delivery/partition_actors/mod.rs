@@ -229,6 +229,7 @@ impl Handler<Claimed> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, Claimed(partition): Claimed, ctx: &mut Self::Context) {
+        self.divide_bytes_soon(ctx);
         self.ensure_partition_actor(&partition, ctx);
 
         // Unlike `HaltsChanged`, this does not resume a stream that the failure policy has stopped.

@@ -147,7 +147,7 @@ impl RecordDriver for StandIn {
             return self.driver.poll(callee, task);
         }
 
-        self.driver.ended = true;
+        self.driver.reports_end = false;
         self.driver.queue.do_send(StandInRelieved);
         Poll::Ready(())
     }

@@ -13,12 +13,12 @@ use crate::actors::stream_queue::delivery::answer::Answer;
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive};
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::telemetry::handler_span;
-use crate::data::record::Record;
 use crate::data::record::batch::RecordBatch;
-use crate::data::record::decoder::{DecodeError, Decoder, Undecoded};
+use crate::data::record::decoder::{Decoder, Undecoded};
+use crate::data::record::{HandlerError, Record};
 
 /// The answer of a call, unless the decoder has prevented the call.
-type CallOrDecodeError = Result<Answer, DecodeError>;
+pub(super) type CallOrDecodeError = Result<Answer, HandlerError>;
 
 /// A running handler with its decoder, which receives records directly from a chunk.
 pub(crate) trait ChunkCallee: Callee {
@@ -80,7 +80,7 @@ impl<D: Decoder, H: Call<Record<D::Output>>> ChunkCallee for Decoding<'_, &D, H>
 }
 
 /// The one copy of [`ChunkReader::step`] that all handlers share.
-fn step_record(
+pub(super) fn step_record(
     reader: &mut ChunkReader,
     decompressor: &mut Decompressor,
     deliver: &mut dyn FnMut(Record) -> CallOrDecodeError,

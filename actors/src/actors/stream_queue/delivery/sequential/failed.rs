@@ -149,7 +149,7 @@ impl Driver {
     pub(super) fn failed_before(&mut self) {
         let Some(reader) = &mut self.reader else { return };
         let claim = Arc::clone(reader.claim());
-        let known = self.known_failures.take(&claim);
+        let known = self.waiting_failures.borrow_mut().inherited.take(&claim);
         let records = reader.records_held();
         let blamed = None;
         let Some(offsets) = self.unit.fail(reader, blamed) else { return };
@@ -209,10 +209,13 @@ impl Driver {
                 self.commit_tally.add_all(records_read);
             }
             // The queue halts the partition before it sees the next request.
-            FailureOutcome::PartitionStopped(_)
-            | FailureOutcome::StreamStopped(_)
-            | FailureOutcome::ActorEnded => {
+            FailureOutcome::PartitionStopped(_) => {
                 self.failing = None;
+                self.ask_for_turn();
+            }
+            FailureOutcome::StreamStopped(_) | FailureOutcome::ActorEnded => {
+                self.failing = None;
+                self.has_stopped_stream = true;
                 self.ask_for_turn();
             }
         }
@@ -227,13 +230,17 @@ impl Driver {
     /// The record that is being handled or awaits a retry when the handler ends. An idle handler blames no record.
     pub(super) fn failure_at_end(&self) -> Option<FailedWith> {
         let reader = self.reader.as_ref()?;
-        let claim = Arc::clone(reader.claim());
-        let failing = self.failing.as_ref().filter(|failing| failing.is_of(&claim));
+        let earlier = self.earlier_failure();
+        let Some(held) = reader.offsets_held() else { return earlier.cloned() };
 
-        let Some(held) = reader.offsets_held() else {
-            return failing.cloned();
-        };
+        let claim = Arc::clone(reader.claim());
         let failed = FailedWith::new(claim, held.start, held.end, reader.records_held());
-        Some(failed.after(failing))
+        Some(failed.after(earlier))
+    }
+
+    /// The failure that this turn retries, if there is one.
+    pub(super) fn earlier_failure(&self) -> Option<&FailedWith> {
+        let reader = self.reader.as_ref()?;
+        self.failing.as_ref().filter(|failing| failing.is_of(reader.claim()))
     }
 }

@@ -2,19 +2,20 @@
 //! the previous one has finished, which keeps acknowledgements and retries in order.
 
 pub(super) mod attach;
+pub(super) mod by_partition;
 pub(super) mod callee;
 mod failed;
 pub(super) mod hosted;
 mod waiting;
 
+use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 
 use futures_util::stream::FuturesUnordered;
-use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::sync::oneshot;
 
@@ -29,7 +30,7 @@ use crate::actors::stream_queue::queue::scheduling::{Consumer, NextTurn, TurnEnd
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::actors::stream_queue::telemetry::meter::Stopwatch;
 use crate::actors::stream_queue::{
-    ChunkFailed, FetchedChunk, HandlerGone, Handling, KnownFailures, ReadOptions, StreamQueue, Tally,
+    ChunkFailed, FetchedChunk, HandlerGone, Handling, Mode, ReadOptions, StreamQueue, Tally,
 };
 use crate::base::mailbox::Address;
 use crate::base::occupancy::Stay;
@@ -39,7 +40,7 @@ pub use attach::Attach;
 pub(crate) use attach::{Addressed, ExistingActor};
 use callee::{ChunkCallee, Unit};
 pub(crate) use hosted::SharedDecompressor;
-use waiting::{Backoff, UnresolvedFailure};
+use waiting::{Backoff, WaitingFailures};
 
 /// How many records or batches are delivered before the handler's mailbox is served.
 const RECORDS_PER_POLL: u32 = 256;
@@ -95,15 +96,15 @@ pub(crate) struct Driver {
     state: DriverState,
     /// The unresolved failure of this turn's partition.
     failing: Option<FailedWith>,
-    /// Failures inherited from earlier instances of the handler.
-    known_failures: KnownFailures,
-    /// The unresolved failures of the other partitions. Each becomes `failing` when its partition has a turn.
-    other_failures: OrderedMap<TopicPartition, UnresolvedFailure>,
+    /// The failures that wait for a turn of their partition. The drivers of one handler instance share them.
+    waiting_failures: Rc<RefCell<WaitingFailures>>,
     /// The backoffs that partitions wait for.
     backoffs: FuturesUnordered<Backoff>,
     policy: Executor,
-    /// The stream ended normally. Otherwise, dropping the driver sends `HandlerGone`.
-    ended: bool,
+    /// Dropping the driver sends `HandlerGone`. That is not needed after the stream's normal end.
+    reports_end: bool,
+    /// A failure has stopped the whole stream, which the other drivers of its handler do not know yet.
+    has_stopped_stream: bool,
 }
 
 impl Driver {
@@ -114,6 +115,9 @@ impl Driver {
 
         let consumer = match claim {
             Some(claim) => Consumer::OfPartition { partition: claim.topic_partition.clone(), instance },
+            None if matches!(handling.mode, Mode::ByPartition { .. }) => {
+                Consumer::OneOfSeveral { last_turn: None }
+            }
             None => Consumer::OfStream,
         };
         let first_turn = NextTurn::ask(&queue, consumer.clone());
@@ -132,11 +136,11 @@ impl Driver {
             decompressor: options.decompressor(),
             state: DriverState::Asking(first_turn),
             failing: None,
-            known_failures,
-            other_failures: OrderedMap::new(),
+            waiting_failures: Rc::new(RefCell::new(WaitingFailures::inheriting(known_failures))),
             backoffs: FuturesUnordered::new(),
             policy,
-            ended: false,
+            reports_end: true,
+            has_stopped_stream: false,
         }
     }
 
@@ -151,8 +155,12 @@ impl Driver {
     /// Drops the chunk, which releases its gate, and asks for the next turn.
     fn ask_for_turn(&mut self) {
         self.set_failure_aside();
-        self.reader = None;
         self.busy = None;
+
+        let claim = self.reader.take().map(|reader| Arc::clone(reader.claim()));
+        if let Consumer::OneOfSeveral { last_turn } = &mut self.consumer {
+            *last_turn = claim.map(|claim| claim.topic_partition.clone());
+        }
 
         let next_turn = NextTurn::ask(&self.queue, self.consumer.clone());
         self.state = DriverState::Asking(next_turn);
@@ -160,7 +168,7 @@ impl Driver {
 
     fn begin_turn(&mut self, chunk: FetchedChunk) {
         let mut reader = ChunkReader::new(chunk, &self.options);
-        if let Some(known) = self.known_failures.of(reader.claim()) {
+        if let Some(known) = self.waiting_failures.borrow().inherited.of(reader.claim()) {
             reader.stop_before(known.offset, known.records);
         }
         self.reader = Some(reader);
@@ -242,11 +250,17 @@ impl Driver {
     /// Delivers records until the driver has to wait. Ready when the stream has ended.
     pub(super) fn poll(&mut self, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<()> {
         let mut left = RECORDS_PER_POLL;
-        while left > 0 {
-            match self.advance(&mut left, callee, task) {
+        self.poll_within(&mut left, callee, task)
+    }
+
+    /// Like [`poll`](Self::poll), for at most `left` steps, which it counts down.
+    #[inline]
+    fn poll_within(&mut self, left: &mut u32, callee: &mut dyn ChunkCallee, task: &mut Task<'_>) -> Poll<()> {
+        while *left > 0 {
+            match self.advance(left, callee, task) {
                 Poll::Ready(Flow::Continue) => {}
                 Poll::Ready(Flow::End) => {
-                    self.ended = true;
+                    self.reports_end = false;
                     return Poll::Ready(());
                 }
                 Poll::Pending => return self.rest(task),
@@ -281,7 +295,7 @@ impl Driver {
         match step {
             // Handled above.
             ReadStep::Delivered(Ok(_)) => {}
-            ReadStep::Delivered(Err(undecodable)) => self.failed(&undecodable.into()),
+            ReadStep::Delivered(Err(undecodable)) => self.failed(&undecodable),
             ReadStep::FailedBefore => self.failed_before(),
             ReadStep::Fenced => match &self.reader {
                 Some(reader) => {
@@ -460,6 +474,13 @@ impl Driver {
     fn is_handling(&self) -> bool {
         matches!(self.state, DriverState::Handling(_))
     }
+
+    /// Cancels the pending call, and then releases the partitions, whose next owner may start from then on.
+    fn release(&mut self) {
+        self.state = DriverState::Reading;
+        self.reader = None;
+        self.backoffs.clear();
+    }
 }
 
 impl RecordDriver for Driver {
@@ -470,16 +491,15 @@ impl RecordDriver for Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        let current = self.failure_at_end();
-        let others = self.other_failures.values().map(|unresolved| unresolved.failed.clone());
-        let failed = current.into_iter().chain(others).collect();
+        if !self.reports_end {
+            return self.release();
+        }
+
+        let mut failed = Vec::from_iter(self.failure_at_end());
+        failed.extend(self.waiting_failures.borrow().unresolved());
 
         // Release the partitions before the queue hears of the end: the next instance starts at the unacknowledged record.
-        self.reader = None;
-        self.backoffs.clear();
-
-        if !self.ended {
-            self.queue.do_send(HandlerGone::new(self.instance, failed));
-        }
+        self.release();
+        self.queue.do_send(HandlerGone::new(self.instance, failed));
     }
 }

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::OrderedMap;
 use tokio::time::timeout;
 
 use super::Driver;
 use crate::actors::stream_queue::delivery::reader::FailedBatch;
-use crate::actors::stream_queue::failure::known_failures::FailedWith;
+use crate::actors::stream_queue::failure::known_failures::{FailedWith, KnownFailures};
 use crate::actors::stream_queue::queue::turn::Wait;
 
 /// The delay before a retry. It owns the [`Wait`] of its partition, which gets no turn until the delay ends.
@@ -18,9 +20,28 @@ pub(super) type Backoff = LocalBoxFuture<'static, ()>;
 
 /// What a partition's next turn must know about its failed record or batch. It holds no records, so that the stream
 /// can evict the partition's chunks meanwhile.
-pub(super) struct UnresolvedFailure {
-    pub(super) failed: FailedWith,
+struct UnresolvedFailure {
+    failed: FailedWith,
     failed_batch: FailedBatch,
+}
+
+/// The failures that one instance of a handler must remember for the next turns of their partitions.
+pub(super) struct WaitingFailures {
+    /// The failures under earlier instances of the handler.
+    pub(super) inherited: KnownFailures,
+    /// The failures under this instance. Each becomes a driver's `failing` when its partition has a turn.
+    unresolved: OrderedMap<TopicPartition, UnresolvedFailure>,
+}
+
+impl WaitingFailures {
+    pub(super) fn inheriting(inherited: KnownFailures) -> Self {
+        Self { inherited, unresolved: OrderedMap::new() }
+    }
+
+    /// The failures under this instance, which its successor inherits.
+    pub(super) fn unresolved(&self) -> impl Iterator<Item = FailedWith> {
+        self.unresolved.values().map(|unresolved| unresolved.failed.clone())
+    }
 }
 
 impl Driver {
@@ -30,17 +51,19 @@ impl Driver {
         let Some(reader) = &self.reader else { return };
 
         // A closed claim gets no further turn that would remove its failure.
-        self.other_failures.retain(|_, unresolved| !unresolved.failed.claim.gate.is_closed());
+        let waiting = &mut self.waiting_failures.borrow_mut().unresolved;
+        waiting.retain(|_, unresolved| !unresolved.failed.claim.gate.is_closed());
 
         let partition = failed.claim.topic_partition.clone();
         let unresolved = UnresolvedFailure { failed, failed_batch: reader.failed_batch };
-        self.other_failures.insert(partition, unresolved);
+        waiting.insert(partition, unresolved);
     }
 
     /// Continues with the failure that the partition of the beginning turn has left, if there is one.
     pub(super) fn resume_failure(&mut self) {
         let Some(reader) = &mut self.reader else { return };
-        let Some(unresolved) = self.other_failures.remove(&reader.claim().topic_partition) else { return };
+        let waiting = &mut self.waiting_failures.borrow_mut().unresolved;
+        let Some(unresolved) = waiting.remove(&reader.claim().topic_partition) else { return };
 
         if unresolved.failed.is_of(reader.claim()) {
             self.failing = Some(unresolved.failed);

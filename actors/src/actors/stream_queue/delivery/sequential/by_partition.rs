@@ -1,0 +1,212 @@
+//! Handles several partitions of a stream at once, each through a sequential [`Driver`].
+//!
+//! A *place* is one such driver. It asks the stream for turns like any other, and the stream gives a partition to one
+//! place at a time. Each partition therefore has one call at a time in this stream, even while a call of its earlier claim
+//! still hangs.
+
+use std::cell::RefCell;
+use std::mem::{swap, take};
+use std::rc::Rc;
+use std::task::{Context as Task, Poll, ready};
+
+use kafka_troupe_proto::kafka::compression::Decompressor;
+use tokio::task::coop::has_budget_remaining;
+
+use super::callee::{CallOrDecodeError, ChunkCallee, Unit, step_record};
+use super::waiting::WaitingFailures;
+use super::{Driver, DriverParts, DriverState, RECORDS_PER_POLL};
+use crate::actors::stream_queue::delivery::handler::{Callee, OwnCall, RecordCallee, RecordDriver};
+use crate::actors::stream_queue::delivery::in_flight::Slots;
+use crate::actors::stream_queue::delivery::outbound;
+use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
+use crate::actors::stream_queue::queue::turn::OwnTurns;
+use crate::actors::stream_queue::{HandlerGone, Handling};
+use crate::data::record::HandlerResult;
+
+/// Delivers a stream's records to one instance of its handler, which has records of up to `max_places` partitions at once.
+pub(crate) struct ByPartitionDriver {
+    /// What a new place is made of. The tally is lent to the place that is being polled.
+    parts: DriverParts,
+    /// Lent to the place that is being polled, so that its buffers do not grow with the places.
+    decompressor: Decompressor,
+    failures: Rc<RefCell<WaitingFailures>>,
+    places: Slots<Driver>,
+    max_places: usize,
+    /// How many places wait for a turn. Another place is added only when none does.
+    free_places: usize,
+    /// The place that is being polled, which is at fault if the handler ends now.
+    active: Option<usize>,
+    /// Lets the thread's other tasks run, because the stream can only hold back one place at a time.
+    own_turns: OwnTurns,
+    has_stream_ended: bool,
+}
+
+impl ByPartitionDriver {
+    pub(crate) fn new(mut parts: DriverParts, max_places: usize) -> Self {
+        let failures = WaitingFailures::inheriting(take(&mut parts.known_failures));
+
+        Self {
+            decompressor: parts.options.decompressor(),
+            parts,
+            failures: Rc::new(RefCell::new(failures)),
+            places: Slots::default(),
+            max_places,
+            free_places: 0,
+            active: None,
+            own_turns: OwnTurns::default(),
+            has_stream_ended: false,
+        }
+    }
+
+    #[cold]
+    fn add_place(&mut self) {
+        let mut driver = Driver::new(self.parts.for_sibling(), Unit::Record);
+        driver.waiting_failures = Rc::clone(&self.failures);
+        driver.reports_end = false;
+
+        let place = self.places.insert(driver);
+        self.places.poll_soon(place);
+        self.free_places += 1;
+    }
+
+    /// Polls one place for at most `left` steps.
+    fn poll_place(&mut self, place: usize, left: &mut u32, callee: &mut dyn RecordCallee) -> PlaceState {
+        let (driver, waker) = self.places.get_mut(place);
+        let was_free = matches!(driver.state, DriverState::Asking(_));
+
+        swap(&mut driver.decompressor, &mut self.decompressor);
+        swap(&mut driver.commit_tally, &mut self.parts.commit_tally);
+        outbound::expect_call(waker);
+        self.active = Some(place);
+
+        let polled = driver.poll_within(left, &mut SurvivingDecoder(callee), &mut Task::from_waker(waker));
+
+        self.active = None;
+        swap(&mut driver.decompressor, &mut self.decompressor);
+        swap(&mut driver.commit_tally, &mut self.parts.commit_tally);
+
+        // The stream must halt its partitions before another record starts, so the thread's other tasks run first.
+        if take(&mut driver.has_stopped_stream) {
+            self.own_turns = OwnTurns::default();
+        }
+
+        let is_free = matches!(driver.state, DriverState::Asking(_));
+        self.free_places = self.free_places + usize::from(is_free) - usize::from(was_free);
+
+        match polled {
+            Poll::Ready(()) => PlaceState::StreamEnded,
+            Poll::Pending if is_free => PlaceState::Free,
+            Poll::Pending => PlaceState::InTurn,
+        }
+    }
+
+    /// The place whose record has ended the handler, if that is known.
+    fn culprit(&self) -> Option<usize> {
+        let mut calling = self.places.iter().filter(|(_, driver)| driver.is_handling());
+        let only_calling = match (calling.next(), calling.next()) {
+            (Some((place, _)), None) => Some(place),
+            _ => None,
+        };
+
+        self.active.or(only_calling)
+    }
+}
+
+/// What a place does after it has been polled.
+#[derive(PartialEq, Eq)]
+enum PlaceState {
+    InTurn,
+    /// It has asked the stream for a turn.
+    Free,
+    StreamEnded,
+}
+
+impl RecordDriver for ByPartitionDriver {
+    fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+        ready!(self.own_turns.poll(task));
+
+        self.places.register(task.waker());
+        let _calls_start_together = outbound::Batching::begin();
+
+        let mut left = RECORDS_PER_POLL;
+        while left > 0 {
+            if self.free_places == 0 && self.places.len() < self.max_places {
+                self.add_place();
+            }
+
+            let Some(place) = self.places.next_woken() else { return Poll::Pending };
+            match self.poll_place(place, &mut left, callee) {
+                PlaceState::InTurn => {}
+                // The handler's mailbox is served between two turns.
+                PlaceState::Free => break,
+                PlaceState::StreamEnded => {
+                    self.has_stream_ended = true;
+                    return Poll::Ready(());
+                }
+            }
+
+            // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget, every timer and
+            // socket would be pending.
+            if callee.is_waiting() || !has_budget_remaining() {
+                break;
+            }
+        }
+
+        task.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+impl Drop for ByPartitionDriver {
+    /// Tells the handler's next instance about the record that has ended this one, and those that have failed before. The
+    /// cancelled calls of other partitions count as no attempts.
+    fn drop(&mut self) {
+        let culprit = self.culprit();
+        let mut places = take(&mut self.places);
+
+        // The log names the first failure as the cause.
+        let mut failed = Vec::from_iter(culprit.and_then(|place| places.take(place).failure_at_end()));
+        failed.extend(self.failures.borrow().unresolved());
+        for (_, driver) in places.into_values() {
+            failed.extend(driver.earlier_failure().cloned());
+        }
+
+        if !self.has_stream_ended {
+            self.parts.queue.do_send(HandlerGone::new(self.parts.instance, failed));
+        }
+    }
+}
+
+/// A handler whose decoder may panic without ending it, because that would cancel the calls of all other partitions.
+struct SurvivingDecoder<'a>(&'a mut dyn RecordCallee);
+
+impl Callee for SurvivingDecoder<'_> {
+    fn is_waiting(&self) -> bool {
+        self.0.is_waiting()
+    }
+
+    #[cfg(feature = "share")]
+    fn is_stopping(&self) -> bool {
+        self.0.is_stopping()
+    }
+
+    fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
+        self.0.poll_own(call, task)
+    }
+}
+
+impl ChunkCallee for SurvivingDecoder<'_> {
+    fn step(
+        &mut self,
+        reader: &mut ChunkReader,
+        decompressor: &mut Decompressor,
+        traced: Option<&Handling>,
+    ) -> ReadStep<CallOrDecodeError> {
+        step_record(reader, decompressor, &mut |record| self.0.call_with(&record, traced))
+    }
+
+    /// The fast path serves calls that end at once, which gain nothing from this driver.
+    fn read_fast_path(&mut self, _: &mut Driver, _: &mut u32, _: &mut Task<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+}
