@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 /// The limit for operations that send their own requests, as those on znodes do.
 pub(crate) const OWN_REQUESTS: usize = 256;
-/// The limit for operations that share a request, as reads and commits of offsets in Kafka do. One request can hold that many.
+/// The limit for operations that share a request, as reads and resets of offsets in Kafka do. One request can hold that many.
 pub(crate) const SHARED_REQUESTS: usize = 1024;
 
 /// How long operations wait for those before them.

@@ -1,4 +1,4 @@
-//! A member with many partitions starts, resets and commits them in batches, which limits its memory.
+//! A member with many partitions starts and resets them in batches, which limits its memory.
 
 use super::*;
 
@@ -13,8 +13,10 @@ fn every_partition_of_a_large_member_gets_its_first_offset_and_its_commit() {
         cluster.create_topic("orders", PARTITIONS as usize);
         let is_stored = |partition| cluster.brokers().stored_offset("g", &orders(partition)) == Some(0);
 
+        let reads = requests(cluster, ApiKey::OffsetFetch);
         let (handle, _stream) = pull(cluster, &OFFSETS_IN_KAFKA).await;
         sleep(secs(1)).await;
+        assert!(reads.count() > 1, "all partitions have started at once");
         assert!((0..PARTITIONS).all(is_stored), "a partition has not started");
 
         for partition in 0..PARTITIONS {
@@ -24,6 +26,6 @@ fn every_partition_of_a_large_member_gets_its_first_offset_and_its_commit() {
 
         assert_eq!(handle.commit().await.unwrap().all(), Ok(PARTITIONS as usize));
         assert!((0..PARTITIONS).all(is_stored));
-        assert_eq!(commits.count(), 2);
+        assert_eq!(commits.count(), 1, "a commit must not be divided, or each part could take a timeout");
     });
 }

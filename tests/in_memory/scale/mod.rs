@@ -121,8 +121,8 @@ fn one_member_reads_and_commits_the_offsets_of_10_000_partitions_in_kafka() {
         assert!(reads.count() < 200, "{} reads", reads.count());
         (0..COUNT).for_each(|partition| cluster.brokers().store_offset("g", &orders(partition), -1));
         let commits = requests(cluster, ApiKey::OffsetCommit);
-        // a batch has 1,024 offsets
-        assert_eq!((handle.commit().await.unwrap().all(), commits.count()), (Ok(COUNT as usize), 10));
+        // an offset with its stamp counts as 188 bytes, and a request holds 256 KiB
+        assert_eq!((handle.commit().await.unwrap().all(), commits.count()), (Ok(COUNT as usize), 8));
         assert!((0..COUNT).all(|partition| stored(partition) == Some(0)));
     });
 }

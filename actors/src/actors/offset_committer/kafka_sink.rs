@@ -12,10 +12,6 @@ use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 
 /// Takes an offset to the group coordinator, or to the memory that stands in for it.
 pub(super) trait CommitTransport: Send + Sync {
-    /// See [`Sink::commits_at_once`]. There is no limit by default, because the offsets of one commit belong in one
-    /// transaction.
-    const COMMITS_AT_ONCE: usize = usize::MAX;
-
     /// Stores the offset. If it is an ordinary commit, also records on the claim that Kafka holds it.
     async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError>;
 }
@@ -63,8 +59,9 @@ impl<T: CommitTransport> KafkaSink<T> {
 }
 
 impl<T: CommitTransport> Sink for KafkaSink<T> {
+    /// All offsets of a commit go together, so that they share one timeout, or one transaction.
     fn commits_at_once(&self) -> usize {
-        T::COMMITS_AT_ONCE
+        usize::MAX
     }
 
     /// Passes no offset, because the channel chooses one before each attempt.

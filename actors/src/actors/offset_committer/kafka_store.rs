@@ -12,7 +12,6 @@ use super::offsets_channel::{Commit, OffsetsChannel};
 use super::sink::WriteOutcome;
 use super::stores::Purpose;
 use super::totals::Totals;
-use crate::base::pacing;
 use crate::data::registry::OwnedPartition;
 
 /// Reads the group's offsets through the channel, and writes them with plain commits.
@@ -60,8 +59,6 @@ impl KafkaStore {
 }
 
 impl CommitTransport for Arc<KafkaStore> {
-    const COMMITS_AT_ONCE: usize = pacing::SHARED_REQUESTS;
-
     async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError> {
         let claim = Arc::clone(&commit.claim);
         let offset = commit.offset;
