@@ -24,7 +24,7 @@ pub type ZkTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub type EventSink = Arc<dyn Fn(ZkEvent) + Send + Sync>;
 
 /// The fields of a znode's `Stat` that Troupe uses.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, Eq)]
 #[non_exhaustive]
 pub struct Stat {
     /// The transaction that created the node, which distinguishes it from a recreated one.
@@ -43,6 +43,21 @@ pub struct Stat {
     pub num_children: i32,
     /// How many children have been created, plus how many have been deleted.
     pub(crate) cversion: i32,
+}
+
+/// Compares the public fields, so that a program can build a `Stat` that equals one from a server.
+impl PartialEq for Stat {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { czxid, mzxid, version, ephemeral_owner, ctime, mtime, num_children, cversion: _ } = *self;
+
+        czxid == other.czxid
+            && mzxid == other.mzxid
+            && version == other.version
+            && ephemeral_owner == other.ephemeral_owner
+            && ctime == other.ctime
+            && mtime == other.mtime
+            && num_children == other.num_children
+    }
 }
 
 impl Stat {
