@@ -45,12 +45,17 @@ fn more_partitions_than_places_take_turns() {
         let worker = worker("a", limit, &journal, |_, _, _| Step::After(10));
         let handle = start(cluster, &[], topic().in_flight(limit).handle_async(worker)).await;
 
-        until("one partition has done 100 records", || {
-            (0..5).any(|partition| journal.handled(partition) >= 100)
-        })
-        .await;
-        let handled: Vec<_> = (0..5).map(|partition| journal.handled(partition)).collect();
-        assert!(handled.iter().all(|&records| records >= 70), "{handled:?}");
+        let handled = || [0, 1, 2, 3, 4].map(|partition| journal.handled(partition));
+        until("each partition has had a turn", || handled().iter().all(|&records| records > 0)).await;
+        let before = handled();
+        sleep(secs(2)).await;
+
+        // 400 calls in all, and a turn has 10
+        let after = handled();
+        assert!(
+            (0..5).all(|index| (70..=90).contains(&(after[index] - before[index]))),
+            "{before:?}, {after:?}"
+        );
         assert_eq!((journal.most(), journal.again()), (2, 0));
 
         handle.shutdown().await;

@@ -138,6 +138,8 @@ const OF_SUBSCRIPTIONS: &[Choice] = &[KeepRetrying, Replies, CoPartitioned];
 /// Choices that come from a hash of the seed and their name. Add new ones here.
 const BY_NAME: &[Choice] =
     &[WaitsForLetters, PassesLetters, PullsWithAcks, TransientTimeouts, RebalanceClosures, ByPartition];
+/// The name by which a seed with a stream's actor chooses `attach_to`, which delivers one record at a time.
+pub const ATTACHED_ACTOR: &str = "AttachedActor";
 
 impl Choice {
     /// The choice without which this one cannot be made.
@@ -232,7 +234,9 @@ pub fn add_subscriptions(chosen: &mut BTreeSet<Choice>, chance: &Chance) {
 
 /// Adds each choice that the seed makes by name, if it goes with the others.
 pub fn add_by_name(chosen: &mut BTreeSet<Choice>, seed: u64) {
-    for &choice in BY_NAME {
+    let is_attached = chosen.contains(&StreamActor) && chooses(seed, ATTACHED_ACTOR, 2);
+
+    for &choice in BY_NAME.iter().filter(|&&choice| !(is_attached && choice == ByPartition)) {
         let has_needs = choice.needs().is_none_or(|needed| chosen.contains(&needed));
         let fits = chosen.iter().all(|other| other.goes_with(choice));
 

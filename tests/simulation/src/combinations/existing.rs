@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Choice::*;
 use super::application::{Application, Worker};
+use super::choices::ATTACHED_ACTOR;
 use super::journal::Excuse;
 use super::{CHOICES_BY_NAME, INPUT, Scene};
 
@@ -48,7 +49,7 @@ impl Existing {
     pub fn chosen_in(scene: &Scene) -> Option<Self> {
         let is_chosen = |name| scene.seed >= CHOICES_BY_NAME && chooses(scene.seed, name, 2);
 
-        if scene.has(StreamActor) && !scene.has(ByPartition) && is_chosen("AttachedActor") {
+        if scene.has(StreamActor) && is_chosen(ATTACHED_ACTOR) {
             Some(Self::Attached)
         } else {
             // a timeout cannot cancel a message

@@ -27,7 +27,7 @@ impl Closure {
 
         match self {
             Self::Upsert | Self::ByPartition | Self::ByKey | Self::Window => {
-                insert(database, vec![row]).await?
+                insert(database, vec![row]).await?;
             }
             Self::AppendUnlessFenced if record.is_fenced() => return Err("the partition has moved".into()),
             Self::AppendWithCommitAfterEach | Self::AppendUnlessFenced => {
