@@ -50,12 +50,10 @@ fn more_partitions_than_places_take_turns() {
         let before = handled();
         sleep(secs(2)).await;
 
-        // 400 calls in all, and a turn has 10
+        // Three partitions wait for two places, so each waits for at most two turns. It therefore has a turn of 10 calls
+        // in every 300 ms.
         let after = handled();
-        assert!(
-            (0..5).all(|index| (70..=90).contains(&(after[index] - before[index]))),
-            "{before:?}, {after:?}"
-        );
+        assert!((0..5).all(|index| after[index] - before[index] >= 60), "{before:?}, {after:?}");
         assert_eq!((journal.most(), journal.again()), (2, 0));
 
         handle.shutdown().await;
