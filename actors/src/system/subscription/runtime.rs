@@ -17,7 +17,7 @@ use crate::data::record::{HandlerError, HandlerResult};
 /// a [`StreamRuntime`](crate::StreamRuntime) costs less, and also works for actors.
 ///
 /// A call alone wakes two threads, which costs many times more than the rest of its delivery. With an
-/// [`in_flight`](crate::Subscription::in_flight) limit, calls cross between the threads in batches, and share that cost.
+/// [`in_flight`](crate::Subscription::in_flight) limit in a consumer group, calls cross in batches and share that cost.
 ///
 /// Ordering, panics, spans and the failure policy work as on the stream's thread. A timeout or the stream's end drops
 /// the call before any other attempt at its record begins. If the call is in `block_in_place` then, its timeout takes effect

@@ -14,7 +14,7 @@ const CASES: [(&str, &str, Cells, &str); 12] = [
     ("Read a backlog of 100 B", "CPU per record", Column("100 B"), "Troupe, `handle`"),
     ("Read a backlog of 1000 B", "CPU per record", Column("1000 B"), "Troupe, `handle`"),
     ("Wait, 256 calls by key", "Handlers that wait", Column("CPU"), "Troupe, `by_key"),
-    ("Wait, one record at a time", "Handlers that wait", Column("CPU"), "Troupe, `handle_async`"),
+    ("Wait, each partition in order", "Handlers that wait", Column("CPU"), "Troupe, `by_partition`"),
     ("Gather batches and commit", "Sinks, with commits", Column("CPU"), "Troupe"),
     ("Copy a topic", "Consume and produce", Column("100 B, loopback"), "Troupe"),
     ("Copy a topic exactly once", "Transactions", Column("100 B, loopback"), "Troupe, exactly once"),

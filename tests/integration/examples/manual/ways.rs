@@ -4,16 +4,13 @@ use std::collections::BTreeSet;
 
 use super::{Table, in_repository, median, read};
 
-/// Each method of the table, with the cost of its row.
-fn listed() -> Vec<(String, String)> {
+/// Each method of the table.
+fn listed() -> BTreeSet<String> {
     let table = Table::of("docs/handlers.md", "Ways to consume");
-    let (methods, cost) = (table.position("End the subscription with"), table.position("CPU per record"));
-    let of_row = |row: &Vec<String>| {
-        Vec::from_iter(
-            row[methods].split('`').skip(1).step_by(2).map(|it| (it.to_owned(), row[cost].clone())),
-        )
-    };
-    table.rows.iter().flat_map(of_row).collect()
+    let column = table.position("End the subscription with");
+
+    let methods = table.rows.iter().flat_map(|row| row[column].split('`').skip(1).step_by(2));
+    methods.map(str::to_owned).collect()
 }
 
 #[test]
@@ -27,34 +24,49 @@ fn the_table_lists_each_method_that_ends_a_subscription() {
             }
         }
     }
-    assert_eq!(BTreeSet::from_iter(listed().into_iter().map(|(method, _)| method)), methods);
+    assert_eq!(listed(), methods);
+}
+
+const SAME_THREAD: &str = "Ways to consume";
+const WAITING: &str = "Handlers that wait";
+const OTHER_THREAD: &str = "Calls on another thread";
+
+/// For each row of the table, the benchmark of each number in its cost: a heading, and the start of a contender's name.
+const BENCHMARKS: [&[(&str, &str)]; 12] = [
+    &[(SAME_THREAD, "`handle_async`, ready"), (WAITING, "`handle_async`")],
+    &[(SAME_THREAD, "`handle`")],
+    &[(SAME_THREAD, "`handle_partitions`")],
+    &[(SAME_THREAD, "`handle_gathered`")],
+    &[(SAME_THREAD, "gathered batches in any order")],
+    &[(SAME_THREAD, "`handle_batches`")],
+    &[(SAME_THREAD, "`attach_to`")],
+    &[(OTHER_THREAD, "`send_to`, one record"), (OTHER_THREAD, "`send_to`, `by_key")],
+    &[(OTHER_THREAD, "`send_batches_to`")],
+    &[(SAME_THREAD, "`pull`")],
+    &[(SAME_THREAD, "`pull_with_acks`")],
+    &[(OTHER_THREAD, "`pull_with_replies`")],
+];
+
+fn measured_cpu(heading: &str, contender: &str) -> f64 {
+    let table = Table::of_benchmark(heading);
+    let name = format!("Troupe, {contender}");
+
+    let cells = table.column("CPU");
+    let (_, cell) = cells.iter().find(|(row, _)| row.starts_with(&name)).expect(&name);
+    median(cell).unwrap()
 }
 
 #[test]
 fn each_cost_is_that_of_the_benchmarks() {
-    let listed = listed();
-    let cost_of = |method: &str| &listed.iter().find(|(name, _)| name == method).expect(method).1;
-    let cpu = |heading: &str, column: &str, contender: &str| {
-        let table = Table::of_benchmark(heading);
-        let cells = table.column(column);
-        median(cells.iter().find(|(name, _)| name.starts_with(contender)).expect(contender).1).unwrap()
-    };
-    let class = |ratio: f64| match ratio {
-        ..=2.0 => "Low",
-        ..=20.0 => "medium",
-        _ => "High",
-    };
-    for (heading, column, methods) in [
-        ("CPU per record", "100 B", &["handle_batches", "send_to"][..]),
-        ("Ways to consume", "CPU", &["pull", "handle_async", "handle_gathered", "handle_partitions"]),
-    ] {
-        let actor = cpu(heading, column, "Troupe, `handle`");
-        for method in methods {
-            let measured = class(cpu(heading, column, &format!("Troupe, `{method}`")) / actor);
-            assert!(cost_of(method).starts_with(measured), "{method} is {measured}");
-        }
+    let table = Table::of("docs/handlers.md", "Ways to consume");
+    let costs = table.column("CPU per record");
+    assert_eq!(costs.len(), BENCHMARKS.len(), "each row needs a benchmark");
+
+    let actor = measured_cpu(SAME_THREAD, "`handle`");
+    for ((job, cost), benchmarks) in costs.into_iter().zip(BENCHMARKS) {
+        let stated: Vec<f64> = cost.split([' ', ',']).filter_map(|word| word.parse().ok()).collect();
+        let measured: Vec<f64> =
+            benchmarks.iter().map(|(heading, name)| (measured_cpu(heading, name) / actor).round()).collect();
+        assert_eq!(stated, measured, "{job}");
     }
-    let waiting = cpu("Handlers that wait", "CPU", "Troupe, `handle_async`");
-    let measured = class(waiting / cpu("Ways to consume", "CPU", "Troupe, `handle`"));
-    assert!(cost_of("handle_async").ends_with(&format!("{measured} if it waits")), "waiting is {measured}");
 }
