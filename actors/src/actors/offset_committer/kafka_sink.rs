@@ -13,7 +13,9 @@ use crate::data::registry::{NO_OFFSET, OwnedPartition, Unanswered};
 /// Takes an offset to the group coordinator, or to the memory that stands in for it.
 pub(super) trait CommitTransport: Send + Sync {
     /// Stores the offset. If it is an ordinary commit, also records on the claim that Kafka holds it.
-    async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError>;
+    ///
+    /// The commit may be queued before the first poll. That keeps the future small, and a commit has one for each partition.
+    fn send(&self, commit: Commit) -> impl Future<Output = Result<WriteOutcome, CommitError>>;
 }
 
 /// The sink for offsets in Kafka.
@@ -47,14 +49,14 @@ impl<T: CommitTransport> KafkaSink<T> {
     }
 
     /// Writes an offset that was chosen for this `incarnation` of the topic.
-    async fn write(
+    fn write(
         &self,
         claim: &Arc<OwnedPartition>,
         incarnation: u64,
         offset: i64,
         purpose: Purpose,
-    ) -> Result<WriteOutcome, CommitError> {
-        self.transport.send(Commit::new(claim, incarnation, offset, purpose)).await
+    ) -> impl Future<Output = Result<WriteOutcome, CommitError>> + use<'_, T> {
+        self.transport.send(Commit::new(claim, incarnation, offset, purpose))
     }
 }
 
@@ -67,7 +69,7 @@ impl<T: CommitTransport> Sink for KafkaSink<T> {
     /// Passes no offset, because the channel chooses one before each attempt.
     fn prove<'a>(&'a self, claim: &'a Arc<OwnedPartition>) -> Write<'a, WriteOutcome> {
         let incarnation = claim.commits.incarnation.number();
-        Box::pin(self.write(claim, incarnation, NO_OFFSET, Purpose::Proof))
+        Box::pin(async move { self.write(claim, incarnation, NO_OFFSET, Purpose::Proof).await })
     }
 
     fn commit<'a>(&'a self, claim: &'a Arc<OwnedPartition>, offset: i64) -> Write<'a, WriteOutcome> {

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use futures_util::TryFutureExt as _;
+
 use super::CommitError;
 use super::kafka_sink::CommitTransport;
 use super::offsets_channel::{Commit, OffsetsChannel};
@@ -59,16 +61,16 @@ impl KafkaStore {
 }
 
 impl CommitTransport for Arc<KafkaStore> {
-    async fn send(&self, commit: Commit) -> Result<WriteOutcome, CommitError> {
+    fn send(&self, commit: Commit) -> impl Future<Output = Result<WriteOutcome, CommitError>> {
         let claim = Arc::clone(&commit.claim);
         let offset = commit.offset;
-        let purpose = commit.purpose;
+        let is_ordinary = commit.purpose == Purpose::Commit;
 
-        let outcome = self.channel.commit(commit).await?;
-        if outcome == WriteOutcome::Written && purpose == Purpose::Commit {
-            claim.commits.set_in_kafka(offset);
-            self.totals.to_kafka.add(1);
-        }
-        Ok(outcome)
+        self.channel.commit(commit).inspect_ok(move |outcome| {
+            if *outcome == WriteOutcome::Written && is_ordinary {
+                claim.commits.set_in_kafka(offset);
+                self.totals.to_kafka.add(1);
+            }
+        })
     }
 }

@@ -251,19 +251,22 @@ pub(super) struct RetryPolicy {
     pub(super) drain_deadline: Option<Instant>,
 }
 
+/// A job passes through several lists, and a commit has one for each partition. So the lists hold only pointers.
+type Boxed<D, T> = Box<Job<D, T>>;
+
 /// Reads an offset.
-pub(super) type ReadJob = Job<(), InKafka>;
+pub(super) type ReadJob = Boxed<(), InKafka>;
 
 /// Stores an offset. The write counts as skipped if a bridge leaves the offset to ZooKeeper.
-pub(super) type CommitJob = Job<Commit, WriteOutcome>;
+pub(super) type CommitJob = Boxed<Commit, WriteOutcome>;
 
 impl<D, T> Job<D, T> {
     pub(super) fn new(
         partition: TopicPartition,
         detail: D,
         reply: oneshot::Sender<Result<T, CommitError>>,
-    ) -> Self {
-        Self {
+    ) -> Box<Self> {
+        Box::new(Self {
             partition,
             detail,
             reply,
@@ -271,7 +274,7 @@ impl<D, T> Job<D, T> {
             due: Instant::now(),
             refused_since: None,
             last_error: String::new(),
-        }
+        })
     }
 
     pub(super) fn answer(self, outcome: Result<T, CommitError>) {
@@ -290,7 +293,7 @@ impl<D, T> Job<D, T> {
 }
 
 /// Jobs of one kind, in arrival order.
-pub(super) struct Queue<D, T>(Vec<Job<D, T>>);
+pub(super) struct Queue<D, T>(Vec<Boxed<D, T>>);
 
 impl<D, T> Default for Queue<D, T> {
     fn default() -> Self {
@@ -299,7 +302,7 @@ impl<D, T> Default for Queue<D, T> {
 }
 
 impl<D, T> Queue<D, T> {
-    pub(super) fn push(&mut self, job: Job<D, T>) {
+    pub(super) fn push(&mut self, job: Boxed<D, T>) {
         self.0.push(job);
     }
 
@@ -308,12 +311,12 @@ impl<D, T> Queue<D, T> {
     }
 
     /// Takes the jobs for the next request, at most one per partition. Drops jobs whose caller has stopped waiting.
-    pub(super) fn take_due(&mut self) -> Vec<Job<D, T>> {
+    pub(super) fn take_due(&mut self) -> Vec<Boxed<D, T>> {
         let now = Instant::now();
         self.0.retain(|job| !job.reply.is_closed());
 
         let mut partitions = BTreeSet::new();
-        let is_first_due = |job: &mut Job<D, T>| job.due <= now && partitions.insert(job.partition.clone());
+        let is_first_due = |job: &mut Boxed<D, T>| job.due <= now && partitions.insert(job.partition.clone());
         self.0.extract_if(.., is_first_due).collect()
     }
 
@@ -343,7 +346,7 @@ impl<D, T> Queue<D, T> {
     /// Replies to finished jobs and requeues those to retry.
     pub(super) fn settle(
         &mut self,
-        jobs: Vec<Job<D, T>>,
+        jobs: Vec<Boxed<D, T>>,
         policy: RetryPolicy,
         mut result_of: impl FnMut(&Job<D, T>) -> Result<T, FailedAttempt>,
     ) {
@@ -358,7 +361,7 @@ impl<D, T> Queue<D, T> {
 
     fn retry_or_fail(
         &mut self,
-        mut job: Job<D, T>,
+        mut job: Boxed<D, T>,
         failure: FailedAttempt,
         policy: &RetryPolicy,
         now: Instant,

@@ -44,6 +44,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::config::{ConsumerConfig, OffsetsStorage};
 use kafka_troupe_proto::group::start::InKafka;
@@ -162,13 +163,13 @@ impl OffsetsChannel {
         replied.await.unwrap_or(Err(CommitError::NotRunning))
     }
 
-    /// Stores an offset. The write counts as skipped if the group refuses a bridge's commit for which ZooKeeper
-    /// suffices.
-    pub(super) async fn commit(&self, commit: Commit) -> Result<WriteOutcome, CommitError> {
+    /// Queues the commit of an offset at once. The write counts as skipped if the group refuses a bridge's commit for which
+    /// ZooKeeper suffices.
+    pub(super) fn commit(&self, commit: Commit) -> impl Future<Output = Result<WriteOutcome, CommitError>> + use<> {
         let partition = commit.claim.topic_partition.clone();
         let (reply, replied) = oneshot::channel();
         self.send(Command::Commit(Job::new(partition, commit, reply)));
-        replied.await.unwrap_or(Err(CommitError::NotRunning))
+        replied.unwrap_or_else(|_| Err(CommitError::NotRunning))
     }
 
     /// Limits commit retries to `until` while the guard is held, because other members are waiting for partitions.

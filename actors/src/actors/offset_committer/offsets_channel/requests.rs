@@ -151,7 +151,8 @@ pub(super) fn commit(
     let unstamped = Arc::from(if matches!(role, Role::Bridge(_)) { TAG } else { "" });
 
     let mut topics: OrderedMap<Arc<str>, Vec<CommitPartition>> = OrderedMap::new();
-    for Job { partition: TopicPartition { topic, partition }, detail, .. } in jobs {
+    for job in jobs {
+        let Job { partition: TopicPartition { topic, partition }, detail, .. } = &**job;
         let metadata = match (&detail.unchanged, detail.stamp) {
             (Some(stored), _) => Arc::clone(&stored.metadata),
             (None, Some(stamp)) if sends_stamps => stamp.to_string().into(),
@@ -197,7 +198,8 @@ pub(super) fn committed(response: OffsetCommitResponse, role: &Role) -> Outcomes
 /// Builds an OffsetFetch request.
 pub(super) fn fetch(group: Arc<str>, jobs: &[ReadJob]) -> OffsetFetchRequest {
     let mut topics: OrderedMap<Arc<str>, Vec<i32>> = OrderedMap::new();
-    for Job { partition: TopicPartition { topic, partition }, .. } in jobs {
+    for job in jobs {
+        let TopicPartition { topic, partition } = &job.partition;
         topics.entry(Arc::clone(topic)).or_default().push(*partition);
     }
     OffsetFetchRequest { group, topics: Some(topics.into_iter().collect()) }
