@@ -175,3 +175,80 @@ fn an_attached_actor_cannot_have_several_records_in_flight() {
         assert_mentions(&error.to_string(), &["topic orders", "attach_to", "remove in_flight"]);
     });
 }
+
+/// Copies each record to `invoices`, and panics at the record with offset `fatal`.
+struct Copier {
+    output: kafka_troupe::Output,
+    fatal: Option<i64>,
+}
+
+impl Actor for Copier {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Copier {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        assert_ne!(Some(record.offset()), self.fatal);
+        copy(&self.output, &record)
+    }
+}
+
+fn copy(output: &kafka_troupe::Output, record: &Record) -> HandlerResult {
+    Ok(output.emit(record, kafka_troupe::Outgoing::to("invoices").value(record.value()))?)
+}
+
+/// Runs on the real clock, because other threads cannot follow the paused one. Each request takes 5 ms.
+fn copies_each_record_once(test: impl AsyncFnOnce(Builder) -> ConsumerHandle) {
+    System::new().block_on(async {
+        let cluster = &TestCluster::without_zookeeper(1).topic("orders", 1).topic("invoices", 1);
+        cluster.brokers().set_pace(Arc::new(|| millis(5)));
+        let values = numbers(3_000);
+        for batch in values.chunks(100) {
+            produce_batch(cluster, &batch.iter().map(String::as_str).collect::<Vec<_>>());
+        }
+
+        let member = test(builder(cluster, "a", &[("troupe.exactly.once", "true")])).await;
+        group(cluster).until_committed("orders").await;
+
+        let copies: Vec<_> = cluster.records("invoices").iter().map(kafka_troupe::testkit::StoredRecord::text).collect();
+        assert_eq!(copies, values);
+        member.shutdown().await;
+    });
+}
+
+#[test]
+fn an_actor_on_another_thread_that_ends_amid_a_batch_loses_and_repeats_no_output() {
+    copies_each_record_once(async |builder| {
+        let output = builder.output();
+        let copier = |fatal| {
+            let output = output.clone();
+            Copier::start_in_arbiter(&Arbiter::new().handle(), move |_| Copier { output, fatal }).recipient()
+        };
+
+        let first = copier(Some(1_550));
+        let subscribed = topic().in_flight(InFlight::window(256)).send_to(first.clone());
+        let member = builder.subscription(subscribed).start().await.unwrap();
+
+        until("the actor has ended", || !first.connected()).await;
+        member.replace_recipient("orders", copier(None)).await.unwrap();
+        member
+    });
+}
+
+#[test]
+fn batches_of_calls_on_another_runtime_lose_and_repeat_no_output() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+
+    copies_each_record_once(async |builder| {
+        let output = builder.output();
+        let handler = kafka_troupe::on_runtime_cloned(runtime.handle().clone(), async move |record: Record| {
+            tokio::task::yield_now().await;
+            copy(&output, &record)
+        });
+
+        let subscribed = topic().in_flight(InFlight::window(256)).handle_async(handler);
+        builder.subscription(subscribed).start().await.unwrap()
+    });
+}

@@ -14,7 +14,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::{Decision, FailurePolicy, TopicPartition};
 use tokio::sync::{RwLock, RwLockReadGuard};
 
-use super::mailing::Mailer;
+use super::mailing::{Mailer, Reply};
 use crate::actors::stream_queue::Target;
 use crate::base::sync::lock;
 use crate::data::record::batch::RecordBatch;
@@ -72,13 +72,17 @@ pub(super) fn to<M: Forwarded>(
         let _exclusive = if is_alone { Some(exclusion.write().await) } else { None };
         let _shared = if is_alone { None } else { Some(share(&exclusion).await) };
 
-        let Some(sender) = mailer.sender() else { return Err(Detached.into()) };
-        let Ok(result) = mailer.send(&sender, message).await else {
-            unanswered.note_ending(first_record, sender.generation, is_alone);
-            if sender.is_connected() {
-                return Err("the handler stopped while handling the record".into());
+        let sender = mailer.sender();
+        let result = match mailer.send(&sender, message).await {
+            Reply::Answered(result) => result,
+            Reply::NotSent => return Err(Detached.into()),
+            Reply::Unanswered => {
+                unanswered.note_ending(first_record, sender.generation, is_alone);
+                if sender.is_connected() {
+                    return Err("the handler stopped while handling the record".into());
+                }
+                return Err(Detached.into());
             }
-            return Err(Detached.into());
         };
 
         mailer.reuse(sender);

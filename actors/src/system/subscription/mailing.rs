@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use actix::dev::RecipientRequest;
-use actix::{MailboxError, Message, Recipient};
+use actix::{Message, Recipient};
 
+use super::relaying::{Relaying, Unsent};
 use crate::actors::stream_queue::outbound::{self, Destination};
 use crate::actors::stream_queue::{Current, Target};
 use crate::base::sync::lock;
@@ -18,27 +19,37 @@ pub(super) trait Answered: Message<Result = HandlerResult> + Send + 'static {}
 
 impl<M: Message<Result = HandlerResult> + Send + 'static> Answered for M {}
 
-/// What the actor has replied, or why it has not.
-type Reply = Result<HandlerResult, MailboxError>;
+/// What has become of a message.
+pub(super) enum Reply {
+    Answered(HandlerResult),
+    /// The actor has stopped or ended after the message was sent.
+    Unanswered,
+    /// The actor had ended before.
+    NotSent,
+}
 
 /// Sends messages to the current actor of a subscription.
 pub(super) struct Mailer<M: Answered> {
     target: Arc<Target<Recipient<M>>>,
     /// The senders whose calls have ended. Reusing one saves five allocations.
     idle: Mutex<Vec<Sender<M>>>,
+    relaying: Arc<Relaying<SharedExchange<M>>>,
 }
 
-/// Sends one message at a time to one actor.
+/// Sends one message at a time to one actor. Dropping it withdraws a message that the actor has not begun to handle.
 pub(super) struct Sender<M: Answered> {
     /// How many actors its actor has replaced.
     pub(super) generation: u64,
-    exchange: Arc<Mutex<Exchange<M>>>,
+    exchange: SharedExchange<M>,
 }
+
+type SharedExchange<M> = Arc<Mutex<Exchange<M>>>;
 
 /// The way of one message, which its call shares with the batch.
 pub(super) struct Exchange<M: Answered> {
     /// A clone of its own, because a full mailbox parks each clone separately.
     mailbox: Recipient<M>,
+    generation: u64,
     stage: Stage<M>,
     request: Pin<Box<Option<RecipientRequest<M>>>>,
 }
@@ -57,22 +68,21 @@ enum Stage<M> {
 
 impl<M: Answered> Mailer<M> {
     pub(super) fn new(target: Arc<Target<Recipient<M>>>) -> Arc<Self> {
-        Arc::new(Self { target, idle: Mutex::default() })
+        Arc::new(Self { target, idle: Mutex::default(), relaying: Relaying::new() })
     }
 
-    /// Returns a sender to the current actor, or `None` if that has ended.
-    pub(super) fn sender(&self) -> Option<Sender<M>> {
-        // An actor is replaced only after it has ended, so a sender that is connected belongs to the current one.
+    /// Returns a sender to the current actor, which may have ended.
+    pub(super) fn sender(&self) -> Sender<M> {
+        let current_generation = self.target.generation();
         while let Some(sender) = { lock(&self.idle).pop() } {
-            if sender.is_connected() {
-                return Some(sender);
+            if sender.generation == current_generation {
+                return sender;
             }
         }
 
         let Current { mailbox, generation } = self.target.current();
-        let exchange = Exchange { mailbox, stage: Stage::Idle, request: Box::pin(None) };
-        let sender = Sender { generation, exchange: Arc::new(Mutex::new(exchange)) };
-        sender.is_connected().then_some(sender)
+        let exchange = Exchange { mailbox, generation, stage: Stage::Idle, request: Box::pin(None) };
+        Sender { generation, exchange: Arc::new(Mutex::new(exchange)) }
     }
 
     /// Sends a message with the other calls of this poll of the driver, and waits for the reply.
@@ -109,32 +119,31 @@ impl<M: Answered> Sender<M> {
     }
 }
 
-impl<M: Answered> Exchange<M> {
-    fn send(&mut self) {
-        let Stage::Unsent { message, caller } = std::mem::replace(&mut self.stage, Stage::Sent) else {
-            return;
-        };
-        self.request.set(Some(self.mailbox.send(message)));
-
-        // This poll makes the reply wake the caller. It also sends the message if the mailbox has parked this sender.
-        if let Poll::Ready(reply) = self.poll_reply(&mut Context::from_waker(&caller)) {
-            self.stage = Stage::Replied(reply);
-            caller.wake();
-        }
+impl<M: Answered> Drop for Sender<M> {
+    fn drop(&mut self) {
+        // A batch may still have the exchange. The actor discards a message whose request is dropped.
+        let mut exchange = lock(&self.exchange);
+        exchange.stage = Stage::Idle;
+        exchange.request.set(None);
     }
+}
 
+impl<M: Answered> Exchange<M> {
     fn poll_reply(&mut self, task: &mut Context<'_>) -> Poll<Reply> {
         if let Some(request) = self.request.as_mut().as_pin_mut() {
-            let polled = request.poll(task);
-            if polled.is_ready() {
-                self.request.set(None);
-                self.stage = Stage::Idle;
-            }
-            return polled;
+            let Poll::Ready(replied) = request.poll(task) else { return Poll::Pending };
+
+            self.request.set(None);
+            self.stage = Stage::Idle;
+            return Poll::Ready(replied.map_or(Reply::Unanswered, Reply::Answered));
         }
 
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Replied(reply) => Poll::Ready(reply),
+            Stage::Unsent { message, .. } => {
+                self.stage = Stage::Unsent { message, caller: task.waker().clone() };
+                Poll::Pending
+            }
             waiting => {
                 self.stage = waiting;
                 Poll::Pending
@@ -143,12 +152,39 @@ impl<M: Answered> Exchange<M> {
     }
 }
 
+impl<M: Answered> Unsent for SharedExchange<M> {
+    fn generation(&self) -> u64 {
+        lock(self).generation
+    }
+
+    fn send(&self, waker_for: &dyn Fn(Waker) -> Waker) {
+        let mut exchange = lock(self);
+        let Stage::Unsent { message, caller } = std::mem::replace(&mut exchange.stage, Stage::Sent) else {
+            return;
+        };
+
+        let reply = if exchange.mailbox.connected() {
+            let request = exchange.mailbox.send(message);
+            exchange.request.set(Some(request));
+
+            // This poll makes the reply wake the caller. It also sends the message if the mailbox has parked this sender.
+            let waker = waker_for(caller.clone());
+            let Poll::Ready(reply) = exchange.poll_reply(&mut Context::from_waker(&waker)) else { return };
+            reply
+        } else {
+            Reply::NotSent
+        };
+
+        exchange.stage = Stage::Replied(reply);
+        drop(exchange);
+        caller.wake();
+    }
+}
+
 impl<M: Answered> Destination for Mailer<M> {
-    type Call = Arc<Mutex<Exchange<M>>>;
+    type Call = SharedExchange<M>;
 
     fn start_all(self: &Arc<Self>, calls: Vec<Self::Call>) {
-        for exchange in calls {
-            lock(&exchange).send();
-        }
+        self.relaying.send_all(calls);
     }
 }

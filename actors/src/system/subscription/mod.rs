@@ -35,6 +35,7 @@
 mod forward;
 mod mailing;
 mod per_partition;
+mod relaying;
 mod remote_call;
 mod replies;
 pub(crate) mod retry_topics;
