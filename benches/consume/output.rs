@@ -40,7 +40,8 @@ pub fn run(
 ) -> Result<Report> {
     let name = create(&mut command, workload, servers)?;
     let report = Report::of(&command, workload);
-    let counts = count(&name, workload, servers);
+    let has_markers = workload.case.has_transactions() && contender != Contender::Classic;
+    let counts = if has_markers { count_committed(&name, servers) } else { count_offsets(&name, servers) };
     servers.delete_with_files(&name)?;
     let (report, counts) = (report?, counts?);
     let (stored, expected) = (counts.iter().sum::<i64>(), expected(contender, workload, &report));
@@ -69,11 +70,13 @@ fn expected(contender: Contender, workload: &Workload, report: &Report) -> i64 {
     }
 }
 
+/// Returns the records of each partition of a topic that has had no transaction.
+fn count_offsets(name: &str, servers: &Servers) -> Result<Vec<i64>> {
+    Ok(servers.log_end_offsets(name)?)
+}
+
 /// Returns the committed records of each partition. Transaction markers and aborted records also take offsets.
-fn count(name: &str, workload: &Workload, servers: &Servers) -> Result<Vec<i64>> {
-    if !workload.case.has_transactions() {
-        return Ok(servers.log_end_offsets(name)?);
-    }
+fn count_committed(name: &str, servers: &Servers) -> Result<Vec<i64>> {
     let words = COUNTER.command()?;
     let output = Command::new(&words[0])
         .args(&words[1..])

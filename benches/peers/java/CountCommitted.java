@@ -14,6 +14,7 @@ final class CountCommitted {
             "bootstrap.servers", arguments[0],
             "auto.offset.reset", "earliest",
             "isolation.level", "read_committed",
+            "max.poll.records", "100000",
             "receive.buffer.bytes", "-1");
         ByteArrayDeserializer bytes = new ByteArrayDeserializer();
         KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(properties, bytes, bytes);
