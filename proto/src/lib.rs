@@ -45,6 +45,9 @@ mod secrets;
 mod servers;
 #[doc(hidden)]
 pub mod share;
+#[cfg(feature = "state")]
+#[doc(hidden)]
+pub mod state;
 mod topic_partition;
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub mod zk;

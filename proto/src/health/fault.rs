@@ -59,11 +59,12 @@ impl Section {
                 Self::Member
             }
             FetchFailed | FetchStalled | BatchTooLarge => Self::Unfetched,
-            UnreadableBatch | RecordFailed | StreamStopped | ActorEnded => Self::Halted,
+            UnreadableBatch | RecordFailed | StreamStopped | ActorEnded | StateUnusable => Self::Halted,
             HandlerNotStarted => Self::Streams,
             HandlerStuck => Self::Stuck,
             FactoryStuck | FlushStuck | PartitionActorFailed | RecordRetried | DecoderWaiting
-            | Unacknowledged | OutputUnstored | OutputRejected | TotalRejected | NoProgress => Self::Retried,
+            | Unacknowledged | OutputUnstored | OutputRejected | TotalRejected | NoProgress
+            | StateRestoring | TimerFailed => Self::Retried,
             LetterUnstored | LetterRejected => Self::Letters,
             CommitFailed => Self::Commits,
             Listener => Self::Listener,

@@ -25,6 +25,10 @@ pub const ACTOR_ENDED: &str = "the actor that handles the records has ended, and
                                fault, so restart the process, or replace the actor with ConsumerHandle::replace_actor or \
                                replace_recipient";
 
+/// How the report on a partition begins that is stopped because of its durable state.
+#[doc(hidden)]
+pub const STATE_UNUSABLE: &str = "its state cannot be used";
+
 const ZK_SESSION: &str = "zk-session";
 const GROUP_SESSION: &str = "group-session";
 /// Followed by the topic of a subscription.
@@ -42,7 +46,7 @@ pub enum Health {
     /// Partitions are being reassigned. Those that stay are still delivered.
     Rebalancing,
     /// The member has not joined its group yet, or its session may have expired. Delivery stops when the lease ends.
-    /// The member of a table is also suspended until the table has loaded.
+    /// A member is also suspended until its table has loaded, and while it restores durable state.
     Suspended,
     /// The member has a permanent fault, or a transient one that has lasted too long.
     Failing {

@@ -5,7 +5,8 @@
 
 use super::fault::Section;
 use super::{
-    ACTOR_ENDED, Fault, FaultKind, GRACE, GROUP_SESSION, METADATA, SHARE_SESSION, ZK_SESSION, times,
+    ACTOR_ENDED, Fault, FaultKind, GRACE, GROUP_SESSION, METADATA, SHARE_SESSION, STATE_UNUSABLE, ZK_SESSION,
+    times,
 };
 use crate::TopicPartition;
 use crate::collections::SharedSort;
@@ -145,6 +146,9 @@ fn kind_of_halt(halt: &HaltedPartition) -> Option<FaultKind> {
         "unreadable" => Some(FaultKind::UnreadableBatch),
         // nothing else in a released snapshot tells this from a stop that a resume ends
         "failed" if halt.why.starts_with(ACTOR_ENDED) => Some(FaultKind::ActorEnded),
+        "failed" if halt.attempts == 0 && halt.why.starts_with(STATE_UNUSABLE) => {
+            Some(FaultKind::StateUnusable)
+        }
         "failed" if halt.attempts == 0 => Some(FaultKind::StreamStopped),
         "failed" => Some(FaultKind::RecordFailed),
         _ => None,

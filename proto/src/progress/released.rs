@@ -5,6 +5,7 @@ use std::mem::replace;
 use std::ops::Range;
 
 use super::RECORD_OVERHEAD;
+use super::seals::Seals;
 use super::staging::{Role, Staged};
 
 /// The capacity that an idle claim keeps, in records.
@@ -16,7 +17,7 @@ const STORED: u32 = 0;
 /// The released records of a claim, numbered in the order of their release, from the first that is not stored.
 ///
 /// Records that were released together form a *group*, and hold commits at the same position. A cut never divides a
-/// group, because no offset lies between its records.
+/// group, because no offset lies between its records. Each seal is a group of its own, even if it moves no position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Released {
     records: VecDeque<Entry>,
@@ -32,6 +33,7 @@ pub struct Released {
     taken: u64,
     untaken_bytes: usize,
     memory: usize,
+    pub(super) seals: Seals,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -164,7 +166,7 @@ impl Released {
         let mut previous_group = None;
         for (number, (entry, size)) in (self.taken..).zip(untaken) {
             let starts_group = previous_group != Some(entry.held_at);
-            if starts_group && bytes == 0 {
+            if bytes == 0 && (starts_group || self.seals.ends_before(number)) {
                 return Some(number);
             }
 
@@ -202,6 +204,7 @@ impl Released {
 
         self.taken = numbers.end;
         self.untaken_bytes -= bytes;
+        self.seals.taken(numbers.end);
 
         TakenRecords { numbers, bytes }
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use crate::kafka::metadata::TopicId;
 
 const PREFIX: &str = "troupe:";
+const SEAL_FIELD: &str = "state=";
 
 /// Distinguishes a topic from a recreated one of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +59,20 @@ impl Stamp {
         }
 
         Some(Self { partitions: partitions?, ..stamp })
+    }
+
+    /// The text of the stamp for a claim with durable state, whose commit includes the seal with this number. It ends with
+    /// `,state=<seal>`, unless the number is 0.
+    #[doc(hidden)]
+    pub fn with_seal(&self, seal: u64) -> String {
+        if seal == 0 { self.to_string() } else { format!("{self},{SEAL_FIELD}{seal}") }
+    }
+
+    /// The number of the seal in an offset's metadata, or 0.
+    #[doc(hidden)]
+    pub fn seal_in(text: &str) -> u64 {
+        let mut fields = text.strip_prefix(PREFIX).unwrap_or_default().split(',');
+        fields.find_map(|field| field.strip_prefix(SEAL_FIELD)?.parse().ok()).unwrap_or(0)
     }
 
     /// Whether the stamp was written in another cluster than that of `now`, and so proves nothing here.
