@@ -50,7 +50,8 @@
 //! | Consume with a closure, an actor or a stream | [Handlers](guide::handlers), [Actors](guide::actors) | [`Subscription`], [`decoder`], [`pull`] |
 //! | Retry, skip or dead-letter records | [Failures](guide::failures) | [`FailurePolicy`], [`HandlerError`] |
 //! | Write to a database | [Databases](guide::database) | [`StreamRuntime`], [`Gather`] |
-//! | Keep state per partition, and query it | [State](guide::state) | [`Subscription::handle_partitions`] |
+//! | Keep maps and timers that survive crashes | [Durable state](guide::durable_state) | The module `state` |
+//! | Keep state per partition in your own store, and query it | [State](guide::state) | [`Subscription::handle_partitions`] |
 //! | Produce records, also exactly once | [Producing](guide::producing), [Exactly once](guide::exactly_once) | [`producer`] |
 //! | Commit, seek, skip, pause or shut down | [Guarantees](guide::guarantees) | [`ConsumerHandle`], [`Offsets`], [`messages`] |
 //! | Read without a group, look up keys, or run a job | [Tables](guide::tables) | [`Table`], [`Job`] |
@@ -72,6 +73,7 @@
 //! | `protobuf` | Protobuf keys and values with a schema registry. The plain `Protobuf` decoder needs no feature. |
 //! | `json-schema` | An encoder of JSON that validates each value |
 //! | `share` | Share groups: `troupe.coordination=share` |
+//! | `state` | The module `state`: maps and timers that survive crashes |
 //! | `tls` (default) | TLS for brokers |
 //! | `tls-pem` | The part of `tls` that reads PEM files with unencrypted keys, which builds faster |
 //! | `tls-ring` | TLS by ring, for processors that the default provider does not support |
@@ -82,7 +84,7 @@
 //! | `opentelemetry` | [Traces](guide::tracing) that continue through records, with OpenTelemetry |
 //! | `web` | The module `web`: health, metrics, status and a dashboard for an actix-web app |
 //! | `axum` | The module `web` for an axum app, without actix-web |
-//! | `cli` | The program `troupe`; in the library only `avro`, `protobuf` and `share` |
+//! | `cli` | The program `troupe`; in the library only `avro`, `protobuf`, `share` and `state` |
 //! | `testkit` | The module `testkit`: in-memory servers and a simulation of faults, for your application's tests |
 //!
 //! # Design and stability
@@ -114,6 +116,8 @@ pub mod producer;
 pub mod pull;
 #[cfg(feature = "registry")]
 pub mod schema_registry;
+#[cfg(feature = "state")]
+pub mod state;
 pub mod status;
 #[cfg(feature = "testkit")]
 pub mod testkit;

@@ -11,7 +11,7 @@ const ORDER: &str = "
     clients::routes clients::tls clients::http clients::sasl clients::broker_connection clients::brokers clients::zookeeper
     clients::schema_registry
     services::topic_metadata services::writer services::dead_letters services::rebalance_listener services::admin
-    services::schema_registry services::avro services::protobuf services::json_schema
+    services::state services::schema_registry services::avro services::protobuf services::json_schema
     actors::zk_session actors::group_session actors::offset_committer actors::broker_fetcher actors::fetcher_manager
     actors::stream_queue actors::coordinator actors::share
     system::stream_runtime system::threads system::subscription system::group_view system::consumer_system system::table system::producer
@@ -107,6 +107,7 @@ fn no_driver_has_a_type_parameter() {
     let drivers = [
         ("stream_queue/delivery/sequential", "struct Driver {"),
         ("stream_queue/delivery/sequential", "struct PartitionDriver {"),
+        ("stream_queue/delivery/sequential", "struct StateDriver {"),
         ("stream_queue/delivery/concurrent", "struct ConcurrentDriver {"),
         ("stream_queue/delivery/gathering", "struct GatheringDriver {"),
         ("share/stream", "struct Driver {"),

@@ -60,6 +60,8 @@ pub mod schema_registry {
 pub use data::record::{batch as record_batch, decoder};
 #[cfg(feature = "avro")]
 pub use services::avro;
+#[cfg(feature = "state")]
+pub use services::state;
 pub use services::{admin, rebalance_listener};
 pub use system::{consumer_system, subscription};
 

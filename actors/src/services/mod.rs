@@ -1,5 +1,5 @@
-//! Services for the actors and the tools: metadata, producing, dead letters, listener calls, administration and
-//! schemas.
+//! Services for the actors and the tools: metadata, producing, dead letters, listener calls, administration,
+//! durable state and schemas.
 
 pub mod admin;
 #[cfg(feature = "avro")]
@@ -12,5 +12,7 @@ pub(crate) mod protobuf;
 pub mod rebalance_listener;
 #[cfg(feature = "registry")]
 pub(crate) mod schema_registry;
+#[cfg(feature = "state")]
+pub mod state;
 pub mod topic_metadata;
 pub(crate) mod writer;

@@ -48,6 +48,8 @@ pub(super) struct ReadyStart {
     position: Position,
     /// Where the position comes from, with the stamp and the leader epoch that the claim takes over.
     decided: start::Start,
+    /// The seal of durable state in the stored offset's stamp, or 0.
+    seal: u64,
     /// The topic incarnation against which the position was validated.
     incarnation: Option<Incarnation>,
 }
@@ -163,7 +165,8 @@ impl Core {
             decided.stamp.partitions = decided.stamp.partitions.min(partition.partition);
         }
 
-        ReadyStart { position: found.position(&decided), start, decided, incarnation }
+        let seal = Stamp::seal_in(&found.evidence.in_kafka.metadata);
+        ReadyStart { position: found.position(&decided), start, decided, seal, incarnation }
     }
 
     /// Whether this start has not been cancelled.
@@ -235,6 +238,9 @@ impl Core {
         };
         let claim = OwnedPartition::new(terms, Arc::clone(&stream.credit), Arc::clone(&self.parts.lease));
         let mut claim = claim.starting_as(&decided);
+        if claim.has_state() {
+            claim.positions.progress(|progress| progress.continue_seals(ready.seal));
+        }
         // If the position is of a later topic than the last group read has found, the next read supplies the id.
         if decided.stamp.topic == topic_identity
             && let Some(TopicIdentity::Id(id)) = topic_identity

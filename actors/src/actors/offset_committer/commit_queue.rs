@@ -291,6 +291,13 @@ fn validate_explicit(
         return Err(CommitError::Store { partition, why });
     }
 
+    if claim.has_state() {
+        let why = "not committed, the offset of a partition with durable state commits only with that state; call commit \
+                   without an offset"
+            .to_owned();
+        return Err(CommitError::Store { partition, why });
+    }
+
     // If the output of record 5 is not stored, a commit of 8 and then a crash would lose that output.
     if let Some(input) = claim.positions.progress(|progress| progress.released().unstored_before(offset)) {
         let cause = match claim.positions.with(|outbox| outbox.report()) {

@@ -369,7 +369,7 @@ fn release_output_before(
     offset: i64,
 ) -> Option<Arc<OwnedPartition>> {
     let claim = registry.committable_one(partition)?;
-    if offset > claim.positions.delivered() {
+    if offset > claim.positions.delivered() || claim.has_state() {
         return None;
     }
 

@@ -92,4 +92,16 @@ pub enum SeekError {
         /// The first offset that is redelivered.
         offset: i64,
     },
+    /// The partition's durable state already has the writes of the records that the seek would deliver again.
+    #[error(
+        "seek {partition}: its durable state has the records before offset {position}, and would count them twice; to rebuild \
+         the state, stop the group, reset its offsets, and name a new changelog"
+    )]
+    #[non_exhaustive]
+    BehindState {
+        /// The partition to move.
+        partition: TopicPartition,
+        /// The lowest offset to which the partition may move.
+        position: i64,
+    },
 }

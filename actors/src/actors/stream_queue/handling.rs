@@ -30,6 +30,8 @@ pub(crate) struct Handling {
     /// Dropping a call's future would not end the call, so `timeout` cannot apply.
     pub(crate) uncancellable: bool,
     pub(crate) mode: Mode,
+    /// Set if the partitions have durable state: the topic that stores it.
+    pub(crate) changelog: Option<Arc<str>>,
     /// Set if the handler is an actor that the application has started.
     pub(crate) target: Option<Arc<dyn AnyTarget>>,
     /// Why the start must refuse the mode.

@@ -51,6 +51,8 @@ pub struct Credit {
     pub(crate) has_handler: bool,
     /// Each of the stream's partitions has its own actor.
     pub(crate) has_partition_actors: bool,
+    /// The changelog of those actors, if they have durable state.
+    pub(crate) changelog: Option<Arc<str>>,
     /// The policy of the stream's handler, which the writer applies to totals.
     pub(crate) failure_policy: FailurePolicy,
     /// The stream's handler is an actor of the application, which has ended.
@@ -89,6 +91,7 @@ impl Credit {
             group: None,
             has_handler: false,
             has_partition_actors: false,
+            changelog: None,
             failure_policy: FailurePolicy::default(),
             has_lost_actor: AtomicBool::new(false),
             unit_limit: UnitLimit::default(),

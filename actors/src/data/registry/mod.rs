@@ -36,6 +36,8 @@ use credit::Usage;
 pub use credit::{Credit, CreditGranted};
 use history::History;
 pub(crate) use history::{Recalled, Resume};
+#[cfg(feature = "state")]
+pub(crate) use partition::state::FailingTimer;
 pub(crate) use partition::{
     ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, GiveUpCounts, GiveUpLimit,
     KnownEnd, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch, Rejection, Retried,

@@ -41,7 +41,7 @@ impl UnitLimit {
 
     /// The staged output at which a partition's actor must flush.
     #[inline]
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
 

@@ -20,6 +20,7 @@ mod kafka_offsets;
 mod kafka_share;
 mod kafka_topics;
 mod partition_reader;
+pub(crate) mod tombstones;
 mod zookeeper;
 
 pub use error::AdminError;

@@ -237,6 +237,15 @@ impl Source for Collector {
                 outbox.locate_spans(&numbers, partition.partition, first_offset);
                 outbox.stored(numbers.into_iter())
             });
+
+            // A restore after an abort begins behind these records.
+            if claim.credit.changelog.as_ref() == Some(&partition.topic)
+                && let Some(base) = base_offset
+            {
+                let end = base.saturating_add(batch.tickets().len() as i64);
+                claim.positions.progress(|progress| progress.changelog_stored(end));
+            }
+
             for letter in letters {
                 writer.letter_stored(letter.is_retry());
                 letter.count(&claim);

@@ -81,7 +81,7 @@ pub use start::builder::{Builder, StartError};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use status::Status as StatusDetails;
 pub use status::sessions::GroupMembership;
-pub use status::{Status, TableStatus};
+pub use status::{StateStatus, Status, TableStatus};
 
 use crate::actors::coordinator::{RebalanceCoordinator, Requirements, Selection};
 use crate::actors::fetcher_manager::FetcherManager;

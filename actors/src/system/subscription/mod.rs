@@ -32,6 +32,8 @@
 //! }
 //! ```
 
+#[cfg(feature = "state")]
+mod durable_state;
 mod forward;
 mod mailing;
 mod per_partition;

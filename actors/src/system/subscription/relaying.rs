@@ -124,7 +124,9 @@ impl<U: Unsent> Queue<U> {
                 && let Some(first) = messages.next()
             {
                 let generation = first.generation();
-                first.send(&|caller| Arc::new(Probe { caller, generation, replier: Arc::clone(replier) }).into());
+                first.send(&|caller| {
+                    Arc::new(Probe { caller, generation, replier: Arc::clone(replier) }).into()
+                });
             }
             for message in messages {
                 message.send(&|caller| caller);
@@ -237,7 +239,12 @@ mod tests {
     /// A runtime cannot be dropped within another.
     fn with_caller(test: impl AsyncFnOnce(&Caller)) {
         let caller = Caller::new();
-        Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(test(&caller));
+        Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap()
+            .block_on(test(&caller));
     }
 
     #[test]

@@ -13,6 +13,8 @@ use kafka_troupe_proto::{LetterFormat, Then};
 #[cfg(feature = "share")]
 use crate::actors::share::Launch;
 use crate::actors::stream_queue::{ExistingActor, HandlerFactory, Handling, Mode, RecordHost};
+#[cfg(feature = "state")]
+use crate::services::state::StateSetup;
 
 /// A complete [`Subscription`](crate::Subscription), which has a handler or is pulled.
 #[derive(Debug)]
@@ -30,6 +32,9 @@ pub struct Subscribed {
     /// Set if the handler can serve a share group.
     #[cfg(feature = "share")]
     pub(crate) share: Option<Launch>,
+    /// Set if the partitions have durable state.
+    #[cfg(feature = "state")]
+    pub(crate) state: Option<Arc<StateSetup>>,
 }
 
 impl Subscribed {
@@ -42,6 +47,8 @@ impl Subscribed {
             needs_acks: false,
             #[cfg(feature = "share")]
             share: None,
+            #[cfg(feature = "state")]
+            state: None,
         }
     }
 

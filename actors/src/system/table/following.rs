@@ -16,13 +16,14 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::loading::{Change, Loader};
-use super::retention::{Retention, TRUSTED_LAG};
+use super::retention::Retention;
 use super::served::{Served, Settings};
 use super::{TableError, TableProblem};
 use crate::base::sync::lock;
 use crate::data::lease::BootInstant;
 use crate::data::record::HandlerResult;
 use crate::data::record::batch::RecordBatch;
+use crate::services::admin::tombstones::TRUSTED_LAG;
 use crate::system::consumer_system::catching_up::{Goal, POLL_INTERVAL, Reminder, Scope, Wait};
 use crate::system::consumer_system::{CatchUpError, ConsumerHandle};
 

@@ -4,16 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::served::Settings;
+use crate::services::admin::tombstones::{DEFAULT_RETENTION, TRUSTED_LOAD_TIME, longest_lag};
 use crate::system::consumer_system::ConsumerHandle;
 use crate::system::consumer_system::catching_up::ReadTopicSetting;
-
-/// Kafka's default of `delete.retention.ms`.
-const DEFAULT_RETENTION: Duration = Duration::from_secs(86_400);
-/// A served map that is behind for less than this is trusted under any retention. Otherwise a very short retention would
-/// replace it at each check.
-pub(super) const TRUSTED_LAG: Duration = Duration::from_secs(3);
-/// A load that takes less than this is trusted under any retention. Otherwise a very short retention would let none succeed.
-const TRUSTED_LOAD_TIME: Duration = Duration::from_secs(60);
 
 /// The topic's `delete.retention.ms`, once it has been asked for.
 #[derive(Default)]
@@ -27,9 +20,7 @@ impl Retention {
     /// How long a map may be behind before it could miss a tombstone. A map `is_served` once lookups use it, and is
     /// loading until then.
     pub(super) fn limit(&self, is_served: bool) -> Duration {
-        let retention = self.0.unwrap_or(DEFAULT_RETENTION);
-        let least = if is_served { TRUSTED_LAG } else { TRUSTED_LOAD_TIME };
-        retention.max(least)
+        longest_lag(self.0.unwrap_or(DEFAULT_RETENTION), is_served)
     }
 
     /// Reads the topic's settings. The first read warns of those under which a table can differ from its topic.

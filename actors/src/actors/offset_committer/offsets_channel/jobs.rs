@@ -57,6 +57,8 @@ pub(in crate::actors::offset_committer) struct Commit {
     pub(super) unchanged: Option<InKafka>,
     /// Identifies the topic in the metadata of the commit. Set before each attempt.
     pub(super) stamp: Option<Stamp>,
+    /// With durable state, the last seal that the commit includes. Set before each attempt.
+    pub(super) seal: u64,
 }
 
 impl Commit {
@@ -74,6 +76,7 @@ impl Commit {
             incarnation,
             unchanged: None,
             stamp: None,
+            seal: 0,
         }
     }
 
@@ -130,6 +133,7 @@ impl Commit {
         // The stamp is read before the checks. In the other order, the topic could be recreated in between, and an
         // offset of the deleted topic would get the stamp of its successor.
         self.stamp = claim.evidence.stamp();
+        self.seal = claim.seal_to_commit();
 
         let offset = match self.purpose {
             Purpose::Commit | Purpose::Refresh => claim.commits.may_commit().then_some(self.offset),

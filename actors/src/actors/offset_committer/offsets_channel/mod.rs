@@ -165,7 +165,10 @@ impl OffsetsChannel {
 
     /// Queues the commit of an offset at once. The write counts as skipped if the group refuses a bridge's commit for which
     /// ZooKeeper suffices.
-    pub(super) fn commit(&self, commit: Commit) -> impl Future<Output = Result<WriteOutcome, CommitError>> + use<> {
+    pub(super) fn commit(
+        &self,
+        commit: Commit,
+    ) -> impl Future<Output = Result<WriteOutcome, CommitError>> + use<> {
         let partition = commit.claim.topic_partition.clone();
         let (reply, replied) = oneshot::channel();
         self.send(Command::Commit(Job::new(partition, commit, reply)));

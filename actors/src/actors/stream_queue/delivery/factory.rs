@@ -17,12 +17,14 @@ use super::concurrent::ConcurrentDriver;
 use super::gathering::{Gathering, GatheringDriver};
 use super::handler::{Host, RecordHost, is_cancellable};
 use super::mode::Mode;
-use super::partition_actors::{Load, load_and_run};
+use super::partition_actors::{SharedLoad, load_and_run};
 use super::sequential::Driver;
 use super::sequential::attach::{ExistingActor, attach};
 use super::sequential::by_partition::ByPartitionDriver;
 use super::sequential::callee::{BatchDecoder, InBatches, Unit};
 use super::sequential::hosted::{SharedDecompressor, starter};
+#[cfg(feature = "state")]
+use super::sequential::stateful;
 use crate::actors::stream_queue::failure::policy::Executor;
 use crate::actors::stream_queue::telemetry::meter::Meter;
 use crate::actors::stream_queue::{
@@ -36,6 +38,8 @@ use crate::data::record::{Gathered, HandlerError, HandlerResult, ReadOptions, Re
 use crate::data::registry::{Credit, OwnedPartition, TopicRegistry};
 use crate::data::traces::Conventions;
 use crate::services::dead_letters::DeadLetters;
+#[cfg(feature = "state")]
+use crate::services::state::{State, StateSetup, Timer};
 
 /// Starts instances of a subscription's handler, each with its driver. Hides the types of the handler and its decoder.
 #[derive(Clone)]
@@ -192,10 +196,31 @@ impl HandlerFactory {
     }
 
     /// The part of [`per_partition`](Self::per_partition) that is not generic. Each instance loads in its own task.
-    fn with_loader(load: Arc<Load>, handling: Handling, is_cancellable: bool) -> Self {
+    fn with_loader(load: Arc<SharedLoad>, handling: Handling, is_cancellable: bool) -> Self {
         let launch = move |parts| {
-            tasks::spawn_local(load_and_run(parts, Arc::clone(&load)));
+            let load = Arc::clone(&load);
+            tasks::spawn_local(async move { load_and_run(parts, &*load).await });
         };
+
+        Self::new(Arc::new(launch), handling, is_cancellable)
+    }
+
+    /// For one actor per partition, which the application's `load` creates from the partition's durable state.
+    #[cfg(feature = "state")]
+    pub(crate) fn with_state<D: Decoder, H, E: Into<HandlerError>>(
+        decoder: D,
+        handling: Handling,
+        setup: Arc<StateSetup>,
+        load: impl AsyncFn(State) -> Result<H, E> + Send + Sync + 'static,
+    ) -> Self
+    where
+        H: Actor<Context = Context<H>>
+            + Handler<Record<D::Output>, Result: 'static>
+            + Handler<Timer, Result: 'static>,
+    {
+        let is_cancellable = stateful::is_cancellable::<H, Record<D::Output>>();
+        let load = stateful::loader(decoder, load);
+        let launch = move |parts| stateful::launch(parts, &setup, &load);
 
         Self::new(Arc::new(launch), handling, is_cancellable)
     }

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | `sequential` | Single records, batches of one partition, and the actors of `partition_actors` | `reader`, in place |
 //! | `sequential::by_partition` | One record in flight in each of several partitions | `reader`, in place |
+//! | `sequential::stateful` | Actors with durable state, and their timers | `reader`, in place |
 //! | `pull` | A pulled stream | `reader`, in place |
 //! | `concurrent` | Several records in flight | `in_flight`, as copies |
 //! | `gathering` | Gathered batches | `in_flight`, as copies |

@@ -2,12 +2,13 @@
 
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::*};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use kafka_troupe_proto::progress::Caller;
 use tokio::sync::Notify;
 
 use super::Retried;
+use super::state::StateReport;
 use crate::base::sync::lock;
 
 /// The `Addr` of an actor whose type only the application knows.
@@ -32,6 +33,8 @@ pub(crate) struct PartitionActor {
     must_finish: AtomicBool,
     /// The thread that is running a call of the actor, or [`NO_THREAD`].
     calling_thread: AtomicUsize,
+    /// Empty unless the actor has durable state.
+    pub(super) state: OnceLock<Box<Mutex<StateReport>>>,
     /// Notified when the actor has started, handled records or ended.
     pub(crate) changed: Notify,
 }
@@ -76,7 +79,12 @@ impl PartitionActor {
     pub(super) fn renewed(&self) -> Self {
         let start = StartFacts { has_loaded: false, ..*lock(&self.start) };
         let failure = lock(&self.failure).clone();
-        Self { failure: Mutex::new(failure), start: Mutex::new(start), ..Self::default() }
+        let state = match self.state.get() {
+            Some(report) => OnceLock::from(Box::new(Mutex::new(lock(report).renewed()))),
+            None => OnceLock::new(),
+        };
+
+        Self { failure: Mutex::new(failure), start: Mutex::new(start), state, ..Self::default() }
     }
 
     pub(super) fn has_loaded(&self) -> bool {

@@ -336,4 +336,9 @@ impl Commits {
     pub(crate) async fn lock_reset(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.resetting.lock().await
     }
+
+    /// Whether an offset reset is being stored or applied.
+    pub(super) fn is_resetting(&self) -> bool {
+        self.resetting.try_lock().is_err()
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use kafka_troupe_proto::health::STATE_UNUSABLE;
+
 use crate::base::clock;
 
 /// Why an owned partition is not delivered.
@@ -53,5 +55,10 @@ impl Halt {
     /// A halt that begins now and names no record.
     pub(crate) fn now(why: &str) -> Self {
         Self { offset: None, since: clock::now(), why: why.to_owned(), attempts: 0, awaits_actor: false }
+    }
+
+    /// Whether the partition is stopped because of its durable state.
+    pub(crate) fn is_of_state(&self) -> bool {
+        self.attempts == 0 && self.why.starts_with(STATE_UNUSABLE)
     }
 }

@@ -12,7 +12,7 @@
 //! | [`PartitionActor`] | the address and the failures of the application's actor | stream |
 //! | [`ListenerStart`] | whether the rebalance listener has chosen the start, or may still do so | rebalance listener |
 //!
-//! No part refers to another. The methods in this file, `blocking_inputs.rs` and `transacting.rs` span several parts.
+//! No part refers to another. The methods in this file, `blocking_inputs.rs`, `state.rs` and `transacting.rs` span several parts.
 
 mod actor;
 mod blocking_inputs;
@@ -30,6 +30,7 @@ mod outbox;
 mod positions;
 mod problems;
 mod send_spans;
+pub(super) mod state;
 mod transacting;
 
 /// The primitives of the gate and the positions, which `loom_tests` replaces.

@@ -153,6 +153,18 @@ impl Output {
         staged.map_err(error)
     }
 
+    /// Binds a claim with durable state to this writer, its member's own, and lets `seal` release its work.
+    #[cfg(feature = "state")]
+    pub(crate) fn seal(&self, claim: &Arc<OwnedPartition>, seal: impl FnOnce(&mut Progress)) {
+        let collector = &self.0.collector;
+
+        claim.positions.with(|outbox| {
+            // A claim with transactions accepts no other writer.
+            outbox.bind(collector.id(), || collector.bind(claim));
+            seal(&mut outbox.progress);
+        });
+    }
+
     /// Binds a claim to this writer, and lets `stage` add the record of `span` to its output.
     #[inline]
     fn stage(

@@ -33,6 +33,8 @@ pub enum Action {
     Resume,
     /// Gives up the rejected total that holds up the partition at this offset.
     DiscardOutput(i64),
+    /// Gives up the failing timer with this number.
+    SkipTimer(u32),
 }
 
 impl Action {
@@ -43,6 +45,7 @@ impl Action {
             Self::Skip(..) => "skip",
             Self::DeadLetter(_) => "dead-letter",
             Self::DiscardOutput(_) => "discard-output",
+            Self::SkipTimer(_) => "skip-timer",
             Self::Pause => "pause",
             Self::Resume => "resume",
         }
@@ -55,7 +58,7 @@ impl Action {
             | Self::Skip(offset, _)
             | Self::DeadLetter(offset)
             | Self::DiscardOutput(offset) => Some(offset),
-            Self::Pause | Self::Resume => None,
+            Self::SkipTimer(_) | Self::Pause | Self::Resume => None,
         }
     }
 }
@@ -89,6 +92,8 @@ pub struct BlockingRecord {
     pub is_stopped: bool,
     /// A rejected total holds up the partition instead of a record, so only [`Action::DiscardOutput`] applies.
     pub is_total: bool,
+    /// A timer with this number fails instead of a record, so only [`Action::SkipTimer`] applies.
+    pub timer: Option<u32>,
     /// The topic of [`Action::DeadLetter`].
     pub dead_letter_topic: Option<Arc<str>>,
     /// The record, or why it cannot be read.
@@ -163,7 +168,10 @@ impl Handler<Inspect> for ConsumerSystem {
                 return Ok(total);
             }
 
-            let BlockingInput { offsets, why, attempts, .. } = blocking_input_at(&claim, offset)?;
+            let BlockingInput { offsets, why, attempts, .. } = match blocking_input_at(&claim, offset) {
+                Ok(input) => input,
+                Err(error) => return failing_timer_at(&claim, offset).ok_or(error),
+            };
             let record = if offsets.end == offset + 1 {
                 parts.read_again(&claim, offset).await
             } else {
@@ -176,6 +184,7 @@ impl Handler<Inspect> for ConsumerSystem {
                 next: offsets.end,
                 is_stopped: is_stopped_at(&claim, offset),
                 is_total: false,
+                timer: None,
                 dead_letter_topic: parts.operator_letter_topic(&claim),
                 record,
             })
@@ -256,6 +265,7 @@ impl ConsumerSystem {
             action.offset().is_some()
                 && Arc::ptr_eq(&other.credit, &claim.credit)
                 && other.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.offset.is_none())
+                && !other.is_stopped_for_state()
         };
         let mut changed = self.parts.registry.matching(is_stopped_with_stream);
         for other in &changed {
@@ -319,6 +329,10 @@ async fn perform(parts: Arc<Parts>, claim: Arc<OwnedPartition>, action: Action) 
         Action::DiscardOutput(offset) => {
             let is_discarded = claim.positions.with(|outbox| outbox.discard_totals(offset));
             if is_discarded { Ok(()) } else { Err(no_total(offset)) }
+        }
+        Action::SkipTimer(number) => {
+            let is_skipped = claim.skip_timer(number);
+            if is_skipped { Ok(()) } else { Err(no_timer(number)) }
         }
         Action::Pause if is_paused => refuse(format!("{partition} is already paused")),
         Action::Pause => {
@@ -431,9 +445,31 @@ fn rejected_total_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingReco
         next: offset + 1,
         is_stopped: false,
         is_total: true,
+        timer: None,
         dead_letter_topic: None,
         record: Err("the output is the total of several records, none of which is at fault".to_owned()),
     })
+}
+
+/// The timer that has failed while the partition was at `offset`.
+fn failing_timer_at(claim: &OwnedPartition, offset: i64) -> Option<BlockingRecord> {
+    let timer = claim.failing_timer().filter(|timer| timer.report.offset == offset)?;
+
+    Some(BlockingRecord {
+        why: timer.report.why,
+        attempts: timer.report.attempts,
+        next: offset + 1,
+        is_stopped: false,
+        is_total: false,
+        timer: Some(timer.number),
+        dead_letter_topic: None,
+        record: Err("a timer fails, and no record is at fault".to_owned()),
+    })
+}
+
+/// The error for an [`Action::SkipTimer`] that names no failing timer.
+pub(crate) fn no_timer(number: u32) -> ActionError {
+    ActionError::Refused(format!("timer {number} is not failing; pass the number that health names now"))
 }
 
 /// The input at `offset`, if the status reports it as holding up the partition, or if it is the first record that a handler

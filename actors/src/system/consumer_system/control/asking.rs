@@ -10,7 +10,7 @@ use actix::prelude::*;
 use kafka_troupe_proto::kafka::list_offsets::LATEST;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::{Partitioner, TopicPartition};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::added::ListAdded;
 use super::key_sampling::KeyMapped;
@@ -41,6 +41,7 @@ pub struct Ask<A> {
     caught_up: bool,
     /// Whether the end of the log is requested from the leader, instead of taken from the known high watermark.
     asks_leader: bool,
+    awaits_commit: bool,
     within: Duration,
     actor: PhantomData<fn() -> A>,
 }
@@ -114,8 +115,8 @@ fn owner_text(owner: &Option<String>, client_id: &Option<String>) -> String {
 }
 
 impl ConsumerHandle {
-    /// Prepares a question to the actor that [`handle_partitions`](crate::Subscription::handle_partitions) has created
-    /// for a partition, on this member or on one that was [added](Self::subscribe) to it.
+    /// Prepares a question to the actor that [`handle_partitions`](crate::Subscription::handle_partitions) or `handle_state`
+    /// has created for a partition, on this member or on one that was [added](Self::subscribe) to it.
     pub fn ask_partition<A>(&self, topic: &str, partition: i32) -> Ask<A> {
         self.ask(topic, Target::Partition(partition))
     }
@@ -139,6 +140,7 @@ impl ConsumerHandle {
             after: None,
             caught_up: false,
             asks_leader: false,
+            awaits_commit: false,
             within: DEFAULT_LIMIT,
             actor: PhantomData,
         }
@@ -186,6 +188,15 @@ impl<A> Ask<A> {
         self
     }
 
+    /// Withholds the answer until all that the actor had done before it is committed. Without this, an answer can show work
+    /// that an aborted transaction or a crash then undoes.
+    ///
+    /// If that work is undone, or the partition moves first, the question fails with [`AskError::ActorEnded`].
+    pub fn committed(mut self) -> Self {
+        self.awaits_commit = true;
+        self
+    }
+
     /// Sets the time limit for the wait and the answer together (default 10 s).
     pub fn within(mut self, limit: Duration) -> Self {
         self.within = limit;
@@ -226,6 +237,9 @@ impl<A> Ask<A> {
             // if the claim is fenced, another member may have owned the partition when the actor answered
             if !claim.gate.is_fenced() {
                 return match answer {
+                    Ok(Ok(answer)) if self.awaits_commit => {
+                        until_committed(&claim, deadline).await.map(|()| answer)
+                    }
                     Ok(Ok(answer)) => Ok(answer),
                     Ok(Err(_)) => Err(AskError::ActorEnded(partition)),
                     Err(_) => {
@@ -355,6 +369,25 @@ impl<A> Ask<A> {
     }
 }
 
+/// Waits until the work that the claim's actor has done so far is committed.
+async fn until_committed(claim: &OwnedPartition, deadline: Instant) -> Result<(), AskError> {
+    let partition = claim.topic_partition.clone();
+    let work = claim.work_done();
+
+    while !claim.has_committed(work) {
+        if claim.gate.is_closed() {
+            return Err(AskError::ActorEnded(partition));
+        }
+        if Instant::now() >= deadline {
+            let why = "the work that the answer shows is not committed".to_owned();
+            return Err(AskError::TimedOut { partition, why });
+        }
+
+        sleep_until(deadline.min(Instant::now() + RECHECK_INTERVAL)).await;
+    }
+    Ok(())
+}
+
 /// The error for a partition that this member may not answer for. It names the owner if `view` shows another member as that.
 fn not_owner(partition: TopicPartition, view: &GroupView) -> AskError {
     let shown = view
@@ -375,6 +408,7 @@ fn not_owner(partition: TopicPartition, view: &GroupView) -> AskError {
 fn why_without_actor(claim: &OwnedPartition) -> String {
     match claim.actor_failure() {
         Some(failure) => failure.why,
+        None if claim.is_restoring() => "the partition has not restored its state yet".to_owned(),
         None => {
             "the partition has no actor: it is loading, or the subscription does not use handle_partitions"
                 .to_owned()

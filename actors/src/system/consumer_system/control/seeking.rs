@@ -13,7 +13,7 @@ use crate::actors::stream_queue::{SeekTarget, StreamSeek, TakenBack};
 use crate::base::clock;
 use crate::services::admin::KafkaAdmin;
 use crate::services::rebalance_listener::BeforeStartingPartitions;
-use crate::system::consumer_system::recovery::{Outcome, Reason, Recovery};
+use crate::system::consumer_system::recovery::{Outcome, Reason, Recovery, refuse_seek_behind_state};
 use crate::system::consumer_system::{ConsumerHandle, ConsumerSystem, Parts};
 
 /// Moves a partition to another offset; see [`ConsumerHandle::seek`].
@@ -294,6 +294,8 @@ async fn seek_own(
     }
 
     let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
+
+    refuse_seek_behind_state(&claim, offset)?;
 
     let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
     match Recovery::new(parts, Arc::clone(&claim), reason).with_taken_back(taken_back).run().await {

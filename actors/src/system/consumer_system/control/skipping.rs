@@ -59,6 +59,15 @@ pub enum SkipError {
     /// The system has shut down.
     #[error("skip {0}: the consumer system has shut down")]
     NotRunning(TopicPartition),
+    /// No durable timer with this number is failing.
+    #[error("skip {partition}: timer {timer} is not failing; pass the number that health names now")]
+    #[non_exhaustive]
+    TimerNotFailing {
+        /// The timer's partition.
+        partition: TopicPartition,
+        /// The requested number.
+        timer: u32,
+    },
 }
 
 #[derive(Message)]
@@ -88,6 +97,23 @@ impl ConsumerHandle {
         let skip = Skip { partition: partition.clone(), offset };
 
         self.system.send(skip).await.unwrap_or(Err(SkipError::NotRunning(partition)))
+    }
+
+    /// Gives up the durable timer that keeps failing, by the number that health names. The timer is deleted without a further
+    /// call, and the partition's later timers fire.
+    ///
+    /// Only this member knows of the decision. If the partition moves before the commit, the timer fails on its next owner.
+    ///
+    /// # Errors
+    /// [`SkipError::NotOwned`], and [`SkipError::TimerNotFailing`]. A repeated call therefore changes nothing.
+    pub async fn skip_timer(&self, topic: &str, partition: i32, timer: u32) -> Result<(), SkipError> {
+        let partition = TopicPartition::new(topic, partition);
+        let Some(claim) = self.find(|member| member.registry.get(&partition)).await else {
+            return Err(SkipError::NotOwned(partition));
+        };
+
+        let is_skipped = claim.skip_timer(timer);
+        if is_skipped { Ok(()) } else { Err(SkipError::TimerNotFailing { partition, timer }) }
     }
 }
 

@@ -69,7 +69,7 @@ fn stall_limit(parts: &Parts) -> Duration {
 /// The position of a partition that has records to fetch and nothing left to handle.
 fn waits_at(claim: &OwnedPartition) -> Option<i64> {
     let position = claim.positions.fetched();
-    if !(0..claim.log.high_watermark()).contains(&position) {
+    if !(0..claim.log.high_watermark()).contains(&position) || claim.is_restoring() {
         return None;
     }
 

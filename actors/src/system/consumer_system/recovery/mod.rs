@@ -247,6 +247,8 @@ impl<'a> Recovery<'a> {
         let partition = self.partition().clone();
         let positions = &self.claim.positions;
 
+        refuse_seek_behind_state(&self.claim, offset)?;
+
         // in this order, because a late handler may still advance both
         let handled = positions.handled();
         let first_deferred = positions.finished();
@@ -348,4 +350,14 @@ impl<'a> Recovery<'a> {
         self.parts.notify_halts(vec![Arc::clone(&copy)]);
         self.parts.fetch_again(vec![copy]);
     }
+}
+
+/// Fails if a seek to `offset` would deliver records whose writes the claim's durable state already has.
+pub(super) fn refuse_seek_behind_state(claim: &OwnedPartition, offset: i64) -> Result<(), SeekError> {
+    let position = claim.positions.acked();
+
+    if claim.has_state() && offset < position {
+        return Err(SeekError::BehindState { partition: claim.topic_partition.clone(), position });
+    }
+    Ok(())
 }

@@ -14,7 +14,7 @@ use crate::base::clock;
 use crate::data::record::Record;
 use crate::system::consumer_system::SkipError;
 use crate::system::consumer_system::actions::{
-    Action, ActionError, BlockingRecord, no_letter_topic, no_total, not_blocking, wrong_next,
+    Action, ActionError, BlockingRecord, no_letter_topic, no_timer, no_total, not_blocking, wrong_next,
 };
 
 impl Sharing {
@@ -145,6 +145,7 @@ impl Share {
             attempts: stalled.attempts,
             why: stalled.why,
             is_total: false,
+            timer: None,
             dead_letter_topic: self.letter_topic(),
         })
     }
@@ -178,6 +179,7 @@ impl Share {
                 written.map_err(|error| ActionError::Failed(error.to_string()))?;
                 backlog.give_up(&stalled, Ack::Accept);
             }
+            Action::SkipTimer(number) => return Err(no_timer(number)),
             Action::DiscardOutput(offset) => return Err(no_total(offset)),
             Action::Pause => {
                 let was_paused = backlog.set_pause(key, Some("paused by an operator"));

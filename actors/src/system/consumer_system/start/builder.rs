@@ -13,6 +13,8 @@ use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
 use super::application::Application;
 use super::co_partitioned::CoPartitioned;
+#[cfg(feature = "state")]
+use super::durable_state;
 use super::first_join::{self, StartGuard};
 use super::ports::{Arbiters, Ports};
 use super::selecting;
@@ -376,6 +378,9 @@ impl Builder {
         connect.prepare().await.map_err(StartError::Security)?;
 
         let client = ClusterClient::new(&brokers, connect.clone());
+        #[cfg(feature = "state")]
+        durable_state::connect(&self, &self.subscribed, &self.config, &client);
+
         let writing = Writing::new(&self.config, self.output.get(), &self.subscribed, client)
             .map_err(StartError::Output)?;
 
@@ -497,6 +502,12 @@ impl Builder {
         let uses_zookeeper = self.config.zookeeper().is_some();
 
         subscribed::check(&self.subscribed, uses_zookeeper)?;
+        #[cfg(feature = "state")]
+        durable_state::check(
+            &self.subscribed,
+            &self.config,
+            self.listener.is_some() || !self.closures.is_empty(),
+        )?;
         if self.config.exactly_once {
             subscribed::check_transactional(&self.subscribed)?;
         }
@@ -638,6 +649,7 @@ impl Builder {
             handler.is_some_and(|handler| handler.handling().mode.is_per_partition());
         if let Some(handler) = handler {
             credit.has_handler = true;
+            credit.changelog.clone_from(&handler.handling().changelog);
             credit.failure_policy = handler.handling().on_failure.clone();
         }
 

@@ -3,6 +3,8 @@
 pub(super) mod application;
 pub(super) mod builder;
 pub(super) mod co_partitioned;
+#[cfg(feature = "state")]
+mod durable_state;
 pub(super) mod first_join;
 pub(super) mod ports;
 mod rebalance_closures;

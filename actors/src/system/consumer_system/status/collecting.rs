@@ -75,6 +75,7 @@ impl Handler<GetStatus> for ConsumerSystem {
         let config = Arc::clone(&parts.config);
         let streams = parts.describe_streams();
         let is_leaving = parts.is_stopping();
+        let is_loading = super::states::is_loading(&status);
         let is_starting = self.stop_guard.life().joined.borrow().is_none();
         let children =
             Vec::from_iter(self.instance_counts.iter().map(|(name, instances)| status::ActorStatus {
@@ -117,6 +118,8 @@ impl Handler<GetStatus> for ConsumerSystem {
                 snapshot.phase = "leaving".to_owned();
             } else if is_starting {
                 snapshot.phase = "starting".to_owned();
+            } else if is_loading {
+                snapshot.phase = "loading".to_owned();
             }
 
             add_unwritten_letters(&mut status, &registry);

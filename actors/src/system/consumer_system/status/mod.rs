@@ -3,6 +3,7 @@
 pub(super) mod collecting;
 mod partitions;
 pub(super) mod sessions;
+mod states;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -17,6 +18,7 @@ use crate::actors::stream_queue::HandlerStatus;
 use crate::base::sync::lock;
 use crate::data::share_status::ShareStatus;
 use crate::services::writer::OutputStatus;
+pub use states::StateStatus;
 
 /// The status of a member, as [`ConsumerHandle::status`](super::ConsumerHandle::status) returns it. Later releases add
 /// fields.
@@ -92,6 +94,8 @@ pub struct Status {
     pub membership: Option<GroupMembership>,
     /// The state of the [`Table`](crate::Table) that this member loads, if it has one.
     pub table: Option<TableStatus>,
+    /// The durable state of each owned partition that has any.
+    pub states: BTreeMap<TopicPartition, StateStatus>,
     /// The member's locks and acknowledgements with `troupe.coordination=share`. Such a member owns no `partitions`.
     pub share: Option<ShareStatus>,
     /// The status of each member that was [added](super::ConsumerHandle::subscribe) to this one and responded in time.

@@ -4,6 +4,7 @@ use kafka_troupe_proto::health::{Fault, FaultKind, GRACE, snapshot};
 use kafka_troupe_proto::schemas::status::v1 as status;
 
 use super::Status;
+use super::states::add_state;
 use crate::base::clock::millis;
 use crate::data::registry::{
     Halt, HaltReason, NO_OFFSET, Outbox, OutputReport, OwnedPartition, Retried, TopicRegistry,
@@ -31,6 +32,7 @@ pub(super) fn add_partition(status: &mut Status, parts: &Parts, monitor: &Monito
     status.snapshot.partitions.push(partition);
 
     add_halts(status, claim);
+    add_state(status, claim);
     status.faults.extend(first_wait(parts, monitor, claim, taken_ms));
 }
 
@@ -90,6 +92,7 @@ fn kind_of_halt(reason: HaltReason, halt: &Halt) -> Option<FaultKind> {
     match reason {
         HaltReason::Unreadable => Some(FaultKind::UnreadableBatch),
         HaltReason::Failed if halt.awaits_actor => Some(FaultKind::ActorEnded),
+        HaltReason::Failed if halt.is_of_state() => Some(FaultKind::StateUnusable),
         HaltReason::Failed if halt.attempts == 0 => Some(FaultKind::StreamStopped),
         HaltReason::Failed => Some(FaultKind::RecordFailed),
         HaltReason::Paused | HaltReason::TopicPaused | HaltReason::Starting => None,

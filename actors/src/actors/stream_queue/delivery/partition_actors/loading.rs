@@ -12,7 +12,7 @@ use super::{Admission, Loaded, PartitionClaim};
 use crate::actors::stream_queue::HandlerGone;
 use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::gate_guard::{GateGuard, while_fenced};
-use crate::actors::stream_queue::delivery::sequential::hosted::{PartitionDriver, StartActor};
+use crate::actors::stream_queue::delivery::sequential::hosted::StartActor;
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::panics::message_of;
 use crate::data::record::HandlerError;
@@ -23,7 +23,9 @@ use crate::data::registry::{ActorStep, OwnedPartition};
 const SLOW_LOAD: Duration = Duration::from_secs(1);
 
 /// The application's factory, whose actor is hidden in the function that starts it.
-pub(crate) type Load =
+type Load<'a> = dyn Fn(PartitionClaim) -> LocalBoxFuture<'static, Result<StartActor, HandlerError>> + 'a;
+/// A factory that the streams of a subscription share.
+pub(crate) type SharedLoad =
     dyn Fn(PartitionClaim) -> LocalBoxFuture<'static, Result<StartActor, HandlerError>> + Send + Sync;
 
 /// An actor that its factory has returned.
@@ -35,14 +37,14 @@ struct LoadedActor {
 }
 
 /// Loads an actor, and runs it with its driver. The end of the claim cancels the load.
-pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
+pub(crate) async fn load_and_run(mut parts: DriverParts, load: &Load<'_>) {
     let Some(claim) = parts.claim.clone() else { return };
     let instance = parts.instance;
 
     let loaded = tokio::select! {
         biased;
         () = claim.gate.closed() => return,
-        loaded = load_actor(&claim, &*load) => loaded,
+        loaded = load_actor(&claim, load) => loaded,
     };
     let LoadedActor { start_actor, handle, start } = match loaded {
         Ok(loaded) => loaded,
@@ -60,11 +62,11 @@ pub(crate) async fn load_and_run(mut parts: DriverParts, load: Arc<Load>) {
 
     parts.claim = Some(Arc::clone(&claim));
     parts.known_failures = known;
-    start_actor(Box::new(move |actor| PartitionDriver::new(parts, claim, handle, actor)));
+    start_actor(parts, claim, handle);
 }
 
 /// Runs the application's factory under the lease, and checks the start offset that it has chosen.
-async fn load_actor(claim: &Arc<OwnedPartition>, load: &Load) -> Result<LoadedActor, String> {
+async fn load_actor(claim: &Arc<OwnedPartition>, load: &Load<'_>) -> Result<LoadedActor, String> {
     // A factory may write to its store, for example to fence the former owner.
     while !claim.gate.is_leased() {
         while_fenced(claim).await;

@@ -26,7 +26,7 @@ use crate::base::mailbox::Address;
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{HaltReason, OwnedPartition};
 pub use api::{Flush, PartitionClaim, Receipt};
-pub(crate) use loading::{Load, load_and_run};
+pub(crate) use loading::{SharedLoad, load_and_run};
 
 /// The stream's record of one partition's actor.
 pub(crate) struct PartitionActorEntry {

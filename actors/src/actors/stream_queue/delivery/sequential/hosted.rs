@@ -34,11 +34,11 @@ const DEFAULT_FLUSH_AFTER: Duration = Duration::from_secs(60);
 /// The buffers that the actors of a stream use in turn, so that their memory does not grow with the partitions.
 pub(crate) type SharedDecompressor = Arc<Mutex<Option<Decompressor>>>;
 
-/// Starts an actor that has been loaded, with the driver that its argument creates.
-pub(crate) type StartActor = Box<dyn FnOnce(Box<dyn FnOnce(ActorFacts) -> PartitionDriver>)>;
+/// Starts an actor that has been loaded, with a driver for the claim under which the stream has admitted it.
+pub(crate) type StartActor = Box<dyn FnOnce(DriverParts, Arc<OwnedPartition>, PartitionClaim)>;
 
 /// What a driver must know about the actor of its partition.
-pub(crate) struct ActorFacts {
+struct ActorFacts {
     /// The actor's `Addr`.
     address: Arc<dyn Any + Send + Sync>,
     /// The actor answers a record with an `AtomicResponse`.
@@ -52,13 +52,14 @@ where
         + Handler<Record<D::Output>, Result: 'static>
         + Handler<Flush, Result: 'static>,
 {
-    Box::new(move |new_driver| {
+    Box::new(move |parts, claim, handle| {
         let ctx = Context::<H>::new();
         let response = TypeId::of::<<H as Handler<Record<D::Output>>>::Result>();
-        let mut driver = new_driver(ActorFacts {
+        let facts = ActorFacts {
             address: Arc::new(ctx.address()),
             answers_atomically: response == TypeId::of::<AtomicResponse<H, HandlerResult>>(),
-        });
+        };
+        let mut driver = PartitionDriver::new(parts, claim, handle, facts);
 
         start_actor(
             ctx,
@@ -97,7 +98,7 @@ enum FlushOutcome {
 }
 
 /// The driver of one partition's actor, which *hosts* a sequential [`Driver`] and flushes the actor between its records.
-pub(crate) struct PartitionDriver {
+struct PartitionDriver {
     claim: Arc<OwnedPartition>,
     /// The application's view of the claim, through which the actor defers and emits.
     handle: PartitionClaim,
@@ -125,7 +126,7 @@ pub(crate) struct PartitionDriver {
 }
 
 impl PartitionDriver {
-    pub(crate) fn new(
+    fn new(
         parts: DriverParts,
         claim: Arc<OwnedPartition>,
         handle: PartitionClaim,
@@ -361,9 +362,7 @@ impl PartitionDriver {
 
     /// Delivers records and flushes until the driver has to wait. Ready when the actor must end.
     fn poll(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
-        // The driver borrows the stream's buffers for this poll.
-        let shared = lock(&self.decompressor).take().unwrap_or_else(|| self.driver.options.decompressor());
-        let unused = replace(&mut self.driver.decompressor, shared);
+        let unused = self.driver.borrow_buffers(&self.decompressor);
 
         // While this is set, what this thread emits, defers or acknowledges for the partition belongs to the running call.
         self.claim.actor.set_calling(true);
@@ -371,16 +370,26 @@ impl PartitionDriver {
         let is_calling = self.flushing.is_some() || self.watch_atomic_call(callee);
         self.claim.actor.set_calling(is_calling);
 
-        let shared = replace(&mut self.driver.decompressor, unused);
-        *lock(&self.decompressor) = Some(shared);
-
+        self.driver.return_buffers(&self.decompressor, unused);
         self.claim.actor.changed.notify_waiters();
         polled
     }
 }
 
+impl Driver {
+    /// Takes the stream's buffers for one poll, and returns the driver's own, which are never used.
+    pub(super) fn borrow_buffers(&mut self, of_stream: &SharedDecompressor) -> Decompressor {
+        let shared = lock(of_stream).take().unwrap_or_else(|| self.options.decompressor());
+        replace(&mut self.decompressor, shared)
+    }
+
+    pub(super) fn return_buffers(&mut self, of_stream: &SharedDecompressor, unused: Decompressor) {
+        *lock(of_stream) = Some(replace(&mut self.decompressor, unused));
+    }
+}
+
 /// Notes the end of a call, before the actor's mailbox is served.
-struct EndOfCall(Arc<OwnedPartition>);
+pub(super) struct EndOfCall(pub(super) Arc<OwnedPartition>);
 
 impl Wake for EndOfCall {
     fn wake(self: Arc<Self>) {

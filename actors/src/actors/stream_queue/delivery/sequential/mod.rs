@@ -6,6 +6,8 @@ pub(super) mod by_partition;
 pub(super) mod callee;
 mod failed;
 pub(super) mod hosted;
+#[cfg(feature = "state")]
+pub(super) mod stateful;
 mod waiting;
 
 use std::cell::RefCell;

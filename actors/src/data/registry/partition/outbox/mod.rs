@@ -7,6 +7,7 @@
 //! that takes records from outboxes. It may *linger* first, to fill its batches.
 
 pub(super) mod lazy;
+mod reports;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -14,7 +15,6 @@ use std::time::{Duration, SystemTime};
 use kafka_troupe_proto::OutputProblem;
 use kafka_troupe_proto::collections::OrderedMap;
 use kafka_troupe_proto::group::{Remedy, Unstored};
-use kafka_troupe_proto::health::GRACE;
 use kafka_troupe_proto::producer::Ticket;
 use kafka_troupe_proto::progress::{Progress, Taken};
 use tokio::time::Instant;
@@ -34,9 +34,6 @@ const NO_LINGER: bool = false;
 const FIRST_ABORT_BACKOFF: Duration = Duration::from_secs(2);
 /// The longest time for which a record that has aborted a transaction is kept out of the next ones.
 const MAX_ABORT_BACKOFF: Duration = Duration::from_secs(60);
-
-/// The report on output that is late without a failure of its own.
-const NO_RESPONSE: &str = "its output is not stored: no response yet";
 
 /// The writer that an outbox is bound to.
 #[derive(Clone)]
@@ -141,12 +138,14 @@ pub(super) struct OutputFailure {
     pub(super) total_from: Option<i64>,
     /// The writer must drop the record, because the failure policy has given up its input, or it is a discarded total.
     pub(super) is_given_up: bool,
+    /// The record belongs to a changelog. Like a total it has no input to blame, but it can never be given up.
+    is_of_state: bool,
 }
 
 impl OutputFailure {
     /// Whether the record is a total that an operator can give up.
     fn is_discardable(&self) -> bool {
-        self.total_from.is_some() && can_be_dropped(&self.problem)
+        self.total_from.is_some() && !self.is_of_state && can_be_dropped(&self.problem)
     }
 
     /// Whether the record is a total that is given up, and only waits for the writer to drop it.
@@ -498,7 +497,9 @@ impl Outbox {
         let Some(input) = self.progress.released().input_of(number) else { return letter_error };
 
         let earlier = self.failure.take().filter(|earlier| earlier.report.offset == input);
-        let total_from = self.total_from(number);
+        let is_of_state = self.credit.changelog.as_ref() == Some(topic);
+        let total_from =
+            if is_of_state { self.progress.released().position_of(number) } else { self.total_from(number) };
         let is_total = total_from.is_some();
 
         let is_given_up = if is_total {
@@ -513,7 +514,11 @@ impl Outbox {
         let why = match &letter_error {
             Some(error) => error.clone(),
             None => {
-                let what = if is_total { "a total of its records " } else { "" };
+                let what = match (is_of_state, is_total) {
+                    (true, _) => "its state ",
+                    (false, true) => "a total of its records ",
+                    (false, false) => "",
+                };
                 format!("its output is not stored: cannot write {what}to topic {topic}: {problem}")
             }
         };
@@ -527,6 +532,7 @@ impl Outbox {
             letter,
             total_from,
             is_given_up,
+            is_of_state,
         }));
         letter_error
     }
@@ -678,101 +684,6 @@ impl Outbox {
     pub(crate) fn discarded_total(&self) -> Option<Retried> {
         let failure = self.failure.as_deref()?;
         failure.is_discarded_total().then(|| failure.health_report())
-    }
-
-    /// Whether the record that [`report`](Self::report) describes is a letter.
-    pub(crate) fn reports_letter(&self) -> bool {
-        if let Some(failure) = &self.failure {
-            return failure.letter.is_some();
-        }
-
-        let first_unstored = self.progress.released().numbers().start;
-        self.letter(first_unstored).is_some()
-    }
-
-    /// The letter that has failed, or else the first that is not stored, with its input.
-    pub(super) fn unwritten_letter(&self) -> Option<(i64, UnwrittenLetter)> {
-        let failure = self.failure.as_deref();
-        let (input, note) = match failure {
-            Some(failure) => (failure.report.offset, failure.letter.as_ref()?),
-            None => {
-                let mut inputs = self.progress.released().letters().values();
-                inputs.find_map(|input| Some((*input, self.letters.get(input)?)))?
-            }
-        };
-
-        let letter = UnwrittenLetter {
-            topic: Arc::clone(note.topic()),
-            since: note.since(),
-            why: failure.map(|failure| failure.report.why.clone()),
-            is_lasting: self.lasting_failure().is_some(),
-        };
-        Some((input, letter))
-    }
-
-    /// Whether the commit stays where it is until an operator intervenes.
-    pub(crate) fn is_blocked(&self) -> bool {
-        let Some(failure) = self.lasting_failure() else { return false };
-
-        let first_unstored = self.progress.released().numbers().start;
-        failure.number == first_unstored && !failure.is_discarded_total()
-    }
-
-    /// The report on output that cannot be stored until an operator intervenes, also after it has aborted a transaction.
-    pub(crate) fn lasting_report(&self) -> Option<Retried> {
-        let failure = match self.failure.as_deref() {
-            Some(failure) => failure,
-            None => &self.abort_cause.as_ref()?.failure,
-        };
-
-        let awaits_operator = failure.problem.is_lasting() && !failure.is_given_up;
-        awaits_operator.then(|| failure.health_report())
-    }
-
-    /// Whether the first unstored record is itself the reason why it is not stored, and cannot be discarded alone.
-    pub(crate) fn is_input_rejected(&self) -> bool {
-        let Some(failure) = self.lasting_failure() else { return false };
-
-        self.is_blocked()
-            && failure.problem.is_of_record()
-            && !failure.is_discardable()
-            && self.is_of_reported_input(failure)
-    }
-
-    /// Whether the reported problem lies in the output of one input, and not in its topic or the brokers.
-    pub(crate) fn blames_record(&self) -> bool {
-        let Some(failure) = &self.failure else { return false };
-        failure.problem.is_of_record() && failure.total_from.is_none()
-    }
-
-    /// Whether an attempt to store a record has failed. If not, late output has only had no response.
-    pub(crate) fn has_failure(&self) -> bool {
-        self.failure.is_some()
-    }
-
-    /// Why output is not stored, and whether that makes the member fail.
-    pub(crate) fn report(&self) -> Option<OutputReport> {
-        if let Some(total) = self.rejected_total() {
-            return Some(OutputReport { wait: total, is_failing: true });
-        }
-
-        let Oldest { record: number, since } = self.first_unstored?;
-        let is_late = since.elapsed() >= GRACE;
-
-        if let Some(failure) = self.failure.as_deref() {
-            let needs_operator = failure.problem.is_lasting() && !failure.is_discarded_total();
-            return Some(OutputReport {
-                wait: failure.health_report(),
-                is_failing: needs_operator || is_late,
-            });
-        }
-
-        if !is_late {
-            return None;
-        }
-        let input = self.progress.released().input_of(number)?;
-        let wait = Retried::waiting(input, since, NO_RESPONSE);
-        Some(OutputReport { wait, is_failing: true })
     }
 
     /// The offset of the first open record, and since when it has been the first.

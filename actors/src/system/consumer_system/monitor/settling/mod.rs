@@ -159,6 +159,7 @@ fn is_paused(claim: &OwnedPartition) -> bool {
     claim.gate.is_halted_as(HaltReason::Paused)
         || claim.gate.is_halted_as(HaltReason::TopicPaused)
         || claim.is_starting()
+        || claim.is_restoring()
 }
 
 /// The failure that the claim reports now. If it has several, the first of these checks decides.
@@ -241,7 +242,8 @@ impl TrackedPartition {
         let finished = claim.positions.finished();
         Sample {
             is_writing: positions.settled < finished,
-            is_deferring: finished < positions.acked,
+            // the application has not asked for the deferrals of durable state, so they excuse nothing
+            is_deferring: finished < positions.acked && !claim.has_state(),
             is_resting: is_paused(claim) || claim.due_in().is_some() || !claim.gate.is_leased(),
             is_fetching: stalls.is_waiting_without_stall(&claim.topic_partition),
             has_restarted,

@@ -1,0 +1,364 @@
+//! Drives an actor with durable state: delivers its records through a [`Driver`], fires its timers between two of them, and
+//! seals its work.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `loading` | Restores the state, and runs the application's factory |
+//! | `attempts` | Makes each call an attempt, whose writes count only if it succeeds |
+//! | `timers` | Decides when a timer may fire |
+//!
+//! A seal needs neither the actor nor the lease, because it only hands the work of successful calls to the claim's outbox. So
+//! the driver also seals while a call is running, and when its actor ends.
+
+mod attempts;
+mod loading;
+mod timers;
+
+use std::any::Any;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context as Task, Poll, ready};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{Fuse, LocalBoxFuture};
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::callee::Unit;
+use super::{Driver, DriverParts, DriverState, SharedDecompressor};
+use crate::actors::stream_queue::HaltsChanged;
+use crate::actors::stream_queue::delivery::ALL_OFFSETS;
+use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::base::failure_log::log_failure;
+use crate::base::occupancy::Stay;
+use crate::data::record::HandlerResult;
+use crate::data::registry::{Gate, OwnedPartition, Round, TopicRegistry};
+use crate::services::state::{Session, Timer};
+use attempts::StateCallee;
+pub(crate) use loading::{is_cancellable, launch, loader};
+use timers::Timers;
+
+/// How long the work of a successful call waits for that of further calls, while the partition has a backlog.
+const SEAL_AFTER: Duration = Duration::from_millis(20);
+/// How often an idle driver updates its base and the status.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// How many timers fire before records and the actor's mailbox are served.
+const TIMERS_PER_BURST: u32 = 256;
+
+/// The driver of one partition's actor with durable state.
+struct StateDriver {
+    claim: Arc<OwnedPartition>,
+    session: Session,
+    driver: Driver,
+    decompressor: SharedDecompressor,
+    registry: Arc<TopicRegistry>,
+    /// Wakes the actor when its gate closes.
+    closed: Fuse<LocalBoxFuture<'static, ()>>,
+    /// Ends the actor when its claim is lost, or its drain is cut off.
+    ended: LocalBoxFuture<'static, ()>,
+    /// Runs from the first unsealed call until the seal is due.
+    seal_timer: Option<Pin<Box<Sleep>>>,
+    review_timer: Pin<Box<Sleep>>,
+    timers: Timers,
+    burst: Option<Burst>,
+    /// How often the claim's positions had been set at the last poll.
+    jumps: u64,
+    /// The changelog's mark is missing or outdated, so a seal is due even without a call.
+    needs_mark: bool,
+}
+
+/// Timers that fire in a row. The burst holds the gate until they are sealed.
+struct Burst {
+    round: Round,
+    /// The timer whose call has not answered yet.
+    calling: Option<Timer>,
+    answer: Option<Later>,
+    /// Counts the handler as busy.
+    _busy: Stay,
+}
+
+impl StateDriver {
+    fn new(
+        parts: DriverParts,
+        claim: Arc<OwnedPartition>,
+        session: Session,
+        address: Arc<dyn Any + Send + Sync>,
+    ) -> Self {
+        let needs_mark = session.begin(&claim);
+        // A drain must wait for the last seal, and not just for the running call.
+        claim.gate.set_buffered(true);
+        claim.actor.set_address(Some(address));
+
+        let closing = Arc::clone(&claim);
+        let ending = Arc::clone(&claim);
+
+        Self {
+            jumps: claim.positions.jumps(),
+            timers: Timers::new(&claim),
+            claim,
+            session,
+            decompressor: Arc::clone(&parts.decompressor),
+            registry: Arc::clone(&parts.registry),
+            driver: Driver::new(parts, Unit::Record),
+            closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
+            ended: Box::pin(async move { ending.gate.drain_ended().await }),
+            seal_timer: None,
+            review_timer: Box::pin(sleep(REVIEW_INTERVAL)),
+            burst: None,
+            needs_mark,
+        }
+    }
+
+    /// Delivers records and timers until the driver has to wait. Ready when the actor must end.
+    fn poll(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
+        if self.ended.as_mut().poll(task).is_ready() {
+            return Poll::Ready(());
+        }
+        let _ = self.closed.poll_unpin(task);
+        self.review(task);
+
+        let unused = self.driver.borrow_buffers(&self.decompressor);
+        let polled = self.deliver(callee, task);
+        self.driver.return_buffers(&self.decompressor, unused);
+
+        if !self.session.is_in_call() {
+            self.stop_if_undecodable();
+        }
+        if self.is_seal_due(task) {
+            self.seal();
+        }
+
+        self.claim.actor.changed.notify_waiters();
+        polled
+    }
+
+    /// Does what no call causes: once a second, and after an offset reset.
+    fn review(&mut self, task: &mut Task<'_>) {
+        while self.review_timer.as_mut().poll(task).is_ready() {
+            self.review_timer.as_mut().reset(Instant::now() + REVIEW_INTERVAL);
+            self.session.review();
+        }
+
+        let jumps = self.claim.positions.jumps();
+        if std::mem::replace(&mut self.jumps, jumps) == jumps {
+            return;
+        }
+
+        self.needs_mark = true;
+        self.timers = Timers::new(&self.claim);
+        if self.session.has_entries() {
+            let partition = &self.claim.topic_partition;
+            tracing::warn!(%partition, offset = self.claim.positions.acked(), "the offset was reset; the partition keeps its durable state");
+        }
+    }
+
+    /// Whether the input topic has more partitions than the state was restored for.
+    fn has_topic_grown(&self) -> bool {
+        let count = self.registry.partition_count(&self.claim.topic_partition.topic);
+        count.is_some_and(|count| i64::from(count.get()) > i64::from(self.session.input_partitions()))
+    }
+
+    fn deliver(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
+        // Records follow each burst, or timers that do not answer at once would keep them waiting until the last has fired.
+        let is_turn_of_records = self.burst.is_some();
+        ready!(self.finish_burst(callee, task));
+
+        // After the topic has grown, the next actor's load stops the partition.
+        if self.claim.gate.is_closed() || self.has_topic_grown() {
+            return self.finish_record(callee, task);
+        }
+
+        let wants_burst = !is_turn_of_records && self.wants_burst(task);
+        if wants_burst {
+            ready!(self.finish_record(callee, task));
+
+            if !callee.is_waiting() {
+                self.begin_burst(callee, task);
+                ready!(self.finish_burst(callee, task));
+            }
+        }
+
+        if callee.is_waiting() {
+            // Actix polls this future again when the wait is over, unless the actor is stopping.
+            task.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+
+        let delivered = self.driver.poll(callee, task);
+
+        // A record may have set a timer that is due before the next poll.
+        if self.wants_burst(task) && !wants_burst {
+            task.waker().wake_by_ref();
+        }
+        delivered
+    }
+
+    /// Whether a timer or a mark is due. Otherwise this makes `task` wake when a timer may be.
+    fn wants_burst(&mut self, task: &mut Task<'_>) -> bool {
+        self.timers.poll_due(&self.session, task) || self.needs_mark
+    }
+
+    /// Lets the running call of a record finish, and starts no other.
+    fn finish_record(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
+        let _ = self.driver.poll_call(callee, task);
+        let _ = self.driver.rest(task);
+
+        if self.driver.is_handling() { Poll::Pending } else { Poll::Ready(()) }
+    }
+
+    /// Fires the due timers, until one does not answer at once.
+    fn begin_burst(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) {
+        let gate = &self.claim.gate;
+        let round = gate.round();
+
+        // Entering a halted gate wakes all who watch it, and so would keep this task running.
+        if gate.check(round) != Gate::Open || gate.enter(round) != Gate::Open {
+            return self.timers.wait_for_gate(task);
+        }
+
+        let _busy = self.driver.handling.meter.actor().begin_work();
+        self.burst = Some(Burst { round, calling: None, answer: None, _busy });
+        if !self.claim.may_fire_timers() {
+            return self.timers.wait_for_gate(task);
+        }
+
+        if std::mem::take(&mut self.needs_mark) {
+            self.session.hold();
+        }
+
+        for _ in 0..TIMERS_PER_BURST {
+            let has_fired = self.fire_next(callee);
+            if !has_fired {
+                break;
+            }
+        }
+
+        // The next poll continues, or begins the wait for the next timer.
+        task.waker().wake_by_ref();
+    }
+
+    /// Fires the first due timer, and returns whether the burst may continue.
+    fn fire_next(&mut self, callee: &mut dyn StateCallee) -> bool {
+        let Some(burst) = &mut self.burst else { return false };
+        if self.claim.gate.check(burst.round) != Gate::Open
+            || self.claim.positions.is_full()
+            || callee.is_waiting()
+        {
+            return false;
+        }
+
+        let Some(timer) = self.timers.next(&self.session) else { return false };
+        if timer.is_expiry() || self.timers.take_skip(&timer) {
+            self.session.delete(&timer);
+            return true;
+        }
+
+        burst.calling = Some(timer.clone());
+        match callee.fire(timer) {
+            Answer::Now(result) => self.timer_answered(result),
+            Answer::Later(later) => {
+                burst.answer = Some(later.within(self.driver.handling.timeout));
+                false
+            }
+        }
+    }
+
+    /// Applies the result of a timer's call, and returns whether it has succeeded.
+    fn timer_answered(&mut self, result: HandlerResult) -> bool {
+        let Some(burst) = &mut self.burst else { return false };
+        burst.answer = None;
+        let Some(timer) = burst.calling.take() else { return false };
+
+        let Err(error) = result else {
+            self.timers.succeeded();
+            return true;
+        };
+
+        let partition = &self.claim.topic_partition;
+        let why = format!("{timer}: {error:#}");
+        log_failure!(self.driver.handling.log, warn, "a timer has failed; retrying", &why, %partition, why);
+        self.timers.failed(&timer, why);
+        false
+    }
+
+    /// Waits for the running call of a timer, seals the burst, and leaves the gate.
+    fn finish_burst(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
+        let Some(burst) = &mut self.burst else { return Poll::Ready(()) };
+
+        if let Some(answer) = &mut burst.answer {
+            let result = ready!(answer.poll(callee, task));
+            self.timer_answered(result);
+        }
+
+        self.seal();
+        self.burst = None;
+        self.claim.gate.leave();
+        Poll::Ready(())
+    }
+
+    /// Whether there is work to seal now. Otherwise this makes `task` wake when there is.
+    fn is_seal_due(&mut self, task: &mut Task<'_>) -> bool {
+        if !self.session.is_holding() {
+            return false;
+        }
+
+        let positions = &self.claim.positions;
+        let is_idle =
+            matches!(self.driver.state, DriverState::Asking(_)) && positions.fetched() <= positions.acked();
+        if is_idle || positions.is_full() || self.session.is_seal_full() {
+            return true;
+        }
+
+        let timer = self.seal_timer.get_or_insert_with(|| Box::pin(sleep(SEAL_AFTER)));
+        timer.as_mut().poll(task).is_ready()
+    }
+
+    fn seal(&mut self) {
+        self.seal_timer = None;
+        self.session.seal();
+    }
+
+    /// Stops the partition if a call has met a stored value that it cannot decode. Returns whether it did.
+    fn stop_if_undecodable(&mut self) -> bool {
+        let Some(why) = self.session.take_undecodable() else { return false };
+
+        let partition = &self.claim.topic_partition;
+        tracing::error!(%partition, why, "the partition is stopped, because its state cannot be used");
+        self.claim.stop_for_state(&why);
+        self.driver.queue.do_send(HaltsChanged(vec![Arc::clone(&self.claim)]));
+        true
+    }
+}
+
+/// The sequential driver is dropped after this, and reports the actor's end to the stream.
+impl Drop for StateDriver {
+    fn drop(&mut self) {
+        // A handler that unwraps the error of an undecodable value must not get its record dead-lettered either.
+        let is_undecodable = self.stop_if_undecodable();
+        if is_undecodable {
+            self.driver.release();
+        }
+
+        let mut burst = self.burst.take();
+        if let Some(burst) = &mut burst {
+            burst.answer = None;
+            if let Some(timer) = burst.calling.take().filter(|_| !self.claim.gate.is_closed()) {
+                self.timers.failed(&timer, format!("{timer}: the actor has panicked or stopped"));
+            }
+        }
+        self.session.end();
+
+        let OwnedPartition { actor, gate, positions, .. } = &*self.claim;
+        actor.set_address(None);
+        if gate.is_closed() {
+            positions.progress(|progress| progress.fail(ALL_OFFSETS));
+        } else {
+            positions.actor_ended();
+        }
+
+        gate.set_buffered(false);
+        if burst.is_some() {
+            gate.leave();
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! What a claim does only with durable state, and what the status shows of that state.
+
+#![cfg_attr(not(feature = "state"), allow(dead_code, reason = "only that feature gives a claim a changelog"))]
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::SystemTime;
+
+use kafka_troupe_proto::health::STATE_UNUSABLE;
+use tokio::time::Instant;
+
+use super::{Halt, HaltReason, OwnedPartition, Retried};
+use crate::base::clock;
+use crate::base::sync::lock;
+
+/// What the status shows of a partition's durable state. Its stream writes it.
+#[derive(Clone)]
+pub(crate) struct StateReport {
+    /// `None` once the state is restored.
+    pub(crate) restore: Option<Restore>,
+    /// The values and timers.
+    pub(crate) entries: u64,
+    pub(crate) bytes: usize,
+    pub(crate) failing_timer: Option<FailingTimer>,
+}
+
+/// A restore that has not ended.
+#[derive(Clone)]
+pub(crate) struct Restore {
+    pub(crate) since: SystemTime,
+    /// The member has a copy of the state, and reads only the changelog's tail.
+    pub(crate) has_copy: bool,
+    /// The offsets of the changelog that are not read yet; `None` until its end is known.
+    pub(crate) remaining: Option<u64>,
+    /// When the restore last moved, or waited for its turn.
+    pub(crate) moved_at: Instant,
+    /// Why the changelog cannot be read at present.
+    pub(crate) obstacle: Option<String>,
+}
+
+/// The timer whose last call has failed.
+#[derive(Clone)]
+pub(crate) struct FailingTimer {
+    /// Names the timer to an operator.
+    pub(crate) number: u32,
+    pub(crate) report: Retried,
+    pub(crate) retry_at: Instant,
+    /// An operator has given the timer up, so it is deleted without a further call.
+    pub(crate) is_skipped: bool,
+}
+
+/// The work of a partition's actor up to one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct WorkDone {
+    offset: i64,
+    seal: u64,
+}
+
+impl Restore {
+    fn beginning(has_copy: bool) -> Self {
+        Self { since: clock::now(), has_copy, remaining: None, moved_at: Instant::now(), obstacle: None }
+    }
+}
+
+impl StateReport {
+    /// The report of the claim's successor, which must read at least the changelog's tail.
+    pub(super) fn renewed(&self) -> Self {
+        let has_copy = true;
+        let restore = self.restore.clone().unwrap_or_else(|| Restore::beginning(has_copy));
+        Self { restore: Some(restore), ..self.clone() }
+    }
+}
+
+impl FailingTimer {
+    /// The timer with this number after one more failed call. It may be called again at once.
+    pub(crate) fn after(earlier: Option<Self>, number: u32, offset: i64, why: String) -> Self {
+        let earlier = earlier.filter(|earlier| earlier.number == number);
+        let is_skipped = earlier.as_ref().is_some_and(|earlier| earlier.is_skipped);
+
+        let report = Retried::after(earlier.map(|earlier| earlier.report), offset, why);
+        Self { number, report, retry_at: Instant::now(), is_skipped }
+    }
+}
+
+impl OwnedPartition {
+    pub(crate) fn has_state(&self) -> bool {
+        self.credit.changelog.is_some()
+    }
+
+    /// Locks the report of a claim that [has state](Self::has_state).
+    pub(crate) fn state_report(&self) -> MutexGuard<'_, StateReport> {
+        let new_report = || {
+            let has_copy = false;
+            let restore = Some(Restore::beginning(has_copy));
+            Box::new(Mutex::new(StateReport { restore, entries: 0, bytes: 0, failing_timer: None }))
+        };
+
+        lock(self.actor.state.get_or_init(new_report))
+    }
+
+    /// Reports a restore that begins now. It `has_copy` if it reads only the changelog's tail.
+    pub(crate) fn begin_restore(&self, has_copy: bool) {
+        self.state_report().restore = Some(Restore::beginning(has_copy));
+    }
+
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.has_state() && self.state_report().restore.is_some()
+    }
+
+    /// The number of the last seal that a commit of this claim includes, or 0.
+    pub(crate) fn seal_to_commit(&self) -> u64 {
+        if self.has_state() { self.positions.progress(|progress| progress.seals().cut()) } else { 0 }
+    }
+
+    /// Whether a timer may write and emit now. Ask this after entering the gate, which keeps a reset from beginning.
+    ///
+    /// A reset would release the timer's output without its writes. And the commit of a deleted topic has no offset, so no
+    /// generation would fence it.
+    pub(crate) fn may_fire_timers(&self) -> bool {
+        self.positions.acked() >= 0
+            && !self.positions.is_full()
+            && !self.commits.may_be_outdated()
+            && !self.commits.is_resetting()
+    }
+
+    /// Stops the partition until it is resumed. Send `HaltsChanged` to the stream afterwards.
+    pub(crate) fn stop_for_state(&self, why: &str) {
+        self.gate.halt(HaltReason::Failed, Halt::now(&format!("{STATE_UNUSABLE}: {why}")));
+    }
+
+    /// Whether [`stop_for_state`](Self::stop_for_state) is in force.
+    pub(crate) fn is_stopped_for_state(&self) -> bool {
+        self.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.is_of_state())
+    }
+
+    /// The timer that keeps failing, unless an operator has given it up.
+    pub(crate) fn failing_timer(&self) -> Option<FailingTimer> {
+        let timer = lock(self.actor.state.get()?).failing_timer.clone();
+        timer.filter(|timer| !timer.is_skipped)
+    }
+
+    /// Gives up the [failing timer](Self::failing_timer). Returns `false` unless it has this number.
+    pub(crate) fn skip_timer(&self, number: u32) -> bool {
+        let Some(report) = self.actor.state.get() else { return false };
+
+        match &mut lock(report).failing_timer {
+            Some(timer) if timer.number == number && !timer.is_skipped => {
+                timer.is_skipped = true;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// All that the partition's actor has done so far.
+    pub(crate) fn work_done(&self) -> WorkDone {
+        self.positions.progress(|progress| {
+            let awaits_seal = self.has_state() && progress.is_deferring();
+            WorkDone { offset: progress.acked(), seal: progress.seals().last() + u64::from(awaits_seal) }
+        })
+    }
+
+    pub(crate) fn has_committed(&self, work: WorkDone) -> bool {
+        let seal = self.positions.progress(|progress| progress.seals().committed());
+        seal >= work.seal && self.commits.committed() >= work.offset
+    }
+}

@@ -1,0 +1,123 @@
+//! Why a partition does not get its state, and what an operator can do.
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::state::Finding;
+
+/// What stops a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Problem {
+    /// The changelog does not exist.
+    Missing,
+    /// The changelog has only this many partitions.
+    TooFewPartitions(usize),
+    /// The brokers do not report the changelog's settings.
+    UnknownPolicy,
+    /// The changelog has this `cleanup.policy`.
+    WrongPolicy(String),
+    /// A record of the changelog cannot be read, for this reason.
+    Unreadable(String),
+    /// The state exceeds the member's limit.
+    TooLarge,
+    Judged(Finding),
+}
+
+impl Problem {
+    /// Whether the problem lies in the topic's settings, which are cheap to check again.
+    pub(super) fn is_of_topic(&self) -> bool {
+        matches!(self, Self::Missing | Self::TooFewPartitions(_) | Self::UnknownPolicy | Self::WrongPolicy(_))
+    }
+}
+
+/// What a report names.
+pub(super) struct Place<'a> {
+    pub(super) input: &'a TopicPartition,
+    pub(super) input_partitions: i32,
+    pub(super) group: &'a str,
+    pub(super) changelog: &'a str,
+    pub(super) max_bytes: usize,
+    /// The `host:port` of a broker.
+    pub(super) server: &'a str,
+}
+
+impl Place<'_> {
+    pub(super) fn explain(&self, problem: &Problem) -> String {
+        let Self { changelog, input_partitions, max_bytes, .. } = self;
+        let server = quoted(self.server);
+        let topic = format!("--bootstrap-server {server} --topic {changelog}");
+
+        match problem {
+            Problem::Missing => format!(
+                "changelog {changelog} does not exist; create it with `troupe topics create {topic} --partitions \
+                 {input_partitions} --config cleanup.policy=compact`"
+            ),
+            Problem::TooFewPartitions(count) => format!(
+                "changelog {changelog} has {count} partitions, and its input has {input_partitions}; grow it with \
+                 `kafka-topics.sh {topic} --alter --partitions {input_partitions}`"
+            ),
+            Problem::UnknownPolicy => format!(
+                "the brokers do not report the cleanup.policy of changelog {changelog}; allow that with `kafka-acls.sh {topic} \
+                 --add --operation DescribeConfigs --allow-principal User:NAME`"
+            ),
+            Problem::WrongPolicy(policy) => format!(
+                "changelog {changelog} has cleanup.policy={policy}, so retention would delete state; correct that with \
+                 `kafka-configs.sh {topic} --alter --add-config cleanup.policy=compact`"
+            ),
+            Problem::Unreadable(why) => format!(
+                "changelog {changelog} cannot be read: {why}; pass the right topic to Changelog::topic, or run the release that \
+                 wrote it; `troupe changelog {topic}` prints it"
+            ),
+            Problem::TooLarge => format!(
+                "the member's durable state would exceed its limit of {max_bytes} bytes; raise Changelog::max_bytes, or add \
+                 members and resume the partition"
+            ),
+            Problem::Judged(finding) => self.explain_finding(finding),
+        }
+    }
+
+    fn explain_finding(&self, finding: &Finding) -> String {
+        let Self { input, input_partitions, changelog, .. } = self;
+        let TopicPartition { topic, partition, .. } = input;
+
+        let servers = format!("--bootstrap-server {}", quoted(self.server));
+        let reset = format!("troupe groups reset {servers} --group {}", quoted(self.group));
+        let rebuild = format!(
+            "to rebuild the state, stop the group, run `{reset} --topic {topic} --to-earliest --execute`, and name a new changelog"
+        );
+
+        match finding {
+            Finding::Foreign { group, topic: other_topic } => format!(
+                "changelog {changelog} belongs to group {group:?} and topic {other_topic:?}; name a changelog of its own, which \
+                 `troupe topics create {servers} --topic NAME --partitions {input_partitions} --config cleanup.policy=compact` \
+                 creates, or if the group was renamed, set troupe.former.group.ids"
+            ),
+            Finding::MissingSeals { committed, found } => format!(
+                "changelog {changelog} has lost data: the committed offset includes seal {committed}, and the changelog ends \
+                 with seal {found}; {rebuild}"
+            ),
+            Finding::MissingEntries { counted, found } => format!(
+                "changelog {changelog} has lost data, or has another writer: it has {found} entries, and its last mark counts \
+                 {counted}; {rebuild}"
+            ),
+            Finding::OtherLog => format!(
+                "changelog {changelog} was written for an earlier topic {topic}, or for that of another cluster; resume the \
+                 partition to keep its state, or {rebuild}"
+            ),
+            Finding::Rewound { committed, next_offset } => format!(
+                "the group's offset was reset to {committed}, and the state has the records before {next_offset}; resume the \
+                 partition to count those twice, or stop the group and run `{reset} --topic {topic}:{partition} --to-offset \
+                 {next_offset} --execute`"
+            ),
+            Finding::AddedPartitions => format!(
+                "partitions were added to {topic}, so keys have moved away from their state; resume the topic to accept that, \
+                 or {rebuild}"
+            ),
+        }
+    }
+}
+
+/// One word of a shell command.
+fn quoted(text: &str) -> String {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "._-:".contains(character);
+
+    if text.chars().all(is_plain) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}

@@ -1,0 +1,85 @@
+//! The error of an operation on durable state.
+
+use kafka_troupe_proto::state::format::{Key, Kind};
+
+use crate::services::writer::OutputError;
+
+/// The most bytes of a key that a message shows.
+const SHOWN_KEY_BYTES: usize = 100;
+
+/// Why an operation on a [`State`](super::State) or a [`Map`](super::Map) has failed. It has changed nothing. Return the error
+/// from the handler.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StateError {
+    /// Only the call of a record or a timer may write or emit, because nothing would repeat any other write after a crash.
+    #[error(
+        "durable state changes only in the call of a record or a timer; produce a record to the input topic instead"
+    )]
+    OutsideCall,
+    /// The actor that had this state has ended.
+    #[error("the actor of this state has ended; use the state that its successor has received")]
+    Ended,
+    /// The name of a map or a timer is empty or too long.
+    #[error("the name of a map or a timer must have 1 to 255 bytes, and this one has {0}")]
+    InvalidName(usize),
+    /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried until there is
+    /// room, whatever the failure policy says.
+    #[error(
+        "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, or add members"
+    )]
+    #[non_exhaustive]
+    Full {
+        /// The limit.
+        max_bytes: usize,
+    },
+    /// The changelog would refuse the entry.
+    #[error(
+        "{entry} has {bytes} bytes, and only {limit} fit a record of the changelog; store less under one key, or raise {setting}"
+    )]
+    #[non_exhaustive]
+    TooLarge {
+        /// Names the entry.
+        entry: String,
+        /// The bytes of its key and its value.
+        bytes: usize,
+        /// The most bytes that fit.
+        limit: usize,
+        /// The setting that decides the limit.
+        setting: &'static str,
+    },
+    /// The codec has refused a value.
+    #[error("{entry} cannot be encoded: {why}")]
+    #[non_exhaustive]
+    Unencodable {
+        /// Names the entry.
+        entry: String,
+        /// The codec's error.
+        why: String,
+    },
+    /// A stored value or key has another type. In the call of a record or a timer, this stops the partition, and no record is
+    /// skipped or dead-lettered for it.
+    #[error("{entry} cannot be decoded: {why}; run a version of the application that can read it")]
+    #[non_exhaustive]
+    Undecodable {
+        /// Names the entry.
+        entry: String,
+        /// The codec's error.
+        why: String,
+    },
+    /// The emitted record is invalid or too large.
+    #[error(transparent)]
+    Output(#[from] OutputError),
+}
+
+/// Names the entry with this encoded key in a message.
+pub(super) fn describe(encoded: &[u8]) -> String {
+    let Some(Key { kind, name, key }) = Key::parse(encoded) else { return "an entry".to_owned() };
+
+    let name = name.escape_ascii();
+    let shown = key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii();
+    match kind {
+        Kind::Value => format!("key \"{shown}\" of map {name}"),
+        Kind::Timer => format!("timer {name} of key \"{shown}\""),
+    }
+}

@@ -1,0 +1,37 @@
+//! Maps and timers that survive crashes and follow their partition.
+//!
+//! [`Subscription::handle_state`](crate::Subscription::handle_state) gives the actor of each partition a [`State`]. It is held
+//! in memory, and stored in a [`Changelog`].
+
+// From the bottom, each module using only those before it:
+//
+// - `keys`, `codec`, `error`, `timer` and `changelog` are plain public types.
+// - `stores` keeps a subscription's states within its limit, also between claims.
+// - `checking` reads the changelog's settings, and `setup` is what the streams of a subscription share.
+// - `session` lends one state to one actor, and has what its driver does.
+// - `handles` is what the actor does.
+// - `advice` words why a partition stops, `reading` applies a changelog to a state, and `restoring` leads a claim to its session.
+
+mod advice;
+mod changelog;
+mod checking;
+mod codec;
+mod error;
+mod handles;
+mod keys;
+mod reading;
+mod restoring;
+mod session;
+mod setup;
+mod stores;
+mod timer;
+
+pub use changelog::Changelog;
+pub use codec::Codec;
+pub use error::StateError;
+pub use handles::{Map, Scan, State};
+pub use keys::{Key, KeyBytes};
+pub(crate) use restoring::restore;
+pub(crate) use session::Session;
+pub(crate) use setup::{Member, StateSetup};
+pub use timer::Timer;

@@ -1,0 +1,302 @@
+//! Leads a claim to its state, or stops its partition.
+//!
+//! The claim has read the group's stable offset before this begins. So every seal that belongs to that offset is committed, and
+//! no former owner can commit another.
+//!
+//! ```text
+//! check the topic ──▶ read the tail, or all ──▶ judge the mark ──▶ session
+//!        ▲                                            │ a problem that a second attempt confirms
+//!        └──────────── resumed, or repaired ◀── stopped
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_troupe_proto::state::{Claimant, Continuation, Finding, Mark, judge};
+use tokio::time::{Instant, sleep};
+
+use super::advice::{Place, Problem};
+use super::checking::TopicFacts;
+use super::reading::{Interruption, Reading};
+use super::session::{Session, mark_of};
+use super::setup::{Member, StateSetup};
+use super::stores::{LentStore, Owner};
+use crate::base::failure_log::{FailureLog, log_failure};
+use crate::data::lease::BootInstant;
+use crate::data::registry::{HaltReason, OwnedPartition, TopicRegistry};
+use crate::services::admin::tombstones::longest_lag;
+
+/// The pause before a second attempt. A broker with stale metadata, or an offset that is being committed, can mislead the first.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often a stopped partition checks whether its changelog's settings were repaired.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a restore looks for a resume, or for the end of a commit.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns the state of a claim, however long that takes. `halts_changed` tells the stream of a stop and of its end.
+pub(crate) async fn restore(
+    setup: &Arc<StateSetup>,
+    claim: &Arc<OwnedPartition>,
+    registry: &TopicRegistry,
+    log: &FailureLog,
+    halts_changed: &dyn Fn(),
+) -> Session {
+    let member = setup.start();
+    let store = setup.stores.borrow(claim.topic_partition.partition).await;
+
+    let mut restoring =
+        Restoring { setup, member: &member, claim, registry, log, store, accepted: Vec::new() };
+    let continuation = restoring.run(halts_changed).await;
+
+    let store = restoring.store;
+    Session::new(setup, member, claim.topic_partition.clone(), store, continuation)
+}
+
+struct Restoring<'a> {
+    setup: &'a StateSetup,
+    member: &'a Member,
+    claim: &'a Arc<OwnedPartition>,
+    registry: &'a TopicRegistry,
+    log: &'a FailureLog,
+    store: LentStore,
+    /// What an operator has accepted by resuming the partition.
+    accepted: Vec<Finding>,
+}
+
+impl Restoring<'_> {
+    async fn run(&mut self, halts_changed: &dyn Fn()) -> Continuation {
+        if self.is_restored() {
+            // An earlier actor of this claim may have ended before it wrote a mark that was due.
+            return Continuation { start_at: None, needs_mark: true };
+        }
+        self.keep_only_base().await;
+
+        let mut last_problem = None;
+        loop {
+            let problem = match self.attempt(halts_changed).await {
+                Ok(continuation) => return continuation,
+                Err(Interruption::Problem(problem)) => problem,
+                Err(Interruption::Outdated(why)) => {
+                    self.discard(&why);
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
+            };
+
+            if last_problem.as_ref() == Some(&problem) {
+                self.stop(&problem, halts_changed).await;
+            } else {
+                sleep(RETRY_DELAY).await;
+            }
+            last_problem = Some(problem);
+        }
+    }
+
+    /// Whether an earlier actor of this claim has run with the store.
+    fn is_restored(&self) -> bool {
+        let Some(owner) = &self.store.owner else { return false };
+
+        owner.claim.as_ptr() == Arc::as_ptr(self.claim)
+            && owner.input_partitions >= self.input_partitions()
+            && !self.claim.is_restoring()
+    }
+
+    /// Drops all that the changelog may lack, once it has what an earlier actor of this claim has sealed.
+    async fn keep_only_base(&mut self) {
+        while self.claim.positions.progress(|progress| progress.seals().last() > progress.seals().committed())
+        {
+            sleep(POLL_INTERVAL).await;
+        }
+
+        self.store.owner = None;
+        self.store.layers.keep_base();
+        self.store.charge();
+        self.claim.begin_restore(self.store.was_complete);
+    }
+
+    fn input_partitions(&self) -> i32 {
+        let input = &self.claim.topic_partition;
+        let count = self.registry.partition_count(&input.topic).map_or(0, |count| count.get().cast_signed());
+
+        count.max(input.partition + 1)
+    }
+
+    async fn attempt(&mut self, halts_changed: &dyn Fn()) -> Result<Continuation, Interruption> {
+        let facts = self.topic_facts().await;
+        let input_partitions = self.input_partitions();
+        check_topic(&facts, input_partitions).map_err(Interruption::Problem)?;
+
+        // The topic was repaired, or this claim has inherited the stop of its predecessor.
+        if self.claim.is_stopped_for_state() {
+            self.claim.gate.lift(&[HaltReason::Failed]);
+            self.claim.begin_restore(self.store.was_complete);
+            halts_changed();
+        }
+
+        let was_empty = self.catch_up(&facts).await?;
+        let continuation =
+            match judge(self.store.mark.as_ref(), &self.claimant(input_partitions), &self.accepted) {
+                Ok(continuation) => continuation,
+                // Only a read of the whole changelog shows whether the copy or the changelog is at fault.
+                Err(Finding::MissingEntries { .. }) if !was_empty => {
+                    return Err(Interruption::Outdated(
+                        "the copy in memory differs from the changelog".to_owned(),
+                    ));
+                }
+                Err(finding) => return Err(Interruption::Problem(Problem::Judged(finding))),
+            };
+
+        if !self.store.charge_if_room() {
+            return Err(Interruption::Problem(Problem::TooLarge));
+        }
+
+        let record_limit = facts.record_limit(self.member.config.output_record_max_bytes as usize);
+        self.store.owner = Some(Owner { claim: Arc::downgrade(self.claim), input_partitions, record_limit });
+        self.claim.state_report().restore = None;
+        Ok(continuation)
+    }
+
+    /// Asks the brokers about the changelog until they answer.
+    async fn topic_facts(&self) -> TopicFacts {
+        loop {
+            match self.setup.topic_facts(self.member).await {
+                Ok(facts) => return facts,
+                Err(why) => self.note_obstacle(why),
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    fn note_obstacle(&self, why: String) {
+        if let Some(restore) = &mut self.claim.state_report().restore {
+            restore.obstacle = Some(why);
+        }
+    }
+
+    /// Makes the base equal to the changelog. Returns whether that has taken a read from the beginning.
+    async fn catch_up(&mut self, facts: &TopicFacts) -> Result<bool, Interruption> {
+        if self.store.position.is_some() && self.store.changelog_id != facts.id {
+            self.discard("the changelog was recreated");
+        } else if self.store.position.is_some() && self.may_miss_tombstones(facts) {
+            self.discard("the copy in memory is older than the changelog's delete.retention.ms");
+        }
+
+        let began = BootInstant::now();
+        let first_offset = self.store.position;
+        if first_offset.is_none() {
+            self.store.changelog_id = facts.id;
+            self.store.current_at = began;
+        }
+
+        let reading = Reading::start(self.setup, self.member, self.claim, first_offset).await;
+        reading.apply_to(&mut self.store).await?;
+
+        if self.may_miss_tombstones(facts) {
+            let why = "the restore has outlasted the changelog's delete.retention.ms; raise that setting";
+            return Err(Interruption::Outdated(why.to_owned()));
+        }
+        self.store.current_at = began;
+        self.store.was_complete = true;
+
+        let partition = &self.claim.topic_partition;
+        let entries = self.store.layers.size().entries;
+        let took = BootInstant::now().since(began);
+        tracing::info!(%partition, entries, from = first_offset, to = self.store.position, ?took, "the state is restored");
+        Ok(first_offset.is_none())
+    }
+
+    fn may_miss_tombstones(&self, facts: &TopicFacts) -> bool {
+        let lag = BootInstant::now().since(self.store.current_at);
+        lag > longest_lag(facts.delete_retention, self.store.was_complete)
+    }
+
+    fn discard(&mut self, why: &str) {
+        let partition = &self.claim.topic_partition;
+        log_failure!(self.log, warn, "the state is restored from the beginning of its changelog", why, %partition, why);
+
+        self.store.discard();
+        if let Some(restore) = &mut self.claim.state_report().restore {
+            restore.has_copy = false;
+            restore.obstacle = Some(why.to_owned());
+        }
+    }
+
+    fn claimant(&self, input_partitions: i32) -> Claimant {
+        let claim = self.claim;
+        let own = Mark {
+            seal: claim.positions.progress(|progress| progress.seals().committed()),
+            next_offset: claim.positions.acked(),
+            entries: self.store.layers.size().entries,
+            ..mark_of(claim, self.member, input_partitions)
+        };
+
+        // A stamp counts the partitions with which the group began, or none in a recreated topic.
+        let first_count = claim.evidence.stamp().map_or(0, |stamp| stamp.partitions);
+        let is_added_partition =
+            (1..=claim.topic_partition.partition).contains(&first_count) && own.next_offset <= 0;
+
+        let former_groups = self.member.config.former_group_ids.iter().map(str::to_owned).collect();
+        Claimant { own, former_groups, is_added_partition }
+    }
+
+    /// Stops the partition, and waits until another attempt is worthwhile.
+    async fn stop(&mut self, problem: &Problem, halts_changed: &dyn Fn()) {
+        let why = self.explain(problem);
+        let is_reported =
+            self.claim.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.why.ends_with(&why));
+        if !is_reported {
+            let partition = &self.claim.topic_partition;
+            log_failure!(self.log, error, "the partition is stopped, because its state cannot be used", &why, %partition, why);
+            self.claim.stop_for_state(&why);
+            halts_changed();
+        }
+
+        // A stopped partition does not hold memory that the limit does not count.
+        if !self.store.charge_if_room() {
+            self.store.discard();
+        }
+
+        let recheck_at = problem.is_of_topic().then(|| Instant::now() + RECHECK_INTERVAL);
+        while self.claim.is_stopped_for_state() {
+            if recheck_at.is_some_and(|time| Instant::now() >= time) {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+
+        self.claim.begin_restore(self.store.was_complete);
+        let is_resumed = !self.claim.gate.is_halted_as(HaltReason::Failed);
+        if let Problem::Judged(finding) = problem
+            && finding.may_be_accepted()
+            && is_resumed
+        {
+            tracing::warn!(partition = %self.claim.topic_partition, why, "the partition was resumed, and keeps its state");
+            self.accepted.push(finding.clone());
+        }
+    }
+
+    fn explain(&self, problem: &Problem) -> String {
+        let servers = self.member.config.bootstrap_servers.addresses();
+        let server = servers.first().map(ToString::to_string).unwrap_or_default();
+
+        let place = Place {
+            input: &self.claim.topic_partition,
+            input_partitions: self.input_partitions(),
+            group: &self.member.config.group_id,
+            changelog: &self.setup.changelog.topic,
+            max_bytes: self.setup.changelog.max_bytes,
+            server: &server,
+        };
+        place.explain(problem)
+    }
+}
+
+fn check_topic(facts: &TopicFacts, input_partitions: i32) -> Result<(), Problem> {
+    match (facts.partitions, facts.cleanup_policy.as_deref()) {
+        (0, _) => Err(Problem::Missing),
+        (count, _) if count < input_partitions as usize => Err(Problem::TooFewPartitions(count)),
+        (_, None) => Err(Problem::UnknownPolicy),
+        (_, Some("compact")) => Ok(()),
+        (_, Some(policy)) => Err(Problem::WrongPolicy(policy.to_owned())),
+    }
+}

@@ -1,0 +1,231 @@
+//! The states of a subscription's partitions, and their memory.
+//!
+//! A *store* is the state of one partition, with what a restore must know about it. It is *lent* to a restore or an actor, and
+//! *parked* otherwise. The store of a revoked partition stays parked for a while, or each eager rebalance would read all
+//! changelogs again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use kafka_troupe_proto::TopicId;
+use kafka_troupe_proto::state::{Layers, Mark};
+use tokio::time::{Instant, sleep};
+
+use super::checking::RecordLimit;
+use crate::base::sync::lock;
+use crate::data::lease::BootInstant;
+use crate::data::registry::OwnedPartition;
+
+/// How long the store of a partition that has moved stays parked, while there is room.
+const KEPT_FOR: Duration = Duration::from_secs(600);
+/// How long a claim waits for its predecessor to return the store, before it restores another.
+const RETURN_WAIT: Duration = Duration::from_secs(1);
+const RETURN_POLL: Duration = Duration::from_millis(2);
+
+/// The state of one partition.
+pub(super) struct Store {
+    pub(super) layers: Layers,
+    /// The base has all committed records of the changelog before this offset. `None` while it has read none.
+    pub(super) position: Option<i64>,
+    /// The last mark before that offset.
+    pub(super) mark: Option<Mark>,
+    pub(super) changelog_id: Option<TopicId>,
+    /// The base lacks no change from before this time, or its first restore began then.
+    pub(super) current_at: BootInstant,
+    /// A restore has ended once.
+    pub(super) was_complete: bool,
+    /// Set while the layers above the base belong to a claim.
+    pub(super) owner: Option<Owner>,
+}
+
+/// The claim that has restored a store, and what it has found.
+pub(super) struct Owner {
+    pub(super) claim: Weak<OwnedPartition>,
+    /// The partition count of the input topic.
+    pub(super) input_partitions: i32,
+    pub(super) record_limit: RecordLimit,
+}
+
+impl Store {
+    pub(super) fn new() -> Self {
+        Self {
+            layers: Layers::default(),
+            position: None,
+            mark: None,
+            changelog_id: None,
+            current_at: BootInstant::now(),
+            was_complete: false,
+            owner: None,
+        }
+    }
+
+    /// Whether a claim needs the store for its next actor.
+    fn is_needed(&self) -> bool {
+        let claim = self.owner.as_ref().and_then(|owner| owner.claim.upgrade());
+        claim.is_some_and(|claim| !claim.gate.is_closed())
+    }
+}
+
+/// All stores of one subscription of one member.
+pub(super) struct Stores {
+    pub(super) max_bytes: usize,
+    /// The bytes of the parked stores, and of the lent ones whose restores have ended.
+    used: AtomicUsize,
+    shelf: Mutex<Shelf>,
+}
+
+#[derive(Default)]
+struct Shelf {
+    parked: BTreeMap<i32, Parked>,
+    lent: BTreeSet<i32>,
+}
+
+struct Parked {
+    store: Store,
+    since: Instant,
+}
+
+impl Stores {
+    pub(super) fn new(max_bytes: usize) -> Arc<Self> {
+        Arc::new(Self { max_bytes, used: AtomicUsize::new(0), shelf: Mutex::default() })
+    }
+
+    /// Lends the partition's parked store, or else an empty one.
+    pub(super) async fn borrow(self: &Arc<Self>, partition: i32) -> LentStore {
+        let deadline = Instant::now() + RETURN_WAIT;
+        while lock(&self.shelf).lent.contains(&partition) && Instant::now() < deadline {
+            sleep(RETURN_POLL).await;
+        }
+
+        let mut shelf = lock(&self.shelf);
+        shelf.lent.insert(partition);
+        let store = shelf.parked.remove(&partition).map_or_else(Store::new, |parked| parked.store);
+
+        let charged = store.layers.size().bytes;
+        LentStore { store, partition, charged, stores: Arc::clone(self) }
+    }
+
+    /// Whether `bytes` more fit. To make room, this drops the stores of partitions that have moved, the oldest first.
+    #[inline]
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
+        self.fits(bytes) || self.make_room(bytes)
+    }
+
+    #[inline]
+    fn fits(&self, bytes: usize) -> bool {
+        self.used.load(Relaxed).saturating_add(bytes) <= self.max_bytes
+    }
+
+    #[cold]
+    fn make_room(&self, bytes: usize) -> bool {
+        while !self.fits(bytes) {
+            let mut shelf = lock(&self.shelf);
+            let spare = shelf.parked.iter().filter(|(_, parked)| !parked.store.is_needed());
+            let Some((&oldest, _)) = spare.min_by_key(|(_, parked)| parked.since) else { return false };
+
+            // Freeing a large state takes long, so it happens outside the lock.
+            let evicted = shelf.parked.remove(&oldest);
+            drop(shelf);
+            self.free(evicted);
+        }
+        true
+    }
+
+    fn free(&self, parked: Option<Parked>) {
+        if let Some(parked) = parked {
+            self.used.fetch_sub(parked.store.layers.size().bytes, Relaxed);
+        }
+    }
+
+    /// Drops the stores that have been parked for too long.
+    pub(super) fn drop_expired(&self) {
+        loop {
+            let mut shelf = lock(&self.shelf);
+            let is_expired =
+                |parked: &Parked| parked.since.elapsed() >= KEPT_FOR && !parked.store.is_needed();
+            let Some((&partition, _)) = shelf.parked.iter().find(|(_, parked)| is_expired(parked)) else {
+                return;
+            };
+
+            let expired = shelf.parked.remove(&partition);
+            drop(shelf);
+            self.free(expired);
+        }
+    }
+}
+
+/// A store that a restore or an actor uses. Dropping it parks the store.
+pub(super) struct LentStore {
+    store: Store,
+    partition: i32,
+    /// What the store counts towards the limit.
+    charged: usize,
+    stores: Arc<Stores>,
+}
+
+impl LentStore {
+    /// Makes the store count with its present size.
+    #[inline]
+    pub(super) fn charge(&mut self) {
+        let bytes = self.store.layers.size().bytes;
+
+        if bytes != self.charged {
+            // The sum wraps around if the store has shrunk.
+            self.stores.used.fetch_add(bytes.wrapping_sub(self.charged), Relaxed);
+            self.charged = bytes;
+        }
+    }
+
+    /// Like [`charge`](Self::charge), but returns `false` instead if the store has grown by more than fits.
+    pub(super) fn charge_if_room(&mut self) -> bool {
+        let growth = self.store.layers.size().bytes.saturating_sub(self.charged);
+        let has_room = growth == 0 || self.stores.has_room(growth);
+
+        if has_room {
+            self.charge();
+        }
+        has_room
+    }
+
+    /// Empties the store, so that the next restore reads the whole changelog.
+    pub(super) fn discard(&mut self) {
+        self.store = Store::new();
+        self.charge();
+    }
+}
+
+impl Deref for LentStore {
+    type Target = Store;
+
+    #[inline]
+    fn deref(&self) -> &Store {
+        &self.store
+    }
+}
+
+impl DerefMut for LentStore {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Store {
+        &mut self.store
+    }
+}
+
+impl Drop for LentStore {
+    fn drop(&mut self) {
+        // An interrupted restore may have read more than fits.
+        if !self.charge_if_room() {
+            self.discard();
+        }
+
+        let store = std::mem::replace(&mut self.store, Store::new());
+        let mut shelf = lock(&self.stores.shelf);
+        shelf.lent.remove(&self.partition);
+
+        let replaced = shelf.parked.insert(self.partition, Parked { store, since: Instant::now() });
+        drop(shelf);
+        self.stores.free(replaced);
+    }
+}

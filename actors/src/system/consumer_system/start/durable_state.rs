@@ -1,0 +1,75 @@
+//! Checks the subscriptions with durable state, and connects them to their member.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::config::ConsumerConfig;
+use kafka_troupe_proto::producer::{TOPIC_NAME_RULE, is_topic_name};
+
+use super::builder::Builder;
+use crate::clients::brokers::ClusterClient;
+use crate::services::state::{Changelog, Member};
+use crate::system::subscription::subscribed::{Subscribed, Topics, dead_letter_topics};
+
+/// Refuses a member whose state could differ from its offsets.
+pub(super) fn check(all: &[Subscribed], config: &ConsumerConfig, has_listener: bool) -> Result<(), String> {
+    let mut used_topics = BTreeSet::from_iter(dead_letter_topics(all));
+    used_topics.extend(all.iter().flat_map(|subscribed| subscribed.topics.names()).cloned());
+
+    for Subscribed { topics, state, .. } in all {
+        let Some(setup) = state else { continue };
+        let Changelog { topic: changelog, max_bytes } = &setup.changelog;
+
+        let why = if !config.exactly_once {
+            "durable state needs transactions, or a crash would count records twice; set troupe.exactly.once=true in a group \
+             that brokers coordinate. In any other group, use handle_partitions, store the offset with the state, and pass it \
+             to start_at; a ZooKeeper group can also move to the brokers with troupe.coordination=bridge"
+                .to_owned()
+        } else if !matches!(topics, Topics::Named(names) if names.len() == 1) {
+            "a changelog belongs to one input topic; use Subscription::topic".to_owned()
+        } else if has_listener {
+            "a rebalance listener could move a partition away from its durable state; remove the listener and the rebalance \
+             closures, and use the actor's factory and Actor::stopped"
+                .to_owned()
+        } else if !is_topic_name(changelog) {
+            format!("changelog {changelog:?}: {TOPIC_NAME_RULE}")
+        } else if !used_topics.insert(changelog.to_string()) {
+            format!("the member already uses topic {changelog}; give the changelog a topic of its own")
+        } else if *max_bytes == 0 {
+            "Changelog::max_bytes is 0, which holds nothing; set a positive limit".to_owned()
+        } else {
+            continue;
+        };
+        return Err(format!("{topics}: {why}"));
+    }
+    Ok(())
+}
+
+/// Gives each subscription with durable state what it needs of its member.
+pub(super) fn connect(
+    builder: &Builder,
+    all: &[Subscribed],
+    config: &ConsumerConfig,
+    client: &ClusterClient,
+) {
+    for setup in all.iter().filter_map(|subscribed| subscribed.state.as_ref()) {
+        let pending = builder.pending_handle();
+        let catch_up = move |key: TopicPartition| {
+            let pending = pending.clone();
+            let caught_up = async move {
+                let Ok(member) = pending.get() else { return false };
+                member.partition_caught_up(&key.topic, key.partition).await.is_ok()
+            };
+            caught_up.boxed_local()
+        };
+
+        setup.connect(Member {
+            config: Arc::new(config.clone()),
+            client: client.clone(),
+            output: builder.output(),
+            catch_up: Box::new(catch_up),
+        });
+    }
+}
