@@ -92,6 +92,24 @@ impl TestCluster {
         self
     }
 
+    /// Creates a topic with `cleanup.policy=compact`, such as the changelog of durable state, and returns the cluster. Its
+    /// records stay until you call [`compact`](Self::compact).
+    pub fn compacted_topic(self, name: &str, partitions: usize) -> Self {
+        self.servers.brokers.set_cleanup_policy(name, "compact");
+        self.topic(name, partitions)
+    }
+
+    /// Runs the log cleaner on a topic, which leaves only the last committed record of each key, including tombstones.
+    ///
+    /// # Panics
+    /// Panics if the topic does not exist.
+    #[track_caller]
+    pub fn compact(&self, topic: &str) {
+        for partition in self.partitions(topic) {
+            self.servers.brokers.compact(&partition);
+        }
+    }
+
     /// Creates a topic, or grows an existing one to this number of partitions.
     pub fn create_topic(&self, name: &str, partitions: usize) {
         self.servers.brokers.create_topic(name, partitions);

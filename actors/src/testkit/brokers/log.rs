@@ -171,6 +171,23 @@ impl Log {
         self.batches.retain(|(end, _)| *end != offset + 1);
     }
 
+    /// Replaces each batch before the last stable offset with the result of `rewrite`, or removes it.
+    pub(super) fn rewrite_stable(&mut self, mut rewrite: impl FnMut(&Self, &Bytes) -> Option<Bytes>) {
+        let stable_end = self.stable_end();
+        let rewritten = self.batches.iter().filter_map(|(end, batch)| {
+            let batch = if *end <= stable_end { rewrite(self, batch)? } else { batch.clone() };
+            Some((*end, batch))
+        });
+
+        self.batches = rewritten.collect();
+    }
+
+    /// Forgets the aborted transactions whose markers lie before the last stable offset.
+    pub(super) fn forget_stable_aborts(&mut self) {
+        let stable_end = self.stable_end();
+        self.aborted.retain(|(_, marker)| *marker >= stable_end);
+    }
+
     pub(super) fn delete_before(&mut self, offset: i64) {
         while let Some((end, _)) = self.batches.front().filter(|(end, _)| *end <= offset) {
             self.start = *end;
@@ -236,7 +253,7 @@ impl Log {
 }
 
 /// Sets a batch's leader epoch, which the checksum does not cover.
-fn of_epoch(batch: &[u8], epoch: i32) -> Bytes {
+pub(super) fn of_epoch(batch: &[u8], epoch: i32) -> Bytes {
     let mut batch = batch.to_vec();
     if let Some(place) = batch.get_mut(12..16) {
         place.copy_from_slice(&epoch.to_be_bytes());

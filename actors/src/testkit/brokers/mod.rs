@@ -7,6 +7,7 @@
 
 mod acls;
 mod answers;
+mod cleaner;
 mod connection;
 mod coordinator;
 mod epochs;

@@ -29,6 +29,7 @@ impl MemoryBrokers {
     /// Sets the `max.message.bytes` of `topic`, above which a produced batch is rejected. There is no limit by default.
     pub fn set_max_message_bytes(&self, topic: &str, bytes: usize) {
         self.state().producing.limits.insert(topic.into(), bytes);
+        self.set_topic_config(topic, "max.message.bytes", &bytes.to_string());
     }
 
     /// Returns the `acks` values of all Produce requests so far; -1 means all in-sync replicas.

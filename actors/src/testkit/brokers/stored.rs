@@ -34,7 +34,7 @@ pub struct StoredRecord {
 }
 
 impl StoredRecord {
-    fn new(partition: i32, raw: RawRecord, payload: &Bytes) -> Self {
+    pub(super) fn new(partition: i32, raw: RawRecord, payload: &Bytes) -> Self {
         let copy = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
         let headers = raw.headers(payload).map(|header| (header.name().into_owned(), header.value.map(copy)));
         Self {

@@ -1,4 +1,4 @@
-//! Responds to CreateTopics, CreatePartitions and DeleteTopics. A topic's replicas and settings are ignored.
+//! Responds to CreateTopics, CreatePartitions and DeleteTopics. A topic's replicas are ignored, and its settings are only reported.
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages as wire;
@@ -21,6 +21,10 @@ impl MemoryBrokers {
                 Some(_) => Err(ResponseError::TopicAlreadyExists),
                 None => self.grow(&topic.name, 0, count),
             };
+
+            for config in topic.configs.iter().filter(|_| outcome.is_ok()) {
+                self.set_topic_config(&topic.name, &config.name, config.value.as_deref().unwrap_or_default());
+            }
 
             let result = CreatableTopicResult::default().with_name(topic.name).with_error_message(None);
             response.topics.push(result.with_error_code(code(outcome)));

@@ -124,7 +124,7 @@ impl MemoryBrokers {
         !members.is_empty()
     }
 
-    /// Sets the `cleanup.policy` that the brokers report for a topic. They never compact its log.
+    /// Sets the `cleanup.policy` that the brokers report for a topic. Only `compact` cleans its log.
     #[doc(hidden)]
     pub fn set_cleanup_policy(&self, topic: &str, policy: &str) {
         self.set_topic_config(topic, "cleanup.policy", policy);
