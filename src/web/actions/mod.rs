@@ -29,17 +29,19 @@ pub(super) enum Operation {
     Skip,
     DeadLetter,
     DiscardOutput,
+    SkipTimer,
     Pause,
     Resume,
 }
 
-pub(super) const OPERATIONS: [(&str, Operation); 8] = [
+pub(super) const OPERATIONS: [(&str, Operation); 9] = [
     ("check", Operation::Check),
     ("record", Operation::Preview),
     ("retry", Operation::Retry),
     ("skip", Operation::Skip),
     ("dead-letter", Operation::DeadLetter),
     ("discard-output", Operation::DiscardOutput),
+    ("skip-timer", Operation::SkipTimer),
     ("pause", Operation::Pause),
     ("resume", Operation::Resume),
 ];
@@ -57,6 +59,8 @@ struct Query {
     offset: Option<i64>,
     /// The offset after an unreadable batch.
     next: Option<i64>,
+    /// The number of a failing timer.
+    timer: Option<u32>,
 }
 
 /// Why this process has not carried out a request.
@@ -86,6 +90,11 @@ impl Query {
                 Err(Refusal::Final(StatusCode::BAD_REQUEST, why))
             }
         }
+    }
+
+    fn required_timer(&self) -> Result<u32, Refusal> {
+        let why = || invalid_query("`timer` must be the number of the failing timer, as health names it");
+        self.timer.ok_or_else(|| Refusal::Final(StatusCode::BAD_REQUEST, why()))
     }
 }
 
@@ -140,6 +149,7 @@ impl Operation {
             }
             Self::DeadLetter => Action::DeadLetter(query.required_offset()?),
             Self::DiscardOutput => Action::DiscardOutput(query.required_offset()?),
+            Self::SkipTimer => Action::SkipTimer(query.required_timer()?),
             Self::Pause => Action::Pause,
             Self::Resume => Action::Resume,
             Self::Check | Self::Preview => return Ok(None),

@@ -17,13 +17,17 @@ const MAX_HEADERS: usize = 32;
 
 /// The response of `actions/record`.
 pub(super) fn describe(blocking: BlockingRecord) -> Value {
-    let BlockingRecord { why, attempts, next, is_stopped, is_total, dead_letter_topic, record, .. } =
-        blocking;
+    let BlockingRecord {
+        why, attempts, next, is_stopped, is_total, timer, dead_letter_topic, record, ..
+    } = blocking;
 
     let why = shortened(&why, ERROR_BYTES);
     let mut body = json!({ "why": why, "attempts": attempts, "next": next, "stopped": is_stopped });
     if is_total {
         body["total"] = true.into();
+    }
+    if let Some(number) = timer {
+        body["timer"] = number.into();
     }
 
     match record {

@@ -15,6 +15,7 @@ import { route } from './live.js';
  * @property {number} next
  * @property {boolean} stopped
  * @property {boolean} [total] A rejected total holds up the partition, and no single record.
+ * @property {number} [timer] The timer with this number fails, and no record.
  * @property {Preview} [key]
  * @property {Preview} [value]
  * @property {{key: Preview, value: Preview}[]} [headers]
@@ -233,7 +234,13 @@ function facts(held) {
  * @param {Query} query
  * @param {string} place
  */
-function buttons({ next, stopped, total, dead_letter_topic: topic }, query, place) {
+function buttons({ next, stopped, total, timer, dead_letter_topic: topic }, query, place) {
+  if (timer !== undefined) {
+    const question = `Skip the failing timer of ${place}? It will be deleted without another call.`;
+    const skip = button('Skip timer', 'skip-timer', { ...query, timer }, `The failing timer of ${place} is skipped.`, { question });
+    return el('div', { class: 'buttons' }, skip);
+  }
+
   if (total) {
     const question = `Discard the rejected total of ${place}? Its records will be committed without it.`;
     const discard = button('Discard output', 'discard-output', query, `The rejected total of ${place} is discarded.`, { question });

@@ -37,18 +37,18 @@ pub(super) fn state_of(fault: &Fault) -> Option<State> {
     use FaultKind::*;
 
     let state = match fault.kind {
-        RecordFailed | StreamStopped | ActorEnded => State::Failed,
+        RecordFailed | StreamStopped | ActorEnded | StateUnusable => State::Failed,
         UnreadableBatch => State::Unreadable,
         FetchFailed | FetchStalled | BatchTooLarge => State::Waiting,
         HandlerStuck | FactoryStuck | FlushStuck => State::Stuck,
-        RecordRetried | PartitionActorFailed if fault.is_failing() => State::Stuck,
-        RecordRetried | PartitionActorFailed => State::Retrying,
+        RecordRetried | PartitionActorFailed | TimerFailed if fault.is_failing() => State::Stuck,
+        RecordRetried | PartitionActorFailed | TimerFailed => State::Retrying,
         OutputUnstored | OutputRejected | TotalRejected if fault.is_failing() => State::Blocked,
         OutputUnstored | OutputRejected | TotalRejected => State::Retrying,
         // a letter whose first attempt is under way has no cause
         LetterUnstored | LetterRejected if fault.is_failing() || !fault.cause.is_empty() => State::Blocked,
-        DecoderWaiting | Unacknowledged | NoProgress if fault.is_failing() => State::Stalled,
-        DecoderWaiting | Unacknowledged | NoProgress => State::Waiting,
+        DecoderWaiting | Unacknowledged | NoProgress | StateRestoring if fault.is_failing() => State::Stalled,
+        DecoderWaiting | Unacknowledged | NoProgress | StateRestoring => State::Waiting,
         _ => return None,
     };
     Some(state)
@@ -58,7 +58,9 @@ pub(super) fn state_of(fault: &Fault) -> Option<State> {
 pub(super) fn offers_actions(fault: &Fault) -> bool {
     use FaultKind::*;
 
-    fault.offset.is_some() && !matches!(fault.kind, FetchFailed | FetchStalled | ActorEnded | FactoryStuck)
+    let has_nothing_to_clear =
+        matches!(fault.kind, FetchFailed | FetchStalled | ActorEnded | FactoryStuck | StateRestoring);
+    fault.offset.is_some() && !has_nothing_to_clear
 }
 
 /// The cause that the page shows beside the partition's state.
