@@ -72,6 +72,8 @@ troupe dead-letters list --bootstrap-server kafka:9092 --topic orders-dlt --grou
 troupe dead-letters redrive --bootstrap-server kafka:9092 --topic orders-dlt --group billing
 # Return each letter to its source topic, where every group receives it again
 troupe dead-letters redrive --bootstrap-server kafka:9092 --topic orders-dlt --group billing --to-source --execute
+# Print the values and timers of an actor with durable state
+troupe changelog --bootstrap-server kafka:9092 --topic carts-state
 # Check a group after a deployment
 troupe verify --zookeeper zk:2181/kafka --group billing
 # Check the configuration of a Scala consumer before migrating it

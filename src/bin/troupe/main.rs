@@ -18,6 +18,7 @@ macro_rules! say {
     ($($text:tt)*) => { $crate::output::diagnostics::say(format_args!($($text)*)) };
 }
 
+mod changelog;
 mod completions;
 mod config_check;
 mod consume;
@@ -95,6 +96,10 @@ enum Command {
     /// Inspect dead letters and handle them again: list, redrive
     #[command(subcommand)]
     DeadLetters(dead_letters::Command),
+    /// Print the changelog of durable state: its values, timers and marks
+    ///
+    /// Prints the committed records in the order of each partition. A later record of a key replaces the earlier ones.
+    Changelog(changelog::Args),
     /// Check that every partition of a group has one live owner and is being consumed
     ///
     /// Replaces kafka.tools.VerifyConsumerRebalance.
@@ -131,6 +136,7 @@ fn main() -> std::process::ExitCode {
             Command::Groups(command) => command.run(output).await,
             Command::Offsets(command) => command.run(output).await,
             Command::DeadLetters(command) => command.run(output).await,
+            Command::Changelog(args) => changelog::run(args, output).await,
             Command::Verify(args) => verify::run(args, output).await,
             Command::Config(command) => command.run(output).await,
             Command::Completions(args) => completions::run(&args, Cli::command()),

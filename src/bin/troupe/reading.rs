@@ -101,6 +101,14 @@ impl Reading {
     }
 }
 
+/// The partitions of a topic that must exist. `role` introduces its name in the error.
+pub async fn partitions(admin: &KafkaAdmin, role: &str, topic: &str) -> Result<Vec<TopicPartition>, Failure> {
+    let missing =
+        || Failure::No(format!("{role} {topic:?} does not exist: check the name, or create the topic"));
+    let known = admin.topics_including([topic]).await?.remove(topic).ok_or_else(missing)?;
+    Ok(known.partitions.iter().map(|it| TopicPartition::new(topic, *it)).collect())
+}
+
 /// Names the partitions in which a reader that has just started will end before an open transaction.
 pub fn say_open_transactions(reader: &PartitionReader) {
     for (key, progress) in reader.progress().filter(|(_, it)| it.log_end < it.high_watermark) {

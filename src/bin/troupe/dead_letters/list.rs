@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use kafka_troupe::admin::StartAt;
 use kafka_troupe::proto::letters::StoredLetter;
 use kafka_troupe::{LetterFormat, Record};
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::{belongs_to, letter_in, of_brokers, partitions, place};
 use crate::exit::{Outcome, outcome};
+use crate::output::bytes::{json, text};
 use crate::output::shown::shown;
 use crate::output::{Output, or_dash};
 use crate::reading::{Purpose, Reading};
@@ -135,15 +135,4 @@ impl<'a> Entry<'a> {
             "key": json(self.key), "value": json(self.value), "headers": Vec::from_iter(headers),
         })
     }
-}
-
-fn text(bytes: Option<&[u8]>) -> String {
-    let Some(bytes) = bytes else { return "(null)".to_owned() };
-    str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned)
-}
-
-fn json(bytes: Option<&[u8]>) -> Option<Value> {
-    bytes.map(|it| {
-        str::from_utf8(it).map_or_else(|_| json!({ "base64": BASE64_STANDARD.encode(it) }), Value::from)
-    })
 }

@@ -9,14 +9,14 @@ mod placement;
 mod plan;
 mod redrive;
 
-use kafka_troupe::admin::KafkaAdmin;
 use kafka_troupe::proto::letters::{self, StoredLetter};
 use kafka_troupe::{Record, TopicPartition};
 
 pub use checkpoints::commits_of_reset;
 
-use crate::exit::{Failure, Outcome};
+use crate::exit::Outcome;
 use crate::output::Output;
+use crate::reading::partitions;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -39,14 +39,6 @@ impl Command {
             Self::Redrive(args) => redrive::run(args, output).await,
         }
     }
-}
-
-/// The partitions of a topic that must exist. `role` introduces its name in the error.
-async fn partitions(admin: &KafkaAdmin, role: &str, topic: &str) -> Result<Vec<TopicPartition>, Failure> {
-    let missing =
-        || Failure::No(format!("{role} {topic:?} does not exist: check the name, or create the topic"));
-    let known = admin.topics_including([topic]).await?.remove(topic).ok_or_else(missing)?;
-    Ok(known.partitions.iter().map(|it| TopicPartition::new(topic, *it)).collect())
 }
 
 fn letter_in(record: &Record) -> Option<StoredLetter> {

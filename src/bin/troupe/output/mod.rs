@@ -2,6 +2,7 @@
 //!
 //! Only results go to stdout. Notes, warnings, counts and progress go to stderr.
 
+pub mod bytes;
 pub mod diagnostics;
 pub mod old;
 pub mod progress;
