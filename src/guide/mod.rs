@@ -3,7 +3,7 @@
 //! | Subject | Guides |
 //! |---|---|
 //! | A first path | [Tutorial](self::tutorial) · [Actors](self::actors) · [ZooKeeper groups](self::zookeeper_groups) · [For users of rdkafka](self::rdkafka) · [Examples](self::examples) · [Glossary](self::glossary) |
-//! | Consuming and producing | [Handlers](self::handlers) · [Failures, retries and dead letters](self::failures) · [Writing to a database](self::database) · [State per partition](self::state) · [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) · [Producing](self::producing) · [Exactly once](self::exactly_once) · [Testing](self::testing) |
+//! | Consuming and producing | [Handlers](self::handlers) · [Failures, retries and dead letters](self::failures) · [Writing to a database](self::database) · [Durable state](self::durable_state) · [State per partition](self::state) · [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) · [Producing](self::producing) · [Exactly once](self::exactly_once) · [Testing](self::testing) |
 //! | Formats | [The schema registry](self::schema_registry) · [Protobuf](self::protobuf) · [JSON Schema](self::json_schema) · [Avro](self::avro) |
 //! | Guarantees | [Delivery guarantees](self::guarantees) · [Groups without ZooKeeper](self::broker_groups) |
 //! | Running | [Configuration](self::configuration) · [Security](self::security) · [Input files](self::input_files) · [Deployment](self::deployment) · [Operations](self::operations) · [Metrics](self::metrics) · [Tracing](self::tracing) · [Tools](self::tools) · [Migration](self::migration) · [Replacing Kafka's scripts](self::old_scripts) |
@@ -52,6 +52,8 @@ guides! {
     database: "database.md",
     /// Running a service in containers, and on macOS and Windows.
     deployment: "deployment.md",
+    /// Maps and timers that survive crashes and follow their partition.
+    durable_state: "durable-state.md",
     /// Output and offsets in one transaction.
     exactly_once: "exactly-once.md",
     /// The programs that you can copy.

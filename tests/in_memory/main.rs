@@ -11,6 +11,7 @@ mod co_partitioned;
 mod commits;
 mod connections;
 mod deadlines;
+mod durable_state;
 mod failure_policies;
 mod faults;
 mod fetching;

@@ -24,6 +24,9 @@ impl Running {
         let prices = [("apple", 30), ("pear", 50), ("apple", 35)].map(keyed);
         self.fill_with("prices", 2, &[("cleanup.policy", "compact")], prices)?;
         self.fill("purchases", 4, [("apple", 2), ("pear", 3), ("plum", 1)].map(keyed))?;
+        self.fill("carts", 4, ["alice", "bob", "alice"].map(tea))?;
+        self.fill_with("carts-state", 4, &[("cleanup.policy", "compact")], std::iter::empty::<String>())?;
+        self.fill("carts-reminders", 1, std::iter::empty::<String>())?;
         self.fill("receipts", 1, std::iter::empty::<String>())?;
         self.fill("sales", 1, [("bob", 0), ("alice", 30), ("alice", 12)].map(sale))?;
         self.fill("sales.dead", 1, std::iter::empty::<String>())?;
@@ -39,6 +42,10 @@ fn payment(number: usize) -> ProduceRecord {
 
 fn keyed((key, number): (&str, usize)) -> ProduceRecord {
     ProduceRecord { key: Some(key.into()), ..ProduceRecord::value(number.to_string()) }
+}
+
+fn tea(customer: &str) -> ProduceRecord {
+    ProduceRecord { key: Some(customer.into()), ..ProduceRecord::value(r#"{"add":"tea"}"#) }
 }
 
 /// Every fourth address lacks its domain.

@@ -212,7 +212,8 @@ fn copies_each_record_once(test: impl AsyncFnOnce(Builder) -> ConsumerHandle) {
         let member = test(builder(cluster, "a", &[("troupe.exactly.once", "true")])).await;
         group(cluster).until_committed("orders").await;
 
-        let copies: Vec<_> = cluster.records("invoices").iter().map(kafka_troupe::testkit::StoredRecord::text).collect();
+        let copies: Vec<_> =
+            cluster.records("invoices").iter().map(kafka_troupe::testkit::StoredRecord::text).collect();
         assert_eq!(copies, values);
         member.shutdown().await;
     });
@@ -243,10 +244,11 @@ fn batches_of_calls_on_another_runtime_lose_and_repeat_no_output() {
 
     copies_each_record_once(async |builder| {
         let output = builder.output();
-        let handler = kafka_troupe::on_runtime_cloned(runtime.handle().clone(), async move |record: Record| {
-            tokio::task::yield_now().await;
-            copy(&output, &record)
-        });
+        let handler =
+            kafka_troupe::on_runtime_cloned(runtime.handle().clone(), async move |record: Record| {
+                tokio::task::yield_now().await;
+                copy(&output, &record)
+            });
 
         let subscribed = topic().in_flight(InFlight::window(256)).handle_async(handler);
         builder.subscription(subscribed).start().await.unwrap()

@@ -56,6 +56,10 @@ impl table::Servers for TestCluster {
         }
     }
 
+    fn create_changelog(&self, name: &str) {
+        self.clone().compacted_topic(name, 1);
+    }
+
     fn config(&self, group: &str) -> ConsumerConfigBuilder {
         self.config(group)
     }

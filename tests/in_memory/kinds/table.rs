@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::actors::consumer_system::actions::Action;
+use kafka_troupe::state::{Changelog, Timer};
 use kafka_troupe::{
     BeforeReleasingPartitions, BeforeStartingPartitions, Builder, ConsumerConfig, ConsumerConfigBuilder,
     ConsumerHandle, FailurePolicy, Flush, HandlerResult, LetterFormat, Outgoing, OwnershipLost, Producer,
@@ -21,6 +22,8 @@ const SOON: Duration = Duration::from_millis(200);
 pub trait Servers {
     /// Creates a topic with one partition, whose records have their values as keys.
     fn create_topic(&self, name: &str, values: &[&str]);
+    /// Creates a compacted topic with one partition.
+    fn create_changelog(&self, name: &str);
     /// The addresses and the coordination of a member that starts at the earliest offset.
     fn config(&self, group: &str) -> ConsumerConfigBuilder;
     fn builder(&self, config: ConsumerConfig) -> Builder;
@@ -102,6 +105,7 @@ impl Cell {
             "An operator's actions" => self.is_operated(servers, seen).await,
             "Output" => self.copies(servers, config, seen).await,
             "Exactly once" => self.copies(servers, config.exactly_once(true), seen).await,
+            "Durable state" => self.keeps_state(servers, config, seen).await,
             "`Producer`" => self.produces(servers).await,
             "`Table`" => self.loads_table(servers).await,
             _ => self.consumes(servers, config, seen).await,
@@ -223,6 +227,37 @@ impl Cell {
         Ok(())
     }
 
+    async fn keeps_state(
+        &self,
+        servers: &impl Servers,
+        config: ConsumerConfigBuilder,
+        seen: &Seen,
+    ) -> Result<(), Refusal> {
+        let builder = servers.builder(config.exactly_once(true).build().map_err(refusal)?);
+        let changelog = format!("{}.state", self.name);
+        servers.create_changelog(&changelog);
+
+        let seen = seen.clone();
+        let load = async move |_| anyhow::Ok(seen.clone());
+        let subscribed = Subscription::topic(&*self.name).handle_state(Changelog::topic(&changelog), load);
+        let member = builder.subscription(subscribed).start().await.map_err(refusal)?;
+
+        // Only a commit that includes the changelog's mark can move the offset.
+        let end = VALUES.len() as i64;
+        self.until(async || {
+            member
+                .metrics()
+                .await
+                .unwrap()
+                .partitions
+                .iter()
+                .any(|partition| partition.committed == Some(end))
+        })
+        .await;
+        member.shutdown().await;
+        Ok(())
+    }
+
     async fn produces(&self, servers: &impl Servers) -> Result<(), Refusal> {
         let config = servers.config(&self.name).build_producer().map_err(refusal)?;
         let producer = servers.producer(config).await.map_err(refusal)?;
@@ -324,4 +359,12 @@ impl Handler<OwnershipLost> for Seen {
     type Result = ();
 
     fn handle(&mut self, _: OwnershipLost, _: &mut Context<Self>) {}
+}
+
+impl Handler<Timer> for Seen {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, timer: Timer, _: &mut Context<Self>) -> HandlerResult {
+        panic!("nothing has set {timer}")
+    }
 }

@@ -14,6 +14,9 @@ fn each_mode_has_the_features_that_the_manual_lists() {
             if cell.has_retry_topic() {
                 cluster.create_topic(&cell.name, 1);
             }
+            if let Some(changelog) = cell.changelog() {
+                cluster.clone().compacted_topic(&changelog, 1);
+            }
             (0..RECORDS).for_each(|_| _ = cluster.produce(INPUT, "order"));
             let coordination = if cell.has_share_group() { "share" } else { "kafka" };
             let config = cluster.config(&cell.name).property("troupe.coordination", coordination);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
+use kafka_troupe::state::{Changelog, Timer};
 use kafka_troupe::{
     Attach, Builder, ConsumerHandle, FailurePolicy, Flush, Gather, Gathered, HandlerResult, InFlight, Record,
     RecordBatch, StartError, Subscribed, Subscription, Then,
@@ -46,7 +47,12 @@ pub fn cells() -> Vec<Cell> {
 
 impl Cell {
     pub fn has_transactions(&self) -> bool {
-        self.feature == "Exactly once"
+        self.feature == "Exactly once" || (self.changelog().is_some() && !self.has_share_group())
+    }
+
+    /// The compacted topic with one partition that the cell needs.
+    pub fn changelog(&self) -> Option<String> {
+        (self.mode == "`handle_state`").then(|| format!("{}.state", self.name))
     }
 
     pub fn has_retry_topic(&self) -> bool {
@@ -111,6 +117,10 @@ impl Cell {
                     worker.call(it.to_vec()).await
                 }),
             "`handle_partitions`" => topic.handle_partitions(async move |_| anyhow::Ok(worker.clone())),
+            "`handle_state`" => topic
+                .handle_state(Changelog::topic(self.changelog().unwrap()), async move |_| {
+                    anyhow::Ok(worker.clone())
+                }),
             "`attach_to`" => topic.attach_to(worker.start()),
             "`send_to`" => topic.send_to(worker.start().recipient()),
             "`send_batches_to`" => topic.send_batches_to(2, worker.start().recipient()),
@@ -185,6 +195,14 @@ impl Handler<Gathered> for Worker {
     fn handle(&mut self, batch: Gathered, _: &mut Context<Self>) -> Self::Result {
         let worker = self.clone();
         Box::pin(async move { worker.call(batch.to_vec()).await })
+    }
+}
+
+impl Handler<Timer> for Worker {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, timer: Timer, _: &mut Context<Self>) -> HandlerResult {
+        panic!("nothing has set {timer}")
     }
 }
 

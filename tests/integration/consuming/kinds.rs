@@ -22,6 +22,10 @@ impl Servers for Cluster {
         self.produce(name, values.iter().map(keyed)).unwrap();
     }
 
+    fn create_changelog(&self, name: &str) {
+        self.create_topic_with(name, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+    }
+
     fn config(&self, group: &str) -> ConsumerConfigBuilder {
         let config = ConsumerConfig::builder().zookeeper_connect(self.zookeeper_connect()).group_id(group);
         // these brokers lack zstd, so the writer must fall back to gzip

@@ -16,6 +16,9 @@ async fn each_mode_has_the_features_that_the_manual_lists() {
     for topic in cells.iter().filter(|cell| cell.has_retry_topic()).map(|cell| &*cell.name).chain([INPUT]) {
         cluster.create_topic(topic, 1, 1).unwrap();
     }
+    for changelog in cells.iter().filter_map(Cell::changelog) {
+        cluster.create_topic_with(&changelog, 1, 1, &[("cleanup.policy", "compact")]).unwrap();
+    }
     cluster.produce(INPUT, ["order"; RECORDS].map(ProduceRecord::value)).unwrap();
     let check = async |cell: Cell| {
         let config = ConsumerConfig::builder().bootstrap_servers(cluster.bootstrap()).group_id(&*cell.name);

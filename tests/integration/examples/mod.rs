@@ -2,6 +2,7 @@
 //!
 //! `cargo test --workspace` builds the examples. Before a run of these tests alone, add `--no-run` to that command.
 
+mod carts;
 mod databases;
 mod debezium;
 mod enrich;

@@ -32,10 +32,12 @@ const WAITING: &str = "Handlers that wait";
 const OTHER_THREAD: &str = "Calls on another thread";
 
 /// For each row of the table, the benchmark of each number in its cost: a heading, and the start of a contender's name.
-const BENCHMARKS: [&[(&str, &str)]; 12] = [
+const BENCHMARKS: [&[(&str, &str)]; 13] = [
     &[(SAME_THREAD, "`handle_async`, ready"), (WAITING, "`handle_async`")],
     &[(SAME_THREAD, "`handle`")],
     &[(SAME_THREAD, "`handle_partitions`")],
+    // Durable state also writes, so its row links to a benchmark of its own.
+    &[],
     &[(SAME_THREAD, "`handle_gathered`")],
     &[(SAME_THREAD, "gathered batches in any order")],
     &[(SAME_THREAD, "`handle_batches`")],

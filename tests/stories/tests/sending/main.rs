@@ -9,6 +9,7 @@ mod outages;
 mod bad_release;
 mod batches;
 mod deployment;
+mod durable_state;
 mod exactly_once;
 mod failures;
 mod joining;

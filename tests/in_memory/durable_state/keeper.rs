@@ -1,0 +1,201 @@
+//! An actor that does with its state what its input says.
+
+use kafka_troupe::decoder::Utf8;
+use kafka_troupe::producer::Outgoing;
+use kafka_troupe::state::{Changelog, Map, State, Timer};
+
+use super::OUT;
+use crate::harness::*;
+
+/// While it is off, the command `flaky` and the timers `flaky` and `panic` fail.
+pub type Switch = Arc<AtomicBool>;
+
+/// The response of an actor's calls.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Style {
+    Sync,
+    /// The call awaits a sleep after each command, while the actor handles other messages.
+    Async,
+    Atomic,
+}
+
+impl Style {
+    pub const ALL: [Self; 3] = [Self::Sync, Self::Async, Self::Atomic];
+
+    pub fn subscribe(self, subscription: Subscription, changelog: Changelog, switch: &Switch) -> Subscribed {
+        let switch = Arc::clone(switch);
+        let load = move |state: State| {
+            let counts = state.map("counts", Utf8)?;
+            anyhow::Ok(Keeper { state, counts, switch: Arc::clone(&switch) })
+        };
+
+        match self {
+            Self::Sync => subscription.handle_state(changelog, async move |state| load(state)),
+            Self::Async => {
+                subscription.handle_state(changelog, async move |state| load(state).map(AsyncKeeper))
+            }
+            Self::Atomic => {
+                subscription.handle_state(changelog, async move |state| load(state).map(AtomicKeeper))
+            }
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Keeper {
+    state: State,
+    counts: Map<String, String>,
+    switch: Switch,
+}
+
+impl Keeper {
+    fn count(&self, key: &str) -> anyhow::Result<u64> {
+        Ok(self.counts.get(key)?.map_or(Ok(0), |count| count.parse())?)
+    }
+
+    fn obey(&self, command: &str) -> anyhow::Result<()> {
+        match Vec::from_iter(command.split_whitespace())[..] {
+            ["add", key] => self.counts.put(key, &(self.count(key)? + 1).to_string())?,
+            ["delete", key] => self.counts.delete(key)?,
+            ["keep", key, seconds] => self.counts.put_for(key, &"1".to_owned(), secs(seconds.parse()?))?,
+            ["fill", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?))?,
+            ["wake", key, seconds] => self.state.wake_after("alarm", key, secs(seconds.parse()?))?,
+            ["cancel", key] => self.state.cancel("alarm", key)?,
+            ["emit", text] => self.state.emit(Outgoing::to(OUT).value(text))?,
+            ["sleep", _] => {}
+            ["flaky"] => anyhow::ensure!(self.switch.load(SeqCst), "the switch is off"),
+            ["panic"] => panic!("as commanded"),
+            _ => anyhow::bail!("unknown command {command}"),
+        }
+        Ok(())
+    }
+
+    fn ring(&self, timer: &Timer) -> anyhow::Result<()> {
+        assert!(timer.name() == "alarm" && timer.time() <= self.state.now());
+        let key: String = timer.key()?;
+
+        self.obey(&format!("add rang-{key}"))?;
+        self.obey(&format!("emit {key}"))?;
+        if ["flaky", "panic"].contains(&&*key) && !self.switch.load(SeqCst) {
+            self.obey(&key)?;
+        }
+        Ok(())
+    }
+
+    async fn obey_slowly(self, record: Record) -> HandlerResult {
+        for command in record.text().split("; ") {
+            self.obey(command)?;
+
+            let pause = command.strip_prefix("sleep ").map_or(1, |millis| millis.parse().unwrap());
+            sleep(millis(pause)).await;
+        }
+        Ok(())
+    }
+
+    async fn ring_slowly(self, timer: Timer) -> HandlerResult {
+        sleep(millis(1)).await;
+        Ok(self.ring(&timer)?)
+    }
+}
+
+impl Actor for Keeper {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Keeper {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        Ok(record.text().split("; ").try_for_each(|command| self.obey(command))?)
+    }
+}
+
+impl Handler<Timer> for Keeper {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, timer: Timer, _: &mut Context<Self>) -> HandlerResult {
+        Ok(self.ring(&timer)?)
+    }
+}
+
+pub struct AsyncKeeper(Keeper);
+
+impl Actor for AsyncKeeper {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for AsyncKeeper {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(self.0.clone().obey_slowly(record))
+    }
+}
+
+impl Handler<Timer> for AsyncKeeper {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, timer: Timer, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(self.0.clone().ring_slowly(timer))
+    }
+}
+
+struct AtomicKeeper(Keeper);
+
+impl Actor for AtomicKeeper {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for AtomicKeeper {
+    type Result = AtomicResponse<Self, HandlerResult>;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
+        AtomicResponse::new(Box::pin(self.0.clone().obey_slowly(record).into_actor(self)))
+    }
+}
+
+impl Handler<Timer> for AtomicKeeper {
+    type Result = AtomicResponse<Self, HandlerResult>;
+
+    fn handle(&mut self, timer: Timer, _: &mut Context<Self>) -> Self::Result {
+        AtomicResponse::new(Box::pin(self.0.clone().ring_slowly(timer).into_actor(self)))
+    }
+}
+
+/// Asks for all counts.
+#[derive(Message)]
+#[rtype(result = "String")]
+pub struct Counts;
+
+impl Handler<Counts> for Keeper {
+    type Result = String;
+
+    fn handle(&mut self, _: Counts, _: &mut Context<Self>) -> String {
+        listed(self.counts.scan("").map(Result::unwrap))
+    }
+}
+
+impl Handler<Counts> for AsyncKeeper {
+    type Result = String;
+
+    fn handle(&mut self, _: Counts, _: &mut Context<Self>) -> String {
+        listed(self.0.counts.scan("").map(Result::unwrap))
+    }
+}
+
+/// Tries a command outside the call of a record.
+#[derive(Message)]
+#[rtype(result = "anyhow::Result<()>")]
+pub struct Try(pub &'static str);
+
+impl Handler<Try> for AsyncKeeper {
+    type Result = anyhow::Result<()>;
+
+    fn handle(&mut self, Try(command): Try, _: &mut Context<Self>) -> Self::Result {
+        self.0.obey(command)
+    }
+}
+
+pub fn listed(counts: impl IntoIterator<Item = (String, String)>) -> String {
+    Vec::from_iter(counts.into_iter().map(|(key, count)| format!("{key}={count}"))).join(" ")
+}
