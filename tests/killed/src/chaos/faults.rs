@@ -115,6 +115,8 @@ impl Fault {
             | Self::KillMemberInCommit => args.exactly_once,
             // it waits for commits while a broker that must store their transaction markers is unreachable
             Self::TruncateLog if args.exactly_once => false,
+            // the first stops the topic until an operator accepts it, and after the second no count is known
+            Self::GrowTopic | Self::RecreateTopic if args.state => false,
             // a move requires that nobody lowers an offset in only one store
             Self::RecreateTopic | Self::TruncateLog => mode != Mode::Moving,
             _ => true,

@@ -9,6 +9,7 @@ mod process;
 mod reports;
 mod servers;
 mod share;
+mod state;
 mod transactions;
 mod verdict;
 mod world;
@@ -63,6 +64,9 @@ struct Args {
     /// Commit output and offsets in transactions, and require each output once and in key order
     #[arg(long)]
     exactly_once: bool,
+    /// Count the records in durable state, with timers and the log cleaner, and require exact counts
+    #[arg(long, requires = "exactly_once")]
+    state: bool,
     /// Inject only these faults
     #[arg(long, value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,

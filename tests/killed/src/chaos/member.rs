@@ -18,7 +18,7 @@ use troupe_killed::journal::Journal;
 use troupe_killed::outputs::{self, OF_FAILED_ATTEMPT};
 
 use crate::reports::Reports;
-use crate::{OTHER_TOPIC, Result, TOPIC, output_topic, share};
+use crate::{OTHER_TOPIC, Result, TOPIC, output_topic, share, state};
 
 #[derive(clap::Parser)]
 pub struct Args {
@@ -33,6 +33,8 @@ pub struct Args {
     detached_output: bool,
     #[arg(long)]
     plain_commits: bool,
+    #[arg(long)]
+    state: bool,
 }
 
 /// How a member's handlers behave. They read it from a file before each call.
@@ -109,7 +111,7 @@ impl Worker {
     }
 
     /// Handles the records of one call, which counts as one delivery for each of their partitions.
-    fn call(&self, records: &[Record]) -> HandlerResult {
+    pub fn call(&self, records: &[Record]) -> HandlerResult {
         let mut partitions = BTreeSet::new();
         for first in records.iter().filter(|it| partitions.insert(it.partition())) {
             self.journal.delivered(first.partition(), first.offset())?;
@@ -234,6 +236,7 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
     let config = ConsumerConfig::from_properties(properties)?.config;
     let journal = Journal::open(args.folder.join(format!("{}.journal", config.group_id)), args.name.clone())?;
     let is_share = config.coordination == Coordination::Share;
+    let changelog = state::changelog(&config.group_id);
     let (target, builder) = (output_topic(&config.group_id), ConsumerSystem::builder(config));
     let worker = Worker {
         journal: Arc::new(journal),
@@ -248,13 +251,17 @@ async fn consume(args: &Args, properties: &str, reports: Reports) -> Result {
         return Ok(());
     }
     let (journal, other) = (Arc::clone(&worker.journal), Arc::clone(&worker.journal));
-    let builder = builder
-        .rebalance_listener(worker.clone().start())
-        // the audit needs each `started` line before the first delivery, also after a pause
-        .rebalance_listener_timeout(Duration::from_secs(600))
-        .subscription(worker.subscribe(args.index))
-        .subscription(Subscription::topic(OTHER_TOPIC).handle_async(async move |_| other.handled_other()));
-    let member = builder.start().await?;
+    let builder = if args.state {
+        builder.subscription(state::subscribe(worker, &changelog))
+    } else {
+        builder
+            .rebalance_listener(worker.clone().start())
+            // the audit needs each `started` line before the first delivery, also after a pause
+            .rebalance_listener_timeout(Duration::from_secs(600))
+            .subscription(worker.subscribe(args.index))
+    };
+    let other = Subscription::topic(OTHER_TOPIC).handle_async(async move |_| other.handled_other());
+    let member = builder.subscription(other).start().await?;
     actix::spawn(reports.journal_skips(member.clone(), journal));
     println!("{:?}", member.run_until_terminated().await?);
     Ok(())

@@ -54,6 +54,7 @@ impl Slot {
         command.extend(world.args.without_lease.then(|| "--without-lease".into()));
         command.extend(world.args.detached_output.then(|| "--detached-output".into()));
         command.extend(world.args.plain_commits.then(|| "--plain-commits".into()));
+        command.extend(world.args.state.then(|| "--state".into()));
         self.program = Some(Process::start(command, &world.folder.join(format!("{name}.log")))?);
         (self.started, self.memory) = (Instant::now(), Vec::new());
         world.log(format_args!("  started {name} ({})", self.coordination));

@@ -8,7 +8,7 @@ use troupe_cluster::{Client, Cluster, Operation, Proxy};
 use troupe_killed::storage::{Storage, Store};
 
 use crate::{
-    Args, MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, output_topic, share,
+    Args, MEMBERS, Mode, OTHER_TOPIC, Result, SESSION, TOPIC, TRANSACTION_TIMEOUT, output_topic, share, state,
 };
 
 pub const PARTITIONS: usize = 8;
@@ -63,6 +63,9 @@ impl Servers {
             // without unclean elections, so that no fault destroys acknowledged output
             let configs = [("message.timestamp.type", "LogAppendTime")];
             cluster.create_topic_with(&output_topic(&name), 3, 3, &configs)?;
+            if args.state {
+                state::create_changelog(&cluster, &name)?;
+            }
             groups.push(Group { name, storage, settings });
         }
         let links =
@@ -226,8 +229,10 @@ fn start_cluster(args: &Args) -> Result<Cluster> {
         ("replica.lag.time.max.ms", "10000"),
         ("num.network.threads", "1"),
         ("num.io.threads", "4"),
-        // compaction would erase the history of the commits
-        ("log.cleaner.enable", "false"),
+        // compaction would erase the history of the commits, once that has outgrown its first segment
+        ("log.cleaner.enable", if args.state { "true" } else { "false" }),
+        ("log.cleaner.backoff.ms", "2000"),
+        ("log.cleaner.dedupe.buffer.size", "4000000"),
         ("group.consumer.min.heartbeat.interval.ms", "1000"),
         ("group.consumer.heartbeat.interval.ms", "1000"),
         ("group.consumer.min.session.timeout.ms", &session),

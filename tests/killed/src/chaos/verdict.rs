@@ -11,7 +11,7 @@ use troupe_killed::storage::{Commits, READ_COMMITTED, Store};
 use crate::reports::grown_fetches;
 use crate::servers::{Group, RESPONSE_BYTES};
 use crate::world::World;
-use crate::{Mode, RECOVERY, Result, TOPIC, TRANSACTION_TIMEOUT, lock, output_topic};
+use crate::{Mode, RECOVERY, Result, TOPIC, TRANSACTION_TIMEOUT, lock, output_topic, state};
 
 /// What a run has done, apart from the journals.
 #[derive(Default)]
@@ -91,6 +91,11 @@ pub fn finish(world: &World<'_>) -> Result {
         );
     }
     committed?;
+    for group in groups.iter().filter(|_| world.args.state) {
+        let summary = state::check(cluster, &group.name, &ends)
+            .map_err(|why| format!("group {}: {why}", group.name))?;
+        println!("{}: {summary}", group.name);
+    }
     lock(&world.tally).print();
     let (grown, largest) = grown_fetches(world.folder)?;
     println!("{grown} fetches grew beyond {RESPONSE_BYTES} bytes, up to {largest}");

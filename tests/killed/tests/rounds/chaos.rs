@@ -241,6 +241,12 @@ fn output_appears_exactly_once_in_kip_848_groups() {
 
 #[test]
 #[ignore = "long run"]
+fn durable_state_ends_with_exact_counts() {
+    run_exactly_once("--coordination consumer --kafka 4.4.0 --state");
+}
+
+#[test]
+#[ignore = "long run"]
 fn plain_commits_beside_transactions_are_caught() {
     let arguments = "--coordination classic --exactly-once --faults kill-member-in-commit --plain-commits";
     fails_with(run(arguments), "repeated output");
