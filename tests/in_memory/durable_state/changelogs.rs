@@ -112,6 +112,24 @@ fn expired_offsets_do_not_repeat_the_input() {
 }
 
 #[test]
+fn expired_offsets_do_not_repeat_the_input_if_the_factory_fails_at_first() {
+    run_with_state(async |cluster| {
+        prepare(cluster, &["add a", "add a"]).await;
+        cluster.brokers().store_offset("g", &orders(0), -1);
+
+        let has_failed = AtomicBool::new(false);
+        let load = async move |state| {
+            anyhow::ensure!(has_failed.swap(true, SeqCst), "not yet");
+            Keeper::new(state, &Switch::default())
+        };
+        let member = start(cluster, &[ON], topic().handle_state(Changelog::topic(CHANGELOG), load)).await;
+
+        commit(cluster, &["add a"]).await;
+        assert_eq!(counts(&member, 0).await, "a=3");
+    });
+}
+
+#[test]
 fn a_group_that_was_reset_stops_and_each_advised_step_works() {
     for step in ["resume", "reset again", "rebuild"] {
         run_with_state(async |cluster| {

@@ -24,10 +24,7 @@ impl Style {
 
     pub fn subscribe(self, subscription: Subscription, changelog: Changelog, switch: &Switch) -> Subscribed {
         let switch = Arc::clone(switch);
-        let load = move |state: State| {
-            let counts = state.map("counts", Utf8)?;
-            anyhow::Ok(Keeper { state, counts, switch: Arc::clone(&switch) })
-        };
+        let load = move |state| Keeper::new(state, &switch);
 
         match self {
             Self::Sync => subscription.handle_state(changelog, async move |state| load(state)),
@@ -49,6 +46,11 @@ pub struct Keeper {
 }
 
 impl Keeper {
+    pub fn new(state: State, switch: &Switch) -> anyhow::Result<Self> {
+        let counts = state.map("counts", Utf8)?;
+        Ok(Self { state, counts, switch: Arc::clone(switch) })
+    }
+
     fn count(&self, key: &str) -> anyhow::Result<u64> {
         Ok(self.counts.get(key)?.map_or(Ok(0), |count| count.parse())?)
     }
@@ -59,9 +61,11 @@ impl Keeper {
             ["delete", key] => self.counts.delete(key)?,
             ["keep", key, seconds] => self.counts.put_for(key, &"1".to_owned(), secs(seconds.parse()?))?,
             ["fill", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?))?,
+            ["insist", key, bytes] => self.counts.put(key, &"0".repeat(bytes.parse()?)).unwrap(),
             ["wake", key, seconds] => self.state.wake_after("alarm", key, secs(seconds.parse()?))?,
             ["cancel", key] => self.state.cancel("alarm", key)?,
             ["emit", text] => self.state.emit(Outgoing::to(OUT).value(text))?,
+            ["shout", bytes] => self.state.emit(Outgoing::to(OUT).value(incompressible(bytes.parse()?)))?,
             ["sleep", _] => {}
             ["flaky"] => anyhow::ensure!(self.switch.load(SeqCst), "the switch is off"),
             ["panic"] => panic!("as commanded"),
@@ -76,6 +80,9 @@ impl Keeper {
 
         self.obey(&format!("add rang-{key}"))?;
         self.obey(&format!("emit {key}"))?;
+        if key.starts_with("loud") {
+            self.obey("shout 5000")?;
+        }
         if ["flaky", "panic"].contains(&&*key) && !self.switch.load(SeqCst) {
             self.obey(&key)?;
         }
@@ -198,4 +205,9 @@ impl Handler<Try> for AsyncKeeper {
 
 pub fn listed(counts: impl IntoIterator<Item = (String, String)>) -> String {
     Vec::from_iter(counts.into_iter().map(|(key, count)| format!("{key}={count}"))).join(" ")
+}
+
+fn incompressible(bytes: usize) -> Vec<u8> {
+    let mut random = fastrand::Rng::with_seed(1);
+    (0..bytes).map(|_| random.u8(..)).collect()
 }

@@ -232,6 +232,21 @@ fn a_write_beyond_the_memory_limit_is_retried_whatever_the_policy_says_until_the
 }
 
 #[test]
+fn a_record_whose_handler_panics_for_lack_of_room_is_not_given_up() {
+    run_with_state(async |cluster| {
+        let skipping = topic().on_failure(retry(0).then(Then::Skip));
+        let subscribed =
+            Style::Sync.subscribe(skipping, Changelog::topic(CHANGELOG).max_bytes(1_000), &Switch::default());
+        let member = start(cluster, &[ON], subscribed).await;
+
+        produce(cluster, &["add a", "insist b 2000"]);
+        sleep(secs(90)).await;
+        assert!(matches!(member.health().await, Health::Failing { .. }));
+        assert_eq!(shut_down(cluster, &member).await, Some(1));
+    });
+}
+
+#[test]
 fn an_undecodable_value_stops_the_partition_and_its_input_is_not_given_up() {
     fn return_error(state: &State) -> Result<(), StateError> {
         state.map::<String, Vec<u32>>("counts", Json::new())?.get("a").map(drop)

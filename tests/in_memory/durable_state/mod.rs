@@ -1,6 +1,7 @@
 //! `Subscription::handle_state`. Each input is a list of commands for the [`Keeper`](keeper::Keeper), such as `add a; emit x`.
 
 mod changelogs;
+mod combinations;
 mod keeper;
 mod maps;
 mod refusals;

@@ -60,6 +60,45 @@ fn a_timer_counts_once_whatever_happens_to_its_commit() {
 }
 
 #[test]
+fn a_timer_counts_once_if_its_stream_restarts_while_its_writes_are_late() {
+    run_with_state(async |cluster| {
+        let member = keeper(cluster, "a").await;
+        commit(cluster, &["wake x 5"]).await;
+        let stream =
+            status(&member).await.actors.into_iter().find(|actor| actor.name.starts_with("stream")).unwrap();
+
+        let writes = requests(cluster, ApiKey::Produce);
+        once(cluster, ApiKey::Produce, Fate::ApplyLate(secs(5)));
+        sleep(millis(6_500)).await;
+        assert!(output(cluster).is_empty() && writes.count() <= 1);
+        crash(&member, &stream.name);
+
+        sleep(secs(30)).await;
+        assert_eq!(
+            (output(cluster), counts(&member, 0).await),
+            (vec!["x".to_owned()], "rang-x=1".to_owned())
+        );
+    });
+}
+
+#[test]
+fn the_output_of_many_due_timers_is_divided_among_small_seals() {
+    run_with_state(async |cluster| {
+        let inputs = Vec::from_iter((0..100).map(|number| format!("wake loud{number} 30")));
+        prepare(cluster, &Vec::from_iter(inputs.iter().map(String::as_str))).await;
+        sleep(secs(60)).await;
+
+        let marks =
+            || cluster.records(CHANGELOG).iter().filter(|record| record.key.as_deref() == Some(&[0])).count();
+        let marks_before = marks();
+        let _member = keeper(cluster, "a").await;
+        until("all timers", || output(cluster).len() == 200).await;
+
+        assert!(marks() - marks_before >= 10, "500 kB were written in {} seals", marks() - marks_before);
+    });
+}
+
+#[test]
 fn a_later_timer_replaces_the_earlier_one_and_a_cancelled_one_does_not_fire() {
     run_with_state(async |cluster| {
         let _member = keeper(cluster, "a").await;

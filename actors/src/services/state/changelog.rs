@@ -24,8 +24,8 @@ impl Changelog {
     /// Limits the memory for the state of all partitions that this member owns (default 256 MiB). An entry counts with its
     /// name, key and value, and about 80 bytes more; a timer or an expiry adds its key and about 50.
     ///
-    /// A write past the limit fails, and its record is retried until there is room. Leave room for the partitions of a member
-    /// that has crashed: a partition that does not fit is stopped.
+    /// A write past the limit fails, and its record is retried until you raise it or add members. Leave room for the
+    /// partitions of a member that has crashed: a partition that does not fit is stopped.
     pub fn max_bytes(mut self, bytes: usize) -> Self {
         self.max_bytes = bytes;
         self

@@ -22,6 +22,8 @@ use crate::data::registry::OwnedPartition;
 
 /// The bytes of keys and values at which a seal is due. Each seal must fit a transaction.
 const SEAL_BYTES: usize = 256 << 10;
+/// The output at which a seal of timers is due. It is small, because no timeout of a transaction lowers it.
+const TIMER_OUTPUT_BYTES: usize = 32 << 10;
 
 /// A restored state. The driver, the [`State`] and its maps share it.
 #[derive(Clone)]
@@ -159,8 +161,15 @@ impl Session {
 
     /// Parks the state of an actor that has not started.
     pub(crate) fn end_unless_begun(&self) {
-        if self.0.claim.borrow().is_none() {
-            self.0.store.take();
+        if self.0.claim.borrow().is_some() {
+            return;
+        }
+
+        // Only another restore gives the next actor its start offset, without which `auto.offset.reset` would decide.
+        if let Some(mut store) = self.0.store.take()
+            && self.start_at().is_some()
+        {
+            store.owner = None;
         }
     }
 
@@ -251,6 +260,10 @@ impl Session {
         let was_holding = self.0.is_holding.replace(true);
         if matches!(call, Some(Call::Timer)) {
             claim.positions.progress(Progress::timer_succeeded);
+
+            if claim.positions.progress(|progress| progress.staged_memory()) >= TIMER_OUTPUT_BYTES {
+                self.0.is_seal_full.set(true);
+            }
         } else if !was_holding {
             claim.positions.progress(Progress::hold);
         }
@@ -268,6 +281,11 @@ impl Session {
         if let (Call::Timer, Some(claim)) = (call, &*self.0.claim.borrow()) {
             claim.positions.progress(Progress::timer_failed);
         }
+    }
+
+    /// The error of a write of the running call for which there was no room.
+    pub(crate) fn take_lack_of_room(&self) -> Option<String> {
+        self.0.lacks_room.take()
     }
 
     /// Why the partition must stop, if a call has met a value that it cannot decode. The call must have ended.

@@ -39,6 +39,8 @@ struct StoredOffsets {
     sent_to_kafka: i64,
     /// With transactions: the position up to which the claim's output is committed.
     rewind_position: i64,
+    /// With durable state: the last seal that the claim or one of its copies has committed.
+    committed_seal: u64,
     /// When a commit last succeeded, in epoch milliseconds.
     committed_ms: Option<i64>,
     /// What the member remembered when it found no stored offset.
@@ -119,6 +121,7 @@ impl Commits {
             kafka: position.in_kafka.unwrap_or(NO_OFFSET),
             sent_to_kafka: NO_OFFSET,
             rewind_position: NO_OFFSET,
+            committed_seal: 0,
             committed_ms: None,
             recalled: None,
         };
@@ -199,6 +202,15 @@ impl Commits {
 
     pub(crate) fn set_rewind_position(&self, position: i64) {
         lock(&self.stored).rewind_position = position;
+    }
+
+    /// With durable state: the last seal that the claim or one of its copies has committed, or 0.
+    pub(super) fn committed_seal(&self) -> u64 {
+        self.stored().committed_seal
+    }
+
+    pub(super) fn set_committed_seal(&self, seal: u64) {
+        lock(&self.stored).committed_seal = seal;
     }
 
     pub(crate) fn in_zookeeper(&self) -> i64 {

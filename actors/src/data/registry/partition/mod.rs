@@ -237,7 +237,10 @@ impl OwnedPartition {
         let evidence = self.evidence.renewed();
         let commits = self.commits.renewed();
         let rewind_position = commits.rewind_position();
-        let outbox = self.positions.with(|outbox| outbox.renewed(rewind_position));
+        let mut outbox = self.positions.with(|outbox| outbox.renewed(rewind_position));
+        if outbox.progress.seals().committed() < commits.committed_seal() {
+            outbox.progress.continue_seals(commits.committed_seal());
+        }
         let positions = Positions::new(outbox);
 
         Self {

@@ -111,6 +111,19 @@ impl OwnedPartition {
         if self.has_state() { self.positions.progress(|progress| progress.seals().cut()) } else { 0 }
     }
 
+    /// Whether the claim that this one has replaced has since committed a seal, which the restore may have missed.
+    ///
+    /// A seal of timers moves no position. If its records are still on their way when a stream restarts, the copy fires the
+    /// same timers again, and must not commit that.
+    pub(super) fn has_missed_seal(&self) -> bool {
+        if !self.has_state() {
+            return false;
+        }
+
+        let of_any_copy = self.commits.committed_seal();
+        self.positions.progress(|progress| progress.seals().committed() < of_any_copy)
+    }
+
     /// Whether a timer may write and emit now. Ask this after entering the gate, which keeps a reset from beginning.
     ///
     /// A reset would release the timer's output without its writes. And the commit of a deleted topic has no offset, so no

@@ -62,6 +62,8 @@ impl OwnedPartition {
             }
             outbox.committed()
         });
+        self.commits.set_committed_seal(self.positions.progress(|progress| progress.seals().committed()));
+
         for letter in letters {
             letter.log(self);
         }
@@ -73,7 +75,7 @@ impl OwnedPartition {
     /// transaction with the cut at 150 aborts. The output of 100 to 149 is gone, and a later commit of 160 would pass it.
     pub(crate) fn has_uncommitted_cut(&self) -> bool {
         let committed = self.commits.rewind_position();
-        self.positions.progress(|progress| progress.is_cut_since(committed))
+        self.positions.progress(|progress| progress.is_cut_since(committed)) || self.has_missed_seal()
     }
 
     /// Whether finished records of a transactional claim wait for a commit.

@@ -80,6 +80,8 @@ pub(crate) struct Outbox {
     pub(crate) letter_waits: LetterWaits,
     /// An operator has given up the rejected totals that hold the commit at this position, or before it.
     totals_discarded_up_to: Option<i64>,
+    /// A rejected total of this claim is left out of its transaction.
+    has_discarded_total: bool,
     /// The partition's output leaves no room for more, or cannot be stored.
     is_out_of_room: bool,
     /// With transactions: the dead letters that replace inputs, by input. Unlike a staged letter, these outlive aborts.
@@ -191,6 +193,7 @@ impl Outbox {
             uncommitted_letters: Vec::new(),
             letter_waits: LetterWaits::default(),
             totals_discarded_up_to: None,
+            has_discarded_total: false,
             is_out_of_room: false,
             replacements: OrderedMap::new(),
             credit,
@@ -508,6 +511,7 @@ impl Outbox {
             earlier.as_ref().is_some_and(|earlier| earlier.is_given_up && earlier.number == number)
         };
         if is_given_up && is_total {
+            self.has_discarded_total = true;
             self.announce(NO_LINGER);
         }
 
@@ -577,7 +581,9 @@ impl Outbox {
             return false;
         }
 
-        self.totals_discarded_up_to = Some(offset);
+        // A durable timer fires again at a later position, so that decision lasts until a commit has carried it out.
+        let has_timers = self.credit.changelog.is_some();
+        self.totals_discarded_up_to = Some(if has_timers { i64::MAX } else { offset });
         self.forget_abort_cause();
 
         // A failure that stands in for withheld records says nothing about the record with its number. The writer
@@ -626,6 +632,10 @@ impl Outbox {
     pub(super) fn committed(&mut self) -> Vec<Arc<dyn LetterNote>> {
         self.progress.committed();
         self.credit.unit_limit.review();
+
+        if std::mem::take(&mut self.has_discarded_total) && self.credit.changelog.is_some() {
+            self.totals_discarded_up_to = None;
+        }
 
         let position = self.progress.last_cut().unwrap_or(i64::MIN);
         if let Some(cause) = &self.abort_cause

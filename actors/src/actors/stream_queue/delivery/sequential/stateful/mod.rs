@@ -121,8 +121,10 @@ impl StateDriver {
         let polled = self.deliver(callee, task);
         self.driver.return_buffers(&self.decompressor, unused);
 
-        if !self.session.is_in_call() {
-            self.stop_if_undecodable();
+        if !self.session.is_in_call()
+            && let Some(why) = self.session.take_undecodable()
+        {
+            self.stop(&why);
         }
         if self.is_seal_due(task) {
             self.seal();
@@ -185,6 +187,9 @@ impl StateDriver {
         }
 
         let delivered = self.driver.poll(callee, task);
+        if matches!(self.driver.state, DriverState::ActorInvalid) {
+            return Poll::Ready(());
+        }
 
         // A record may have set a timer that is due before the next poll.
         if self.wants_burst(task) && !wants_burst {
@@ -318,24 +323,22 @@ impl StateDriver {
         self.session.seal();
     }
 
-    /// Stops the partition if a call has met a stored value that it cannot decode. Returns whether it did.
-    fn stop_if_undecodable(&mut self) -> bool {
-        let Some(why) = self.session.take_undecodable() else { return false };
-
+    /// Stops the partition until it is resumed, because its state cannot be used.
+    fn stop(&mut self, why: &str) {
         let partition = &self.claim.topic_partition;
         tracing::error!(%partition, why, "the partition is stopped, because its state cannot be used");
-        self.claim.stop_for_state(&why);
+        self.claim.stop_for_state(why);
         self.driver.queue.do_send(HaltsChanged(vec![Arc::clone(&self.claim)]));
-        true
     }
 }
 
 /// The sequential driver is dropped after this, and reports the actor's end to the stream.
 impl Drop for StateDriver {
     fn drop(&mut self) {
-        // A handler that unwraps the error of an undecodable value must not get its record dead-lettered either.
-        let is_undecodable = self.stop_if_undecodable();
-        if is_undecodable {
+        // A handler that unwraps the error of an undecodable value or of a full state must not get its record given up either.
+        let unusable = self.session.take_undecodable().or_else(|| self.session.take_lack_of_room());
+        if let Some(why) = unusable {
+            self.stop(&why);
             self.driver.release();
         }
 
