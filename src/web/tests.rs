@@ -151,6 +151,7 @@ mod events;
 mod groups;
 mod peers;
 mod probes;
+mod state;
 
 fn header<B>(response: &dev::ServiceResponse<B>, name: impl actix_web::http::header::AsHeaderName) -> &str {
     response.headers().get(name).map_or("", |value| value.to_str().unwrap())
