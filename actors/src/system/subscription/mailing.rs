@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Waker};
 
 use actix::dev::RecipientRequest;
 use actix::{Message, Recipient};
@@ -43,13 +43,10 @@ pub(super) struct Sender<M: Answered> {
     exchange: SharedExchange<M>,
 }
 
-type SharedExchange<M> = Arc<LockedExchange<M>>;
-
-/// As a waker, this takes the reply on the actor's thread. The reply's channel is then freed where a relay has allocated it.
-pub(super) struct LockedExchange<M: Answered>(Mutex<Exchange<M>>);
+type SharedExchange<M> = Arc<Mutex<Exchange<M>>>;
 
 /// The way of one message, which its call shares with the batch.
-struct Exchange<M: Answered> {
+pub(super) struct Exchange<M: Answered> {
     /// A clone of its own, because a full mailbox parks each clone separately.
     mailbox: Recipient<M>,
     generation: u64,
@@ -65,9 +62,7 @@ enum Stage<M> {
         caller: Waker,
     },
     /// The `request` waits for the reply.
-    Sent {
-        caller: Waker,
-    },
+    Sent,
     Replied(Reply),
 }
 
@@ -87,7 +82,7 @@ impl<M: Answered> Mailer<M> {
 
         let Current { mailbox, generation } = self.target.current();
         let exchange = Exchange { mailbox, generation, stage: Stage::Idle, request: Box::pin(None) };
-        Sender { generation, exchange: Arc::new(LockedExchange(Mutex::new(exchange))) }
+        Sender { generation, exchange: Arc::new(Mutex::new(exchange)) }
     }
 
     /// Sends a message with the other calls of this poll of the driver, and waits for the reply.
@@ -100,14 +95,14 @@ impl<M: Answered> Mailer<M> {
 
         poll_fn(move |task| {
             if let Some(message) = unsent.take() {
-                lock(&sender.exchange.0).stage = Stage::Unsent { message, caller: task.waker().clone() };
+                lock(&sender.exchange).stage = Stage::Unsent { message, caller: task.waker().clone() };
                 outbound::start(self, Arc::clone(&sender.exchange), task);
 
                 // Sending polls the request, and wakes this call if it has its reply already.
                 return Poll::Pending;
             }
 
-            lock(&sender.exchange.0).poll_reply(task)
+            lock(&sender.exchange).poll_reply(task)
         })
     }
 
@@ -120,14 +115,14 @@ impl<M: Answered> Mailer<M> {
 impl<M: Answered> Sender<M> {
     /// Whether its actor still takes messages.
     pub(super) fn is_connected(&self) -> bool {
-        lock(&self.exchange.0).mailbox.connected()
+        lock(&self.exchange).mailbox.connected()
     }
 }
 
 impl<M: Answered> Drop for Sender<M> {
     fn drop(&mut self) {
         // A batch may still have the exchange. The actor discards a message whose request is dropped.
-        let mut exchange = lock(&self.exchange.0);
+        let mut exchange = lock(&self.exchange);
         exchange.stage = Stage::Idle;
         exchange.request.set(None);
     }
@@ -135,77 +130,54 @@ impl<M: Answered> Drop for Sender<M> {
 
 impl<M: Answered> Exchange<M> {
     fn poll_reply(&mut self, task: &mut Context<'_>) -> Poll<Reply> {
-        if let Stage::Unsent { caller, .. } | Stage::Sent { caller } = &mut self.stage {
-            caller.clone_from(task.waker());
-            return Poll::Pending;
+        if let Some(request) = self.request.as_mut().as_pin_mut() {
+            let Poll::Ready(replied) = request.poll(task) else { return Poll::Pending };
+
+            self.request.set(None);
+            self.stage = Stage::Idle;
+            return Poll::Ready(replied.map_or(Reply::Unanswered, Reply::Answered));
         }
 
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Replied(reply) => Poll::Ready(reply),
-            _ => Poll::Pending,
-        }
-    }
-
-    /// Polls the request, so that its reply wakes `waker`. Returns the caller's waker if the reply is there.
-    fn poll_request(&mut self, waker: &Waker) -> Option<Waker> {
-        // Without tokio's budget, the poll would wake this exchange, whose lock is held.
-        let mut request = tokio::task::unconstrained(self.request.as_mut().as_pin_mut()?);
-        let Poll::Ready(replied) = Pin::new(&mut request).poll(&mut Context::from_waker(waker)) else {
-            return None;
-        };
-
-        self.request.set(None);
-        self.end(replied.map_or(Reply::Unanswered, Reply::Answered))
-    }
-
-    /// Keeps the reply of a sent message, and returns its caller's waker.
-    fn end(&mut self, reply: Reply) -> Option<Waker> {
-        match std::mem::replace(&mut self.stage, Stage::Replied(reply)) {
-            Stage::Sent { caller } => Some(caller),
-            _ => None,
-        }
-    }
-}
-
-impl<M: Answered> Wake for LockedExchange<M> {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        let caller = lock(&self.0).poll_request(&Arc::clone(self).into());
-        if let Some(caller) = caller {
-            caller.wake();
+            Stage::Unsent { message, .. } => {
+                self.stage = Stage::Unsent { message, caller: task.waker().clone() };
+                Poll::Pending
+            }
+            waiting => {
+                self.stage = waiting;
+                Poll::Pending
+            }
         }
     }
 }
 
 impl<M: Answered> Unsent for SharedExchange<M> {
     fn generation(&self) -> u64 {
-        lock(&self.0).generation
+        lock(self).generation
     }
 
     fn send(&self, waker_for: &dyn Fn(Waker) -> Waker) {
-        let mut exchange = lock(&self.0);
-        let Stage::Unsent { message, caller } = std::mem::replace(&mut exchange.stage, Stage::Idle) else {
+        let mut exchange = lock(self);
+        let Stage::Unsent { message, caller } = std::mem::replace(&mut exchange.stage, Stage::Sent) else {
             return;
         };
-        exchange.stage = Stage::Sent { caller };
 
-        let answered_caller = if exchange.mailbox.connected() {
+        let reply = if exchange.mailbox.connected() {
             let request = exchange.mailbox.send(message);
             exchange.request.set(Some(request));
 
-            // This poll also sends the message if the mailbox has parked this sender.
-            exchange.poll_request(&waker_for(Arc::clone(self).into()))
+            // This poll makes the reply wake the caller. It also sends the message if the mailbox has parked this sender.
+            let waker = waker_for(caller.clone());
+            let Poll::Ready(reply) = exchange.poll_reply(&mut Context::from_waker(&waker)) else { return };
+            reply
         } else {
-            exchange.end(Reply::NotSent)
+            Reply::NotSent
         };
 
+        exchange.stage = Stage::Replied(reply);
         drop(exchange);
-        if let Some(caller) = answered_caller {
-            caller.wake();
-        }
+        caller.wake();
     }
 }
 
