@@ -1,0 +1,362 @@
+//! Durable state beside Kafka Streams and goka: counts the records of each key, checks the changelog, and restores it.
+//!
+//! `cargo bench --bench state` builds the contenders in `benches/peers`, runs each as a process against a real broker, and prints
+//! Markdown tables. Results are kept in `benches/RESULTS.md`.
+//!
+//! A contender prints `restored SECONDS` when all its partitions are ready, and `warm` after a fifth of the records. It shuts
+//! down when its standard input ends. The rate and the CPU time count from `warm` until the last offset is committed.
+
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::time::{Duration, Instant};
+
+use clap::{Parser, ValueEnum};
+use troupe_cluster::{Cluster, KafkaVersion, debian_program};
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers");
+const PARTITIONS: i32 = 8;
+/// How long a step of a contender may take.
+const PATIENCE: Duration = Duration::from_secs(600);
+/// The unit of the CPU times in `/proc`.
+const TICK: Duration = Duration::from_millis(10);
+
+#[derive(Parser)]
+struct Arguments {
+    /// The records of each input; a multiple of each number of keys
+    #[arg(long, default_value_t = 10_000_000)]
+    records: u64,
+    /// The numbers of keys with which the contenders are compared
+    #[arg(long, value_delimiter = ',', default_values_t = [10_000, 5_000_000])]
+    keys: Vec<u64>,
+    /// The numbers of keys, each with one record, that only Troupe restores
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_values_t = [500_000, 1_500_000, 5_000_000])]
+    restore: Vec<u64>,
+    /// Compare only these contenders
+    #[arg(long, value_delimiter = ',', default_values = ["troupe", "streams", "goka"])]
+    only: Vec<Contender>,
+    /// The number of rounds
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Run the programs of benches/peers as they were last built
+    #[arg(long)]
+    no_build: bool,
+    /// What `cargo bench` adds
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Contender {
+    Troupe,
+    Streams,
+    Goka,
+}
+
+impl Contender {
+    fn title(self) -> &'static str {
+        match self {
+            Self::Troupe => "Troupe",
+            Self::Streams => "Kafka Streams",
+            Self::Goka => "goka, at least once",
+        }
+    }
+
+    fn changelog(self, group: &str) -> String {
+        match self {
+            Self::Troupe => format!("{group}-changelog"),
+            Self::Streams => format!("{group}-counts-changelog"),
+            Self::Goka => format!("{group}-table"),
+        }
+    }
+
+    /// Builds the program. As root, this first installs missing tools.
+    fn build(self) -> Result {
+        let build = |tool: &str, arguments: &str| {
+            succeed(Command::new(tool).current_dir(PEERS).args(arguments.split(' ')))
+        };
+
+        match self {
+            Self::Troupe => build(env!("CARGO"), "build --release --target-dir target -p bench-state"),
+            Self::Streams => {
+                debian_program("mvn", "maven")?;
+                debian_program("javac", "default-jdk-headless")?;
+
+                build("mvn", "-B -q -f streams dependency:copy-dependencies")?;
+                build(
+                    "javac",
+                    "-proc:none -d target/streams -cp target/streams/dependency/* streams/StreamsCount.java",
+                )
+            }
+            Self::Goka => {
+                debian_program("go", "golang-go")?;
+                build("go", "build -C goka -buildvcs=false -o ../target/goka")
+            }
+        }
+    }
+
+    fn command(self) -> Command {
+        match self {
+            Self::Troupe => Command::new(format!("{PEERS}/target/release/bench-state")),
+            Self::Goka => Command::new(format!("{PEERS}/target/goka")),
+            Self::Streams => {
+                let class_path = format!("{PEERS}/target/streams:{PEERS}/target/streams/dependency/*");
+                let mut java = Command::new("java");
+                java.args(["-Xmx3g", "-XX:+UseG1GC", "-cp", &class_path, "StreamsCount"]);
+                java
+            }
+        }
+    }
+}
+
+fn succeed(command: &mut Command) -> Result {
+    let status = command.stdout(std::io::stderr()).status()?;
+    if status.success() { Ok(()) } else { Err(format!("{command:?} has failed: {status}").into()) }
+}
+
+/// A contender's process, which is killed when this is dropped.
+struct Running {
+    child: Child,
+    lines: Receiver<String>,
+}
+
+impl Running {
+    fn start(command: &mut Command) -> Result<Self> {
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let output = BufReader::new(child.stdout.take().ok_or("the contender has no output")?);
+
+        let (sender, lines) = mpsc::channel();
+        std::thread::spawn(move || {
+            output.lines().map_while(std::io::Result::ok).try_for_each(|line| sender.send(line))
+        });
+        Ok(Self { child, lines })
+    }
+
+    /// Waits for a line that begins with `word`, and returns its rest.
+    fn line(&self, word: &str) -> Result<String> {
+        loop {
+            let line = self.lines.recv_timeout(PATIENCE).map_err(|why| format!("no line {word:?}: {why}"))?;
+            if let Some(rest) = line.strip_prefix(word) {
+                return Ok(rest.trim().to_owned());
+            }
+        }
+    }
+
+    fn cpu_time(&self) -> Result<Duration> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
+        let fields = Vec::from_iter(stat.rsplit(')').next().unwrap_or_default().split_whitespace());
+
+        let [user, system] = [11, 12].map(|index| fields[index].parse::<u32>());
+        Ok(TICK * (user? + system?))
+    }
+
+    fn peak_megabytes(&self) -> Result<f64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let peak =
+            status.lines().find_map(|line| line.strip_prefix("VmHWM:")).ok_or("the contender has exited")?;
+
+        Ok(peak.trim().trim_end_matches(" kB").parse::<f64>()? * 1024.0 / 1e6)
+    }
+
+    /// `wait` closes the standard input.
+    fn shut_down(mut self) -> Result {
+        let status = self.child.wait()?;
+        if status.success() { Ok(()) } else { Err(format!("the contender has failed: {status}").into()) }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+    }
+}
+
+/// What one run has measured.
+#[derive(Debug)]
+struct Figures {
+    cpu_micros: f64,
+    thousands_per_second: f64,
+    megabytes: f64,
+    changelog_megabytes: f64,
+    restore_seconds: f64,
+    restore_megabytes: f64,
+}
+
+/// A filled topic.
+struct Input<'a> {
+    cluster: &'a Cluster,
+    topic: String,
+    keys: u64,
+    records: u64,
+}
+
+impl<'a> Input<'a> {
+    fn fill(cluster: &'a Cluster, keys: u64, records: u64) -> Result<Self> {
+        let input = Self { cluster, topic: format!("input-{keys}-{records}"), keys, records };
+        cluster.create_topic(&input.topic, PARTITIONS, 1)?;
+        input.run_task("fill", &input.topic)?;
+
+        // Or the kernel would write the records to disk during a measurement.
+        succeed(Command::new("sync").arg("--file-system").arg(cluster.folder()))?;
+        Ok(input)
+    }
+
+    fn run_task(&self, task: &str, topic: &str) -> Result {
+        let sizes = [self.keys, self.records].map(|size| size.to_string());
+        succeed(Contender::Troupe.command().args([task, &self.cluster.bootstrap(), topic]).args(sizes))
+    }
+
+    fn measure(&self, contender: Contender) -> Result<Figures> {
+        let group = format!("state-{:08x}", fastrand::u32(..));
+        let changelog = contender.changelog(&group);
+        if contender == Contender::Troupe {
+            self.cluster.create_topic_with(&changelog, PARTITIONS, 1, &[("cleanup.policy", "compact")])?;
+        }
+
+        let arguments = ["count", &self.cluster.bootstrap(), &self.topic, &group, &self.records.to_string()];
+        let counting = Running::start(contender.command().args(arguments))?;
+        counting.line("warm")?;
+        let cpu_when_warm = counting.cpu_time()?;
+        let took = self.wait_for_commits(&group)?;
+
+        let cpu_time = counting.cpu_time()? - cpu_when_warm;
+        let megabytes = counting.peak_megabytes()?;
+        counting.shut_down()?;
+        self.run_task("verify", &changelog)?;
+
+        let restoring = Running::start(contender.command().args(arguments))?;
+        let measured_records = (self.records - self.records / 5) as f64;
+        let figures = Figures {
+            cpu_micros: cpu_time.as_secs_f64() * 1e6 / measured_records,
+            thousands_per_second: measured_records / took.as_secs_f64() / 1e3,
+            megabytes,
+            restore_seconds: restoring.line("restored")?.parse()?,
+            restore_megabytes: restoring.peak_megabytes()?,
+            changelog_megabytes: bytes_of_topic(self.cluster.folder(), &changelog)? as f64 / 1e6,
+        };
+
+        restoring.shut_down()?;
+        self.cluster.delete_topic(&changelog)?;
+        eprintln!("{} keys, {contender:?}: {figures:.2?}", self.keys);
+        Ok(figures)
+    }
+
+    /// Waits until the group has committed all records, and returns how long that took.
+    fn wait_for_commits(&self, group: &str) -> Result<Duration> {
+        let began = Instant::now();
+
+        while began.elapsed() < PATIENCE {
+            let offsets = self.cluster.client().committed_offsets(group, &self.topic)?;
+            if offsets.values().sum::<i64>() == self.records as i64 {
+                return Ok(began.elapsed());
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Err(format!("group {group} has not committed all records").into())
+    }
+}
+
+/// The size of a topic's segments below `folder`.
+fn bytes_of_topic(folder: &Path, topic: &str) -> Result<u64> {
+    let mut find = Command::new("find");
+    find.arg(folder).args(["-path", &format!("*/{topic}-[0-9]/*.log"), "-printf", "%s\n"]);
+
+    let sizes = String::from_utf8(find.output()?.stdout)?;
+    Ok(sizes.lines().map(str::parse::<u64>).sum::<std::result::Result<_, _>>()?)
+}
+
+/// The median of one figure, and with several runs its range.
+fn cell(runs: &[Figures], decimals: usize, figure: impl Fn(&Figures) -> f64) -> String {
+    let mut values = Vec::from_iter(runs.iter().map(figure));
+    values.sort_by(f64::total_cmp);
+
+    let median = format!("{:.decimals$}", values[values.len() / 2]);
+    match values[..] {
+        [least, .., most] => format!("{median} ({least:.decimals$}-{most:.decimals$})"),
+        _ => median,
+    }
+}
+
+/// Runs the contenders in turn, for several rounds. Returns the runs of each.
+fn rounds(input: &Input<'_>, contenders: &[Contender], count: u32) -> Result<Vec<Vec<Figures>>> {
+    let mut all = Vec::from_iter(contenders.iter().map(|_| Vec::new()));
+
+    for _ in 0..count {
+        for (contender, runs) in contenders.iter().zip(&mut all) {
+            runs.push(input.measure(*contender)?);
+        }
+    }
+
+    input.cluster.delete_topic(&input.topic)?;
+    Ok(all)
+}
+
+fn print_comparison(cluster: &Cluster, arguments: &Arguments) -> Result {
+    println!(
+        "| Keys | Contender | CPU, µs/record | 1,000 records/s | Peak MB | Changelog MB | Restore, s | Peak MB of the restore |"
+    );
+    println!("|---|---|---|---|---|---|---|---|");
+
+    for &keys in &arguments.keys {
+        let input = Input::fill(cluster, keys, arguments.records)?;
+
+        for (contender, runs) in arguments.only.iter().zip(rounds(&input, &arguments.only, arguments.rounds)?)
+        {
+            let cells = [
+                cell(&runs, 2, |run| run.cpu_micros),
+                cell(&runs, 0, |run| run.thousands_per_second),
+                cell(&runs, 0, |run| run.megabytes),
+                cell(&runs, 0, |run| run.changelog_megabytes),
+                cell(&runs, 1, |run| run.restore_seconds),
+                cell(&runs, 0, |run| run.restore_megabytes),
+            ];
+            println!("| {keys} | {} | {} |", contender.title(), cells.join(" | "));
+        }
+    }
+    Ok(())
+}
+
+fn print_restores(cluster: &Cluster, arguments: &Arguments) -> Result {
+    println!("\n| Keys | Restore, s | µs/key | Peak MB | Bytes/key |\n|---|---|---|---|---|");
+
+    for &keys in &arguments.restore {
+        let input = Input::fill(cluster, keys, keys)?;
+        let runs = rounds(&input, &[Contender::Troupe], arguments.rounds)?.remove(0);
+
+        let millions = keys as f64 / 1e6;
+        let cells = [
+            cell(&runs, 2, |run| run.restore_seconds),
+            cell(&runs, 2, |run| run.restore_seconds / millions),
+            cell(&runs, 0, |run| run.restore_megabytes),
+            cell(&runs, 0, |run| run.restore_megabytes / millions),
+        ];
+        println!("| {keys} | {} |", cells.join(" | "));
+    }
+    Ok(())
+}
+
+fn main() -> Result {
+    if !std::env::args().any(|argument| argument == "--bench") {
+        println!("nothing to test: this is run by `cargo bench --bench state`");
+        return Ok(());
+    }
+
+    let arguments = Arguments::parse();
+    if let Some(keys) = arguments.keys.iter().find(|keys| !arguments.records.is_multiple_of(**keys)) {
+        return Err(format!("--records must be a multiple of {keys}").into());
+    }
+    if !arguments.no_build {
+        Contender::Troupe.build()?;
+        arguments.only.iter().try_for_each(|contender| contender.build())?;
+    }
+
+    // Tests turn the broker's optimizing compiler off.
+    let broker = Cluster::builder().kafka(KafkaVersion::V4_4_0).broker_property("-XX:TieredStopAtLevel", "4");
+    let cluster = broker.broker_property("broker.session.timeout.ms", "40000").start()?;
+
+    print_comparison(&cluster, &arguments)?;
+    print_restores(&cluster, &arguments)
+}
