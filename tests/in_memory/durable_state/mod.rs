@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use kafka_troupe::state::Changelog;
 use kafka_troupe::status::StateStatus;
+use kafka_troupe::testkit::StoredRecord;
 
 use crate::broker_groups::{Protocol, each_protocol, settled};
 use crate::harness::*;
@@ -94,7 +95,7 @@ fn stored(cluster: &TestCluster, partition: i32) -> String {
 }
 
 fn output(cluster: &TestCluster) -> Vec<String> {
-    cluster.records(OUT).iter().map(|record| record.text()).collect()
+    cluster.records(OUT).iter().map(StoredRecord::text).collect()
 }
 
 async fn state_status(member: &ConsumerHandle, partition: i32) -> Option<StateStatus> {

@@ -65,7 +65,7 @@ fn printed(output: &Output) -> String {
 
 #[test]
 fn carts_survive_kill_9_and_each_abandoned_one_gets_one_reminder() {
-    let cluster = &*Cluster::shared(KafkaVersion::V3_9_1);
+    let cluster = Cluster::shared(KafkaVersion::V3_9_1);
     let reminders = format!("{TOPIC}-reminders");
     cluster.create_topic(TOPIC, 4, 1).unwrap();
     cluster.create_topic(&reminders, 1, 1).unwrap();

@@ -4,8 +4,9 @@
 //! them one at a time to its consumer. The consumer is a [`KafkaStream`] or a handler with the driver of its mode
 //! (`delivery`). An actor runs that driver in its context, and a closure in a plain task. An existing actor does so on
 //! its own thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
-//! (`partition_actors`), each of them is a consumer of its own queue. With `InFlight::by_partition`, the consumer has turns
-//! of several partitions at once.
+//! (`partition_actors`), each of them is a consumer of its own queue. One with durable state starts after its restore, and
+//! fires its timers between records (`sequential::stateful`). With `InFlight::by_partition`, the consumer has turns of several
+//! partitions at once.
 //!
 //! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`],
 //!   [`ChunkFailed`], [`HandlerGone`], [`HaltsChanged`], `Claimed`, `Loaded`, `TurnEnded`, `WaitEnded`, `AwaitDecoder`;

@@ -185,7 +185,7 @@ fn apply(record: &Record, store: &mut Store) -> Result<(), Interruption> {
     match Change::parse(record.key(), record.value(), record.header(EXPIRES)) {
         Ok(Change::Mark(mark)) => store.mark = Some(mark),
         Ok(Change::Write { entry, .. }) => {
-            store.layers.restore(record.key().unwrap_or_default().into(), entry)
+            store.layers.restore(record.key().unwrap_or_default().into(), entry);
         }
         Err(error) => {
             let why = format!("the record at offset {} is refused, because {error}", record.offset());

@@ -7,7 +7,7 @@ use actix::prelude::*;
 use kafka_troupe::decoder::Json;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::{Changelog, Map, State, Timer};
-use kafka_troupe::testkit::{Process, Simulation, TestCluster, TestRecord};
+use kafka_troupe::testkit::{Process, Simulation, StoredRecord, TestCluster, TestRecord};
 use kafka_troupe::{FailurePolicy, HandlerError, HandlerResult, MarkError as _, Record, Subscription, Then};
 use troupe_stories::{Group, number, orders};
 
@@ -169,7 +169,7 @@ impl Outcome {
             }
         }
 
-        found.emitted = cluster.records("sums").iter().map(|record| record.text()).collect();
+        found.emitted = cluster.records("sums").iter().map(StoredRecord::text).collect();
         found.fired = cluster.records("fired").iter().map(|record| number(&record.text())).collect();
         (found.sorted(), timers)
     }

@@ -12,6 +12,8 @@
 //! - A claim whose last cut [did not commit](OwnedPartition::has_uncommitted_cut) is [rewound](Rewind). If 40 is committed
 //!   and the cut at 50 is aborted, the output of records 40 to 49 is gone, so they are delivered again. This also catches
 //!   a copy of a claim that was made while the original's transaction was undecided.
+//! - With durable state, a cut takes only whole seals of that state, and the offset's stamp names the last of them. Timers move
+//!   no offset, so a cut may have output at an unchanged position.
 //! - With a backlog, the next transaction's AddPartitionsToTxn follows EndTxn without waiting for its response (`ending.rs`).
 //! - A transaction that holds the cut of a lost or released claim is aborted. The generation would not fence it, because
 //!   the member may have rejoined.
