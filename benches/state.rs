@@ -21,6 +21,8 @@ const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers");
 const PARTITIONS: i32 = 8;
 /// How long a step of a contender may take.
 const PATIENCE: Duration = Duration::from_secs(600);
+/// goka's time grows with the square of the keys.
+const GOKA_MAX_KEYS: u64 = 100_000;
 /// The unit of the CPU times in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -303,8 +305,15 @@ fn print_comparison(cluster: &Cluster, arguments: &Arguments) -> Result {
     for &keys in &arguments.keys {
         let input = Input::fill(cluster, keys, arguments.records)?;
 
-        for (contender, runs) in arguments.only.iter().zip(rounds(&input, &arguments.only, arguments.rounds)?)
-        {
+        let mut contenders = arguments.only.clone();
+        if keys > GOKA_MAX_KEYS && contenders.contains(&Contender::Goka) {
+            eprintln!(
+                "goka is left out above {GOKA_MAX_KEYS} keys: its store in memory sorts all keys for each new one"
+            );
+            contenders.retain(|contender| *contender != Contender::Goka);
+        }
+
+        for (contender, runs) in contenders.iter().zip(rounds(&input, &contenders, arguments.rounds)?) {
             let cells = [
                 cell(&runs, 2, |run| run.cpu_micros),
                 cell(&runs, 0, |run| run.thousands_per_second),
