@@ -26,8 +26,13 @@ async fn each_mode_has_the_features_that_the_manual_lists() {
         let Some(member) = cell.start(ConsumerSystem::builder(config.build().unwrap())).await else { return };
         until_async(&cell.to_string(), async || cell.has_handled_all()).await;
         member.shutdown().await;
-        let committed = cluster.client().committed_offsets(&cell.name, INPUT).unwrap();
-        assert_eq!(Vec::from_iter(committed.into_values()), [RECORDS as i64], "{cell}");
+
+        // The coordinator answers EndTxn before it writes the marker, and this client does not ask for stable offsets.
+        let is_committed = async || {
+            let committed = cluster.client().committed_offsets(&cell.name, INPUT).unwrap();
+            Vec::from_iter(committed.into_values()) == [RECORDS as i64]
+        };
+        until_async(&format!("the last commit of {cell}"), is_committed).await;
     };
     futures_util::stream::iter(cells).for_each_concurrent(8, |cell| Box::pin(check(cell))).await;
 }
