@@ -87,7 +87,7 @@ fault_kinds! {
     Metadata = "metadata",
     /// One of Troupe's own actors does not respond.
     UnresponsiveActor = "unresponsive_actor",
-    /// The partition restores its durable state, and has read nothing more of its changelog for 30 s.
+    /// The partition restores its durable state. That makes the member fail only if the restore stands still for 30 s.
     StateRestoring = "state_restoring",
     /// The partition is stopped, because its changelog or a value of its durable state cannot be used.
     StateUnusable = "state_unusable",

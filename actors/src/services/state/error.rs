@@ -23,8 +23,8 @@ pub enum StateError {
     /// The name of a map or a timer is empty or too long.
     #[error("the name of a map or a timer must have 1 to 255 bytes, and this one has {0}")]
     InvalidName(usize),
-    /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried until there is
-    /// room, whatever the failure policy says.
+    /// The write would exceed [`Changelog::max_bytes`](super::Changelog::max_bytes). Its record is retried, whatever the
+    /// failure policy says, until you raise the limit or add members. The partition's expiries wait for that record.
     #[error(
         "the member's durable state has reached its limit of {max_bytes} bytes; raise Changelog::max_bytes, or add members"
     )]
