@@ -4,12 +4,10 @@ use kafka_troupe_proto::producer::is_topic_name;
 use serde_json::Value;
 
 use super::Part;
+use crate::base::log_target;
 use crate::clients::schema_registry::{Problem, RegistryClient, escaped};
 use crate::data::record::Record;
 use crate::data::record::decoder::schema_id::SchemaId;
-
-/// Applications filter the log by the target of the first release, whatever the format.
-const LOG_TARGET: &str = "kafka_troupe_actors::services::avro::query";
 
 /// What identifies a schema in a registry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +42,7 @@ impl Query {
             Err(Problem::Declined(why, 400 | 403)) => {
                 let schema = client.request(&path, None).await?;
                 tracing::warn!(
-                    target: LOG_TARGET,
+                    target: log_target::AVRO_QUERY,
                     id = %self.id,
                     subject,
                     why,

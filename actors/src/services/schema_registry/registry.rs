@@ -16,14 +16,12 @@ use tokio::time::{Instant, sleep};
 
 use super::query::Query;
 use super::{Decoded, Format, ParsedSchema, RegistryError, sources};
+use crate::base::log_target;
 use crate::base::retry::backoff;
 use crate::base::sync::lock;
 use crate::clients::schema_registry::{Problem, RegistryClient};
 use crate::data::record::decoder::NotReady;
 use crate::data::record::decoder::schema_id::SchemaId;
-
-/// Applications filter the log by the target of the first release, whatever the format.
-const LOG_TARGET: &str = "kafka_troupe_actors::services::avro::registry";
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
@@ -232,12 +230,12 @@ impl Shared {
             };
             if state == State::Trying && denials == 0 && lookup.progress.borrow().why != why {
                 tracing::warn!(
-                    target: LOG_TARGET,
+                    target: log_target::AVRO_REGISTRY,
                     why,
                     "a schema is unavailable; its partitions wait, and the lookup is retried"
                 );
             } else if state == State::Cached && failures > 1 {
-                tracing::info!(target: LOG_TARGET, %id, failures = failures - 1, "the schema is available again");
+                tracing::info!(target: log_target::AVRO_REGISTRY, %id, failures = failures - 1, "the schema is available again");
             }
             {
                 let mut cache = lock(&self.cache);

@@ -14,6 +14,7 @@ use kafka_troupe_proto::health::{Fault, FaultKind, GRACE};
 use tokio::time::Instant;
 
 use super::Ctx;
+use crate::base::log_target;
 use crate::base::sync::lock;
 use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -101,8 +102,8 @@ impl NamedTopics {
             }
 
             match (&system.monitor.topics.separation, &separation) {
-                (None, Some(why)) => tracing::error!(why, "records with the same key do not meet"),
-                (Some(_), None) => tracing::info!("the co-partitioned topics are no longer separated"),
+                (None, Some(why)) => tracing::error!(target: log_target::NAMED_TOPICS, why, "records with the same key do not meet"),
+                (Some(_), None) => tracing::info!(target: log_target::NAMED_TOPICS, "the co-partitioned topics are no longer separated"),
                 _ => {}
             }
             system.monitor.topics.separation = separation;
@@ -160,14 +161,14 @@ impl NamedTopics {
 
             let is_newly_missing = self.missing_for_letters.insert(topic.to_string());
             if is_newly_missing {
-                tracing::error!(%topic, "the dead-letter topic does not exist, or an ACL hides it, so its first letter would block a partition; correct the name, create the topic, or grant Write on it");
+                tracing::error!(target: log_target::NAMED_TOPICS, %topic, "the dead-letter topic does not exist, or an ACL hides it, so its first letter would block a partition; correct the name, create the topic, or grant Write on it");
             }
             return;
         }
 
         let was_missing = self.missing_for_letters.remove(&*topic);
         if was_missing {
-            tracing::info!(%topic, "the dead-letter topic exists now");
+            tracing::info!(target: log_target::NAMED_TOPICS, %topic, "the dead-letter topic exists now");
         }
 
         if self.settings_read.get(&topic).is_none_or(|at| at.elapsed() >= SETTINGS_INTERVAL) {
@@ -184,7 +185,7 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, delay: Option<Durati
 
     let Some(delay) = delay else {
         if is_compacted {
-            tracing::error!(%topic, "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete");
+            tracing::error!(target: log_target::NAMED_TOPICS, %topic, "the dead-letter topic is compacted, so it keeps only the last letter of each key; set cleanup.policy=delete");
         }
         return;
     };
@@ -192,15 +193,15 @@ async fn check_settings(parts: Arc<Parts>, topic: Arc<str>, delay: Option<Durati
     let retention = brokers.topic_setting(&topic, "retention.ms").await.ok().flatten();
     match retention.and_then(|text| text.parse::<i64>().ok()) {
         Some(retention_ms) if (0..=delay.as_millis() as i64).contains(&retention_ms) => {
-            tracing::error!(%topic, retention_ms, ?delay, "the retry topic can delete records before they are due; raise its retention.ms well above the delay");
+            tracing::error!(target: log_target::NAMED_TOPICS, %topic, retention_ms, ?delay, "the retry topic can delete records before they are due; raise its retention.ms well above the delay");
         }
         Some(_) => {}
         None => {
-            tracing::info!(%topic, "the retention of the retry topic was not checked, which needs Kafka 1.1 and the ACL DescribeConfigs");
+            tracing::info!(target: log_target::NAMED_TOPICS, %topic, "the retention of the retry topic was not checked, which needs Kafka 1.1 and the ACL DescribeConfigs");
         }
     }
 
     if is_compacted {
-        tracing::error!(%topic, "the retry topic is compacted, so a record can replace an earlier one that waits; set cleanup.policy=delete");
+        tracing::error!(target: log_target::NAMED_TOPICS, %topic, "the retry topic is compacted, so a record can replace an earlier one that waits; set cleanup.policy=delete");
     }
 }

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use super::Ctx;
 use crate::actors::zk_session::ReadData;
 use crate::base::clock;
+use crate::base::log_target;
 use crate::data::registry::OwnedPartition;
 use crate::services::admin::KafkaAdmin;
 use crate::system::consumer_system::{ConsumerSystem, Parts};
@@ -149,10 +150,10 @@ impl FetchWait {
 
         match (&self.stall, &stall) {
             (None, Some(why)) => {
-                tracing::warn!(%partition, offset, lag = self.claim.lag(), why, "partition is stalled");
+                tracing::warn!(target: log_target::STALLS, %partition, offset, lag = self.claim.lag(), why, "partition is stalled");
             }
             (Some(_), None) => {
-                tracing::info!(%partition, offset, after = ?self.began.elapsed(), "partition is no longer stalled");
+                tracing::info!(target: log_target::STALLS, %partition, offset, after = ?self.began.elapsed(), "partition is no longer stalled");
             }
             _ => {}
         }

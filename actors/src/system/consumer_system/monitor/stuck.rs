@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::Ctx;
 use crate::base::clock;
+use crate::base::log_target;
 use crate::data::registry::{ActorStep, OwnedPartition, TopicRegistry};
 use crate::system::consumer_system::Parts;
 
@@ -133,14 +134,14 @@ impl RunningCall {
                 None => "handler is stuck on a record",
             };
             let Self { claim, acked, .. } = self;
-            tracing::warn!(partition = %claim.topic_partition, offset = *acked, thread = %claim.thread, ?limit, why = "troupe.handler.stuck.ms", "{message}");
+            tracing::warn!(target: log_target::STUCK, partition = %claim.topic_partition, offset = *acked, thread = %claim.thread, ?limit, why = "troupe.handler.stuck.ms", "{message}");
         }
     }
 
     fn log_end_of_wait(&self) {
         if self.is_stuck {
             let Self { claim, acked, since, .. } = self;
-            tracing::info!(partition = %claim.topic_partition, offset = *acked, after = ?since.monotonic.elapsed(), "handler is no longer stuck");
+            tracing::info!(target: log_target::STUCK, partition = %claim.topic_partition, offset = *acked, after = ?since.monotonic.elapsed(), "handler is no longer stuck");
         }
     }
 }

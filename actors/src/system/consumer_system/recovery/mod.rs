@@ -22,6 +22,7 @@ use kafka_troupe_proto::TopicPartition;
 use super::{Parts, SeekError};
 use crate::actors::offset_committer::{CommitError, CommitSeek, CommitSkip};
 use crate::actors::stream_queue::{Clear, Failure, Letter, TakenBack};
+use crate::base::log_target;
 use crate::data::registry::{BlockingInput, HaltReason, OwnedPartition};
 
 /// Why a claim is replaced.
@@ -182,9 +183,9 @@ impl<'a> Recovery<'a> {
 
         let partition = self.partition();
         if matches!(self.reason, Reason::GiveUp(..)) {
-            tracing::warn!(%partition, why = "skip", "timed out waiting for the handler; giving up the record anyway");
+            tracing::warn!(target: log_target::SKIPPING, %partition, why = "skip", "timed out waiting for the handler; giving up the record anyway");
         } else {
-            tracing::warn!(%partition, why = "seek", "timed out waiting for the handler; seeking anyway");
+            tracing::warn!(target: log_target::SKIPPING, %partition, why = "seek", "timed out waiting for the handler; seeking anyway");
         }
     }
 
@@ -199,7 +200,7 @@ impl<'a> Recovery<'a> {
                 // the records before one that has stopped the partition must be delivered again too
                 copy.gate.lift(&[HaltReason::Failed]);
 
-                tracing::debug!(partition = %self.partition(), offset = copy.positions.acked(), "rewinding after an abort");
+                tracing::debug!(target: log_target::REWINDING, partition = %self.partition(), offset = copy.positions.acked(), "rewinding after an abort");
                 self.install(copy, Outcome::Done)
             }
             Reason::StreamRestart | Reason::Redelivery => self.install(self.claim.renewed(), Outcome::Done),
@@ -228,7 +229,7 @@ impl<'a> Recovery<'a> {
                     Ok(Some(_)) => {
                         // forget which records were reported as holding up the partition
                         self.parts.registry.named.forget(&partition);
-                        tracing::info!(%partition, old, new = offset, why = "seek", "position set");
+                        tracing::info!(target: log_target::SEEKING, %partition, old, new = offset, why = "seek", "position set");
                         return Some(Outcome::Done);
                     }
                     Ok(None) => return None,
@@ -261,7 +262,7 @@ impl<'a> Recovery<'a> {
             }
 
             let letters = positions.progress(|progress| progress.released().letters().len());
-            tracing::warn!(%partition, from = held, letters, "the seek skips handled records whose output or letters are not stored");
+            tracing::warn!(target: log_target::SEEKING, %partition, from = held, letters, "the seek skips handled records whose output or letters are not stored");
         }
 
         // Records 5 to 7 are open, and the loop retries 7. The commit of that seek would lose 5 and 6 in a crash.
@@ -328,7 +329,7 @@ impl<'a> Recovery<'a> {
     fn report_skip(&self, record: &BlockingInput) {
         let BlockingInput { offsets, why, attempts, .. } = record.clone();
         let failure = Failure { partition: Arc::clone(&self.claim), offset: offsets.start, why, attempts };
-        tracing::warn!(%failure, next = offsets.end, "the record is skipped by the application or an operator");
+        tracing::warn!(target: log_target::SKIPPING, %failure, next = offsets.end, "the record is skipped by the application or an operator");
 
         if let Some(stream) = self.parts.stream_of(&self.claim) {
             let records = offsets.end.abs_diff(offsets.start);

@@ -25,6 +25,7 @@ use crate::actors::offset_committer::{Inherited, MemoryStore};
 use crate::actors::stream_queue::{CommitAfter, HandlerFactory, Streams};
 use crate::actors::zk_session::ClientHolder;
 use crate::base::actor_meter::ActorMeter;
+use crate::base::log_target;
 use crate::base::mailbox::Address;
 use crate::base::platform;
 use crate::base::random;
@@ -268,7 +269,7 @@ impl Builder {
     /// disables this. A commit may start up to a sixteenth early, because streams report their counts in batches. One
     /// commit runs at a time; records acknowledged meanwhile count towards the next.
     ///
-    /// These commits are in addition to those of `auto.commit.interval.ms`. With `auto.commit.enable=false` they
+    /// These commits are in addition to those of `auto.commit.interval.ms`. With `enable.auto.commit=false` they
     /// replace the timer, and the other automatic commits, such as that of a revoked partition, still happen.
     ///
     /// A crash redelivers at most `records` records, plus those acknowledged during commits, plus the record that each
@@ -333,7 +334,7 @@ impl Builder {
     /// `std::process::exit` and unhandled signals bypass this; see [`ConsumerHandle::run_until_terminated`].
     ///
     /// If the start fails or its future is dropped, for example by a timeout, the member leaves its group and nothing
-    /// is left running. In a broker's group the start waits for a rebalance in progress, which can take a minute after
+    /// is left running. In a broker group the start waits for a rebalance in progress, which can take a minute after
     /// a crash. To serve probes or handle signals meanwhile, use [`spawn`](Self::spawn).
     ///
     /// # Errors
@@ -364,7 +365,7 @@ impl Builder {
     /// Checks the settings, and starts the member's threads and its `ConsumerSystem`. The first join is still to come.
     async fn begin(mut self) -> Result<StartGuard, StartError> {
         for notice in self.config.unreported() {
-            tracing::warn!("{notice}");
+            tracing::warn!(target: log_target::BUILDER, "{notice}");
         }
 
         self.prepare_subscriptions().map_err(StartError::Subscription)?;

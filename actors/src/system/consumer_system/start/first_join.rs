@@ -9,6 +9,7 @@ use kafka_troupe_proto::config::ConsumerConfig;
 use crate::actors::coordinator::WaitRegistered;
 use crate::actors::offset_committer::Acceptance;
 use crate::actors::zk_session::{ConnectAgain, WaitConnected};
+use crate::base::log_target;
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::ZkError;
 use crate::services::topic_metadata;
@@ -96,7 +97,7 @@ impl ConsumerSystem {
                 let error = StartError::from(error.clone());
                 // a caller that waits for the join receives the error instead
                 if life.joined.receiver_count() == 0 {
-                    tracing::error!(%error, "the member could not start");
+                    tracing::error!(target: log_target::FIRST_JOIN, %error, "the member could not start");
                 }
 
                 life.add_to_outcome(error.to_string());
@@ -133,6 +134,7 @@ async fn join_through_outages(parts: Arc<Parts>, life: Arc<Life>) -> Result<(), 
         };
 
         tracing::error!(
+            target: log_target::FIRST_JOIN,
             why,
             "the member has reached no server yet, and keeps trying; check the address and the network"
         );

@@ -1,0 +1,25 @@
+//! The targets of log lines whose code has moved since their release.
+//!
+//! A line's target is its module's path by default, and applications filter by it, as with
+//! `RUST_LOG=kafka_troupe_actors::system::consumer_system::stalls=off`. A line that moves therefore names its old target.
+
+#[cfg(feature = "registry")]
+pub(crate) const AVRO_QUERY: &str = "kafka_troupe_actors::services::avro::query";
+#[cfg(feature = "registry")]
+pub(crate) const AVRO_REGISTRY: &str = "kafka_troupe_actors::services::avro::registry";
+pub(crate) const WRITER_BUFFER: &str = "kafka_troupe_actors::services::writer::buffer";
+
+pub(crate) const ACTIONS: &str = "kafka_troupe_actors::system::consumer_system::actions";
+pub(crate) const BUILDER: &str = "kafka_troupe_actors::system::consumer_system::builder";
+pub(crate) const FIRST_JOIN: &str = "kafka_troupe_actors::system::consumer_system::first_join";
+pub(crate) const GIVEN_UP: &str = "kafka_troupe_actors::system::consumer_system::given_up";
+pub(crate) const LAG: &str = "kafka_troupe_actors::system::consumer_system::lag";
+pub(crate) const NAMED_TOPICS: &str = "kafka_troupe_actors::system::consumer_system::named_topics";
+pub(crate) const PAUSING: &str = "kafka_troupe_actors::system::consumer_system::pausing";
+pub(crate) const REJECTIONS: &str = "kafka_troupe_actors::system::consumer_system::rejections";
+pub(crate) const REWINDING: &str = "kafka_troupe_actors::system::consumer_system::rewinding";
+pub(crate) const SEEKING: &str = "kafka_troupe_actors::system::consumer_system::seeking";
+pub(crate) const SETTLING: &str = "kafka_troupe_actors::system::consumer_system::settling";
+pub(crate) const SKIPPING: &str = "kafka_troupe_actors::system::consumer_system::skipping";
+pub(crate) const STALLS: &str = "kafka_troupe_actors::system::consumer_system::stalls";
+pub(crate) const STUCK: &str = "kafka_troupe_actors::system::consumer_system::stuck";
