@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 
-use kafka_troupe_actors::dead_letters::{DeadLetterError, DeadLetterProblem, Write, Written};
+use kafka_troupe_actors::dead_letters::{DeadLetterError, DeadLetterProblem, Describe, Write, Written};
 use kafka_troupe_actors::testkit::{Generation, StoredRecord};
 
 use super::*;
@@ -181,4 +181,14 @@ async fn a_broker_with_stale_metadata_does_not_hide_the_new_leader() {
     world.brokers.set_leader(&key(TOPIC, 0), Some(1));
     timeout(SILENCE, world.send(letter(0, 4))).await.expect("in time").unwrap();
     assert_eq!(world.stored(0).len(), 1);
+}
+
+#[actix_macros::test(system = "Paused")]
+async fn a_writer_outside_a_member_counts_its_messages() {
+    let world = world();
+    let messages = async || world.writer.send(Describe).await.unwrap().messages;
+    let before = messages().await;
+
+    world.send(letter(0, 4)).await.unwrap();
+    assert!(messages().await >= before + 2, "the dead letter, and the request for the status");
 }

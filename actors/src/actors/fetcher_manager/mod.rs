@@ -54,7 +54,7 @@ use crate::actors::broker_fetcher::RemovePartitions;
 pub use crate::actors::broker_fetcher::{
     Assigned, FailedPartition, FetchSettings, PartitionsFailed, ReplicaPreferred,
 };
-use crate::base::actor_meter::ActorMeter;
+use crate::base::actor_meter::HandledMessages;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ChildExited, ExitGuard};
 pub use crate::clients::brokers::{BrokerAddress, KnownBrokers, SetBrokers};
@@ -123,6 +123,7 @@ pub struct FetcherManager {
     refreshing: Option<SpawnHandle>,
     /// The timer of the next lookup.
     timer: Option<SpawnHandle>,
+    messages: HandledMessages,
 }
 
 impl FetcherManager {
@@ -156,6 +157,7 @@ impl FetcherManager {
             is_drive_queued: false,
             refreshing: None,
             timer: None,
+            messages: HandledMessages::default(),
         }
     }
 
@@ -219,6 +221,8 @@ impl Handler<StartFetching> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, StartFetching(assigned): StartFetching, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         for assigned in assigned {
             let partition = assigned.partition.topic_partition.clone();
             if let Some(broker) = self.placements.start(assigned, Instant::now()) {
@@ -253,6 +257,8 @@ impl Handler<StopFetching> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, StopFetching(partitions): StopFetching, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         self.take_from_fetchers(partitions, Placements::stop);
         self.drive(ctx);
     }
@@ -262,6 +268,8 @@ impl Handler<SetBrokers> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         self.set_registered(brokers, ctx);
         self.drive(ctx);
     }
@@ -271,6 +279,8 @@ impl Handler<TopicsRemade> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, TopicsRemade(partitions): TopicsRemade, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         let now = Instant::now();
         self.take_from_fetchers(partitions, |placements, partition| {
             placements.topic_recreated(partition, now)
@@ -283,6 +293,8 @@ impl Handler<PartitionsFailed> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, failed: PartitionsFailed, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         let broker = failed.broker;
         let at = Place::Fetching { broker };
         let retry_at = failed.rest.map_or(self.retry_at(), |rest| Instant::now() + rest);
@@ -313,6 +325,8 @@ impl Handler<ReplicaPreferred> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, preferred: ReplicaPreferred, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         let now = Instant::now();
         let leader = preferred.broker;
         let mut redirected = preferred.partitions;
@@ -339,6 +353,8 @@ impl Handler<ChildExited> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, exited: ChildExited, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         if let Some(ExitedFetcher { fetcher, restart_delay }) = self.fetchers.exited(&exited) {
             self.fetcher_gone(fetcher, "its fetcher exited", Instant::now() + restart_delay);
         }
@@ -350,8 +366,10 @@ impl Handler<Describe> for FetcherManager {
     type Result = FetchingStatus;
 
     fn handle(&mut self, _: Describe, _: &mut Context<Self>) -> FetchingStatus {
+        self.messages.count();
+
         FetchingStatus {
-            messages: ActorMeter::current().messages(),
+            messages: self.messages.total(),
             brokers: self.fetchers.describe(),
             waiting: describe::waiting(&self.placements),
         }
@@ -362,6 +380,8 @@ impl Handler<Stop> for FetcherManager {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
+        self.messages.count();
+
         // This is not done in `stopped`, which actix calls after a panic as well.
         self.guard.dismiss();
         ctx.stop();

@@ -72,7 +72,7 @@ pub(crate) use seeking::{CommitSkip, CommitSought, CommitStart};
 pub(crate) use transactor::{Acceptance, Rewind, Transacting, TransactorSetup};
 
 use crate::actors::zk_session::ZkSession;
-use crate::base::actor_meter::ActorMeter;
+use crate::base::actor_meter::HandledMessages;
 use crate::base::mailbox::metered;
 use crate::base::supervise::{ExitGuard, Inbox, Slot};
 use crate::base::tasks;
@@ -181,7 +181,7 @@ pub(crate) struct CommitterSetup {
     pub(crate) session: Slot<ZkSession>,
     /// The settings for storing offsets in Kafka; `None` with `offsets.storage=zookeeper`, and without a group.
     pub(crate) kafka: Option<ChannelSettings>,
-    /// The membership in a broker-coordinated group; `None` with ZooKeeper coordination.
+    /// The membership in a broker group; `None` with ZooKeeper coordination.
     pub(crate) member: Option<GroupMember>,
     /// Set with `troupe.exactly.once`.
     pub(crate) transactions: Option<TransactorSetup>,
@@ -210,6 +210,7 @@ pub struct OffsetCommitter {
     final_commit_limit: Option<Duration>,
     /// Whether a periodic commit is queued or running.
     is_committing: bool,
+    messages: HandledMessages,
 }
 
 impl OffsetCommitter {
@@ -259,7 +260,15 @@ impl OffsetCommitter {
             tasks.push(refreshing.boxed_local());
         }
 
-        Self { setup, queue, rewriter, tasks, final_commit_limit, is_committing: false }
+        Self {
+            setup,
+            queue,
+            rewriter,
+            tasks,
+            final_commit_limit,
+            is_committing: false,
+            messages: HandledMessages::default(),
+        }
     }
 
     fn commit(&mut self, what: ToCommit, why: &'static str) -> ResponseFuture<CommitOutcome> {
@@ -332,6 +341,8 @@ impl Handler<CommitNow> for OffsetCommitter {
     type Result = ResponseFuture<CommitOutcome>;
 
     fn handle(&mut self, CommitNow { what, why }: CommitNow, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let output_stored = wait_for_output(&what, &self.setup.registry);
         let commit = self.commit(what, why);
         Box::pin(output_stored.then(|()| commit))
@@ -383,6 +394,8 @@ impl Handler<FlushGeneration> for OffsetCommitter {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, flush: FlushGeneration, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let queue = Arc::clone(&self.queue);
         let automatic = self.setup.automatic;
         let limit = self.final_commit_limit;
@@ -406,7 +419,9 @@ impl Handler<Describe> for OffsetCommitter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
-        let messages = ActorMeter::current().messages();
+        self.messages.count();
+
+        let messages = self.messages.total();
         MessageResult(CommitterStatus { messages, ..self.queue.describe() })
     }
 }
@@ -415,6 +430,8 @@ impl Handler<SetBrokers> for OffsetCommitter {
     type Result = ();
 
     fn handle(&mut self, SetBrokers(brokers): SetBrokers, _: &mut Self::Context) {
+        self.messages.count();
+
         self.setup.inherited.cluster.set(&brokers);
     }
 }

@@ -53,6 +53,7 @@ use self::holder::LiveSession;
 pub use self::messages::*;
 use self::port::{ConnectSpec, NodeChange, ZkClient, ZkConnector, ZkEvent};
 use self::watches::{WatchKey, WatchKind};
+use crate::base::actor_meter::HandledMessages;
 use crate::base::mailbox::{Address, Outlet, metered};
 use crate::base::supervise::ExitGuard;
 use crate::base::tasks;
@@ -136,6 +137,7 @@ pub struct ZkSession {
     state: SessionState,
     /// The error of a failed first connect.
     failure: Option<ZkError>,
+    messages: HandledMessages,
 }
 
 impl ZkSession {
@@ -166,6 +168,7 @@ impl ZkSession {
             connect_waiters: Vec::new(),
             state: SessionState::Connecting,
             failure: None,
+            messages: HandledMessages::default(),
         }
     }
 
@@ -394,6 +397,8 @@ impl Handler<Closed> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, _: Closed, ctx: &mut Self::Context) {
+        self.messages.count();
+
         if let Some(guard) = &mut self.guard {
             guard.dismiss();
         }
@@ -405,6 +410,8 @@ impl Handler<ConnectAgain> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, _: ConnectAgain, ctx: &mut Self::Context) {
+        self.messages.count();
+
         if self.state == SessionState::Failed {
             self.state = SessionState::Connecting;
             self.failure = None;
@@ -417,6 +424,8 @@ impl Handler<Opened> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Opened { session, began, result }: Opened, ctx: &mut Self::Context) {
+        self.messages.count();
+
         match result {
             Ok(client) if self.state == SessionState::Closed => client.end(),
             Ok(client) => self.holder.install(session, began, client),
@@ -430,6 +439,8 @@ impl Handler<SessionNews> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, SessionNews { session, news }: SessionNews, ctx: &mut Self::Context) {
+        self.messages.count();
+
         let Some(live) = self.holder.live().filter(|live| live.session == session) else { return };
 
         match news {

@@ -17,7 +17,6 @@ use super::messages::{
 };
 use super::watches::{NodeState, WatchKey, WatchKind};
 use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations};
-use crate::base::actor_meter::ActorMeter;
 use crate::base::mailbox::Address;
 use crate::clients::zookeeper::port::Stat;
 use crate::clients::zookeeper::{ZkCall, ZkError};
@@ -27,6 +26,8 @@ impl Handler<ReadChildren> for ZkSession {
     type Result = ResponseFuture<Result<Vec<String>, ZkError>>;
 
     fn handle(&mut self, ReadChildren { path, watch }: ReadChildren, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let key = WatchKey::new(&path, WatchKind::Children);
         if watch {
             self.holder.watches.add(key.clone());
@@ -51,6 +52,8 @@ impl Handler<ReadData> for ZkSession {
     type Result = ResponseFuture<Result<(Vec<u8>, Stat), ZkError>>;
 
     fn handle(&mut self, ReadData { path, watch }: ReadData, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let key = WatchKey::new(&path, WatchKind::Data);
         if watch {
             self.holder.watches.add(key.clone());
@@ -75,6 +78,8 @@ impl Handler<ReadStat> for ZkSession {
     type Result = ResponseFuture<Result<Option<Stat>, ZkError>>;
 
     fn handle(&mut self, ReadStat { path }: ReadStat, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         self.run(
             ZkCall::new("stat", &path),
             Duration::ZERO,
@@ -98,6 +103,8 @@ impl Handler<CreateEphemeral> for ZkSession {
     type Result = ResponseFuture<Result<Claim, ZkError>>;
 
     fn handle(&mut self, request: CreateEphemeral, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let CreateEphemeral { session, path, data } = request;
         let call = ZkCall::new("create", &path);
         let key = WatchKey::new(&path, WatchKind::Data);
@@ -131,6 +138,8 @@ impl Handler<CreatePersistent> for ZkSession {
         CreatePersistent { session, path, data }: CreatePersistent,
         _: &mut Self::Context,
     ) -> Self::Result {
+        self.messages.count();
+
         self.run_in(session, ZkCall::new("create", &path), |live| async move {
             operations::create_persistent(&live, &path, &data).await
         })
@@ -141,6 +150,8 @@ impl Handler<SetData> for ZkSession {
     type Result = ResponseFuture<Result<Stat, ZkError>>;
 
     fn handle(&mut self, request: SetData, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let SetData { session, path, data, version } = request;
         self.run_in(session, ZkCall::new("set data of", &path), |live| async move {
             live.writes.set_data(&path, data, version).await
@@ -152,6 +163,8 @@ impl Handler<Delete> for ZkSession {
     type Result = ResponseFuture<Result<(), ZkError>>;
 
     fn handle(&mut self, Delete { session, path, version }: Delete, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         self.run_in(session, ZkCall::new("delete", &path), |live| {
             let guard = live.begin_claim();
             async move {
@@ -166,6 +179,8 @@ impl Handler<Register> for ZkSession {
     type Result = ResponseFuture<Result<Registered, ZkError>>;
 
     fn handle(&mut self, Register { path, data }: Register, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let extra_time = operations::register_wait(self.config.session_timeout);
         self.run(ZkCall::new("register", &path), extra_time, |live| async move {
             operations::register(&live, &path, &data).await
@@ -177,6 +192,8 @@ impl Handler<Unwatch> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Unwatch { path }: Unwatch, _: &mut Self::Context) {
+        self.messages.count();
+
         self.holder.watches.unwatch(&path);
     }
 }
@@ -185,6 +202,8 @@ impl Handler<Subscribe> for ZkSession {
     type Result = ();
 
     fn handle(&mut self, Subscribe(subscriber): Subscribe, ctx: &mut Self::Context) {
+        self.messages.count();
+
         self.handle(SubscribeOutlet(subscriber.into()), ctx);
     }
 }
@@ -215,6 +234,8 @@ impl Handler<WaitConnected> for ZkSession {
     type Result = ResponseFuture<Result<SessionEpoch, ZkError>>;
 
     fn handle(&mut self, _: WaitConnected, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let (sender, receiver) = oneshot::channel();
         match (&self.failure, self.holder.live()) {
             (Some(why), _) => {
@@ -235,6 +256,8 @@ impl Handler<Shutdown> for ZkSession {
     type Result = ResponseFuture<bool>;
 
     fn handle(&mut self, _: Shutdown, ctx: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let was_connected = self.state == SessionState::Connected;
         self.state = SessionState::Closed;
 
@@ -304,6 +327,8 @@ impl Handler<Describe> for ZkSession {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let live = self.holder.live();
         MessageResult(SessionStatus {
             state: self.state,
@@ -311,7 +336,7 @@ impl Handler<Describe> for ZkSession {
             id: live.as_ref().and_then(|live| live.id()),
             session_timeout: live.as_ref().map(|live| live.client.session_timeout()),
             lease_remaining: self.holder.lease.remaining(),
-            messages: ActorMeter::current().messages(),
+            messages: self.messages.total(),
             reconnects: self.holder.reconnects.load(Ordering::Relaxed),
             claims: live.as_ref().map_or(0, |live| live.claims()),
             in_flight: live.map_or(0, |live| live.client.in_flight()),

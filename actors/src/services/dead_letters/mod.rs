@@ -36,7 +36,6 @@ pub(crate) use envelope::{LetterWait, MAX_REASON_BYTES};
 pub use error::{DeadLetterError, DeadLetterProblem};
 pub(crate) use writing::{EncodedLetter, LetterAddress, Route};
 
-use crate::base::actor_meter::ActorMeter;
 use crate::base::supervise::{ExitGuard, Slot};
 use crate::base::sync::lock;
 use crate::clients::broker_connection::ConnectOptions;
@@ -138,10 +137,12 @@ impl Handler<Describe> for DeadLetterWriter {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         let state = lock(&self.setup.state);
         MessageResult(WriterStatus {
             letters: state.letters.clone(),
-            messages: ActorMeter::current().messages(),
+            messages: self.messages.total(),
             output: state.describe(),
         })
     }

@@ -39,7 +39,7 @@ use kafka_troupe_proto::config::ServerAddress;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::base::actor_meter::{ActorMeter, Counter};
+use crate::base::actor_meter::{ActorMeter, Counter, HandledMessages};
 use crate::base::mailbox::metered;
 use crate::base::retry::backoff;
 use crate::base::supervise::Slot;
@@ -98,6 +98,7 @@ pub struct TopicMetadata {
     timer: Option<SpawnHandle>,
     /// The number of accepted responses, which is kept across restarts.
     polls: Arc<Counter>,
+    messages: HandledMessages,
 }
 
 /// The last snapshot, and when it arrived.
@@ -143,6 +144,7 @@ impl TopicMetadata {
             waiting: Vec::new(),
             timer: None,
             polls: ActorMeter::current().kept(),
+            messages: HandledMessages::default(),
         }
     }
 
@@ -412,6 +414,8 @@ impl Handler<ReadScope> for TopicMetadata {
     type Result = Read;
 
     fn handle(&mut self, ReadScope(scope): ReadScope, ctx: &mut Self::Context) -> Read {
+        self.messages.count();
+
         // The polls do not cover these topics, so they are requested once, and the snapshot is not kept.
         if !covers(&self.scope, &scope) {
             let client = self.client.clone();
@@ -441,6 +445,8 @@ impl Handler<Follow> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Follow(scope): Follow, _: &mut Self::Context) {
+        self.messages.count();
+
         self.scope = scope;
     }
 }
@@ -449,6 +455,8 @@ impl Handler<PollNow> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, _: PollNow, ctx: &mut Self::Context) {
+        self.messages.count();
+
         self.prompted = true;
         self.poll_soon(ctx);
     }
@@ -473,6 +481,8 @@ impl Handler<Outdated> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Outdated { topic, id }: Outdated, ctx: &mut Self::Context) {
+        self.messages.count();
+
         let known = self.known.as_ref().map(|known| known.snapshot.as_ref());
         self.sources.mark_outdated(topic, id, known);
         self.poll_soon(ctx);
@@ -483,6 +493,8 @@ impl Handler<Watch> for TopicMetadata {
     type Result = ();
 
     fn handle(&mut self, Watch(topics): Watch, ctx: &mut Self::Context) {
+        self.messages.count();
+
         let exists =
             |name: &Arc<str>| self.last_snapshot().is_some_and(|known| known.topics.contains_key(name));
         if !topics.difference(&self.watched).all(exists) {
@@ -497,8 +509,10 @@ impl Handler<Describe> for TopicMetadata {
     type Result = MessageResult<Describe>;
 
     fn handle(&mut self, _: Describe, _: &mut Self::Context) -> Self::Result {
+        self.messages.count();
+
         MessageResult(TopicMetadataStatus {
-            messages: ActorMeter::current().messages(),
+            messages: self.messages.total(),
             polls: self.polls.get(),
             age: self.known.as_ref().map(|known| known.arrived.elapsed()),
             last_error: self.last_error.clone(),

@@ -269,3 +269,13 @@ fn a_broker_with_stale_metadata_does_not_bring_back_the_id_of_a_recreated_topic(
         metadata.do_send(Stop);
     });
 }
+
+#[test]
+fn an_actor_outside_a_member_counts_its_messages() {
+    after_first_poll(1, &["broker-0"], async |_, metadata, _| {
+        let before = status(metadata).await.messages;
+
+        read(metadata).await.expect("an answer");
+        assert_eq!(status(metadata).await.messages, before + 2, "the read, and the request for the status");
+    });
+}
