@@ -1,4 +1,4 @@
-//! A third member joins a group that a broker coordinates: Troupe against the Java consumer, with equal settings.
+//! A third member joins a broker group: Troupe against the Java consumer, with equal settings.
 //!
 //! Time zero is the new member's first connection, so neither its start nor a JVM's warm-up counts. The time ends when
 //! every partition has delivered a record to its final reader, less the time for which the partition had no record.

@@ -6,7 +6,7 @@
 //! a process: `troupe consume`, or a warm JVM (`peers/java/Warm.java`). The times come from ZooKeeper's transaction log
 //! and from the members' output. Machines are noisy: only ratios of one run count. Results are in `benches/RESULTS.md`.
 //!
-//! `--scenario join` measures a group that brokers coordinate, `switch` the move of a running group, and `scale` a
+//! `--scenario join` measures a broker group, `switch` the move of a running group, and `scale` a
 //! group of 100 members.
 
 mod flow;
@@ -42,7 +42,7 @@ const EXISTS: i16 = 36;
 enum Scenario {
     /// Joins, leaves and kills in a ZooKeeper group, against the Scala consumer
     Zookeeper,
-    /// Joins in a group that brokers coordinate, against the Java consumer
+    /// Joins in a broker group, against the Java consumer
     Join,
     /// The switch of a running group from ZooKeeper to the brokers and back
     Switch,

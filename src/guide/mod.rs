@@ -1,12 +1,36 @@
 //! The manual. These modules hold no code.
 //!
-//! | Subject | Guides |
+//! # A first path
+//!
+//! Read these in order.
+//!
+//! 1. [Tutorial](self::tutorial)
+//! 2. [Handlers](self::handlers)
+//! 3. [Actors](self::actors)
+//! 4. [Failures, retries and dead letters](self::failures)
+//! 5. [Delivery guarantees](self::guarantees)
+//! 6. [Deployment](self::deployment)
+//!
+//! # Recipes
+//!
+//! | To | Read |
 //! |---|---|
-//! | A first path | [Tutorial](self::tutorial) · [Actors](self::actors) · [ZooKeeper groups](self::zookeeper_groups) · [For users of rdkafka](self::rdkafka) · [Examples](self::examples) · [Glossary](self::glossary) |
-//! | Consuming and producing | [Handlers](self::handlers) · [Failures, retries and dead letters](self::failures) · [Writing to a database](self::database) · [Durable state](self::durable_state) · [State per partition](self::state) · [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) · [Producing](self::producing) · [Exactly once](self::exactly_once) · [Testing](self::testing) |
-//! | Formats | [The schema registry](self::schema_registry) · [Protobuf](self::protobuf) · [JSON Schema](self::json_schema) · [Avro](self::avro) |
-//! | Guarantees | [Delivery guarantees](self::guarantees) · [Groups without ZooKeeper](self::broker_groups) |
-//! | Running | [Configuration](self::configuration) · [Security](self::security) · [Input files](self::input_files) · [Deployment](self::deployment) · [Operations](self::operations) · [Metrics](self::metrics) · [Tracing](self::tracing) · [Tools](self::tools) · [Migration](self::migration) · [Replacing Kafka's scripts](self::old_scripts) |
+//! | Write results | [Writing to a database](self::database) · [Producing](self::producing) · [Exactly once](self::exactly_once) |
+//! | Keep state | [Durable state](self::durable_state) · [State per partition](self::state) |
+//! | Read a topic as a table, a job or a queue | [Reading without a group, tables and jobs](self::tables) · [Share groups](self::share_groups) |
+//! | Use a schema registry | [The schema registry](self::schema_registry) · [Protobuf](self::protobuf) · [JSON Schema](self::json_schema) · [Avro](self::avro) |
+//! | Test, secure and trace a service | [Testing](self::testing) · [Security](self::security) · [Tracing](self::tracing) |
+//! | Replace another client | [Migration](self::migration) · [For users of rdkafka](self::rdkafka) |
+//! | Copy a whole program | [Examples](self::examples) |
+//!
+//! # Reference
+//!
+//! | For | Read |
+//! |---|---|
+//! | Kinds of group | [ZooKeeper groups](self::zookeeper_groups) · [Broker groups](self::broker_groups) |
+//! | Settings | [Configuration](self::configuration) · [Input files](self::input_files) |
+//! | Production | [Operations](self::operations) · [Metrics](self::metrics) · [Tools](self::tools) · [Replacing Kafka's scripts](self::old_scripts) |
+//! | Terms | [Glossary](self::glossary) |
 //!
 //! # Only in the repository
 //!
@@ -14,7 +38,7 @@
 //!
 //! | Path | Contains |
 //! |---|---|
-//! | `README.md` | The first programs, with their dependencies |
+//! | `README.md` | The first programs with their dependencies, and when to choose Troupe |
 //! | `examples/` | Whole programs, and in `postgres` a service with a database |
 //! | `benches/RESULTS.md` | The measured speed and memory, with their methods |
 //! | `proto/schemas/` | The Protobuf schemas of dead letters and of the status |
@@ -42,7 +66,7 @@ guides! {
     actors: "actors.md",
     /// Avro keys and values, with a schema registry.
     avro: "avro.md",
-    /// Groups that brokers coordinate: the protocols, the lease and the limits of the guarantees.
+    /// Groups that the brokers coordinate: the protocols, the lease and the limits of the guarantees.
     broker_groups: "broker-groups.md",
     /// Every property, with its default.
     configuration: "configuration.md",

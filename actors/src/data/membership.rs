@@ -1,4 +1,4 @@
-//! The identity under which this process is a member of a group that brokers coordinate.
+//! The identity under which this process is a member of a broker group.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -221,7 +221,7 @@ impl Servers {
         }
     }
 
-    /// Returns the builder of a member that uses transactions, in a group that the broker coordinates.
+    /// Returns the builder of a member that uses transactions, in a broker group.
     pub fn transactional_builder(&self) -> Result<Builder> {
         let config = ConsumerConfig::builder()
             .bootstrap_servers(self.addresses().brokers)

@@ -6,7 +6,7 @@ use super::AssignmentStrategy;
 
 const JAVA_PACKAGE: &str = "org.apache.kafka.clients.consumer.";
 
-/// How the leader of a broker-coordinated group assigns partitions: an entry of `partition.assignment.strategy`.
+/// How the leader of a broker group assigns partitions: an entry of `partition.assignment.strategy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Assignor {

@@ -232,7 +232,7 @@ impl ConsumerConfig {
             ),
             () if self.coordination != Coordination::Kafka => (
                 "troupe.exactly.once",
-                "only the generation of a broker-coordinated group can fence a former owner's transaction, and a \
+                "only the generation of a broker group can fence a former owner's transaction, and a \
                  ZooKeeper group or a bridge has none; move the group to troupe.coordination=kafka first",
             ),
             () if self.isolation_level != super::IsolationLevel::ReadCommitted => {

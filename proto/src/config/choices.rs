@@ -61,7 +61,7 @@ impl Coordination {
 }
 
 choice! {
-    /// The protocol of a broker-coordinated group: `group.protocol`.
+    /// The protocol of a broker group: `group.protocol`.
     GroupProtocol {
         /// `classic`: one member assigns the partitions, through JoinGroup and SyncGroup.
         Classic = "classic",

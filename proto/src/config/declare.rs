@@ -27,10 +27,10 @@ macro_rules! declare {
         )+
             /// TLS, SASL and ZooKeeper credentials: see [`security_properties`](super::security_properties).
             pub security: SecurityConfig,
-            /// The assignors that the member offers to a broker-coordinated group, in order of preference. With
+            /// The assignors that the member offers to a broker group, in order of preference. With
             /// [`Coordination::Kafka`] they come from `partition.assignment.strategy`.
             pub assignors: Vec<Assignor>,
-            /// Whether `partition.assignment.strategy` applies to a broker-coordinated group, and was not set.
+            /// Whether `partition.assignment.strategy` applies to a broker group, and was not set.
             pub(super) has_default_assignors: bool,
             /// Whether a member of a share group has set `auto.offset.reset`, and `isolation.level`.
             pub(super) has_expectations: (bool, bool),

@@ -44,11 +44,7 @@ pub enum ConfigError {
 
 /// What can be set instead of a missing property.
 pub(super) fn alternative(property: &str) -> &'static str {
-    if property == "zookeeper.connect" {
-        " (or `bootstrap.servers`, for a group without ZooKeeper)"
-    } else {
-        ""
-    }
+    if property == "zookeeper.connect" { " (or `bootstrap.servers`, for a broker group)" } else { "" }
 }
 
 /// `zookeeper.connect` is missing only if no server is named at all, and most groups need the brokers instead.

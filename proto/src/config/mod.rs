@@ -159,7 +159,7 @@ impl ConsumerConfigBuilder {
         if matches!(known, property::Known::No) {
             self.notices.push(PropertyNotice::NotValid { key: shown.to_owned() });
         }
-        // a hidden key must still prevent a group without ZooKeeper
+        // a hidden key must still prevent a broker group
         let name =
             if shown != key && coordination::is_for_zookeeper(key) { "zookeeper.[hidden]" } else { shown };
         self.given.insert(name.to_owned(), Some(value.into()));

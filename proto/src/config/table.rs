@@ -45,7 +45,7 @@ declare! {
         }
         client_id: String {
             "client.id", "name", default "group.id" => group_id.clone(), check checks::client_id(coordination);
-            "The client's name in the brokers' logs, metrics and quotas. May be empty. Without a group the default is `troupe`."
+            "The client's name in the brokers' logs, metrics and quotas. May be empty. Without a group, the default is `troupe`."
         }
         zookeeper_session_timeout: Duration {
             "zookeeper.session.timeout.ms", "milliseconds", default "6000", check checks::session_timeout;
@@ -98,11 +98,11 @@ declare! {
         }
         auto_commit_enable: bool {
             "auto.commit.enable", "true or false", default "true";
-            "Commits acknowledged records periodically, before a partition is released and at shutdown."
+            "Commits acknowledged records periodically, before a partition is released and at shutdown. The manual uses Kafka's newer name, `enable.auto.commit`, which applies if this one is not set."
         }
         auto_commit_interval: Duration {
             "auto.commit.interval.ms", "milliseconds", default "60000", check checks::millis::<1>;
-            "The interval between automatic commits, which bounds what a crash repeats. Without ZooKeeper the default is 5000."
+            "The interval between automatic commits, which bounds what a crash repeats. Without ZooKeeper, the default is 5000."
         }
         offsets_commit_max_retries: u32 {
             "offsets.commit.max.retries", "count", default "5", check checks::at_least::<0>;
@@ -118,7 +118,7 @@ declare! {
         }
         partition_assignment_strategy: AssignmentStrategy {
             "partition.assignment.strategy", "range, roundrobin or cooperative-sticky", default "range";
-            "How partitions are assigned. In ZooKeeper, all members must use `range`, or all `roundrobin`. A broker group takes a list of names or Java classes in order of preference, and its default is `cooperative-sticky`."
+            "How partitions are assigned. In ZooKeeper, all members must use `range`, or all `roundrobin`. A broker group takes a list of names or Java classes in order of preference. There, the default is `cooperative-sticky`."
         }
         roundrobin_peers: RoundRobinPeers {
             "troupe.roundrobin.peers", "before-1.0 or 1.0", default "1.0";
@@ -146,7 +146,7 @@ declare! {
             default "min(4000, rebalance.backoff.ms x (rebalance.max.retries - 1) - 500)"
                 => checks::default_drain(coordination, rebalance_backoff, rebalance_max_retries, max_poll_interval),
             check checks::millis::<0>;
-            "How long handlers may take to finish the records of a revoked partition; a rebalance listener gets the last quarter. With ZooKeeper, it must not exceed the time that a Scala consumer waits. Otherwise the default is 20000, and the limit is half of `max.poll.interval.ms`."
+            "How long handlers may take to finish the records of a revoked partition; a rebalance listener gets the last quarter. With ZooKeeper, it must not exceed the time that a Scala consumer waits. Otherwise it must not exceed half of `max.poll.interval.ms`. Without ZooKeeper, the default is 20000."
         }
         shutdown_timeout: Duration {
             "troupe.shutdown.timeout.ms", "milliseconds", default "25000", check checks::millis::<1>;
@@ -162,7 +162,7 @@ declare! {
         }
         dead_letters_wait: Option<bool>, set by bool {
             "troupe.dead.letters.wait", "true or false", default "true, or false with troupe.exactly.once" => None;
-            "Whether later records wait until a dead letter or a retry is stored, and with transactions committed. Set `true` if the application stores offsets itself. `false` is faster, but a partition's actor, a rebalance listener, manual commits and a member without a group still wait without transactions. If unset, a partition also waits with transactions once a listener has chosen its start."
+            "Whether later records wait until a dead letter or a retry is stored, or with exactly once until it is committed. Set `true` if the application stores offsets itself. `false` is faster. Without exactly once, `false` has no effect with a partition's actor, rebalance closures, a listener, manual commits or no group. If unset, a partition also waits with exactly once after `on_assigned` or a listener has chosen its start."
         }
         handler_stuck: Duration {
             "troupe.handler.stuck.ms", "milliseconds", default "30000", check checks::millis::<0>;
@@ -190,7 +190,7 @@ declare! {
         }
         exactly_once: bool {
             "troupe.exactly.once", "true or false", default "false";
-            "Commits output, dead letters, retries and the offsets of their inputs in Kafka transactions. These replace the automatic commits, whatever `auto.commit.enable` says."
+            "Commits output, dead letters, retries and the offsets of their inputs in Kafka transactions. These replace the automatic commits, whatever `enable.auto.commit` says."
         }
         transaction_interval: Duration {
             "troupe.transaction.interval.ms", "milliseconds", default "100", check checks::millis::<1>;

@@ -6,7 +6,7 @@ use clap::Command;
 const EXAMPLES: &str = "\
 # Consume as a member of a group, and commit offsets
 troupe consume --zookeeper zk:2181/kafka --topic orders --group billing
-# The same in a group that brokers coordinate
+# The same in a broker group
 troupe consume --bootstrap-server kafka:9092 --topic orders --group billing
 # Print a whole topic with its keys, without a group
 troupe consume --bootstrap-server kafka:9092 --topic orders --from-beginning --property print.key=true

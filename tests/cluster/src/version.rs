@@ -8,7 +8,7 @@ use std::{fmt, str::FromStr};
 pub enum KafkaVersion {
     /// 0.8.2.2 for Scala 2.11: message sets of magic 0; closes the connection on a request that it does not know.
     V0_8_2_2,
-    /// 0.9.0.1 for Scala 2.11: the first with groups that brokers coordinate.
+    /// 0.9.0.1 for Scala 2.11: the first with broker groups.
     V0_9_0_1,
     /// 0.10.2.2 for Scala 2.11: message sets of magic 1, which have timestamps; the first with ApiVersions.
     V0_10_2_2,

@@ -1,4 +1,4 @@
-//! Groups that brokers coordinate.
+//! Broker groups.
 
 mod denied_topics;
 mod features;

@@ -1,4 +1,4 @@
-//! Groups that brokers coordinate, with the classic protocol and with that of KIP-848.
+//! Broker groups, with the classic protocol and with that of KIP-848.
 
 mod co_partitioned;
 mod describe;

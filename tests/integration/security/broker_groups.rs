@@ -1,4 +1,4 @@
-//! Groups that brokers coordinate, over TLS and SASL and with the least ACLs.
+//! Broker groups, over TLS and SASL and with the least ACLs.
 
 use kafka_troupe::{ConsumerConfig, ConsumerSystem, Health, TopicFilter};
 use troupe_cluster::secure::Resource::{Group, Topic};

@@ -1,4 +1,4 @@
-//! Groups that brokers coordinate. All members append to the group's output file, which shows who reads each partition.
+//! Broker groups. All members append to the group's output file, which shows who reads each partition.
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -20,8 +20,6 @@ fn every_command_in_the_manual_runs() {
     cluster.create_topic("manual", 1, 1).unwrap();
     cluster.produce("manual", ["a", "b", "c"].map(Into::into)).unwrap();
     let offsets = write_file(cluster, "manual.offsets", "");
-    let properties =
-        write_file(cluster, "manual", &format!("zookeeper.connect={zookeeper}\ngroup.id=manual"));
     let commands = commands();
     assert!(commands.len() > 15, "{commands:#?}");
     for command in commands {
@@ -33,14 +31,9 @@ fn every_command_in_the_manual_runs() {
             "B" => &brokers,
             "T" | "G" => "manual",
             "F" => &offsets,
-            "P" => &properties,
             word => word,
         });
-        let limit = match command[..2] {
-            ["consume", _] => "--max-messages 3",
-            ["groups", "watch"] => "--iterations 1",
-            _ => "",
-        };
+        let limit = if command[0] == "consume" { "--max-messages 3" } else { "" };
         let ended = troupe(&line.chain(words(limit)).collect::<Vec<_>>());
         // the group has no members
         let code = i32::from(command[0] == "verify");

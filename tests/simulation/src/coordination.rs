@@ -1,4 +1,4 @@
-//! The settings of a group that brokers coordinate.
+//! The settings of a broker group.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Faults of the group coordinator and of the requests to it, for groups that brokers coordinate.
+//! Faults of the group coordinator and of the requests to it, for broker groups.
 
 use std::rc::Rc;
 use std::sync::Arc;

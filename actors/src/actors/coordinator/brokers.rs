@@ -1,4 +1,4 @@
-//! The back end of a group that brokers coordinate. The group session's grant is both the plan and the lock, and the
+//! The back end of a broker group. The group session's grant is both the plan and the lock, and the
 //! member counts as registered from the first grant of a session.
 
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ const BOOTSTRAP_RETRY: Duration = Duration::from_millis(500);
 #[rtype(result = "()")]
 pub(crate) struct MemberRefused(pub(crate) String);
 
-/// What the rebalance coordinator knows of its membership in a broker's group.
+/// What the rebalance coordinator knows of its membership in a broker group.
 #[derive(Default)]
 pub(super) struct BrokerGroup {
     /// The subscription, once the topics have been read.

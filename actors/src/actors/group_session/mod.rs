@@ -1,4 +1,4 @@
-//! # GroupSession: the membership of a group that brokers coordinate, and the heartbeats that extend its lease
+//! # GroupSession: the membership of a broker group, and the heartbeats that extend its lease
 //!
 //! The actor drives a [`MembershipMachine`], which makes every decision for the classic protocol and for KIP-848. It
 //! is idle until it receives [`Join`].

@@ -3,7 +3,7 @@
 //! | Committer | A commit carries | It is sent while |
 //! |---|---|---|
 //! | member of a ZooKeeper group | generation -1 | the lease is live |
-//! | member of a broker-coordinated group | its member identity | the claim's session lasts, because the broker fences it |
+//! | member of a broker group | its member identity | the claim's session lasts, because the broker fences it |
 //! | bridge in the broker group | its member identity and the tag | the ZooKeeper lease is live |
 //! | bridge outside the broker group | generation -1 and the tag | the claim may deliver |
 //!
@@ -18,7 +18,7 @@ use crate::clients::brokers::BrokerAddress;
 use crate::data::membership::{MemberIdentity, Membership};
 use crate::data::registry::OwnedPartition;
 
-/// What the committer knows of its membership in a group that brokers coordinate.
+/// What the committer knows of its membership in a broker group.
 #[derive(Clone)]
 pub(crate) struct GroupMember {
     pub(crate) membership: Arc<Membership>,

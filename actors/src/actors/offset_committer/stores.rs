@@ -52,7 +52,7 @@ pub(super) enum Purpose {
 
 /// The stores in use.
 pub(super) struct Stores {
-    /// None in a group without ZooKeeper.
+    /// None in a broker group.
     pub(super) zookeeper: Option<Arc<ZookeeperStore>>,
     /// None with `offsets.storage=zookeeper`.
     pub(super) kafka: Option<Arc<KafkaStore>>,

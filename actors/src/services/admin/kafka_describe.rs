@@ -1,4 +1,4 @@
-//! Describes a broker-coordinated group of any type.
+//! Describes a broker group of any type.
 
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::consumer_group_describe::{

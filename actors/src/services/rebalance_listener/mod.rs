@@ -85,7 +85,7 @@
 //! }
 //! ```
 //!
-//! With `auto.commit.enable=false` a listener that holds the [`ConsumerHandle`] may
+//! With `enable.auto.commit=false` a listener that holds the [`ConsumerHandle`] may
 //! [commit](crate::ConsumerHandle::commit) in `BeforeReleasingPartitions`. The commit includes the revoked partitions.
 //! It also includes those that the member keeps, which continue during a flush. If the listener stores a buffer, use
 //! [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
@@ -117,7 +117,7 @@ use replies::{ALL_PARTITIONS, Flush, PendingStarts};
 pub(crate) use replies::{LateSeek, ListeningMember};
 
 /// Announces revoked partitions, after delivery has stopped and handlers have finished or timed out. Once the listener
-/// replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with `auto.commit.enable`)
+/// replies or [`answer_within`](Self::answer_within) elapses, their offsets are committed (with `enable.auto.commit`)
 /// and they are released.
 #[derive(Message, Clone, Debug)]
 #[rtype(result = "()")]
@@ -144,7 +144,7 @@ impl BeforeReleasingPartitions {
     /// [`answer_within`](Self::answer_within).
     ///
     /// Earlier commits stay, including those of `auto.commit.interval.ms`. If state is stored only by the listener, set
-    /// `auto.commit.enable=false`, and commit with [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
+    /// `enable.auto.commit=false`, and commit with [`Offsets::flush_and_commit`](crate::Offsets::flush_and_commit).
     pub fn fail(&self, why: impl Display) {
         let why = format!("{why:#}");
         lock(&self.flush).fail(ALL_PARTITIONS, why);

@@ -16,7 +16,7 @@ pub const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
 pub const BROKER_LIST: &str = "metadata.broker.list";
 pub const FETCH_MAX_BYTES: &str = "fetch.max.bytes";
 
-/// The properties of a membership in a broker-coordinated group. ZooKeeper coordination treats them as unknown keys,
+/// The properties of a membership in a broker group. ZooKeeper coordination treats them as unknown keys,
 /// whatever their values.
 pub const MEMBERSHIP: &[&str] =
     &[PROTOCOL, SESSION_TIMEOUT, HEARTBEAT_INTERVAL, MAX_POLL_INTERVAL, INSTANCE_ID, REMOTE_ASSIGNOR];

@@ -108,7 +108,7 @@ impl ConsumerConfig {
 }
 
 impl ConsumerConfigBuilder {
-    /// Sets the assignors that a member offers to a broker-coordinated group, in order of preference.
+    /// Sets the assignors that a member offers to a broker group, in order of preference.
     ///
     /// Property `partition.assignment.strategy`, default with [`Coordination::Kafka`]: `cooperative-sticky`, with a
     /// fallback to `range` and `roundrobin` if the group refuses that.
@@ -191,8 +191,7 @@ impl ConsumerConfigBuilder {
             return Coordination::Kafka;
         };
         let key = excerpt(key, 100);
-        let why =
-            format!("required because {key} is set; for a group without ZooKeeper, set {COORDINATION}=kafka");
+        let why = format!("required because {key} is set; for a broker group, set {COORDINATION}=kafka");
         self.record(ZOOKEEPER_CONNECT, Err(why));
         Coordination::Zookeeper
     }
@@ -243,7 +242,7 @@ impl ConsumerConfigBuilder {
     fn by_brokers(&mut self) {
         self.apply_membership();
         self.apply_assignors();
-        let conflict = "a group without ZooKeeper commits only to Kafka; remove this property, or set \
+        let conflict = "a broker group commits only to Kafka; remove this property, or set \
                         zookeeper.connect and leave troupe.coordination unset";
         if self.offsets_storage.replace(OffsetsStorage::Kafka) == Some(OffsetsStorage::Zookeeper) {
             self.record(STORAGE, Err(conflict.into()));

@@ -138,7 +138,7 @@ fn a_bridge_commits_to_both_stores_and_keeps_its_zookeeper_strategy() {
 #[test]
 fn errors_name_the_key_as_it_was_written() {
     for (coordination, text, error) in [
-        (KAFKA, "offsets.storage=zookeeper", "`offsets.storage`: a group without ZooKeeper"),
+        (KAFKA, "offsets.storage=zookeeper", "`offsets.storage`: a broker group"),
         (KAFKA, "dual.commit.enabled=true", "`dual.commit.enabled`"),
         (KAFKA, "group.protocol=share", "`group.protocol`: \"share\" is not one of classic, consumer"),
         (KAFKA, "session.timeout.ms=-1", "`session.timeout.ms`"),

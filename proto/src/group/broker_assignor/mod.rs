@@ -1,4 +1,4 @@
-//! The assignors that the leader of a classic, broker-coordinated group runs.
+//! The assignors that the leader of a classic broker group runs.
 //!
 //! Range and round-robin give the results of Java's `RangeAssignor` and `RoundRobinAssignor`, which differ from the
 //! Scala consumer's. No assignor considers racks.

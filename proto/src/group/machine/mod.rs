@@ -12,7 +12,7 @@
 //! the rebalance coordinator or the model checker. To stay deterministic, the machine takes the time as an argument and
 //! uses only ordered collections. The [parent module](super) defines the rules and invariants.
 //!
-//! In a group that brokers coordinate, the grant is both the plan and the lock. That machine has no owner nodes
+//! In a broker group, the grant is both the plan and the lock. That machine has no owner nodes
 //! ([`Machine::for_grants`]), so it starts a granted partition without a claim and forgets a stopped one at once.
 
 mod claiming;

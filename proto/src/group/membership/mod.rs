@@ -1,4 +1,4 @@
-//! Membership of a group that brokers coordinate: [`MembershipMachine::step`] takes an [`Input`] and returns
+//! Membership of a broker group: [`MembershipMachine::step`] takes an [`Input`] and returns
 //! [`Effect`]s.
 //!
 //! The machine decides which partitions the member may hold (a grant) and until when (the lease). The rebalance

@@ -11,7 +11,7 @@ use crate::servers::Servers;
 
 const HELP: &str = "\
 With --zookeeper, the consumer joins a group in ZooKeeper and commits offsets. With --bootstrap-server and --group, it
-joins a group that brokers coordinate. With --bootstrap-server alone, or with --partition, it reads without a group and
+joins a broker group. With --bootstrap-server alone, or with --partition, it reads without a group and
 commits nothing. With --consumer-property troupe.coordination=none, it also picks up added partitions and topics.";
 
 #[derive(clap::Args)]
@@ -29,7 +29,7 @@ pub struct Args {
     /// The number of streams that share the partitions
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub threads: u32,
-    /// Start at the oldest record (auto.offset.reset=smallest). A group that brokers coordinate resumes at its offsets;
+    /// Start at the oldest record (auto.offset.reset=smallest). A broker group resumes at its offsets;
     /// a ZooKeeper group that has offsets requires --delete-consumer-offsets
     #[arg(long)]
     pub from_beginning: bool,

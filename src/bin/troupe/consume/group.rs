@@ -37,7 +37,7 @@ pub async fn prepare(config: &mut ConsumerConfig, temporary: bool, args: &Args) 
     if temporary {
         return Err(Failure::usage("troupe.coordination=kafka requires --group"));
     }
-    // as in Kafka's tool, `--from-beginning` does not conflict with the offsets of a group that brokers coordinate
+    // as in Kafka's tool, `--from-beginning` does not conflict with the offsets of a broker group
     if args.delete_consumer_offsets {
         KafkaOffsets::at_bootstrap_servers(config).await?.delete_on_request().await?;
     }

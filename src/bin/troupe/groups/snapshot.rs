@@ -1,4 +1,4 @@
-//! The model behind `describe` and `watch`. A broker-coordinated group is converted to a [`GroupView`] too.
+//! The model behind `describe` and `watch`. A broker group is converted to a [`GroupView`] too.
 
 use std::collections::{BTreeMap, BTreeSet};
 

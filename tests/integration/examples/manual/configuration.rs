@@ -129,6 +129,8 @@ fn table_of_kinds() -> String {
     for (key, value) in ADDRESSES {
         let need = |kind| match configured(kind, key, None) {
             None => "required",
+            // It is ignored only beside `bootstrap.servers`, which this kind does not require.
+            Some(_) if kind == "none" && key == "zookeeper.connect" => "optional",
             Some(_) if is_ignored(kind, key, value) => "ignored",
             Some(_) => "optional",
         };
@@ -141,6 +143,14 @@ fn table_of_kinds() -> String {
     table
 }
 
+/// Drops a last sentence that states a default. The API reference needs it, but this page has the table of kinds.
+fn without_default(about: &str) -> &str {
+    let last_sentence = about.rfind(". ").map_or(0, |end| end + 1);
+    let (others, last) = about.split_at(last_sentence);
+
+    if last.contains("the default is") { others } else { about }
+}
+
 fn section<'a>(title: &str, properties: impl Iterator<Item = &'a Property>) -> String {
     let mut section = format!("\n## {title}\n\n| Property | Default | Description |\n|---|---|---|\n");
     for Property { key, unit, default, about, .. } in properties {
@@ -151,6 +161,7 @@ fn section<'a>(title: &str, properties: impl Iterator<Item = &'a Property>) -> S
             (true, false) => "by kind".to_owned(),
             (true, true) => format!("by kind; with ZooKeeper, {default}"),
         };
+        let about = if varies { without_default(about) } else { about };
         let unit = if EVIDENT.contains(unit) { String::new() } else { format!(" ({unit})") };
         section += &format!("| `{key}`{unit} | {default} | {about} |\n");
     }

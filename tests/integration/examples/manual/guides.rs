@@ -102,7 +102,7 @@ fn each_guide_is_a_module_that_the_index_lists() {
         assert!(source.contains(&format!(" {module}: \"{guide}\",")), "add {guide} to src/guide/mod.rs");
         assert!(
             source.contains(&format!("](self::{module})")),
-            "add {guide} to the table of src/guide/mod.rs"
+            "add {guide} to the index of src/guide/mod.rs"
         );
     }
 }

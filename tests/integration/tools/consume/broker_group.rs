@@ -1,4 +1,4 @@
-//! `troupe consume --group` in a group that brokers coordinate, and as a bridge.
+//! `troupe consume --group` in a broker group, and as a bridge.
 
 use super::*;
 

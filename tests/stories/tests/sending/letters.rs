@@ -1,4 +1,4 @@
-//! failures.md, "Waiting for a letter": a handler that stores its own offsets.
+//! failures.md, "Waiting for a dead letter": a handler that stores its own offsets.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ fn storing(properties: &'static str, offsets: Offsets, group: Group) -> Simulati
 }
 
 recipe! {
-    /// failures.md, "Waiting for a letter": if you store offsets yourself, call `stores_offsets`.
+    /// failures.md, "Waiting for a dead letter": if you store offsets yourself, call `stores_offsets`.
     stored_offsets,
     Recipe { simulation: |group| storing(DEFAULTS, Offsets::Declared, group), usual_group: Group::Bridge, groups: OWNING_GROUPS }
 }
@@ -90,7 +90,7 @@ recipe! {
 }
 
 mistake! {
-    /// failures.md, "Waiting for a letter": a stored offset can pass a letter that is not stored.
+    /// failures.md, "Waiting for a dead letter": a stored offset can pass a letter that is not stored.
     an_offset_that_passes_a_letter,
     Mistake {
         // the kill must fall between a record and its letter, which few of all possible stories have

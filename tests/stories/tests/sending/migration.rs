@@ -130,7 +130,7 @@ mistake! {
 }
 
 mistake! {
-    /// broker-groups.md: a ZooKeeper group and a broker's group of the same name each read every partition.
+    /// broker-groups.md: a ZooKeeper group and a broker group of the same name each read every partition.
     a_member_that_leaves_zookeeper_without_a_bridge,
     Mistake {
         wrong: with_clean_stops([STEP_1, BROKER_GROUP]),

@@ -165,7 +165,7 @@ recipe! {
 }
 
 recipe! {
-    /// `failures.md`, "Waiting for a letter": with `on_assigned`, a partition waits even if the property is `false`.
+    /// `failures.md`, "Waiting for a dead letter": with `on_assigned`, a partition waits even if the property is `false`.
     not_waiting_for_letters: Sink::NotWaitingForLetters, Group::Classic
 }
 

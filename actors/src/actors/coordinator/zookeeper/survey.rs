@@ -129,7 +129,7 @@ async fn has_offsets_in_kafka(group: String, kafka: KafkaAdmin) -> bool {
             group,
             partitions,
             "the group has offsets in Kafka and none in ZooKeeper, but this member uses ZooKeeper because \
-             zookeeper.connect is set, so auto.offset.reset applies. To resume in the brokers' group, set \
+             zookeeper.connect is set, so auto.offset.reset applies. To resume in the broker group, set \
              troupe.coordination=kafka or remove zookeeper.connect. To resume in ZooKeeper, stop the members and run \
              `troupe offsets copy --from kafka --to zookeeper --allow-lower`"
         );

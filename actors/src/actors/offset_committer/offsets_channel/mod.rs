@@ -4,7 +4,7 @@
 //! in flight at a time.
 //!
 //! - The cluster client finds the group coordinator, and keeps it until a request fails or it reports that it is no
-//!   longer the coordinator. A member of a broker-coordinated group reads only from its session's broker.
+//!   longer the coordinator. A member of a broker group reads only from its session's broker.
 //! - Failures are retried, except permanent ones: a missing ACL, an eviction or, in a ZooKeeper group, active consumers
 //!   of Kafka's own group protocol with the same `group.id`. An error is never treated as "no offset".
 //! - A commit for an unknown topic is not retried, because a recreated topic would accept it.

@@ -284,7 +284,7 @@ impl Task {
     }
 }
 
-/// Begins the attempt of a read. `member` is set while the committer belongs to a group that brokers coordinate.
+/// Begins the attempt of a read. `member` is set while the committer belongs to a broker group.
 ///
 /// An isolated former coordinator serves stale offsets, so a member asks only the broker that assigns its partitions.
 async fn open_for_read(

@@ -13,7 +13,7 @@ use crate::services::admin::{AdminError, KafkaAdmin, KafkaMember};
 /// The states in which the coordinator of a classic group reports neither subscriptions nor assignments.
 const REBALANCING: [&str; 3] = ["PreparingRebalance", "CompletingRebalance", "AwaitingSync"];
 
-/// Members of a group that brokers coordinate.
+/// Members of a broker group.
 #[derive(Default)]
 pub(crate) struct BrokerGroup {
     members: Vec<KafkaMember>,

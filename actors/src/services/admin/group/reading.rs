@@ -124,7 +124,7 @@ impl Reading {
         Ok((found, known))
     }
 
-    /// Reads the members and topics of a group without ZooKeeper.
+    /// Reads the members and topics of a broker group.
     pub(crate) async fn read_without_nodes(&self, kafka: &KafkaAdmin) -> Result<(Found, Known), String> {
         let broker_group =
             BrokerGroup::read(kafka, &self.group, &[]).await.map_err(|error| error.to_string())?;

@@ -10,7 +10,7 @@ use crate::actors::group_session::{MembershipState, MembershipStatus};
 use crate::actors::zk_session::{SessionState, SessionStatus};
 use crate::data::lease::Lease;
 
-/// A member's place in a group that brokers coordinate. Part of [`Status`](crate::system::consumer_system::Status).
+/// A member's place in a broker group. Part of [`Status`](crate::system::consumer_system::Status).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMembership {

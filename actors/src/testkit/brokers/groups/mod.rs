@@ -102,7 +102,7 @@ impl Default for Groups {
 }
 
 impl MemoryBrokers {
-    /// Describes a group that brokers coordinate. A group that no member has joined is empty.
+    /// Describes a broker group. A group that no member has joined is empty.
     pub fn group(&self, group: &str) -> BrokerGroup {
         self.state().group(group)
     }

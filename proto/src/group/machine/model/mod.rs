@@ -7,7 +7,7 @@
 //!
 //! `scenarios` searches small groups systematically, and `walks` samples long runs of larger ones. `properties` defines
 //! what must hold, and `mutations` breaks each rule to show that the checker notices.
-//! `brokers` is a separate model, with a clock, for groups without ZooKeeper.
+//! `brokers` is a separate model, with a clock, for broker groups.
 
 mod bridge;
 mod brokers;

@@ -72,11 +72,11 @@ fn the_tutorial_shows_a_real_failure_and_its_fix() {
         [block(TUTORIAL, "async fn book"), block(TUTORIAL, "fn each_invoice_is_booked_once")].concat();
     assert_eq!(lines(wrong), lines(&steps));
 
-    tutorial::an_outage_delays_a_receipt_and_only_the_invalid_invoice_is_a_dead_letter();
+    tutorial::an_outage_delays_a_confirmation_and_only_the_invalid_invoice_is_a_dead_letter();
     assert_fails_as_shown(tutorial::each_invoice_is_booked_once, block(TUTORIAL, "It is shrunk"));
 
     assert_diff(wrong, include_str!("tutorial_fixed.rs"), block(TUTORIAL, "\n+let"));
-    tutorial_fixed::an_outage_delays_a_receipt_and_only_the_invalid_invoice_is_a_dead_letter();
+    tutorial_fixed::an_outage_delays_a_confirmation_and_only_the_invalid_invoice_is_a_dead_letter();
 }
 
 #[test]

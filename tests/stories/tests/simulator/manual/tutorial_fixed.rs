@@ -19,18 +19,18 @@ fn billing(builder: Builder, book: impl AsyncFn(RecordId, u64) -> anyhow::Result
         .handle_async(async move |invoice| {
             let cents: u64 = invoice.text().parse().permanent()?;
             book(invoice.id(), cents).await.transient()?;
-            let receipt = Outgoing::to("receipts").key(invoice.key()).value(format!("{cents} cents booked"));
-            anyhow::Ok(out.emit(&invoice, receipt)?)
+            let confirmation = Outgoing::to("confirmations").key(invoice.key()).value(format!("{cents} cents booked"));
+            anyhow::Ok(out.emit(&invoice, confirmation)?)
         });
     builder.subscription(invoices)
 }
 
-pub fn an_outage_delays_a_receipt_and_only_the_invalid_invoice_is_a_dead_letter() {
+pub fn an_outage_delays_a_confirmation_and_only_the_invalid_invoice_is_a_dead_letter() {
     use kafka_troupe::testkit::{self, TestCluster};
     use tokio::time::Instant;
 
     testkit::run(async {
-        let cluster = TestCluster::without_zookeeper(1).topic("invoices", 4).topic("invoices.dead", 1).topic("receipts", 4);
+        let cluster = TestCluster::without_zookeeper(1).topic("invoices", 4).topic("invoices.dead", 1).topic("confirmations", 4);
         let back_at = Instant::now() + Duration::from_secs(120);
         let ledger = async move |id, cents| {
             anyhow::ensure!(Instant::now() >= back_at, "the ledger is down");
@@ -43,8 +43,8 @@ pub fn an_outage_delays_a_receipt_and_only_the_invalid_invoice_is_a_dead_letter(
         cluster.produce("invoices", "no number");
         cluster.group("billing").until_committed("invoices").await;
 
-        let receipts: Vec<_> = cluster.records("receipts").iter().map(|it| it.text()).collect();
-        assert_eq!(receipts, ["250 cents booked"]);
+        let confirmations: Vec<_> = cluster.records("confirmations").iter().map(|it| it.text()).collect();
+        assert_eq!(confirmations, ["250 cents booked"]);
         assert_eq!(cluster.records("invoices.dead").len(), 1);
         member.shutdown().await;
     });
@@ -55,7 +55,7 @@ pub fn each_invoice_is_booked_once() {
     use kafka_troupe::testkit::{Simulation, TestCluster};
 
     Simulation::new(async |run| {
-        let cluster = TestCluster::without_zookeeper(1).topic("invoices", 4).topic("invoices.dead", 1).topic("receipts", 4);
+        let cluster = TestCluster::without_zookeeper(1).topic("invoices", 4).topic("invoices.dead", 1).topic("confirmations", 4);
         let cluster = run.cluster(cluster);
         let bookings = Arc::new(Mutex::new(std::collections::BTreeMap::new()));
 
@@ -71,7 +71,7 @@ pub fn each_invoice_is_booked_once() {
 
         let sent = run.inputs("invoices", ["250", "100", "75", "900"]);
         run.finish().await;
-        assert_eq!(cluster.records("receipts").len(), sent.len(), "receipts");
+        assert_eq!(cluster.records("confirmations").len(), sent.len(), "confirmations");
         assert_eq!(bookings.lock().unwrap().len(), sent.len(), "bookings");
     })
     .check();

@@ -1,4 +1,4 @@
-//! Model-checks groups that brokers coordinate: real membership machines and rebalance machines, and a model of the
+//! Model-checks broker groups: real membership machines and rebalance machines, and a model of the
 //! group coordinator for each protocol.
 //!
 //! Leases need a clock, so time advances in ticks, whenever nothing else can happen. A search follows one fair schedule
