@@ -2,7 +2,7 @@
 
 mod chart;
 mod configuration;
-mod database;
+mod excerpts;
 mod guides;
 mod links;
 mod ways;

@@ -1,4 +1,5 @@
-//! The code on the page about databases needs sqlx, so no doctest compiles it. It must be that of the tested example.
+//! Code in the manual that no doctest compiles, because it needs sqlx or the rest of its program. It must be that of a
+//! tested example.
 
 use super::{in_repository, read};
 
@@ -8,7 +9,7 @@ fn words(text: &str) -> String {
 }
 
 #[test]
-fn each_block_of_code_is_part_of_the_example() {
+fn each_block_of_the_page_on_databases_is_part_of_the_example() {
     let sources = in_repository("examples/postgres/src").read_dir().unwrap();
     let mut example = String::from_iter(sources.map(|file| read(file.unwrap().path())));
     example += &read("examples/postgres/schema.sql");
@@ -22,4 +23,14 @@ fn each_block_of_code_is_part_of_the_example() {
         let (_language, code) = block.split_once('\n').unwrap();
         assert!(example.contains(&words(code)), "the example lacks:\n{code}");
     }
+}
+
+#[test]
+fn the_supervisor_of_the_page_on_actors_is_part_of_the_example() {
+    let page = read("docs/actors.md");
+    let (_, from_block) = page.split_once("```rust,ignore\n").unwrap();
+    let (code, _) = from_block.split_once("```").unwrap();
+
+    assert!(code.contains("replace_actor"));
+    assert!(read("examples/actors.rs").contains(code), "the example lacks:\n{code}");
 }
