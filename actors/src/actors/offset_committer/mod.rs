@@ -7,7 +7,7 @@
 //! the owner have both changed, the partition is lost. In Kafka, the generation fences a write if brokers coordinate
 //! the group, and otherwise only the lease does. Where Kafka expires the offsets of a running group, they are rewritten
 //! every 30 s unless automatic commits run at least once a minute. They are also rewritten to renew the lease of a
-//! broker-coordinated member, and to *tag* the offsets of a bridge, which marks them as a bridge's in their metadata.
+//! member of a broker group, and to *tag* the offsets of a bridge, which marks them as a bridge's in their metadata.
 //!
 //! - *Mailbox*: requests [`ReadPosition`], `ReadStores`, [`CommitNow`], [`FlushGeneration`], [`CommitReset`],
 //!   [`CommitSeek`], `ProveMembership`, `TagOffsets`, [`SetBrokers`], [`Describe`], [`Stop`].

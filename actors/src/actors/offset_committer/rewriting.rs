@@ -1,4 +1,4 @@
-//! Commits that repeat stored offsets: to renew the lease of a broker-coordinated member, and to tag a bridge's offsets.
+//! Commits that repeat stored offsets: to renew the lease in a broker group, and to tag a bridge's offsets.
 //!
 //! A broker answers heartbeats from memory, even after it has ceased to be the group coordinator. Only an accepted
 //! commit proves the membership, so the lease needs one before the first delivery and regularly afterwards. These

@@ -1,4 +1,4 @@
-//! Describes a broker group of any type.
+//! Describes one of the brokers' groups, of any type.
 
 use kafka_troupe_proto::collections::SharedSort;
 use kafka_troupe_proto::kafka::consumer_group_describe::{

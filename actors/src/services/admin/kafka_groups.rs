@@ -1,4 +1,4 @@
-//! Listing, describing and deleting broker groups.
+//! Listing, describing and deleting the brokers' groups of every type.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -77,7 +77,7 @@ pub struct KafkaMember {
 }
 
 impl KafkaAdmin {
-    /// Lists the broker groups, sorted by name, and any reasons why the list may be incomplete.
+    /// Lists the brokers' groups of every type, sorted by name, and any reasons why the list may be incomplete.
     ///
     /// # Errors
     /// [`AdminError::Unsupported`] if all brokers run 0.8; [`AdminError::Unreachable`] if no broker lists its groups;

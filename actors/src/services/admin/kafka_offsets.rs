@@ -91,7 +91,7 @@ impl KafkaAdmin {
     /// Commits offsets from outside the group (generation -1), as Kafka's tools do, and returns each partition's
     /// result.
     ///
-    /// Brokers accept the commit only if the group has no broker-coordinated members. It is not fenced: a
+    /// Brokers accept the commit only if the broker group of that name has no members. It is not fenced: a
     /// ZooKeeper-coordinated member that commits to Kafka overwrites it. Each retry first reads the stored offsets, so
     /// that it does not undo a commit that a member has made since the first attempt.
     ///

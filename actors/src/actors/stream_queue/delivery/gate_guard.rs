@@ -16,7 +16,7 @@ pub(crate) const FENCED_RETRY: Duration = Duration::from_millis(20);
 pub(crate) type Delay = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 /// Waits until a fenced gate is worth checking again. A renewal ends the wait at once, because the first records of a
-/// broker-coordinated member often arrive just before its lease begins.
+/// member of a broker group often arrive just before its lease begins.
 #[cold]
 pub(crate) fn while_fenced(claim: &Arc<OwnedPartition>) -> Delay {
     let claim = Arc::clone(claim);
