@@ -26,9 +26,10 @@ const EXIT_TIME: Duration = Duration::from_millis(1);
 /// How often the fleet looks whether `main` has started its member.
 const START_POLL: Duration = Duration::from_millis(100);
 
-/// The words of `CatchUpError::Ended`, which a job rightly returns if the story shuts it down. The error of `main` may be of
-/// any type, so only its text can tell.
-const INTERRUPTED_JOB: &str = "the member ended before it had caught up";
+/// The words of the errors that a job rightly returns if the story shuts it down: `CatchUpError::Ended`, or `NotCommitted`
+/// if the shutdown interrupts the job's own commit. The error of `main` may be of any type, so only its text can tell.
+const ERRORS_OF_INTERRUPTED_JOBS: [&str; 2] =
+    ["the member ended before it had caught up", "the job's last records are not committed"];
 
 /// The `main` function of a process, with its error as text.
 pub(super) type Main = Box<dyn Fn(Builder, Process) -> LocalBoxFuture<'static, Result<(), String>>>;
@@ -261,7 +262,8 @@ impl Fleet {
 
         // After a fault, an exit is a valid way to recover. A process that keeps exiting causes a stall.
         let sentence = format!("{name} ends with an error: {error}");
-        let is_interrupted_job = member.is_leaving.get() && error.contains(INTERRUPTED_JOB);
+        let is_error_of_job = ERRORS_OF_INTERRUPTED_JOBS.iter().any(|words| error.contains(words));
+        let is_interrupted_job = member.is_leaving.get() && is_error_of_job;
         let is_excused = is_interrupted_job || self.stage.report().all_faults() > 0;
         if is_excused {
             self.stage.tell(sentence);

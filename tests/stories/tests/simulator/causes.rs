@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use kafka_troupe::testkit::{Cause, Failure, Fault, Process, Run, Simulation, TestCluster};
-use kafka_troupe::{HandlerError, HandlerResult, Record, Subscription};
+use kafka_troupe::{ConsumerHandle, HandlerError, HandlerResult, Record, Subscription};
 use troupe_stories::{Store, number, orders};
 
 /// Adds one member that handles six orders with `handler`.
@@ -224,6 +224,55 @@ fn an_error_at_the_final_shutdown_fails_a_story_without_faults() {
     });
 
     assert_fails(&simulation, Cause::Exit, &["Story 1 of", "the last flush has failed"]);
+}
+
+/// One job with manual commits, which calls `commit` whenever it has handled its records.
+fn job_committing_with<F>(commit: impl Fn(ConsumerHandle) -> F + Copy + Send + Sync + 'static) -> Simulation
+where
+    F: Future<Output = HandlerResult> + Send + 'static,
+{
+    let simulation = Simulation::new(async move |run| {
+        let cluster = run.cluster(TestCluster::without_zookeeper(1).topic("orders", 1));
+        let config = cluster.config("billing").property("enable.auto.commit", "false");
+
+        run.processes(1, config, async move |builder, _| {
+            let orders = Subscription::topic("orders").handle_async(async |_| anyhow::Ok(()));
+            let member = builder.subscription(orders).spawn().await?;
+
+            member.job().commit_with(move || commit(member.clone())).run().await?;
+            anyhow::Ok(())
+        });
+        run.inputs("orders", ["1"]);
+        run.finish().await;
+    });
+
+    simulation.stories(1)
+}
+
+#[test]
+fn a_job_that_the_final_shutdown_interrupts_in_its_own_commit_passes() {
+    static INTERRUPTED_COMMITS: AtomicU64 = AtomicU64::new(0);
+
+    let simulation = job_committing_with(async |member: ConsumerHandle| {
+        // These commits let the story finish, and continue until its shutdown makes one of them fail.
+        while member.commit().await.is_ok() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+
+        INTERRUPTED_COMMITS.fetch_add(1, SeqCst);
+        member.commit().await?.all()?;
+        Ok(())
+    });
+
+    simulation.check();
+    assert!(INTERRUPTED_COMMITS.load(SeqCst) > 0);
+}
+
+#[test]
+fn a_job_whose_own_commit_fails_before_any_shutdown_fails_the_story() {
+    let simulation = job_committing_with(async |_| Err(HandlerError::transient("the table is missing")));
+
+    assert_fails(&simulation, Cause::Exit, &["not committed", "the table is missing"]);
 }
 
 #[test]
