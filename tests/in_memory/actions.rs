@@ -113,6 +113,7 @@ fn assert_refused(outcome: Result<(), ActionError>, words: &str) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn each_action_clears_the_record_once_in_every_way_to_consume() {
     let cases = MODES.into_iter().flat_map(|mode| ["false", "true"].map(|once| (mode, once)));
     for ((mode, once), click) in

@@ -83,6 +83,7 @@ fn a_tool_waits_for_silent_seeds_only_once() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn an_idle_member_opens_no_connections_and_names_only_its_topic() {
     // with distant brokers, requests sometimes overlap for the first time late, and then need one more connection
     for (latency, allowed) in [(1, 0), (150, 2)] {

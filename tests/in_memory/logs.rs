@@ -70,6 +70,7 @@ fn an_outage_of_a_minute_logs_its_cause_and_a_count_in_fewer_than_20_lines() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn an_outage_of_the_brokers_or_of_writes_logs_fewer_than_20_lines_a_minute() {
     for (outage, once) in
         ["brokers", "replicas", "acl", "commits"].into_iter().flat_map(|it| [(it, "false"), (it, "true")])

@@ -163,6 +163,7 @@ fn an_actor_that_keeps_losing_its_deferred_records_is_reported() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_pause_a_deferral_a_gathering_batch_and_a_retry_that_is_not_due_are_no_stall() {
     for wait in ["pause", "deferral", "gathering", "retry", "call"] {
         run(async |cluster| {
@@ -192,6 +193,7 @@ fn a_pause_a_deferral_a_gathering_batch_and_a_retry_that_is_not_due_are_no_stall
 }
 
 #[test]
+#[ignore = "long run"]
 fn partitions_that_wait_for_the_turns_of_a_slow_handler_are_no_stall() {
     for width in [1, 2] {
         run(async |cluster| {

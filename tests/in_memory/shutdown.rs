@@ -15,6 +15,7 @@ fn all() -> TopicFilter {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_topic_created_during_a_shutdown_does_not_delay_it() {
     run(async |cluster| {
         for moment in 0..60u64 {

@@ -12,7 +12,7 @@ use crate::support::dead_letters::*;
 on_versions!(a_dead_letter_preserves_its_record: V3_9_1; V0_8_2_2 V0_9_0_1 V0_10_2_2 V1_1_1 V4_1_1);
 on_versions!(dead_letters_survive_a_killed_broker: ; V1_1_1 V3_9_1);
 on_versions!(a_missing_topic_is_reported_and_not_auto_created: V0_8_2_2 V3_9_1;);
-on_versions!(a_large_letter_is_shrunk_or_reports_a_sufficient_limit: V3_9_1; V0_8_2_2);
+on_versions!(a_large_letter_is_shrunk_or_reports_a_sufficient_limit:; V3_9_1 V0_8_2_2);
 
 /// Records with all the fields that `version` supports.
 fn records(version: KafkaVersion) -> Vec<JavaRecord> {

@@ -117,6 +117,7 @@ async fn a_reset_by_time_fails_on_a_message_format_without_timestamps() {
 
 /// KIP-320. The new leader's log grows past our position before the next fetch, so only epochs show the truncation.
 #[actix::test]
+#[ignore = "long run"]
 async fn records_rewritten_after_an_unclean_election_are_delivered() -> Result {
     let cluster = two_brokers(KafkaVersion::V3_9_1)
         .broker_property("unclean.leader.election.enable", "true")

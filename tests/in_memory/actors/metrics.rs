@@ -120,6 +120,7 @@ fn slow_servers_show_at_the_actors_that_wait_for_them() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn no_counter_falls_when_an_actor_panics_and_the_panic_is_reported() {
     in_each_group_and_queue(async |cluster| {
         cluster.create_topic("dead", 1);

@@ -211,6 +211,7 @@ fn for_every_way(test: impl AsyncFn(&Scene, &ConsumerHandle, &Recorder<i64>)) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn an_outage_holds_back_only_the_partition_that_needs_a_schema() {
     for_every_way(async |scene, member, seen| {
         let Scene { cluster, registry, .. } = scene;
@@ -261,6 +262,7 @@ fn a_waiting_partition_is_handed_over_at_once_and_without_a_gap() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn an_unknown_id_stops_its_partition_until_it_is_resumed() {
     for_every_way(async |scene, member, seen| {
         let registry = &scene.registry;

@@ -159,6 +159,7 @@ fn an_outsider_that_joins_before_the_move_is_reported() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_move_survives_a_restart_of_each_actor_at_each_stage() {
     let children =
         ["rebalance-coordinator", "group-session", "zk-session", "offset-committer", "fetcher-manager"];

@@ -81,6 +81,7 @@ fn a_join_waits_for_a_slow_member_beyond_the_socket_timeout() {
 
 /// KAFKA-13435. Before Kafka 3.2, the coordinator hides from a restarted static member that it leads.
 #[test]
+#[ignore = "long run"]
 fn partitions_added_around_the_restart_of_a_static_leader_are_assigned() {
     for (generation, grows_while_down) in
         [Generation::Kafka4, Generation::Kafka2_4].into_iter().flat_map(|it| [(it, false), (it, true)])

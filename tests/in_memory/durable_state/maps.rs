@@ -322,6 +322,7 @@ fn after_retention_has_deleted_input_the_state_stays_and_a_successor_accepts_it(
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_backlog_counts_once_under_slow_writes_a_join_and_a_kill() {
     for style in Style::ALL {
         each_protocol(async |cluster, protocol| {

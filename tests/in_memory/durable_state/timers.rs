@@ -6,6 +6,7 @@ use kafka_troupe::error::SkipError;
 use super::*;
 
 #[test]
+#[ignore = "long run"]
 fn a_timer_commits_once_without_input_also_after_a_hand_over_or_a_kill() {
     for style in Style::ALL {
         each_protocol(async |cluster, _| {

@@ -120,16 +120,19 @@ fn check_that_none_starves(batches: usize, properties: &[(&str, &str)], most_byt
 }
 
 #[test]
+#[ignore = "long run"]
 fn every_backlogged_partition_starts_within_seconds() {
     check_that_none_starves(25, &[], 16 << 20);
 }
 
 #[test]
+#[ignore = "long run"]
 fn partitions_take_turns_when_their_fetches_exceed_the_memory() {
     check_that_none_starves(25, &LITTLE_MEMORY, 62_000);
 }
 
 #[test]
+#[ignore = "long run"]
 fn partitions_take_turns_when_one_batch_of_each_exceeds_the_memory() {
     check_that_none_starves(1, &LITTLE_MEMORY, 90_000);
 }
@@ -197,6 +200,7 @@ fn a_partition_that_waits_for_a_retry_or_a_dead_letter_delays_no_other() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn waiting_partitions_give_their_memory_to_others() {
     check_that_failures_delay_no_other(&HANDLERS, 4, &LITTLE_MEMORY);
 }

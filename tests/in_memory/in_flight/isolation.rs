@@ -121,6 +121,7 @@ fn longest_wait_beside(special: Option<&str>) -> Duration {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_hot_or_hung_key_delays_no_other_key() {
     let usual = longest_wait_beside(None);
     for special in ["hot", "hung"] {

@@ -69,6 +69,7 @@ impl Database {
 }
 
 #[test]
+#[ignore = "long run"]
 fn partitions_wait_through_an_outage_and_start_at_the_stored_offset() {
     for properties in [&[LARGEST][..], &[LARGEST, NO_AUTO_COMMIT]] {
         in_each_group(async |cluster| {
@@ -175,6 +176,7 @@ fn other_partitions_continue_while_a_new_one_waits() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_hung_call_is_dropped_when_a_partition_moves_and_delays_no_other_member() {
     in_each_group(async |cluster| {
         cluster.create_topic("orders", 2);

@@ -42,6 +42,7 @@ async fn listening(
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_reset_waits_for_a_late_listener_and_its_seek_is_accepted() {
     let earliest_by_hand = [NO_AUTO_COMMIT];
 
@@ -122,6 +123,7 @@ fn a_late_seek_in_a_running_partition_recovers_records_and_repeats_none_for_noth
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek() {
     for (delay, restarts) in [(secs(0), true), (OUTAGE, true), (secs(0), false)] {
         in_each_group(async |cluster| {

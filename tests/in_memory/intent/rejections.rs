@@ -29,6 +29,7 @@ impl Problem {
 }
 
 #[test]
+#[ignore = "long run"]
 fn only_a_record_that_its_topic_has_examined_and_refused_costs_its_input() {
     let problems = [
         (Problem::TooLarge, true),

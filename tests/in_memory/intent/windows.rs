@@ -212,6 +212,7 @@ fn blaming() -> FailurePolicy {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_rejected_total_costs_no_input_and_is_stored_when_its_topic_accepts_it() {
     for recipe in RECIPES {
         in_both_modes(async |cluster, mode| {

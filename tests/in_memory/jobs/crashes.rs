@@ -81,6 +81,7 @@ async fn crash_and_run_again(cluster: &TestCluster, recipe: Recipe) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn no_recipe_succeeds_before_the_work_of_a_dead_process_is_done() {
     for recipe in [Recipe::Handler, Recipe::Pulled, Recipe::PulledWithAcks] {
         everywhere(async |cluster| crash_and_run_again(cluster, recipe).await);

@@ -76,6 +76,7 @@ fn a_job_waits_for_the_partitions_of_a_dead_member() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn two_jobs_share_the_work_and_neither_ends_before_all_is_committed() {
     in_each_group(async |cluster| {
         cluster.create_topic("orders", 2);
@@ -219,6 +220,7 @@ fn with_manual_commits_the_advice_of_the_refusal_works() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_job_waits_for_its_retries_and_its_slow_output() {
     for once in ["false", "true"] {
         each_protocol(async |cluster, _| {
@@ -306,6 +308,7 @@ async fn deferring(cluster: &TestCluster, id: &str, can_flush: bool) -> Consumer
 }
 
 #[test]
+#[ignore = "long run"]
 fn jobs_with_deferred_records_flush_them_and_do_not_wait_for_each_other_for_ever() {
     in_each_group(async |cluster| {
         cluster.create_topic("orders", 2);

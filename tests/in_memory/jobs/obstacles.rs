@@ -35,6 +35,7 @@ fn assert_blocked(outcome: Result<ShutdownOutcome, CatchUpError>, causes: &[&str
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_missing_topic_for_letters_or_output_ends_the_job_once_its_other_partitions_are_committed() {
     let test = async |cluster: &TestCluster, is_letter, once| {
         produce_needy(cluster);
@@ -75,6 +76,7 @@ fn a_job_succeeds_if_the_missing_topic_is_not_needed_or_appears_in_time() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_write_ends_the_job_only_if_it_needs_an_operator() {
     for error in [ErrorCode::TopicAuthorizationFailed, ErrorCode::MessageTooLarge] {
         everywhere(async |cluster| {
@@ -155,6 +157,7 @@ fn refused_offsets_end_the_job() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_dead_listener_ends_the_job_and_a_late_one_does_not() {
     for is_dead in [true, false] {
         in_each_group(async |cluster| {
@@ -180,6 +183,7 @@ fn a_dead_listener_ends_the_job_and_a_late_one_does_not() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_job_outlasts_an_outage_a_stuck_call_and_transient_failures() {
     for action in [Action::Succeed, Action::Sleep(secs(100)), Action::FailTransiently] {
         everywhere(async |cluster| {

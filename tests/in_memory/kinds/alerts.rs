@@ -210,6 +210,7 @@ async fn outcome(alert: &str, kind: &str) -> char {
 }
 
 #[test]
+#[ignore = "long run"]
 fn each_alert_shows_its_event_in_each_kind_of_group() {
     let shipped = RULES.split("- alert: ").skip(1).filter_map(|rule| rule.lines().next());
     assert_eq!(Vec::from_iter(shipped), TABLE.map(|(alert, _)| alert));

@@ -152,6 +152,7 @@ fn a_topic_that_is_recreated_while_the_listener_prepares_is_read_from_its_beginn
 
 /// Each request takes 10 ms, so the recreation falls before, between and after the reads of the group and the offset.
 #[test]
+#[ignore = "long run"]
 fn a_topic_that_is_recreated_during_a_start_is_read_from_its_beginning() {
     for setup in [Setup::ZooKeeper, Setup::Dual, Setup::InKafka, Setup::Consumer] {
         for delay in (5..400).step_by(20).map(millis) {

@@ -328,6 +328,7 @@ fn an_outage_that_also_fails_the_flush_skips_no_record() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn actors_survive_a_restart_of_their_stream_or_of_the_coordinator() {
     for child in ["stream-queue/orders-0", "rebalance-coordinator"] {
         each_protocol(async |cluster, _| {

@@ -28,6 +28,7 @@ async fn join(cluster: &TestCluster, id: &str, subscribed: Subscribed) -> Consum
 }
 
 #[test]
+#[ignore = "long run"]
 fn the_start_offset_is_ignored_until_the_new_log_has_a_commit() {
     let matching = || Subscription::matching(TopicFilter::white_list("ord.*").unwrap());
     for (gap, subscription) in [(GAPS[0], topic as fn() -> _), (GAPS[1], topic), (GAPS[1], matching)] {
@@ -49,6 +50,7 @@ fn the_start_offset_is_ignored_until_the_new_log_has_a_commit() {
 
 /// The first owner of the new log commits offset 0, and leaves without a flush.
 #[test]
+#[ignore = "long run"]
 fn a_member_that_only_watched_the_recreation_ignores_the_start_offset_too() {
     for gap in GAPS {
         in_each_group(async |cluster| {

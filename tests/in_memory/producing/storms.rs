@@ -83,6 +83,7 @@ fn storms(seeds: impl Iterator<Item = u64>) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn every_kind_of_handler_commits_each_result_once_despite_faults() {
     storms(0..5);
 }

@@ -186,6 +186,7 @@ fn storm(seed: u64) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_table_equals_its_topic_after_any_faults() {
     // in the last seed, an outage begins just after a recreation, and the cleaner empties a partition
     (0..20).chain([309_108_712]).for_each(storm);

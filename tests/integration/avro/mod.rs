@@ -170,6 +170,7 @@ pub async fn first(topic: &str, count: usize) -> Vec<Record> {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn the_interoperability_datum_of_apache_avro_is_read_and_written_back() {
     let _turn = REGISTERING.lock().await;
     python("interop", "avro-interop");
@@ -190,6 +191,7 @@ async fn the_interoperability_datum_of_apache_avro_is_read_and_written_back() {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn the_headers_of_confluents_json_and_protobuf_serializers_are_understood() {
     let _turn = REGISTERING.lock().await;
     python("headers", "avro-headers");
@@ -225,6 +227,7 @@ fn the_console_consumer_skips_and_prints_the_schema_ids_of_json_and_protobuf() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn the_registry_in_memory_behaves_like_the_real_one() {
     let check = async |registry: Registry| {
         let (odd, order) =

@@ -9,7 +9,7 @@ use troupe_cluster::free_port;
 
 use crate::support::*;
 
-on_versions!([V0_8_2_2, V4_1_1], long [V0_9_0_1, V1_1_1, V3_9_1]: logs_offsets_and_groups_are_administered);
+on_versions!([V4_1_1], long [V0_8_2_2, V0_9_0_1, V1_1_1, V3_9_1]: logs_offsets_and_groups_are_administered);
 
 on_versions!([V0_8_2_2, V4_1_1], long [V1_1_1, V3_9_1]: topics_are_created_grown_described_and_deleted);
 

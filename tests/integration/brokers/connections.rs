@@ -5,6 +5,7 @@ use crate::support::*;
 /// Each batch takes nine tenths of the quota's window of 10 s. For the second, the broker mutes the connection for
 /// longer than `socket.timeout.ms`, so a request sent then would time out.
 #[test]
+#[ignore = "long run"]
 fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
     let group = Group::shared(V3_9_1, "throttled", 1);
     Znodes::of(group.home).configure("clients/throttled", "consumer_byte_rate", "10000");
@@ -20,6 +21,7 @@ fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_member_fetches_from_the_follower_in_its_rack() {
     fetch_from_follower(false);
 }

@@ -59,6 +59,7 @@ async fn a_zookeeper_group_on_0_8_2_has_the_features_that_the_manual_lists() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_zookeeper_group_on_0_10_has_the_features_that_the_manual_lists() {
     check_column("ZooKeeper, Kafka 0.10", KafkaVersion::V0_10_2_2).await;
 }

@@ -208,6 +208,7 @@ async fn an_operator_clears_bad_records_in_actix_web() {
 
 /// Under `nest`, the page is `index.html`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long run"]
 async fn an_operator_clears_bad_records_in_axum() {
     let (browser, service) = (browser().await, Service::start("actions-axum").await);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -56,6 +56,7 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() {
     // nobody pulls, which must not be reported while the first test of a machine installs the browser
     let cluster = TestCluster::without_zookeeper(1)

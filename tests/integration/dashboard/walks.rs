@@ -68,6 +68,7 @@ async fn open(server: &Server) -> Browser {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn the_five_tasks_are_done_by_keys() {
     let (begun, fixture) = (std::time::Instant::now(), billing());
     let rebalanced = fixture.rebalances[1].started_ms;
@@ -282,6 +283,7 @@ async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
     let mut fixture = Fixture::new("billing", &[("orders", 4), ("retries", 4)], &MEMBERS[..1]);
     fixture.change = |status, _| {

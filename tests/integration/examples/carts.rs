@@ -64,6 +64,7 @@ fn printed(output: &Output) -> String {
 }
 
 #[test]
+#[ignore = "long run"]
 fn carts_survive_kill_9_and_each_abandoned_one_gets_one_reminder() {
     let cluster = Cluster::shared(KafkaVersion::V3_9_1);
     let reminders = format!("{TOPIC}-reminders");

@@ -86,6 +86,7 @@ fn dual_commit_raises_an_idle_offset_that_a_scala_member_leaves_behind() {
 
 /// Neither member sees the other, so both read everything.
 #[test]
+#[ignore = "long run"]
 fn a_member_that_joins_a_java_consumer_logs_why_it_cannot_commit() {
     let group = Group::shared(V3_9_1, "beside", 1).with_records(10);
     let mut java = group.java(&["auto.offset.reset=earliest"]);

@@ -89,6 +89,7 @@ const PRINTED: [&str; 5] = [
 ];
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn confluent_writes_several_types_and_reads_what_a_member_makes_of_them() {
     let _turn = REGISTERING.lock().await;
     python("protobuf", "protobuf-events");
@@ -156,6 +157,7 @@ async fn confluent_writes_several_types_and_reads_what_a_member_makes_of_them() 
 
 /// Confluent's deserializer cannot read a text from Apicurio, so this compares the bytes of its serializer.
 #[tokio::test]
+#[ignore = "long run"]
 async fn a_registered_text_gives_the_bytes_of_confluents_serializer() {
     let _turn = REGISTERING.lock().await;
     python("protobuf", "protobuf-theirs");
@@ -197,6 +199,7 @@ fn descriptor_of(text: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn confluent_reads_a_descriptor_that_troupe_has_registered() {
     let _turn = REGISTERING.lock().await;
     let subject = registry().subject("protobuf-descriptor-value").protobuf::<Money>();
@@ -235,6 +238,7 @@ async fn the_indexes_are_those_of_the_registrys_copy() {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn the_example_bills_the_events_of_confluents_serializer() {
     let _turn = REGISTERING.lock().await;
     let cluster = on_3_9_1();

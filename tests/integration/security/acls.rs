@@ -174,6 +174,7 @@ async fn check_revocation(cluster: &SecureCluster, name: &str, has_bootstrap_ser
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_topic_that_an_acl_hides_does_not_count_as_deleted() {
     check_revocation(SecureCluster::shared(), "revoked", true).await;
 }

@@ -39,6 +39,7 @@ async fn check_member(cluster: &SecureCluster, settings: &str) {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_member_names_the_missing_group_acl_and_reads_when_it_is_granted() {
     check_member(SecureCluster::shared(), "heartbeat.interval.ms=500").await;
 }

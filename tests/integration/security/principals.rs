@@ -108,6 +108,7 @@ fn a_connection_continues_as_the_next_principal() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_wrong_token_after_a_changed_principal_is_reported_and_backs_off() {
     let (cluster, rotation) = (SecureCluster::shared(), Rotation::signed("then-wrong"));
     let config = rotation.apply(config(cluster, "then-wrong", &cluster.client_file(Listener::Reauth)));

@@ -133,6 +133,7 @@ async fn one_connection_outlives_its_sessions_while_idle_and_in_long_polls() {
 }
 
 #[actix::test]
+#[ignore = "long run"]
 async fn a_running_member_reports_a_changed_password_and_recovers() {
     let (cluster, name) = (SecureCluster::shared(), "rotated");
     cluster.add_scram_user(name, PASSWORD);

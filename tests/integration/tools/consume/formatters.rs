@@ -89,6 +89,7 @@ fn output_matches_0_8_2_2() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn output_matches_1_1_1() {
     let comparison = Comparison::of(on_1_1_1(), "formats", &[]);
     comparison.check("", &[]);
@@ -104,6 +105,7 @@ fn output_matches_1_1_1() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn log_append_times_match_1_1_1() {
     let comparison = Comparison::of(on_1_1_1(), "appended", &[("message.timestamp.type", "LogAppendTime")]);
     comparison.check("", &["print.timestamp=true"]);

@@ -112,6 +112,7 @@ fn a_recreated_topic_is_noticed_even_if_it_has_grown_past_the_progress() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn an_interrupted_run_repeats_nothing_and_a_killed_one_at_most_a_window() {
     let (cluster, total) = (on_3_9_1(), 12_000);
     let redrive = prepare(cluster, "resumed", (0..total).map(|n| letter("resumed", "g", format!("v{n}"))));

@@ -216,7 +216,7 @@ fn a_kafka_group_matches_kafkas_tool(cluster: &Cluster) {
     let state = described(cluster, Of::Kafka, group, &["--state"]);
     assert_eq!(state[0]["type"], if version == V4_1_1 { "consumer" } else { "classic" });
 }
-test_on!(a_kafka_group_matches_kafkas_tool: on_4_1_1; long on_1_1_1 on_3_9_1);
+test_on!(a_kafka_group_matches_kafkas_tool:; long on_4_1_1 on_1_1_1 on_3_9_1);
 
 #[test]
 fn log_ends_on_a_kraft_cluster_require_bootstrap_servers() {

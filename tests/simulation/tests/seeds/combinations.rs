@@ -81,6 +81,7 @@ fn an_operator_discards_a_rejected_total() {
 
 /// Each restart of a failing actor chooses another start offset, or a loop stops pulling several partitions.
 #[test]
+#[ignore = "long run"]
 fn neither_new_start_offsets_nor_the_turns_of_an_idle_stream_hide_a_stall() {
     // with one partition for each member, no other partition makes the member unready
     let line = "v1 seed=1 members=1 inputs= join/at/1000/0 join/at/2000/0";

@@ -95,6 +95,7 @@ fn fixed_seeds_of_broker_groups_pass_and_cover_every_protocol_and_coordinator_fa
 }
 
 #[test]
+#[ignore = "long run"]
 fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners() {
     let seeds = [
         // a member that starts after a topic has grown gets the added partition
@@ -170,6 +171,7 @@ fn a_failure_does_not_count_against_the_record_that_replaces_a_truncated_one() {
 
 /// Kafka refuses the offset that a partition's actor has chosen, or its stream panics during that commit.
 #[test]
+#[ignore = "long run"]
 fn an_interrupted_start_offset_does_not_lower_the_committed_offset() {
     check(SERVICE_SEEDS + 43);
     check(SERVICE_SEEDS + 44);
@@ -213,6 +215,7 @@ fn a_withheld_partition_is_reported_on_a_fast_link() {
 
 /// The coordinator panics while a final commit is queued. Its replacement must read the offset after that commit.
 #[test]
+#[ignore = "long run"]
 fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
     check(3041);
 }

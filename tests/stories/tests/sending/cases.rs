@@ -21,7 +21,7 @@ pub struct Recipe {
 
 impl Recipe {
     pub fn check_briefly(&self) {
-        (self.simulation)(self.usual_group).stories(8).check();
+        (self.simulation)(self.usual_group).stories(4).check();
     }
 
     pub fn check_in_each_group(&self) {

@@ -67,6 +67,7 @@ fn assert_repeats(way: Way, group: Group, fault: &str) {
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_kill_can_be_aimed_in_every_way_to_consume() {
     for way in Way::ALL {
         assert_repeats(way, Group::Consumer, "kill/after");

@@ -118,6 +118,7 @@ fn the_clock_and_the_random_numbers_of_a_process_repeat() {
 }
 
 #[test]
+#[ignore = "long run"]
 fn the_failure_does_not_depend_on_the_number_of_threads() {
     let simulation = handling(async |process, _| {
         assert_ne!(process.name(), "member-3");

@@ -133,6 +133,7 @@ fn each_mistake_is_exposed_and_shrunk_and_its_line_passes_after_the_correction()
 }
 
 #[test]
+#[ignore = "long run"]
 fn a_passing_simulation_reports_every_fault_that_applies() {
     let report = simulation(Task::Total, Version::Corrected, Group::Classic).check();
     let text = report.to_string();

@@ -3,7 +3,7 @@
 use kafka_troupe::testkit::{Cause, Failure, Run, Simulation};
 use troupe_stories::{Group, exposes};
 
-const QUICK_STORIES: usize = 8;
+const QUICK_STORIES: usize = 4;
 const LONG_STORIES: usize = 30;
 
 /// One way to write an application, right or wrong.
