@@ -28,7 +28,8 @@ jobs:
     container:
       image: rust:1.95-bookworm
       options: --init
-    timeout-minutes: 180
+    # GitHub's maximum, because the long run and the release checks each take hours on two cores
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v5
         with:
