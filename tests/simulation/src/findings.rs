@@ -1,9 +1,11 @@
 //! What the checks of a run have found.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::combinations::Choice;
-use crate::history::Counts;
+
+/// How often each kind of event occurred. Tests use the counts to detect runs that exercise nothing.
+pub type Counts = BTreeMap<&'static str, u64>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Findings {

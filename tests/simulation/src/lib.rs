@@ -9,52 +9,28 @@
 //! Those from [`STORE_SEEDS`] on run an application with its own store, in the module `storing`.
 //!
 //! Every seed runs on the testkit's `Simulation` (`run`). The last three kinds also take their processes, their faults and their
-//! shrinking from it. The others consist of these modules:
-//!
-//! | Purpose | Modules |
-//! |---|---|
-//! | Setting up and driving a run | `whole_group`, `plan`, `coordination`, `world`, `storage`, `advice` |
-//! | The application | `worker`, `handling`, `service`, `sink`, `stateful` |
-//! | Faults | `faults`, `changes`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
-//! | Checks during the run | `history` (safety), `skips` (reports), `progress` (deadlines) |
-//! | Checks after the last fault | `verdict` |
+//! shrinking from it. The others are in the module `whole_group`.
 #![deny(missing_docs)]
 
 mod advice;
-mod changes;
 mod combinations;
-mod coordination;
-mod faults;
 mod findings;
-mod freezing;
-mod group_faults;
-mod handling;
-mod history;
-mod letters;
-mod load;
 mod member_log;
-mod offsets_faults;
-mod plan;
-mod progress;
 mod run;
-mod service;
 mod sharing;
-mod sink;
-mod skips;
-mod stateful;
-mod storage;
 mod storing;
-mod verdict;
 mod whole_group;
-mod worker;
-mod world;
 
-pub use changes::CHANGE_SEEDS;
 pub use combinations::{COMBINATION_SEEDS, Choice, choices_of, unmet_pairs};
-pub use coordination::BROKER_SEEDS;
-pub use history::Counts;
+pub use findings::Counts;
 pub use member_log::MemberLog;
 pub use run::{Report, Story, replay, run, run_story, shrink};
-pub use service::{PIPELINE_SEEDS, SERVICE_SEEDS};
 pub use sharing::SHARE_SEEDS;
 pub use storing::STORE_SEEDS;
+pub use whole_group::{BROKER_SEEDS, CHANGE_SEEDS, PIPELINE_SEEDS, SERVICE_SEEDS};
+
+/// The group of every run.
+const GROUP: &str = "sim";
+
+/// The message of a deliberate handler panic.
+const INJECTED_PANIC: &str = "injected handler panic";

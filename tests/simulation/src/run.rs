@@ -8,14 +8,13 @@ use std::time::Duration;
 use kafka_troupe::testkit::internals::Outcome;
 use kafka_troupe::testkit::{Failure, Run, Simulation};
 
+use crate::INJECTED_PANIC;
 use crate::combinations::{self, COMBINATION_SEEDS, Choice};
-use crate::findings::Findings;
-use crate::history::Counts;
+use crate::findings::{Counts, Findings};
 use crate::member_log::MemberLog;
 use crate::sharing::{self, SHARE_SEEDS};
 use crate::storing::{self, STORE_SEEDS};
 use crate::whole_group;
-use crate::worker::INJECTED_PANIC;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]

@@ -21,7 +21,7 @@ use super::{
     DEAD_LETTERS, INPUT, Id, LIMIT, MAX_MESSAGE_BYTES, OUTPUT, PARTNER, RECOVERY_TIMEOUT, RETRIES, Scene,
     summing,
 };
-use crate::worker::INJECTED_PANIC;
+use crate::INJECTED_PANIC;
 
 /// The size of a usual output record's value.
 pub const OUTPUT_BYTES: usize = 500;

@@ -29,8 +29,8 @@ use kafka_troupe_proto::TopicPartition;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing_subscriber::filter::LevelFilter;
 
+use crate::GROUP;
 use crate::findings::Findings;
-use crate::history::GROUP;
 use crate::member_log::MemberLog;
 use Choice::*;
 pub use choices::{Choice, unmet_pairs};

@@ -17,7 +17,7 @@ use super::Choice::*;
 use super::application::{Application, WIDTH};
 use super::lookups::Prices;
 use super::{DEAD_LETTERS, INPUT, MAX_OUTPUT_BYTES, RECOVERY_TIMEOUT, Scene, operator};
-use crate::history::GROUP;
+use crate::GROUP;
 
 /// A running process that has started its member.
 pub struct Started {

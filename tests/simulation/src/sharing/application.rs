@@ -17,8 +17,8 @@ use super::journal::Call;
 use super::load::{FATAL_JOB, INSTANT_JOB, SLOW_JOB};
 use super::plan::Feature::{self, *};
 use super::scene::{DEAD_LETTERS, INPUTS, OUTPUT, Scene};
-use crate::history::GROUP;
-use crate::worker::INJECTED_PANIC;
+use crate::GROUP;
+use crate::INJECTED_PANIC;
 
 /// `troupe.drain.timeout.ms`.
 pub const DRAIN: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ use super::journal::LockFault;
 use super::load;
 use super::plan::Feature::*;
 use super::scene::{DEAD_LETTERS, OUTPUT, Scene, TROUBLED};
-use crate::history::GROUP;
+use crate::GROUP;
 
 struct Faults {
     run: Run,

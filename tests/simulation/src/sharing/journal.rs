@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::load::{FATAL_JOB, SLOW_JOB};
 use super::plan::Feature;
 use super::scene::{DEAD_LETTERS, OUTPUT, Scene, TROUBLED};
-use crate::history::{Counts, GROUP};
+use crate::GROUP;
+use crate::findings::Counts;
 
 /// A fetch that is waiting when its member fails can acquire records for this long.
 const LAST_FETCH: Duration = Duration::from_secs(1);

@@ -21,8 +21,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::Identity;
 
+use crate::GROUP;
 use crate::findings::Findings;
-use crate::history::GROUP;
 use crate::member_log::MemberLog;
 use plan::Plan;
 use scene::Scene;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::journal::Journal;
 use super::plan::{Feature, Plan};
-use crate::history::GROUP;
+use crate::GROUP;
 
 pub const INPUTS: [&str; 2] = ["jobs", "mails"];
 pub const OUTPUT: &str = "results";

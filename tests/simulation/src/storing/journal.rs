@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::input::Input;
-use crate::history::Counts;
+use crate::findings::Counts;
 
 #[derive(Default)]
 pub struct Journal {

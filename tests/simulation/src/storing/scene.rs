@@ -14,7 +14,7 @@ use super::input::{DEAD_LETTERS, INPUT, Input, Kind, MAX_MESSAGE_BYTES, OUTPUT, 
 use super::journal::Journal;
 use super::plan::{Feature, Group, Plan};
 use super::store::Store;
-use crate::history::GROUP;
+use crate::GROUP;
 
 /// How long records arrive and faults are injected.
 pub const TROUBLED: Duration = Duration::from_secs(55);

@@ -13,8 +13,8 @@ use kafka_troupe_proto::TopicPartition;
 use tokio::time::{Instant, sleep};
 
 use super::process::Process;
+use crate::INJECTED_PANIC;
 use crate::storing::plan::Feature;
-use crate::worker::INJECTED_PANIC;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 

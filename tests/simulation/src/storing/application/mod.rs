@@ -22,7 +22,7 @@ use super::input::{DEAD_LETTERS, INPUT, RETRIES};
 use super::operator;
 use super::plan::{Feature, Group, Plan, Recipe};
 use super::scene::Scene;
-use crate::history::GROUP;
+use crate::GROUP;
 use buffer::Buffer;
 use listener::{SeekingListener, stored_offsets};
 pub use process::Process;

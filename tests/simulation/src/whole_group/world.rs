@@ -15,15 +15,15 @@ use kafka_troupe_actors::{ConsumerHandle, ConsumerSystem, Subscription};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::topic_filter::TopicFilter;
 
-use crate::faults::{self, Fault};
-use crate::freezing::Freezes;
-use crate::group_faults;
-use crate::history::History;
-use crate::letters;
-use crate::load::Load;
-use crate::plan::Plan;
-use crate::storage::Storage;
-use crate::worker::{HandlerState, Patient, Quick, pull};
+use super::faults::{self, Fault};
+use super::freezing::Freezes;
+use super::group_faults;
+use super::history::History;
+use super::letters;
+use super::load::Load;
+use super::offset_storage::Storage;
+use super::plan::Plan;
+use super::worker::{HandlerState, Patient, Quick, pull};
 
 pub struct World {
     pub plan: Plan,

@@ -8,8 +8,8 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::{FailurePolicy, InFlight, Then};
 use tokio::time::sleep;
 
-use crate::letters;
-use crate::world::World;
+use super::letters;
+use super::world::World;
 
 /// How often stopped partitions are resumed.
 const POLL: Duration = Duration::from_secs(2);

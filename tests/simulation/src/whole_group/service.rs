@@ -10,11 +10,11 @@ use kafka_troupe_actors::consumer_system::Subscribed;
 use kafka_troupe_proto::group::{Gather, InFlight};
 use tokio::time::Instant;
 
-use crate::handling::OnFailure;
-use crate::plan::Plan;
-use crate::sink::Sink;
-use crate::stateful;
-use crate::worker::{HandlerState, Patient};
+use super::handling::OnFailure;
+use super::plan::Plan;
+use super::sink::Sink;
+use super::stateful;
+use super::worker::{HandlerState, Patient};
 
 /// Adding this to a seed selects the same kind of run with the handlers of a service.
 pub const SERVICE_SEEDS: u64 = 40_000_000_000;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::testkit::{Generation, MemoryBrokers};
 
-use crate::changes::CHANGE_SEEDS;
-use crate::plan::Plan;
+use super::changes::CHANGE_SEEDS;
+use super::plan::Plan;
 
 /// Seeds form ranges of this length, in which ZooKeeper and the brokers take turns to coordinate the group.
 pub const BROKER_SEEDS: u64 = 10_000_000_000;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use kafka_troupe::testkit::internals::Chance;
 
-use crate::plan::Plan;
-use crate::world::{State, World};
-use crate::{group_faults, handling, letters, load, offsets_faults};
+use super::plan::Plan;
+use super::world::{State, World};
+use super::{group_faults, handling, letters, load, offsets_faults};
 
 /// The actors of a member that can be made to panic.
 const CHILDREN: [&str; 7] = [

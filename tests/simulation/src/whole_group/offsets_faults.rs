@@ -7,10 +7,10 @@ use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::testkit::OffsetsFault;
 use kafka_troupe_proto::TopicPartition;
 
-use crate::faults::Fault;
-use crate::history::GROUP;
-use crate::plan::Plan;
-use crate::world::World;
+use super::faults::Fault;
+use super::plan::Plan;
+use super::world::World;
+use crate::GROUP;
 
 /// Faults that must not cause duplicates.
 const CALM: [Fault; 1] = [move_coordinator_at_once];

@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use kafka_troupe_proto::TopicPartition;
 
-use crate::history::GROUP;
-use crate::world::{Member, State, World};
+use super::world::{Member, State, World};
+use crate::GROUP;
 
 /// Lists the unmet conditions for recovery: every subscribed partition is owned, handled and committed, and exactly the
 /// running members are registered.

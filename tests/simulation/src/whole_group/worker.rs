@@ -12,16 +12,14 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::InFlight;
 use tokio::time::{Instant, sleep};
 
-use crate::freezing::Freezes;
-use crate::handling::OnFailure;
-use crate::history::History;
-use crate::letters;
-use crate::load::Load;
-use crate::plan::Plan;
-use crate::storage::Storage;
-
-/// The message of a deliberate handler panic.
-pub const INJECTED_PANIC: &str = "injected handler panic";
+use super::freezing::Freezes;
+use super::handling::OnFailure;
+use super::history::History;
+use super::letters;
+use super::load::Load;
+use super::offset_storage::Storage;
+use super::plan::Plan;
+use crate::INJECTED_PANIC;
 
 /// The state that all handlers of a member share.
 pub struct HandlerState {

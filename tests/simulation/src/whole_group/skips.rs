@@ -14,8 +14,8 @@ use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-use crate::history::History;
-use crate::world::{State, World};
+use super::history::History;
+use super::world::{State, World};
 
 /// The layer that reads warnings with the fields `partition`, `new` and `skipped`.
 pub struct Warnings {

@@ -28,17 +28,13 @@ use tokio::time::Instant;
 use troupe_audit::{Audit, Order};
 
 use self::logs::Log;
-use crate::coordination::Protocol;
-use crate::offsets_faults::LATEST;
-use crate::plan::Plan;
-use crate::storage::Storage;
-use crate::worker::HandlerState;
-
-/// The group of every run.
-pub const GROUP: &str = "sim";
-
-/// How often each kind of event occurred. Tests use the counts to detect runs that exercise nothing.
-pub type Counts = BTreeMap<&'static str, u64>;
+use crate::GROUP;
+use crate::findings::Counts;
+use crate::whole_group::coordination::Protocol;
+use crate::whole_group::offset_storage::Storage;
+use crate::whole_group::offsets_faults::LATEST;
+use crate::whole_group::plan::Plan;
+use crate::whole_group::worker::HandlerState;
 
 /// A shared handle to the history of a run.
 #[derive(Clone)]

@@ -8,8 +8,8 @@ use actix::prelude::*;
 use kafka_troupe_actors::{Gathered, HandlerError, HandlerResult};
 use kafka_troupe_proto::group::InFlight;
 
-use crate::handling::OnFailure;
-use crate::worker::{HandlerState, partition_of};
+use super::handling::OnFailure;
+use super::worker::{HandlerState, partition_of};
 
 /// Until the faults are over, the records at the multiples of this offset are bad.
 const BAD_EVERY: i64 = 37;

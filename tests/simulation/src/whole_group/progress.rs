@@ -13,7 +13,7 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::schemas::status::v1::{OwnedPartition, StatusSnapshot};
 use tokio::time::{Instant, sleep};
 
-use crate::world::World;
+use super::world::World;
 
 const CHECK: Duration = Duration::from_secs(1);
 const TURN: Duration = Duration::from_secs(10);

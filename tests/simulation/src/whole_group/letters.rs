@@ -9,10 +9,10 @@ use kafka_troupe_proto::schemas::dead_letter::v1::DeadLetter;
 use kafka_troupe_proto::{Outgoing, TopicPartition};
 use prost::Message as _;
 
-use crate::faults::Fault;
-use crate::history::History;
-use crate::plan::Plan;
-use crate::world::World;
+use super::faults::Fault;
+use super::history::History;
+use super::plan::Plan;
+use super::world::World;
 
 /// The topic of dead letters and output. No member subscribes to it.
 pub const TOPIC: &str = "dead-letters";

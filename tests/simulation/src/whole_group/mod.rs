@@ -2,6 +2,35 @@
 //!
 //! Their faults and checks depend on the members' internal state, so these runs start their own members and draw their
 //! faults as they go. Such a run cannot be shrunk.
+//!
+//! | Purpose | Modules |
+//! |---|---|
+//! | Setting up a run | `plan`, `coordination`, `world`, `offset_storage` |
+//! | The application | `worker`, `handling`, `service`, `sink`, `stateful` |
+//! | Faults | `faults`, `changes`, `group_faults`, `offsets_faults`, `letters`, `load`, `freezing` |
+//! | Checks during the run | `history` (safety), `skips` (reports), `progress` (deadlines) |
+//! | Checks after the last fault | `verdict` |
+
+mod changes;
+mod coordination;
+mod faults;
+mod freezing;
+mod group_faults;
+mod handling;
+mod history;
+mod letters;
+mod load;
+mod offset_storage;
+mod offsets_faults;
+mod plan;
+mod progress;
+mod service;
+mod sink;
+mod skips;
+mod stateful;
+mod verdict;
+mod worker;
+mod world;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -15,10 +44,12 @@ use tracing_subscriber::filter::LevelFilter;
 
 use crate::findings::Findings;
 use crate::member_log::MemberLog;
-use crate::service::Kind;
-use crate::skips::Warnings;
-use crate::world::{State, World};
-use crate::{changes, faults, handling, load, progress, stateful, storage, verdict};
+pub use changes::CHANGE_SEEDS;
+pub use coordination::BROKER_SEEDS;
+use service::Kind;
+pub use service::{PIPELINE_SEEDS, SERVICE_SEEDS};
+use skips::Warnings;
+use world::{State, World};
 
 /// The time allowed for recovery after the last fault. It covers a session timeout, an actor's restart backoff (5 s), a
 /// handler's retry backoff (10 s) and a few rebalances.
@@ -50,7 +81,7 @@ async fn whole_run(world: &Rc<World>) -> Result<(), String> {
     for _ in 0..world.plan.members {
         world.join(false);
     }
-    actix::spawn(storage::migrate(Rc::clone(world)));
+    actix::spawn(offset_storage::migrate(Rc::clone(world)));
     actix::spawn(handling::resume(Rc::clone(world)));
     if world.plan.service.as_ref().is_some_and(|it| matches!(it.kind, Kind::Partitions { .. })) {
         actix::spawn(stateful::ask(Rc::clone(world)));

@@ -8,10 +8,10 @@ use kafka_troupe_actors::testkit::Fate;
 use kafka_troupe_proto::kafka::frame::ApiKey::{self, *};
 use tokio::time::{Instant, sleep};
 
-use crate::coordination::Protocol;
-use crate::faults::Fault;
-use crate::history::GROUP;
-use crate::world::{State, World};
+use super::coordination::Protocol;
+use super::faults::Fault;
+use super::world::{State, World};
+use crate::GROUP;
 
 pub const TROUBLE: [Fault; 6] = [cut_off, spoil_request, spoil_request, evict, isolate, restart];
 

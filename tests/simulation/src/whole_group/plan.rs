@@ -6,12 +6,12 @@ use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_proto::config::ConsumerConfig;
 use kafka_troupe_proto::group::InFlight;
 
-use crate::changes::CHANGE_SEEDS;
-use crate::coordination::{BROKER_SEEDS, ByBrokers};
-use crate::handling::{self, OnFailure};
-use crate::history::GROUP;
-use crate::service::{PIPELINE_SEEDS, SERVICE_SEEDS, Service};
-use crate::storage::{self, Storage};
+use super::changes::CHANGE_SEEDS;
+use super::coordination::{BROKER_SEEDS, ByBrokers};
+use super::handling::{self, OnFailure};
+use super::offset_storage::{self, Storage};
+use super::service::{PIPELINE_SEEDS, SERVICE_SEEDS, Service};
+use crate::GROUP;
 
 /// Seeds that are multiples of this number are loaded runs, unless topics change.
 const LOADED_EVERY: u64 = 5;
@@ -105,7 +105,7 @@ impl Plan {
             backoff: chance.draw(|rng| rng.u64(500..=2_500)),
             pace: chance.one_of(&[1, 5, 20, 100]).unwrap_or(5),
             between_faults: chance.one_of(&[500, 1_500, 4_000]).unwrap_or(4_000),
-            storages: storage::draw(&chance),
+            storages: offset_storage::draw(&chance),
             channel_backoff: chance.draw(|rng| rng.u64(50..=1_000)),
             channel_timeout: chance.draw(|rng| rng.u64(500..=10_000)),
             fetchers: chance.one_of(&[1, 3, 1]).unwrap_or(1),

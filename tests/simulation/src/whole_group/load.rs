@@ -11,9 +11,9 @@ use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::kafka::error_code::ErrorCode;
 
-use crate::faults::Fault;
-use crate::world::World;
-use crate::{freezing, letters};
+use super::faults::Fault;
+use super::world::World;
+use super::{freezing, letters};
 
 /// The time that a handler needs for one partition's backlog.
 const BACKLOG: Duration = Duration::from_secs(20);

@@ -8,8 +8,8 @@ use kafka_troupe_actors::testkit::TopicAccess;
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::{Instant, sleep};
 
-use crate::world::{State, World};
-use crate::{group_faults, load};
+use super::world::{State, World};
+use super::{group_faults, load};
 
 /// From this seed on, topics change together with their owners.
 pub const CHANGE_SEEDS: u64 = 20_000_000_000;

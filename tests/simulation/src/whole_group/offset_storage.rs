@@ -8,8 +8,8 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::sleep;
 
-use crate::history::GROUP;
-use crate::world::{State, World};
+use super::world::{State, World};
+use crate::GROUP;
 
 const POLL: Duration = Duration::from_millis(500);
 

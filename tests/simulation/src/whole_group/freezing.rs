@@ -13,9 +13,9 @@ use kafka_troupe_actors::testkit::{MemoryBrokers, MemoryZooKeeper};
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use tokio::time::{Instant, advance, sleep};
 
-use crate::history::History;
-use crate::plan::Plan;
-use crate::world::World;
+use super::history::History;
+use super::plan::Plan;
+use super::world::World;
 
 /// The least time between pauses, which lets the deadlines of `progress` run out in between.
 const APART: Duration = Duration::from_secs(30);

@@ -11,8 +11,8 @@ use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::InFlight;
 use tokio::time::sleep;
 
-use crate::worker::HandlerState;
-use crate::world::World;
+use super::worker::HandlerState;
+use super::world::World;
 
 pub struct Stateful(Rc<State>);
 

@@ -16,7 +16,8 @@ use std::ops::Range;
 
 use kafka_troupe_proto::TopicPartition;
 
-use super::{GROUP, History};
+use super::History;
+use crate::GROUP;
 
 #[derive(Default)]
 pub(super) struct Log {
