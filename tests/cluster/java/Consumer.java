@@ -1,4 +1,6 @@
 import java.io.BufferedOutputStream;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
@@ -16,13 +18,25 @@ import org.apache.kafka.common.TopicPartition;
 
 /**
  * Prints all of some topics, partition by partition in the order in which Kafka's own consumer (2.0 up) reads it.
- * Arguments are TOPIC,... and KEY=VALUE properties of the consumer. A line is: topic, partition, offset, timestamp, its
- * type, key, value, headers NAME:VALUE,...; separated by tabs, bytes in hex, null as "-".
+ * Each line of the input is a request: TOPIC,... and KEY=VALUE properties of the consumer, separated by tabs.
+ * A response has a line for each record, and then an empty one. A record is: topic, partition, offset, timestamp,
+ * its type, key, value, headers NAME:VALUE,...; separated by tabs, bytes in hex, null as "-".
  */
 public class Consumer {
     private static final HexFormat HEX = HexFormat.of();
 
-    public static void main(String[] arguments) {
+    public static void main(String[] unused) {
+        PrintStream out = new PrintStream(new BufferedOutputStream(System.out, 1 << 16), false, StandardCharsets.UTF_8);
+        BufferedReader requests = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+
+        requests.lines().forEach(request -> {
+            print(request.split("\t"), out);
+            out.println();
+            out.flush();
+        });
+    }
+
+    private static void print(String[] arguments, PrintStream out) {
         Map<String, Object> properties = new HashMap<>();
         properties.put("key.deserializer", "org.apache.kafka.common.serialization.ByteArrayDeserializer");
         properties.put("value.deserializer", "org.apache.kafka.common.serialization.ByteArrayDeserializer");
@@ -32,7 +46,6 @@ public class Consumer {
             String[] pair = arguments[i].split("=", 2);
             properties.put(pair[0], pair[1]);
         }
-        PrintStream out = new PrintStream(new BufferedOutputStream(System.out, 1 << 16), false, StandardCharsets.UTF_8);
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(properties)) {
             List<TopicPartition> partitions = new ArrayList<>();
             for (String topic : arguments[0].split(",")) {
@@ -49,7 +62,6 @@ public class Consumer {
                 }
             }
         }
-        out.flush();
     }
 
     private static String line(ConsumerRecord<byte[], byte[]> record) {

@@ -307,17 +307,27 @@ impl JavaMember {
     }
 }
 
-/// All records that a reader of ours prints by topic, each partition's in its order.
-pub(crate) fn read_all(mut child: JavaChild) -> Result<BTreeMap<String, Vec<JavaRecord>>, ClusterError> {
-    let Some(stdout) = child.stdout.take() else { return Err(child.error("has no output")) };
+/// All records that a reader of ours prints up to an empty line or its exit, by topic, each partition's in
+/// its order.
+pub(crate) fn read_all(child: &mut JavaChild) -> Result<BTreeMap<String, Vec<JavaRecord>>, ClusterError> {
+    let Some(mut stdout) = child.stdout.take() else { return Err(child.error("has no output")) };
+    let mut is_complete = false;
     let mut topics: BTreeMap<String, Vec<JavaRecord>> = BTreeMap::new();
-    for line in BufReader::new(stdout).lines() {
+
+    for line in BufReader::new(&mut stdout).lines() {
         let line = line.map_err(|error| child.error(format!("cannot be read: {error}")))?;
+        if line.is_empty() {
+            is_complete = true;
+            break;
+        }
+
         let record = line.split_once('\t').and_then(|(topic, rest)| Some((topic, parse(rest)?)));
         let (topic, record) = record.ok_or_else(|| child.error(format!("printed {line:?}")))?;
         topics.entry(topic.to_owned()).or_default().push(record);
     }
-    if !child.wait()?.success() {
+    child.stdout = Some(stdout);
+
+    if !is_complete && !child.wait()?.success() {
         return Err(child.error("did not read to the end"));
     }
     topics.values_mut().for_each(|records| records.sort_by_key(|record| record.partition));

@@ -19,6 +19,7 @@
 //! - `version`: the table of server generations; [`KafkaVersion`] and [`ZooKeeperVersion`].
 //! - `jars`: fetches a generation's jars once, into a cache under the target folder.
 //! - `debian`: programs that are installed where they are missing.
+//! - `starts`: how many servers may start at the same time.
 //! - `keeper`: one process and the shell that ends it when we end, however we end.
 //! - [`ZooKeeper`], [`Broker`], [`JavaChild`]: what runs in a keeper.
 //! - [`Process`]: any other child process, such as a member. [`audit`]: the checks of what members deliver.
@@ -69,6 +70,7 @@ mod groups;
 mod jars;
 mod java_child;
 mod java_clients;
+mod java_reader;
 mod jvm;
 mod keeper;
 mod metadata;
@@ -87,6 +89,7 @@ mod scratch;
 pub mod secure;
 mod segment;
 mod server;
+mod starts;
 mod stored_offsets;
 mod transaction_log;
 mod version;

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use crate::secure::Keys;
+use crate::starts::StartPermit;
 use crate::{ClusterError, JavaChild, Process, debian_program, free_port, jars, jvm, scratch::Scratch};
 
 /// Where Apicurio serves the API of Confluent's registry.
@@ -36,6 +37,8 @@ impl SchemaRegistry {
             format!("ssl.certificate.files={}", Keys::shared().path("server.pem")),
             format!("ssl.certificate.key-files={}", Keys::shared().path("server.key")),
         ];
+
+        let _permit = StartPermit::wait_for(1);
         let mut java = Command::new("java");
         java.args(jvm::FLAGS).args(settings.map(|it| format!("-Dquarkus.http.{it}"))).arg("-jar").arg(jar);
         let mut process = Process::with_lines(java.current_dir(folder.path())).unwrap();

@@ -143,6 +143,12 @@ impl ClusterBuilder {
         self
     }
 
+    /// Lets the sessions of brokers that nobody kills outlast any stall of a loaded machine.
+    pub(crate) fn long_broker_sessions(self) -> Self {
+        let prefix = if self.kafka.is_kraft() { "broker" } else { "zookeeper" };
+        self.broker_property(format!("{prefix}.session.timeout.ms"), "40000")
+    }
+
     /// Fetches what is missing, starts the servers and waits until each broker knows all the others.
     ///
     /// # Errors
@@ -156,10 +162,16 @@ impl ClusterBuilder {
         }
         Jvm::new(self.zookeeper.comes_with(), ZOOKEEPER)?.build_archive();
         // an archive pays off after about seven starts, which only these releases reach
-        let common = [KafkaVersion::V1_1_1, KafkaVersion::V3_9_1, KafkaVersion::V4_1_1];
-        if self.brokers > 0 && common.contains(&self.kafka) {
-            Jvm::new(self.kafka, BROKER)?.build_archive();
+        let common = [KafkaVersion::V1_1_1, KafkaVersion::V3_9_1, KafkaVersion::V4_1_1, KafkaVersion::V4_4_0];
+        if self.brokers > 0 {
+            let jvm = Jvm::new(self.kafka, BROKER)?;
+            if common.contains(&self.kafka) {
+                jvm.build_archive();
+            }
         }
+
+        // after the downloads, which must not hold up other clusters
+        let _permit = StartPermit::wait_for(self.brokers.max(self.zookeepers));
         let scratch = Arc::new(Scratch::create()?);
         let ensemble = Arc::new(Ensemble::start(&scratch, &self)?);
         let ids: Vec<i32> = (0..).take(self.brokers).collect();

@@ -10,9 +10,11 @@ use crate::{
     broker::Shared,
     free_port,
     java_clients::read_all,
+    java_reader::read_topics,
     jvm::{BROKER, Jvm, ZOOKEEPER},
     properties::{CONTROLLER, DEFAULT_LISTENER, Listener},
     scratch::Scratch,
+    starts::StartPermit,
     znodes::Znodes,
 };
 use std::{
@@ -66,10 +68,7 @@ impl Cluster {
         static SHARED: [OnceLock<Cluster>; KafkaVersion::ALL.len()] =
             [const { OnceLock::new() }; KafkaVersion::ALL.len()];
         SHARED[version as usize].get_or_init(|| {
-            // nobody kills this broker, so its session may outlast any stall of a loaded machine
-            let session = if version.is_kraft() { "broker" } else { "zookeeper" };
-            let builder =
-                Self::like_shared(version).broker_property(format!("{session}.session.timeout.ms"), "40000");
+            let builder = Self::like_shared(version).long_broker_sessions();
             let more = ALL_GROUP_TYPES.iter().filter(|_| version.is_kraft());
             let builder = more.fold(builder, |builder, (key, value)| builder.broker_property(*key, *value));
             builder.start().unwrap_or_else(|error| panic!("Kafka {version} did not start: {error}"))
@@ -288,7 +287,7 @@ impl Cluster {
             let broker = &self.brokers[0];
             let arguments = [topic, broker.host(), &broker.port().to_string()];
             let mut topics =
-                read_all(self.java_source(KafkaVersion::V0_8_2_2, "SimpleReader", &arguments)?)?;
+                read_all(&mut self.java_source(KafkaVersion::V0_8_2_2, "SimpleReader", &arguments)?)?;
             return Ok(topics.remove(topic).unwrap_or_default());
         }
         Ok(self.java_consume_all(&[topic], properties)?.remove(topic).unwrap_or_default())
@@ -304,13 +303,8 @@ impl Cluster {
         topics: &[&str],
         properties: &[(&str, &str)],
     ) -> Result<BTreeMap<String, Vec<JavaRecord>>, ClusterError> {
-        let servers = format!("bootstrap.servers={}", self.bootstrap());
-        let properties: Vec<String> =
-            properties.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        let topics = topics.join(",");
-        let arguments = [topics.as_str(), &servers].into_iter().chain(properties.iter().map(String::as_str));
-        let arguments: Vec<&str> = arguments.collect();
-        read_all(self.java_source(KafkaVersion::V3_9_1, "Consumer", &arguments)?)
+        let servers = self.bootstrap();
+        read_topics(topics, &[&[("bootstrap.servers", servers.as_str())], properties].concat())
     }
 
     /// Starts a program from this crate's `java` folder, such as `Tools`.

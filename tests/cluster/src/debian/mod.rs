@@ -22,6 +22,23 @@ mod tests;
 /// How long to wait for another apt process, such as an unattended upgrade.
 const PATIENCE: Duration = Duration::from_secs(600);
 
+/// The packages that the default run installs. The README lists them for users who are not root.
+const FOR_DEFAULT_RUN: &[&str] = &[
+    "chromium",
+    "chromium-driver",
+    "curl",
+    "default-jdk-headless",
+    "kcat",
+    "maven",
+    "openssl",
+    "prometheus",
+    "python3-pip",
+];
+
+/// The packages that only the long run and the benchmarks install.
+const FOR_OTHER_RUNS: &[&str] =
+    &["g++", "golang-go", "krb5-admin-server", "krb5-kdc", "krb5-user", "make", "pkg-config"];
+
 /// Whether a folder in `path` contains `program`.
 fn has(path: &OsStr, program: &str) -> bool {
     env::split_paths(path).any(|folder| folder.join(program).is_file())
@@ -31,7 +48,13 @@ fn has(path: &OsStr, program: &str) -> bool {
 ///
 /// # Errors
 /// [`ClusterError::Fetch`] if the program is missing and the user is not root, or `apt-get` is missing or fails.
+///
+/// # Panics
+/// If this module does not list the package, so that the README cannot miss one.
 pub fn debian_program(program: &str, package: &str) -> Result<(), ClusterError> {
+    let is_listed = FOR_DEFAULT_RUN.contains(&package) || FOR_OTHER_RUNS.contains(&package);
+    assert!(is_listed, "add {package} to a list in {}", file!());
+
     Installer::here().ensure(program, package)
 }
 

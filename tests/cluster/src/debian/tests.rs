@@ -125,3 +125,13 @@ fn progress_is_reported_while_a_download_runs() {
     };
     run_with_progress(&mut download, Duration::from_millis(10), progress).unwrap();
 }
+
+#[test]
+fn the_readme_installs_each_package_of_the_default_run() {
+    let readme = include_str!("../../../../README.md");
+    let line = readme.lines().find(|line| line.contains("apt-get install")).expect("a line with apt-get");
+
+    for package in FOR_DEFAULT_RUN {
+        assert!(line.split([' ', '`']).any(|word| word == *package), "{package} is missing from: {line}");
+    }
+}

@@ -83,11 +83,16 @@ impl Deref for SecureCluster {
 impl SecureCluster {
     /// Returns this process's Kafka 3.9.1, started on first use. Each test must use its own topics and groups.
     pub fn shared() -> &'static Self {
-        static SHARED: OnceLock<SecureCluster> = OnceLock::new();
-        // the broker's session must outlast any stall of a loaded machine
-        let patient =
-            |builder: ClusterBuilder| builder.broker_property("zookeeper.session.timeout.ms", "40000");
-        SHARED.get_or_init(|| Self::start(KafkaVersion::V3_9_1, patient).unwrap())
+        Self::shared_of(KafkaVersion::V3_9_1)
+    }
+
+    /// Like [`Self::shared`], for any release from 0.10.2.
+    pub fn shared_of(version: KafkaVersion) -> &'static Self {
+        static SHARED: [OnceLock<SecureCluster>; KafkaVersion::ALL.len()] =
+            [const { OnceLock::new() }; KafkaVersion::ALL.len()];
+
+        SHARED[version as usize]
+            .get_or_init(|| Self::start(version, ClusterBuilder::long_broker_sessions).unwrap())
     }
 
     /// Starts a cluster of Kafka 0.10.2 or later. Settings that `customize` adds override the defaults.

@@ -81,7 +81,6 @@ fn nothing_outlives_a_process_that_is_killed() -> Result {
 }
 
 #[test]
-#[ignore = "long run"]
 fn commands_act_on_the_running_cluster() -> Result {
     // topics of 0.8 are changed in ZooKeeper, whose address only the state file has
     let mut up = Up::start("0.8.2.2")?;
@@ -106,7 +105,6 @@ fn commands_act_on_the_running_cluster() -> Result {
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_ports_of_the_readme_are_used_only_while_they_are_free() -> Result {
     let usual = [("bootstrap", "127.0.0.1:9092"), ("zookeeper", "127.0.0.1:2181")];
     // the machine may run servers of its own

@@ -5,7 +5,7 @@ use troupe_cluster::{Cluster, ZooKeeperVersion};
 use crate::{Result, numbered};
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 fn zookeeper_of_either_version_runs_alone() -> Result {
     for (version, name) in [(ZooKeeperVersion::V3_4_10, "3.4.10"), (ZooKeeperVersion::V3_8_4, "3.8.4")] {
         let cluster = Cluster::builder().zookeeper(version).brokers(0).start()?;
@@ -16,7 +16,6 @@ fn zookeeper_of_either_version_runs_alone() -> Result {
 }
 
 #[test]
-#[ignore = "long run"]
 fn clients_of_a_proxied_broker_suffer_its_network() -> Result {
     let cluster = Cluster::builder().proxied_brokers().start()?;
     cluster.create_topic("orders", 1, 1)?;

@@ -42,7 +42,7 @@ fn takes_topics_and_records(version: KafkaVersion) -> Result {
 
 /// Topics that are made in ZooKeeper have the replicas that Kafka's tools would give them.
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 fn brokers_of_0_8_2_2_replicate_and_fail_over() -> Result {
     let cluster = Cluster::builder().kafka(KafkaVersion::V0_8_2_2).brokers(2).chroot("/kafka").start()?;
     let few = cluster.create_topic("orders", 1, 3);
@@ -79,14 +79,14 @@ macro_rules! each_release {
 }
 
 each_release! {
-    #[ignore = "long run"] kafka_0_8_2_2: V0_8_2_2,
-    #[ignore = "long run"] kafka_0_9_0_1: V0_9_0_1,
-    #[ignore = "long run"] kafka_0_10_2_2: V0_10_2_2,
-    #[ignore = "long run"] kafka_0_11_0_3: V0_11_0_3,
-    #[ignore = "long run"] kafka_1_1_1: V1_1_1,
-    #[ignore = "long run"] kafka_2_8_2: V2_8_2,
-    #[ignore = "long run"] kafka_3_9_1: V3_9_1,
-    #[ignore = "long run"] kafka_4_1_1: V4_1_1,
-    #[ignore = "long run"] kafka_4_2_0: V4_2_0,
-    #[ignore = "long run"] kafka_4_4_0: V4_4_0,
+    #[ignore = "long run: more versions"] kafka_0_8_2_2: V0_8_2_2,
+    #[ignore = "long run: more versions"] kafka_0_9_0_1: V0_9_0_1,
+    #[ignore = "long run: more versions"] kafka_0_10_2_2: V0_10_2_2,
+    #[ignore = "long run: more versions"] kafka_0_11_0_3: V0_11_0_3,
+    kafka_1_1_1: V1_1_1,
+    #[ignore = "long run: more versions"] kafka_2_8_2: V2_8_2,
+    #[ignore = "long run: more versions"] kafka_3_9_1: V3_9_1,
+    #[ignore = "long run: more versions"] kafka_4_1_1: V4_1_1,
+    #[ignore = "long run: more versions"] kafka_4_2_0: V4_2_0,
+    #[ignore = "long run: more versions"] kafka_4_4_0: V4_4_0,
 }
