@@ -187,9 +187,8 @@ async fn measure(
 
 async fn request(address: SocketAddr, path: &str) -> Result<TcpStream> {
     let mut socket = TcpStream::connect(address).await?;
-    socket
-        .write_all(format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n").as_bytes())
-        .await?;
+    let request = troupe_http::Request::new("GET", &address.to_string(), path);
+    socket.write_all(request.to_string().as_bytes()).await?;
     Ok(socket)
 }
 
@@ -208,7 +207,8 @@ async fn probe(address: SocketAddr) -> Result<Duration> {
     let mut response = String::new();
     request(address, "/readyz").await?.read_to_string(&mut response).await?;
 
-    if response.starts_with("HTTP/1.1 200") { Ok(began.elapsed()) } else { Err(response.into()) }
+    let status = troupe_http::Response::parse(response.as_bytes()).status;
+    if status == 200 { Ok(began.elapsed()) } else { Err(response.into()) }
 }
 
 /// The CPU time of all members, dashboards and pages.

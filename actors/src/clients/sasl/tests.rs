@@ -3,9 +3,8 @@ use std::time::SystemTime;
 
 use futures_util::future::join_all;
 use kafka_troupe_proto::config::{OAuthConfig, OAuthToken, TokenEndpoint};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
+use troupe_http::Server;
 
 use super::*;
 
@@ -128,27 +127,21 @@ async fn a_token_is_sent_with_extensions_and_replaced_after_a_rejection() {
 
 /// Requests a token from a server that sends `response`. Returns the request and the result.
 async fn ask_endpoint(response: &str) -> (String, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/token?tenant=1", listener.local_addr().unwrap());
+    let server = Server::scripted(&[response]);
+    let url = format!("{}/token?tenant=1", server.url());
     let mut endpoint = TokenEndpoint::new(url, "a:b", "hunter2").scope("read & end");
     endpoint.urlencode = true;
     endpoint.audience = Some("the end".into());
     let tokens = tokens(&OAuthConfig::endpoint(endpoint));
-    let serve = async {
-        let (mut socket, mut request) = (listener.accept().await.unwrap().0, String::new());
-        while !request.ends_with("the+end") {
-            request.push(socket.read_u8().await.unwrap().into());
-        }
-        // the client stops reading an oversized response
-        let _ = socket.write_all(response.as_bytes()).await;
-        request
-    };
-    tokio::join!(serve, get(&tokens))
+
+    let result = get(&tokens).await;
+    let request = server.received().remove(0);
+    (request.head + &request.body, result)
 }
 
 #[tokio::test]
 async fn the_token_request_uses_the_client_credentials_grant() {
-    let (request, token) = ask_endpoint("HTTP/1.1 200 OK\r\n\r\n{\"access_token\":\"opaque\"}").await;
+    let (request, token) = ask_endpoint("200 OK\r\n\r\n{\"access_token\":\"opaque\"}").await;
     assert_eq!(token, "opaque");
     assert!(request.starts_with("POST /token?tenant=1 HTTP/1.1\r\n"), "{request}");
     assert!(request.contains("authorization: Basic YSUzQWI6aHVudGVyMg==\r\n"), "{request}");
@@ -177,7 +170,7 @@ async fn failures_of_the_token_endpoint_are_classified_and_never_quoted() {
         ("429 x", "", "Unavailable", "HTTP 429"),
         ("503 x", "hunter2", "Unavailable", "HTTP 503"),
     ] {
-        let (_, error) = ask_endpoint(&format!("HTTP/1.1 {head}\r\n\r\n{body}")).await;
+        let (_, error) = ask_endpoint(&format!("{head}\r\n\r\n{body}")).await;
         assert!(error.starts_with(kind) && error.contains(expected), "{head}: {error}");
         assert!(error.contains(token_endpoint::URL) && !error.contains("hunter2"), "{head}: {error}");
     }

@@ -1,8 +1,8 @@
 //! From properties to requests, and from responses to verdicts.
 
 use kafka_troupe_proto::config::ConsumerConfig;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
+use troupe_http::Server;
 
 use super::*;
 
@@ -19,26 +19,18 @@ fn client(properties: &str) -> Result<RegistryClient, String> {
 
 /// Asks a server at `HOST` that gives these responses. Returns the heads of its requests and the result.
 async fn ask(properties: &str, responses: &[&str]) -> (Vec<String>, Result<Value, Problem>) {
-    let (listener, silent) = (TcpListener::bind("127.0.0.1:0").await, TcpListener::bind("127.0.0.1:0").await);
-    let [listener, silent] = [listener, silent].map(Result::unwrap);
-    let address = |it: &TcpListener| it.local_addr().unwrap().to_string();
-    let client =
-        client(&properties.replace("HOST", &address(&listener)).replace("SILENT", &address(&silent)))
-            .unwrap();
-    let serve = async {
-        let mut requests = Vec::new();
-        for response in responses {
-            let (mut socket, mut request) = (listener.accept().await.unwrap().0, String::new());
-            while !request.ends_with(if request.starts_with("POST") { "scope=read" } else { "\r\n\r\n" }) {
-                request.push(socket.read_u8().await.unwrap().into());
-            }
-            // the client stops reading an oversized response
-            let _ = socket.write_all(format!("HTTP/1.1 {response}").as_bytes()).await;
-            requests.push(request);
-        }
-        requests
-    };
-    tokio::join!(serve, client.request("/schemas/ids/1", None))
+    let server = Server::scripted(responses);
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let properties = properties
+        .replace("HOST", &server.address.to_string())
+        .replace("SILENT", &silent.local_addr().unwrap().to_string());
+
+    let result = client(&properties).unwrap().request("/schemas/ids/1", None).await;
+
+    let requests = server.received();
+    assert_eq!(requests.len(), responses.len(), "{requests:?}");
+    assert!(requests.iter().all(|request| request.method != "POST" || request.body.ends_with("scope=read")));
+    (requests.into_iter().map(|request| request.head).collect(), result)
 }
 
 #[tokio::test]
