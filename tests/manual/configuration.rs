@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_troupe::ConsumerConfig;
-use kafka_troupe::proto::config::{
-    Effect, Parsed, Property, PropertyNotice, producer_properties, properties, registry_properties,
-    security_properties,
+use kafka_troupe_proto::config::{
+    ConsumerConfig, Effect, Parsed, Property, PropertyNotice, producer_properties, properties,
+    registry_properties, security_properties,
 };
 
 use super::{assert_generated, read};

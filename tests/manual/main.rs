@@ -10,7 +10,8 @@ mod ways;
 use std::path::{Path, PathBuf};
 
 fn in_repository(path: impl AsRef<Path>) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
+    root.join(path)
 }
 
 fn read(path: impl AsRef<Path>) -> String {

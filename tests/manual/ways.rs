@@ -1,4 +1,4 @@
-//! The table of ways to consume lists every way, at its measured cost. The tests of `modes` try its other cells.
+//! The table of ways to consume lists every way, at its measured cost. Tests in memory try its other cells.
 
 use std::collections::BTreeSet;
 
