@@ -6,6 +6,7 @@
 //! Tests that leave the servers alone share one cluster per version, so their topic and group names must be unique.
 //! Each module is an area of the long run.
 
+mod actors;
 mod avro;
 mod avro_judge;
 mod broker_groups;
@@ -17,6 +18,7 @@ mod examples;
 mod groups;
 mod monitoring;
 mod offsets;
+mod processes;
 mod schemas;
 mod security;
 mod share;

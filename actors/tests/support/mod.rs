@@ -1,4 +1,4 @@
-//! The harness and the imports that the `in_memory` and `servers` tests share.
+//! The harness and the imports that the tests in memory share with those in tests/integration/actors.
 #![allow(dead_code, unused_imports, reason = "each test binary uses a part")]
 
 pub mod conformance;

@@ -16,7 +16,7 @@ async fn produce(key: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 async fn plain_pem_files_always_work_and_other_stores_name_their_feature() {
     let (cluster, keys) = (SecureCluster::shared(), Keys::shared());
     cluster.create_topic("pem", 1, 1).unwrap();

@@ -1,7 +1,7 @@
 //! Real servers pass the conformance tests that define the in-memory ones.
 
+use super::support::conformance::{Brokers, conform, groups, offsets, zookeeper};
 use super::*;
-use crate::support::conformance::{Brokers, conform, groups, offsets, zookeeper};
 
 on_versions!(offset_storage_conforms: V0_8_2_2; V0_9_0_1 V1_1_1 V4_1_1);
 also_secured!(zookeeper_conforms;);
@@ -13,12 +13,12 @@ async fn zookeeper_conforms() {
 
 #[actix::test]
 async fn brokers_conform() {
-    conform(&Brokers::Real(shared(KafkaVersion::V3_9_1))).await;
+    conform(&Brokers::Real(auto_creating(KafkaVersion::V3_9_1))).await;
 }
 
 #[actix::test]
 async fn group_coordinators_conform() {
-    groups::conform(&Brokers::Real(shared(KafkaVersion::V4_1_1))).await;
+    groups::conform(&Brokers::Real(Cluster::shared(KafkaVersion::V4_1_1))).await;
 }
 
 async fn offset_storage_conforms(version: KafkaVersion) {

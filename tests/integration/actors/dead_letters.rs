@@ -6,13 +6,13 @@ use kafka_troupe_actors::supervise::Slot;
 use prost::Message as _;
 use troupe_cluster::JavaRecord;
 
+use super::support::dead_letters::*;
 use super::*;
-use crate::support::dead_letters::*;
 
 on_versions!(a_dead_letter_preserves_its_record: V3_9_1; V0_8_2_2 V0_9_0_1 V0_10_2_2 V1_1_1 V4_1_1);
-on_versions!(dead_letters_survive_a_killed_broker: ; V1_1_1 V3_9_1);
+on_versions!(dead_letters_survive_a_killed_broker: V1_1_1; V3_9_1);
 on_versions!(a_missing_topic_is_reported_and_not_auto_created: V0_8_2_2 V3_9_1;);
-on_versions!(a_large_letter_is_shrunk_or_reports_a_sufficient_limit:; V3_9_1 V0_8_2_2);
+on_versions!(a_large_letter_is_shrunk_or_reports_a_sufficient_limit: V3_9_1; V0_8_2_2);
 
 /// Records with all the fields that `version` supports.
 fn records(version: KafkaVersion) -> Vec<JavaRecord> {
@@ -37,20 +37,20 @@ fn records(version: KafkaVersion) -> Vec<JavaRecord> {
 }
 
 async fn a_dead_letter_preserves_its_record(version: KafkaVersion) {
-    let (cluster, topic) = (shared(version), "failing.dead");
-    cluster.create_topic("failing", 2, 1).unwrap();
+    let (cluster, topic) = (Cluster::shared(version), "preserved.dead");
+    cluster.create_topic("preserved", 2, 1).unwrap();
     cluster.create_topic(topic, 3, 1).unwrap();
     let producer_version = if version.is_kraft() { KafkaVersion::V3_9_1 } else { version };
     let mut producer = cluster.java_producer(producer_version, &[]).expect("a producer");
     let sent = records(version);
-    sent.iter().for_each(|record| producer.send("failing", record).expect("it is sent"));
+    sent.iter().for_each(|record| producer.send("preserved", record).expect("it is sent"));
     producer.flush().unwrap();
 
     let member = member(cluster).await;
     let slot = Slot::default();
     slot.set(writer_of(cluster, topic, PATIENCE));
-    let letters = DeadLetters::new(slot, "g", "g_m");
-    let mut stream = member.streams("failing").remove(0);
+    let letters = DeadLetters::new(slot, "preserved", "preserved_m");
+    let mut stream = member.streams("preserved").remove(0);
     for attempts in 1..=4 {
         let record = stream.next().await.unwrap().expect("it can be read");
         let reason = format!("cannot handle number {attempts}");
@@ -69,20 +69,20 @@ async fn a_dead_letter_preserves_its_record(version: KafkaVersion) {
 async fn member(cluster: &Cluster) -> ConsumerHandle {
     let config = ConsumerConfig::builder()
         .zookeeper_connect(cluster.zookeeper_connect())
-        .group_id("g")
+        .group_id("preserved")
         .property("auto.offset.reset", "smallest");
     let config = match cluster.broker(0).version().is_kraft() {
         true => config.property("bootstrap.servers", &cluster.bootstrap()),
         false => config,
     };
     let system = ConsumerSystem::builder(config.build().expect("a configuration"));
-    system.pull("failing", 1).start().await.unwrap()
+    system.pull("preserved", 1).start().await.unwrap()
 }
 
 fn check(kept: &JavaRecord, record: &JavaRecord, attempts: u32, version: KafkaVersion) {
     let letter = DeadLetter::decode(kept.value.as_deref().expect("an envelope")).expect("a dead letter");
     assert_eq!((kept.partition, &kept.key, kept.headers.len()), (1, &record.key, 0), "{version}");
-    assert_eq!((letter.topic.as_str(), letter.partition, letter.offset), ("failing", 1, record.offset));
+    assert_eq!((letter.topic.as_str(), letter.partition, letter.offset), ("preserved", 1, record.offset));
     assert_eq!(letter.timestamp, record.timestamp, "{version}");
     assert_eq!(letter.key.as_deref(), record.key.as_deref(), "null and empty stay apart");
     assert_eq!(letter.value.as_deref(), record.value.as_deref(), "null and empty stay apart");
@@ -90,7 +90,7 @@ fn check(kept: &JavaRecord, record: &JavaRecord, attempts: u32, version: KafkaVe
         letter.headers.into_iter().map(|it| (it.key, it.value.map(|value| value.to_vec()))).collect();
     assert_eq!(headers, record.headers, "{version}");
     assert_eq!((letter.reason, letter.attempts), (format!("cannot handle number {attempts}"), attempts));
-    assert_eq!((letter.group.as_str(), letter.consumer_id.as_str()), ("g", "g_m"));
+    assert_eq!((letter.group.as_str(), letter.consumer_id.as_str()), ("preserved", "preserved_m"));
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
     assert!((0..600_000).contains(&(now.as_millis() as i64 - letter.given_up_ms)), "{}", letter.given_up_ms);
     if version >= KafkaVersion::V0_10_2_2 {
@@ -138,7 +138,7 @@ async fn dead_letters_survive_a_killed_broker(version: KafkaVersion) {
 }
 
 async fn a_missing_topic_is_reported_and_not_auto_created(version: KafkaVersion) {
-    let (cluster, topic) = (shared(version), "missing.dead");
+    let (cluster, topic) = (auto_creating(version), "missing.dead");
     let writer = writer_of(cluster, topic, PATIENCE);
     let write = || writer.send(Write { topic: topic.into(), letter: letter(4, 1) });
     for _ in 0..2 {
@@ -158,7 +158,7 @@ async fn a_large_letter_is_shrunk_or_reports_a_sufficient_limit(version: KafkaVe
     let compressible = DeadLetter { key: Some("k".into()), value: Some(json.into()), ..letter(0, 1) };
     let long_key = DeadLetter { key: Some(noise(120_000)), value: Some(noise(850_000)), ..letter(0, 2) };
     let too_large = DeadLetter { value: Some(noise(1_100_000)), ..letter(0, 3) };
-    let (cluster, topic) = (shared(version), "large.dead");
+    let (cluster, topic) = (Cluster::shared(version), "large.dead");
     cluster.create_topic_with(topic, 1, 1, &[("max.message.bytes", "1065548")]).unwrap();
     let writer = writer_of(cluster, topic, PATIENCE);
     let write = async |topic: &str, letter: &DeadLetter| {
@@ -180,6 +180,6 @@ async fn a_large_letter_is_shrunk_or_reports_a_sufficient_limit(version: KafkaVe
     let advice = error.to_string();
     let limit = advice.split_once("at least ").and_then(|(_, rest)| rest.split(' ').next());
     let limit = [("max.message.bytes", limit.expect("a limit"))];
-    cluster.create_topic_with("raised", 1, 1, &limit).unwrap();
-    write("raised", &too_large).await.expect("the advised limit is enough");
+    cluster.create_topic_with("large.raised", 1, 1, &limit).unwrap();
+    write("large.raised", &too_large).await.expect("the advised limit is enough");
 }

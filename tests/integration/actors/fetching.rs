@@ -7,10 +7,10 @@ use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use super::*;
 
 on_versions!(api_versions_are_negotiated: V0_8_2_2 V0_9_0_1 V0_10_2_2 V3_9_1; V0_11_0_3 V2_8_2 V4_1_1);
-on_versions!(kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected: ; V0_10_2_2 V1_1_1);
+on_versions!(rare kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected: V0_10_2_2 V1_1_1);
 on_versions!(a_leader_lookup_creates_no_topic: V3_9_1; V0_11_0_3 V2_8_2);
 on_versions!(a_deleted_topic_is_awaited_and_not_recreated: V0_8_2_2 V3_9_1; V0_10_2_2);
-on_versions!(fetching_survives_in_place_upgrades_from_0_8:; V1_1_1 V3_9_1);
+on_versions!(rare fetching_survives_in_place_upgrades_from_0_8: V1_1_1 V3_9_1);
 
 /// Kafka 0.8 closes the connection on ApiVersions, and 0.9 ignores it. The second connection uses the first one's result.
 async fn api_versions_are_negotiated(version: KafkaVersion) {
@@ -20,7 +20,7 @@ async fn api_versions_are_negotiated(version: KafkaVersion) {
         KafkaVersion::V0_11_0_3 => 5,
         _ => 11,
     };
-    let cluster = shared(version);
+    let cluster = Cluster::shared(version);
     cluster.create_topic("negotiated", 1, 1).unwrap();
     let (broker, options) = (cluster.broker(0), cluster.options());
     for _ in 0..2 {
@@ -53,14 +53,14 @@ async fn kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected(upgrade: K
 
 /// From 0.11, a request can forbid auto-creation. Older brokers are asked only for topics that ZooKeeper lists.
 async fn a_leader_lookup_creates_no_topic(version: KafkaVersion) {
-    let cluster = shared(version);
+    let cluster = auto_creating(version);
     let fetching = Fetching::start(cluster, "absent", &[None, Some(0)], cluster.settings(Smallest)).await;
     assert!(fetching.until_waiting(2, "").await.iter().all(|it| !it.failed));
     assert!(cluster.client().topics().unwrap().iter().all(|topic| topic != "absent"));
 }
 
 async fn a_deleted_topic_is_awaited_and_not_recreated(version: KafkaVersion) {
-    let (cluster, topic) = (shared(version), "deleted");
+    let (cluster, topic) = (auto_creating(version), "deleted");
     cluster.create_topic(topic, 1, 1).unwrap();
     cluster.produce(topic, numbered(1, 0..10)).unwrap();
     let fetching = Fetching::start(cluster, topic, &[Some(7)], cluster.settings(Smallest)).await;

@@ -21,7 +21,6 @@ async fn read(stream: &mut KafkaStream, offsets: Range<i64>) -> Result {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_member_skips_nothing_when_its_group_is_wiped_and_leaves_a_deposed_leader() -> Result {
     let cluster = two_brokers(KafkaVersion::V1_1_1).start()?;
     cluster.create_topic("t", 2, 2)?;

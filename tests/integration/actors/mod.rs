@@ -1,15 +1,22 @@
-//! The tests of the `servers` binary. A test starts servers of its own only to stop or reconfigure them.
+//! Single actors on real servers. A test starts servers of its own only to stop or reconfigure them.
 
-/// Runs `$test` once per server version. The versions after the semicolon belong to the long run.
+/// Runs `$test` once per server version. The long run has the versions after the semicolon, and all versions of
+/// a `rare` set-up.
 macro_rules! on_versions {
-    ($test:ident: $($version:ident)*; $($long:ident)*) => {
+    (rare $test:ident: $($version:ident)+) => {
+        on_versions!(@ $test [] #[ignore = "long run: rare set-up"] [$($version)+]);
+    };
+    ($test:ident: $($version:ident)+; $($long:ident)*) => {
+        on_versions!(@ $test [$($version)+] #[ignore = "long run: more versions"] [$($long)*]);
+    };
+    (@ $test:ident [$($version:ident)*] #[$ignore:meta] [$($long:ident)*]) => {
         #[allow(non_snake_case, unused_imports, reason = "tests are named after either kind of version")]
         mod $test {
             mod version {
                 pub use troupe_cluster::{KafkaVersion::*, ZooKeeperVersion::*};
             }
             $(#[actix::test] pub async fn $version() { super::$test(version::$version).await })*
-            $(#[actix::test] #[ignore = "long run"] pub async fn $long() { super::$test(version::$long).await })*
+            $(#[actix::test] #[$ignore] pub async fn $long() { super::$test(version::$long).await })*
         }
     };
 }
@@ -19,9 +26,9 @@ macro_rules! also_secured {
     ($($test:ident $(::$version:ident)?)*; $($long:ident $(::$long_version:ident)?)*) => {
         #[cfg(feature = "zookeeper-secure")]
         mod secured {
-            use crate::support::secured;
+            use crate::actors::support::secured;
             $(#[test] fn $test() { secured(super::$test $(::$version)?) })*
-            $(#[test] #[ignore = "long run"] fn $long() { secured(super::$long $(::$long_version)?) })*
+            $(#[test] #[ignore = "long run: rare set-up"] fn $long() { secured(super::$long $(::$long_version)?) })*
         }
     };
 }
@@ -32,13 +39,15 @@ mod fetching;
 mod member;
 mod positions;
 mod session;
+#[path = "../../../actors/tests/support/mod.rs"]
+mod support;
 
 use std::sync::OnceLock;
 
-use crate::support::*;
+use support::*;
 
 /// Like [`Cluster::shared`], but with topic auto-creation, so that tests can show that we never trigger it.
-fn shared(version: KafkaVersion) -> &'static Cluster {
+fn auto_creating(version: KafkaVersion) -> &'static Cluster {
     static ALL: [OnceLock<Cluster>; KafkaVersion::ALL.len()] =
         [const { OnceLock::new() }; KafkaVersion::ALL.len()];
     // the conformance test needs a broker that is not the leader

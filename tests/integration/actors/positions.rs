@@ -13,7 +13,7 @@ on_versions!(an_offset_out_of_range_follows_the_reset_policy: V3_9_1; V1_1_1);
 on_versions!(a_time_resolves_to_the_exact_offset: V3_9_1; V1_1_1);
 
 async fn an_offset_out_of_range_follows_the_reset_policy(version: KafkaVersion) {
-    let (cluster, topic) = (shared(version), "ranged");
+    let (cluster, topic) = (Cluster::shared(version), "reset-ranged");
     cluster.create_topic(topic, 2, 1).unwrap();
     cluster.produce(topic, numbered(2, 0..100)).unwrap();
     let smallest =
@@ -44,23 +44,23 @@ fn between() -> i64 {
 
 /// Asserts where a partition without an offset starts, and that this position is stored before the first record.
 async fn begins_at(cluster: &Cluster, reset: OffsetReset, expected: i64) {
-    let fetching = Fetching::start(cluster, "timed", &[None], cluster.settings(reset)).await;
+    let fetching = Fetching::start(cluster, "reset-timed", &[None], cluster.settings(reset)).await;
     fetching.until("a position", |_| fetching.claims[0].acked() >= 0).await;
     let stored = (fetching.claims[0].committed(), fetching.stored()[0]);
     assert_eq!(stored, (expected, Some((expected, 0))), "{reset}");
-    if cluster.log_end_offsets("timed").unwrap() == [expected] {
-        cluster.produce("timed", numbered(1, expected..expected + 1)).unwrap();
+    if cluster.log_end_offsets("reset-timed").unwrap() == [expected] {
+        cluster.produce("reset-timed", numbered(1, expected..expected + 1)).unwrap();
     }
     let first = fetching.take(1).await.remove(0);
     assert_eq!((first.offset, first.stored), (expected, Some(expected)), "{reset}");
 }
 
 async fn a_time_resolves_to_the_exact_offset(version: KafkaVersion) {
-    let (cluster, hour) = (shared(version), Duration::from_secs(3600));
-    cluster.create_topic("timed", 1, 1).unwrap();
-    cluster.produce("timed", numbered(1, 0..10)).unwrap();
+    let (cluster, hour) = (Cluster::shared(version), Duration::from_secs(3600));
+    cluster.create_topic("reset-timed", 1, 1).unwrap();
+    cluster.produce("reset-timed", numbered(1, 0..10)).unwrap();
     let time = between();
-    cluster.produce("timed", numbered(1, 10..15)).unwrap();
+    cluster.produce("reset-timed", numbered(1, 10..15)).unwrap();
     begins_at(cluster, ToTime(time), 10).await;
     begins_at(cluster, ToTime(0), 0).await;
     begins_at(cluster, ByDuration(hour), 0).await;
@@ -74,11 +74,11 @@ async fn a_time_resolves_to_the_exact_offset(version: KafkaVersion) {
 /// Brokers before 0.10.1 know only when each segment was last written. No record may be skipped.
 #[actix::test]
 async fn a_time_resolves_to_a_segment_start_on_0_8() {
-    let cluster = shared(KafkaVersion::V0_8_2_2);
-    cluster.create_topic_with("timed", 1, 1, &[("segment.bytes", "400")]).unwrap();
+    let cluster = Cluster::shared(KafkaVersion::V0_8_2_2);
+    cluster.create_topic_with("reset-timed", 1, 1, &[("segment.bytes", "400")]).unwrap();
     // each batch fills one segment
     let times = [0..10, 10..20, 20..30].map(|offsets| {
-        cluster.produce("timed", numbered(1, offsets)).unwrap();
+        cluster.produce("reset-timed", numbered(1, offsets)).unwrap();
         between()
     });
     for (time, start) in [(0, 0), (times[0], 0), (times[1], 10), (times[2], 20), (times[2] + 3_600_000, 30)] {
@@ -88,10 +88,10 @@ async fn a_time_resolves_to_a_segment_start_on_0_8() {
 
 #[actix::test]
 async fn the_log_end_is_the_last_stable_offset_with_read_committed() -> Result {
-    let (cluster, topic) = (shared(KafkaVersion::V3_9_1), "transactional");
+    let (cluster, topic) = (Cluster::shared(KafkaVersion::V3_9_1), "reset-stable");
     cluster.create_topic(topic, 1, 1)?;
     cluster.produce(topic, numbered(1, 0..10))?;
-    let mut producer = cluster.java_producer(KafkaVersion::V3_9_1, &[("transactional.id", "one")])?;
+    let mut producer = cluster.java_producer(KafkaVersion::V3_9_1, &[("transactional.id", topic)])?;
     producer.begin()?;
     producer.send(topic, &JavaRecord { value: Some(b"open".to_vec()), ..JavaRecord::default() })?;
     producer.flush()?;
@@ -107,17 +107,17 @@ async fn the_log_end_is_the_last_stable_offset_with_read_committed() -> Result {
 
 #[actix::test]
 async fn a_reset_by_time_fails_on_a_message_format_without_timestamps() {
-    let cluster = shared(KafkaVersion::V0_10_2_2);
-    cluster.create_topic_with("old", 1, 1, &[("message.format.version", "0.9.0")]).unwrap();
-    let fetching = Fetching::start(cluster, "old", &[None], cluster.settings(ToTime(7))).await;
-    let waiting = fetching.until_waiting(1, "topic old has a message format before 0.10").await.remove(0);
+    let cluster = Cluster::shared(KafkaVersion::V0_10_2_2);
+    cluster.create_topic_with("reset-old", 1, 1, &[("message.format.version", "0.9.0")]).unwrap();
+    let fetching = Fetching::start(cluster, "reset-old", &[None], cluster.settings(ToTime(7))).await;
+    let waiting =
+        fetching.until_waiting(1, "topic reset-old has a message format before 0.10").await.remove(0);
     assert!(waiting.failed && waiting.why.unwrap().contains("to_time:7"));
     assert_eq!((fetching.stored()[0], fetching.take(0).await.len()), (None, 0));
 }
 
 /// KIP-320. The new leader's log grows past our position before the next fetch, so only epochs show the truncation.
 #[actix::test]
-#[ignore = "long run"]
 async fn records_rewritten_after_an_unclean_election_are_delivered() -> Result {
     let cluster = two_brokers(KafkaVersion::V3_9_1)
         .broker_property("unclean.leader.election.enable", "true")

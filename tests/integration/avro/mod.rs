@@ -1,7 +1,6 @@
 //! Avro with Apicurio Registry. Confluent's Python serializers write what members read, and read what they write.
 
 mod client;
-pub mod http;
 
 use std::sync::LazyLock;
 use std::sync::mpsc::channel;
@@ -170,7 +169,6 @@ pub async fn first(topic: &str, count: usize) -> Vec<Record> {
 }
 
 #[tokio::test]
-#[ignore = "long run"]
 async fn the_interoperability_datum_of_apache_avro_is_read_and_written_back() {
     let _turn = REGISTERING.lock().await;
     python("interop", "avro-interop");
@@ -191,7 +189,6 @@ async fn the_interoperability_datum_of_apache_avro_is_read_and_written_back() {
 }
 
 #[tokio::test]
-#[ignore = "long run"]
 async fn the_headers_of_confluents_json_and_protobuf_serializers_are_understood() {
     let _turn = REGISTERING.lock().await;
     python("headers", "avro-headers");
@@ -227,7 +224,6 @@ fn the_console_consumer_skips_and_prints_the_schema_ids_of_json_and_protobuf() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_registry_in_memory_behaves_like_the_real_one() {
     let check = async |registry: Registry| {
         let (odd, order) =
@@ -277,7 +273,6 @@ fn the_console_consumer_waits_for_the_registry_and_names_an_unknown_id() {
 }
 
 #[tokio::test]
-#[ignore = "long run"]
 async fn an_outage_of_a_minute_loses_nothing() {
     let (cluster, server, topic) = (on_3_9_1(), SchemaRegistry::start(), "avro-outage");
     let config = config(topic, &format!("schema.registry.url={}", server.url));

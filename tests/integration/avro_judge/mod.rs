@@ -87,7 +87,7 @@ fn troupe_and_java_agree_on_300_cases() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn troupe_and_java_agree_on_20_000_cases() {
     judge(20_000);
 }

@@ -5,7 +5,7 @@ use super::*;
 /// The shortest classic session that brokers accept by default.
 const BRIEF_SESSION: &str = "session.timeout.ms=6000";
 
-on_versions!([], long [V3_9_1, V4_1_1]: a_member_of_an_isolated_coordinator_stops_before_it_is_replaced);
+on_versions!([V3_9_1], long [V4_1_1]: a_member_of_an_isolated_coordinator_stops_before_it_is_replaced);
 
 fn a_member_of_an_isolated_coordinator_stops_before_it_is_replaced(version: KafkaVersion) {
     let cluster = two_brokers(version).proxied_control(COORDINATOR).start().unwrap();

@@ -9,7 +9,7 @@ use super::*;
 
 on_versions!([V4_1_1], long [V0_10_2_2, V0_11_0_3, V0_9_0_1, V1_1_1, V2_8_2, V3_9_1, V4_4_0]:
     mixed_groups_lose_nothing);
-on_versions!([], long [V4_1_1, V4_4_0]: a_classic_member_reads_on_while_its_group_is_converted_and_converted_back);
+on_versions!([V4_1_1], long [V4_4_0]: a_classic_member_reads_on_while_its_group_is_converted_and_converted_back);
 
 /// The session of the classic members that are killed or paused. It equals that of KIP-848 in [`two_brokers`].
 const SESSION: &str = "session.timeout.ms=10000";

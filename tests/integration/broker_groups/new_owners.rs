@@ -6,10 +6,10 @@ use super::*;
 
 // Under KIP-848 the broker can give the partitions to the first member, so only a classic group always tests the second.
 on_versions!([V3_9_1, V4_1_1], long [V1_1_1]: a_new_member_reads_added_partitions_from_their_beginning);
-on_versions!([], long [V3_9_1, V4_1_1]:
+on_versions!([V3_9_1], long [V4_1_1]:
     a_successor_distrusts_the_offset_of_a_deleted_topic,
-    troupe_and_java_resume_where_the_log_was_truncated,
 );
+on_versions!(rare [V3_9_1, V4_1_1]: troupe_and_java_resume_where_the_log_was_truncated);
 
 const LATEST: &str = "auto.offset.reset=latest";
 

@@ -5,7 +5,7 @@ use kafka_troupe::TopicPartition;
 use super::*;
 
 on_versions!([V3_9_1], long [V4_1_1]: a_classic_member_does_not_read_the_new_topic_at_its_old_offset);
-on_versions!([], long [V4_1_1]: a_kip_848_member_does_not_read_the_new_topic_before_it_is_assigned);
+on_versions!([V4_1_1], long []: a_kip_848_member_does_not_read_the_new_topic_before_it_is_assigned);
 
 fn a_classic_member_does_not_read_the_new_topic_at_its_old_offset(version: KafkaVersion) {
     let group = Group::shared(version, "recreated-under-a-member", 1).on_brokers(&[STICKY]);

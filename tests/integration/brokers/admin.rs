@@ -133,7 +133,6 @@ fn without_any_broker_the_error_names_each_server() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_silent_broker_fails_only_its_partitions_and_a_restart_is_awaited() {
     let cluster = Cluster::like_shared(V3_9_1).brokers(2).start().unwrap();
     Group::new(&cluster, "silent", 2).produce(10);

@@ -2,8 +2,8 @@
 
 use crate::support::*;
 
-on_versions!([], long [V0_8_2_2, V3_9_1]: brokers_in_zookeeper_mode_can_be_polled_too);
-on_versions!([], long [V1_1_1, V4_1_1]: partitions_are_kept_while_brokers_move_or_are_all_down);
+on_versions!([V0_8_2_2], long [V3_9_1]: brokers_in_zookeeper_mode_can_be_polled_too);
+on_versions!([V1_1_1], long [V4_1_1]: partitions_are_kept_while_brokers_move_or_are_all_down);
 
 fn start(group: &Group<'_>) -> Local {
     group.start(

@@ -49,7 +49,6 @@ fn the_codecs_of_0_8_are_read() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_codecs_of_3_9_are_read() {
     round_trip(
         V3_9_1,
@@ -59,7 +58,6 @@ fn the_codecs_of_3_9_are_read() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn ten_megabytes_in_a_zstd_frame_without_a_content_size_are_read() {
     let frame = round_trip(V3_9_1, &[vec![0; 10 << 20]], &[("zstd", ZSTD_FRAME)]).remove(0);
     // neither a content size of 2, 4 or 8 bytes nor a single segment, which implies one

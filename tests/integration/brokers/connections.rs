@@ -5,7 +5,6 @@ use crate::support::*;
 /// Each batch takes nine tenths of the quota's window of 10 s. For the second, the broker mutes the connection for
 /// longer than `socket.timeout.ms`, so a request sent then would time out.
 #[test]
-#[ignore = "long run"]
 fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
     let group = Group::shared(V3_9_1, "throttled", 1);
     Znodes::of(group.home).configure("clients/throttled", "consumer_byte_rate", "10000");
@@ -20,20 +19,9 @@ fn a_throttled_member_sends_nothing_while_its_connection_is_muted() {
     group.finish([member]);
 }
 
-#[test]
-#[ignore = "long run"]
-fn a_member_fetches_from_the_follower_in_its_rack() {
-    fetch_from_follower(false);
-}
-
-#[test]
-#[ignore = "long run"]
-fn a_member_fetches_from_the_leader_while_its_follower_is_down() {
-    fetch_from_follower(true);
-}
-
 /// KIP-392.
-fn fetch_from_follower(restarts_follower: bool) {
+#[test]
+fn a_member_fetches_from_the_follower_in_its_rack_or_else_from_the_leader() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let cluster = Cluster::like_shared(V3_9_1).brokers(2).broker_property("replica.selector.class", selector);
     let cluster = cluster.broker_property_of(0, "broker.rack", "0").broker_property_of(1, "broker.rack", "1");
@@ -50,12 +38,11 @@ fn fetch_from_follower(restarts_follower: bool) {
         bytes(id) != before.0 && bytes(1 - id) == before.1
     };
     until("the follower", || is_only_source(follower.id()));
-    if restarts_follower {
-        follower.kill().unwrap();
-        until("the leader", || is_only_source(leader));
-        follower.restart().unwrap();
-        until_value("an in-sync follower", partition, |it| it.leader == leader && it.isr.len() == 2);
-        until("the follower again", || is_only_source(follower.id()));
-    }
+
+    follower.kill().unwrap();
+    until("the leader", || is_only_source(leader));
+    follower.restart().unwrap();
+    until_value("an in-sync follower", partition, |it| it.leader == leader && it.isr.len() == 2);
+    until("the follower again", || is_only_source(follower.id()));
     group.finish([member]);
 }

@@ -5,7 +5,6 @@ use std::os::unix::fs::FileExt;
 use crate::support::*;
 
 #[test]
-#[ignore = "long run"]
 fn the_console_consumer_reports_a_corrupt_record_and_can_skip_it() {
     let cluster = Cluster::shared(V1_1_1);
     for (topic, format) in [("corrupt-1", "0.10.2"), ("corrupt-2", "1.1")] {

@@ -28,7 +28,6 @@ fn assert_blocked(member: &ConsumerHandle, cause: &str) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_missing_dead_letter_topic_ends_a_job() {
     let (cluster, name) = (Cluster::shared(V4_4_0), "job-without-letters");
     cluster.create_topic(name, 2, 1).unwrap();
@@ -39,7 +38,6 @@ fn a_missing_dead_letter_topic_ends_a_job() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_offset_node_that_an_acl_protects_ends_a_job() {
     let cluster = Cluster::shared(V3_9_1);
     let znodes = Znodes::of(cluster);

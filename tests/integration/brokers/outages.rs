@@ -2,7 +2,7 @@
 
 use crate::support::*;
 
-on_versions!([], long [V1_1_1, V3_9_1]: missing_brokers_are_awaited_and_moved_ones_found);
+on_versions!([V1_1_1], long [V3_9_1]: missing_brokers_are_awaited_and_moved_ones_found);
 
 /// Each partition has one replica, so it has no leader while its broker is down.
 fn missing_brokers_are_awaited_and_moved_ones_found(version: KafkaVersion) {

@@ -3,7 +3,6 @@
 use crate::support::*;
 
 #[test]
-#[ignore = "long run"]
 fn brokers_with_named_listeners_are_used() {
     let cluster = Cluster::like_shared(V3_9_1).brokers(2).listeners(["INSIDE", "OUTSIDE"]).start().unwrap();
     for name in ["INSIDE", "OUTSIDE"] {

@@ -110,7 +110,6 @@ fn two_members_without_a_group_each_handle_every_record(version: KafkaVersion) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_key_does_not_survive_a_tombstone_that_the_cleaner_removes_unread() {
     let cluster =
         Cluster::like_shared(V4_1_1).broker_property("log.cleaner.backoff.ms", "200").start().unwrap();
@@ -163,7 +162,6 @@ fn a_table_loads_although_its_deleted_keys_exceed_its_limit() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_table_that_may_lack_its_topic_is_blocked_once_that_is_deleted() {
     let (cluster, topic) = (Cluster::shared(V4_4_0), "deleted-table");
     cluster.create_topic(topic, 1, 1).unwrap();

@@ -5,7 +5,7 @@ use kafka_troupe::KafkaStream;
 
 use crate::support::*;
 
-on_versions!([], long [V1_1_1, V3_9_1]: committed_aborted_and_open_transactions_are_isolated);
+on_versions!([V1_1_1], long [V3_9_1]: committed_aborted_and_open_transactions_are_isolated);
 
 const TOPIC: &str = "transactions";
 

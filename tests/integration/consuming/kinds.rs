@@ -1,6 +1,6 @@
 //! The manual's table of features by kind of group, for ZooKeeper groups on real old brokers.
 
-#[path = "../../in_memory/kinds/table.rs"]
+#[path = "../../in_memory/zookeeper_groups/features/table.rs"]
 mod table;
 
 use futures_util::StreamExt as _;
@@ -59,7 +59,7 @@ async fn a_zookeeper_group_on_0_8_2_has_the_features_that_the_manual_lists() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 async fn a_zookeeper_group_on_0_10_has_the_features_that_the_manual_lists() {
     check_column("ZooKeeper, Kafka 0.10", KafkaVersion::V0_10_2_2).await;
 }
@@ -152,7 +152,6 @@ async fn an_expired_zookeeper_session_shows_in_the_series_of_its_alert() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn clients_with_only_zookeeper_follow_their_only_broker_to_a_new_port() {
     let cluster = Cluster::start(KafkaVersion::V0_10_2_2, 1).unwrap();
     cluster.create_topic("prices", 1, 1).unwrap();

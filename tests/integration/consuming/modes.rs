@@ -1,6 +1,6 @@
 //! The manual's table of ways to consume, on real threads and a real broker.
 
-#[path = "../../in_memory/modes/table.rs"]
+#[path = "../../in_memory/handlers/ways/table.rs"]
 mod table;
 
 use futures_util::StreamExt as _;

@@ -198,7 +198,6 @@ async fn browser() -> Browser {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn an_operator_clears_bad_records_in_actix_web() {
     let (browser, service) = (browser().await, Service::start("actions-actix").await);
     let server = Server::start(service.dashboard(), None);
@@ -208,7 +207,6 @@ async fn an_operator_clears_bad_records_in_actix_web() {
 
 /// Under `nest`, the page is `index.html`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long run"]
 async fn an_operator_clears_bad_records_in_axum() {
     let (browser, service) = (browser().await, Service::start("actions-axum").await);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -11,6 +11,7 @@ use fantoccini::actions::{InputSource, KeyAction, KeyActions};
 use fantoccini::wd::WebDriverCompatibleCommand;
 use fantoccini::{Client, ClientBuilder};
 use serde_json::{Map, Value, json};
+use tokio::sync::{Mutex, MutexGuard};
 use troupe_cluster::{Process, debian_program, free_port, until_async};
 
 use crate::dashboard::server::Server;
@@ -32,16 +33,20 @@ const FLAGS: [&str; 12] = [
     "--host-resolver-rules=MAP ops.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.*",
 ];
 
-pub struct Browser {
-    pub client: Client,
-    profile: PathBuf,
+/// The browser between two tests. They take turns, because only one tab has the keyboard.
+static IDLE: Mutex<Option<Chromium>> = Mutex::const_new(None);
+
+/// The processes of the browser and its driver.
+struct Chromium {
+    port: u16,
+    driver_port: u16,
     _driver: Process,
     _chromium: Process,
 }
 
-impl Browser {
-    /// Starts the browser and its driver, installing them from Debian if needed.
-    pub async fn start() -> Self {
+impl Chromium {
+    /// Starts both, installing them from Debian if needed.
+    async fn start() -> Self {
         // an installation can outlast the sessions of members that run on this thread
         let installed = tokio::task::spawn_blocking(|| {
             debian_program("chromium", "chromium").expect("Chromium");
@@ -62,11 +67,31 @@ impl Browser {
             let listens = async || TcpStream::connect(("127.0.0.1", port)).is_ok();
             until_async(&format!("{name} to listen on {port}; see {}", profile.display()), listens).await;
         }
-        let client = connect(driver_port, port).await;
-        Self { client, profile, _driver: driver, _chromium: chromium }
+        Self { port, driver_port, _driver: driver, _chromium: chromium }
+    }
+}
+
+/// A test's turn at the browser, in a new tab. A test that fails ends the browser, and the next starts another.
+pub struct Browser {
+    pub client: Client,
+    chromium: Chromium,
+    turn: MutexGuard<'static, Option<Chromium>>,
+}
+
+impl Browser {
+    /// Waits until no other test uses the browser.
+    pub async fn start() -> Self {
+        let mut turn = IDLE.lock().await;
+        let chromium = match turn.take() {
+            Some(chromium) => chromium,
+            None => Chromium::start().await,
+        };
+
+        let client = connect(chromium.driver_port, chromium.port).await;
+        Self { client, chromium, turn }
     }
 
-    /// Starts the browser with a desktop's screen, and opens the server's page.
+    /// Opens the server's page on a desktop's screen.
     pub async fn visit(server: &Server) -> Self {
         let browser = Self::start().await;
         browser.screen(1280, 900, false).await;
@@ -141,8 +166,12 @@ impl Browser {
         self.devtools("Emulation.setEmulatedMedia", json!({ "features": features })).await;
     }
 
-    /// Saves a full-page screenshot as `target/dashboard/<name>.png`.
+    /// With `TROUPE_SCREENSHOTS`, saves a full-page screenshot as `target/dashboard/<name>.png`.
     pub async fn shoot(&self, name: &str) {
+        if std::env::var_os("TROUPE_SCREENSHOTS").is_none() {
+            return;
+        }
+
         let size = self.eval("return [innerWidth, document.documentElement.scrollHeight, innerHeight]").await;
         let number =
             |index: usize| u32::try_from(size[index].as_u64().unwrap_or_default()).unwrap_or(u32::MAX);
@@ -194,24 +223,19 @@ impl Browser {
         self.log("browser").await;
     }
 
-    pub async fn close(self) {
-        // closing fails if the browser has already exited
-        let _ = self.client.clone().close().await;
+    /// Replaces the tab, and with it all emulations, and leaves the browser to the next test.
+    pub async fn close(mut self) {
+        self.client.new_window(true).await.unwrap();
+        self.client.close_window().await.unwrap();
+        self.client.close().await.unwrap();
+
+        *self.turn = Some(self.chromium);
     }
 
-    /// Closes the browser, and then stops its server.
+    /// Closes the page, and then stops its server.
     pub async fn end(self, server: Server) {
         self.close().await;
         server.stop().await;
-    }
-}
-
-impl Drop for Browser {
-    fn drop(&mut self) {
-        if !std::thread::panicking() {
-            // a left-over is removed by the next run
-            let _ = fs::remove_dir_all(&self.profile);
-        }
     }
 }
 

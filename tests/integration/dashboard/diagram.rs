@@ -28,7 +28,6 @@ async fn until_marked(browser: &Browser, expected: &[&str]) {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn the_diagram_points_to_a_slow_handler_a_slow_broker_and_a_slow_zookeeper() {
     let cluster =
         Cluster::builder().kafka(KafkaVersion::V0_10_2_2).brokers(2).proxied_brokers().start().unwrap();

@@ -10,7 +10,7 @@
 //! - [`tables`]: the page of a table, whose member has no group.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
 //!
-//! Screenshots are saved in `target/dashboard`.
+//! With `TROUPE_SCREENSHOTS=1`, screenshots are saved in `target/dashboard`.
 
 mod actions;
 mod browser;

@@ -11,41 +11,40 @@ use crate::dashboard::server::Server;
 async fn join(cluster: &Cluster, name: &str) -> ConsumerHandle {
     let config = ConsumerConfig::builder()
         .zookeeper_connect(cluster.zookeeper_connect().as_str())
-        .group_id("billing")
+        .group_id("shipping")
         .property("consumer.id", name)
         .property("auto.offset.reset", "smallest")
         .build()
         .unwrap();
-    let orders = Subscription::topic("orders").streams(2).handle_async(async |_| anyhow::Ok(()));
-    ConsumerSystem::builder(config).subscription(orders).start().await.unwrap()
+    let parcels = Subscription::topic("parcels").streams(2).handle_async(async |_| anyhow::Ok(()));
+    ConsumerSystem::builder(config).subscription(parcels).start().await.unwrap()
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() {
-    let cluster = Cluster::start(KafkaVersion::V3_9_1, 1).unwrap();
-    cluster.create_topic("orders", 12, 1).unwrap();
-    cluster.produce("orders", (0..6000).map(|n| ProduceRecord::value(format!("order {n}")))).unwrap();
-    let one = join(&cluster, "one").await;
+    let cluster = Cluster::shared(KafkaVersion::V3_9_1);
+    cluster.create_topic("parcels", 12, 1).unwrap();
+    cluster.produce("parcels", (0..6000).map(|n| ProduceRecord::value(format!("parcel {n}")))).unwrap();
+    let one = join(cluster, "one").await;
     let server = Server::start(Dashboard::new([one.clone()]), None);
     let browser = Browser::visit(&server).await;
     browser.until_text("#tiles", &["healthy", "12 of 12"]).await;
-    browser.until_text("#legend", &["billing_one", "12"]).await;
+    browser.until_text("#legend", &["shipping_one", "12"]).await;
 
     // a member of another process, as far as this page can tell
-    let two = join(&cluster, "two").await;
-    browser.until_text("#timeline", &["consumers changed", "released 6", "billing_two joined"]).await;
+    let two = join(cluster, "two").await;
+    browser.until_text("#timeline", &["consumers changed", "released 6", "shipping_two joined"]).await;
     browser.shoot("rebalance").await;
-    browser.until_text("#legend", &["billing_one", "billing_two", "6"]).await;
+    browser.until_text("#legend", &["shipping_one", "shipping_two", "6"]).await;
     browser.tab_to("#find").await;
-    browser.type_keys("orders 7\u{e007}").await;
-    browser.until_text("#detail", &["orders 7", "billing_two", "Since", "Committed"]).await;
-    browser.until_text("#member-table", &["billing_two", "in another process", "connected"]).await;
+    browser.type_keys("parcels 7\u{e007}").await;
+    browser.until_text("#detail", &["parcels 7", "shipping_two", "Since", "Committed"]).await;
+    browser.until_text("#member-table", &["shipping_two", "in another process", "connected"]).await;
     browser.shoot("rebalanced-light").await;
 
     two.shutdown().await;
-    browser.until_text("#detail", &["orders 7", "billing_one", "active"]).await;
-    browser.until_text("#timeline", &["billing_two left"]).await;
+    browser.until_text("#detail", &["parcels 7", "shipping_one", "active"]).await;
+    browser.until_text("#timeline", &["shipping_two left"]).await;
     browser.until_text("#tiles", &["healthy", "12 of 12"]).await;
     browser.prefer(&[("prefers-color-scheme", "dark")]).await;
     browser.shoot("rebalanced-dark").await;
@@ -56,7 +55,6 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() {
     // nobody pulls, which must not be reported while the first test of a machine installs the browser
     let cluster = TestCluster::without_zookeeper(1)

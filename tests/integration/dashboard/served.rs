@@ -14,7 +14,6 @@ fn fixture() -> Fixture {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn it_works_under_a_prefix_and_behind_a_proxy_that_strips_one() {
     let server = serve([fixture()]);
     let browser = Browser::start().await;
@@ -44,7 +43,6 @@ async fn it_works_under_a_prefix_and_behind_a_proxy_that_strips_one() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_page_says_when_its_server_is_away_and_goes_on_when_it_is_back() {
     let server = serve([fixture()]);
     let port = server.port;
@@ -62,7 +60,6 @@ async fn a_page_says_when_its_server_is_away_and_goes_on_when_it_is_back() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn when_the_systems_have_shut_down_the_page_says_so_and_shows_how_they_stood() {
     let systems = fixture();
     let server = serve([systems.clone()]);

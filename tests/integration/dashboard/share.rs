@@ -29,7 +29,6 @@ async fn member(cluster: &Cluster) -> ConsumerHandle {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn an_operator_sees_the_locks_of_a_share_group_and_clears_its_stopped_records() {
     let cluster = Cluster::shared(KafkaVersion::V4_4_0);
     let produce =

@@ -8,7 +8,6 @@ use crate::dashboard::browser::Browser;
 use crate::dashboard::server::Server;
 
 #[actix::test]
-#[ignore = "long run"]
 async fn the_page_of_a_table_shows_its_keys_and_no_group() {
     let cluster = TestCluster::without_zookeeper(1).topic("prices", 3);
     for key in 0..137 {

@@ -68,7 +68,6 @@ async fn open(server: &Server) -> Browser {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn the_five_tasks_are_done_by_keys() {
     let (begun, fixture) = (std::time::Instant::now(), billing());
     let rebalanced = fixture.rebalances[1].started_ms;
@@ -122,7 +121,6 @@ async fn the_five_tasks_are_done_by_keys() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn figures_show_their_scope_and_age_and_nothing_is_cut_off_or_empty() {
     let server = serve([billing()]);
     let browser = open(&server).await;
@@ -145,7 +143,6 @@ async fn figures_show_their_scope_and_age_and_nothing_is_cut_off_or_empty() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first() {
     let server = serve([billing().changed(ill)]);
     let browser = open(&server).await;
@@ -182,7 +179,6 @@ async fn what_is_stuck_halted_unowned_or_about_to_lose_its_session_comes_first()
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn it_fits_a_phone_dark_and_light_and_stands_still_when_asked_to() {
     let large = Fixture::new("fleet", &[("events", 600)], &MEMBERS);
     let server = serve([billing().changed(ill), large]);
@@ -251,7 +247,6 @@ async fn names_of_others_are_text_and_links_to_them_lead_there() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
     let names: Vec<String> = (0..50).map(|n| format!("fleet_host{n:02}-17000000000{n:02}-{n:08x}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -283,7 +278,6 @@ async fn a_thousand_partitions_and_fifty_members_are_light_and_at_hand() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_failing_writer_needs_attention_and_a_waiting_retry_does_not() {
     let mut fixture = Fixture::new("billing", &[("orders", 4), ("retries", 4)], &MEMBERS[..1]);
     fixture.change = |status, _| {

@@ -22,7 +22,7 @@ use writing::{Writing, has_transactions};
 const RECORDS: usize = 5_000;
 const SEED: u64 = 5;
 
-on_versions!([], long [V0_10_2_2, V0_8_2_2, V1_1_1, V3_9_1, V4_4_0]: records_match_those_of_the_java_consumer);
+on_versions!([V3_9_1], long [V0_10_2_2, V0_8_2_2, V1_1_1, V4_4_0]: records_match_those_of_the_java_consumer);
 
 /// The log of 1.1.1 is read again after an upgrade to 3.9.1.
 fn records_match_those_of_the_java_consumer(version: KafkaVersion) {

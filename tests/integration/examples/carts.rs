@@ -4,9 +4,9 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, until};
+use troupe_http::get;
 
 use crate::examples::process::Example;
-use crate::examples::web::get;
 
 const TOPIC: &str = "example-carts";
 const CUSTOMERS: usize = 12;
@@ -29,7 +29,7 @@ impl Server {
 
     fn cart(&self, customer: usize) -> Option<Value> {
         let response = get(&self.address, &format!("/carts/customer-{customer}"));
-        response.starts_with("HTTP/1.1 200 ").then(|| response.lines().last().unwrap().parse().unwrap())
+        (response.status == 200).then(|| response.body.trim_end().parse().unwrap())
     }
 }
 
@@ -64,7 +64,6 @@ fn printed(output: &Output) -> String {
 }
 
 #[test]
-#[ignore = "long run"]
 fn carts_survive_kill_9_and_each_abandoned_one_gets_one_reminder() {
     let cluster = Cluster::shared(KafkaVersion::V3_9_1);
     let reminders = format!("{TOPIC}-reminders");
@@ -75,7 +74,7 @@ fn carts_survive_kill_9_and_each_abandoned_one_gets_one_reminder() {
     // Health names the command that creates the changelog.
     let first = Server::start(cluster, "3600");
     let advised = until("the advice", || {
-        let health = get(&first.address, "/troupe/readyz");
+        let health = get(&first.address, "/troupe/readyz").body;
         health
             .split("`troupe ")
             .nth(1)

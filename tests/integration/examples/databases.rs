@@ -68,7 +68,6 @@ fn sqlite_has_each_record_at_least_once_after_kill_9() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn exactly_once_has_each_record_once_also_after_kill_9_and_with_a_second_member() {
     let (_folder, path) = folder();
     // the sample topic holds the amounts 0..1000

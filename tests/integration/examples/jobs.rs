@@ -6,7 +6,6 @@ use crate::examples::process::{Example, program};
 use crate::share::{cluster, run_script};
 
 #[test]
-#[ignore = "long run"]
 fn jobs_names_the_command_for_its_group_and_then_handles_or_dead_letters_each_job() {
     let (cluster, brokers) = (cluster(), cluster().bootstrap());
     ["jobs", "jobs.dead"].into_iter().for_each(|topic| cluster.create_topic(topic, 1, 1).unwrap());

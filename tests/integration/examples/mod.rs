@@ -1,13 +1,12 @@
 //! Runs each example against one shared real cluster, and checks what it prints, writes and commits.
 //!
-//! `cargo test --workspace` builds the examples. Before a run of these tests alone, add `--no-run` to that command.
+//! `cargo test --workspace` builds the examples. Before `cargo one`, run `cargo build --workspace --examples`.
 
 mod carts;
 mod databases;
 mod debezium;
 mod enrich;
 mod jobs;
-mod manual;
 mod msk_iam;
 mod pipeline;
 mod postgres;

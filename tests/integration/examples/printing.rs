@@ -44,7 +44,6 @@ fn minimal_prints_each_record_and_commits_when_it_ends() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn rate_limit_spreads_the_records_over_time() {
     let (mut example, began) = (Example::start("rate_limit", &[]), Instant::now());
     example.wait_until("all records", |lines| if lines.len() == 20 { Ok(()) } else { Err(lines.join("\n")) });
@@ -55,7 +54,6 @@ fn rate_limit_spreads_the_records_over_time() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn batch_sink_stores_the_records_of_all_partitions_in_batches() {
     let mut example = Example::start("batch_sink", &[("BROKERS", cluster().bootstrap()), ("ZOOKEEPER", "")]);
     example.wait_until("all records", |lines| {

@@ -22,7 +22,7 @@ impl Example {
     pub fn start(name: &str, environment: &[(&str, &str)]) -> Self {
         let mut command = Command::new(program(name));
         command.env("ZOOKEEPER", cluster().zookeeper()).envs(environment.iter().copied());
-        Self(Process::with_lines(&mut command).expect("run `cargo test --workspace --no-run` first"))
+        Self(Process::with_lines(&mut command).unwrap())
     }
 
     /// Starts an example that is a package of its own.
@@ -89,5 +89,8 @@ impl Example {
 pub fn program(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let folder = test.ancestors().nth(2).unwrap();
-    folder.join("examples").join(name)
+    let program = folder.join("examples").join(name);
+
+    assert!(program.exists(), "{name} is not built; run `cargo build --workspace --examples` first");
+    program
 }

@@ -1,13 +1,12 @@
 //! The example that serves running totals from several processes.
 
 use std::collections::BTreeMap;
-use std::net::TcpStream;
 
 use tempfile::TempDir;
 use troupe_cluster::{ProduceRecord, Signal, until};
+use troupe_http::{Exchange, Request, Response, get};
 
 use crate::examples::process::{Example, cluster};
-use crate::examples::web::{get, request, response};
 
 struct Server(Example, String);
 
@@ -42,8 +41,8 @@ impl Ledger {
                 );
                 let [(found, server)] = totals[..] else { return Err(format!("{customer}: {answers:?}")) };
                 let owner = format!("port-{}", servers[server].1.rsplit(':').next().unwrap());
-                let is_named = |it: &String| {
-                    total(it).is_some() || it.starts_with("HTTP/1.1 421 ") && it.contains(&owner)
+                let is_named = |answer: &Response| {
+                    total(answer).is_some() || answer.status == 421 && answer.body.contains(&owner)
                 };
                 if found != *expected || !answers.iter().all(is_named) {
                     return Err(format!("{customer} should have {expected}: {answers:?}"));
@@ -55,8 +54,8 @@ impl Ledger {
     }
 }
 
-fn total(response: &str) -> Option<i64> {
-    response.starts_with("HTTP/1.1 200 ").then(|| response.lines().last().unwrap().parse().unwrap())
+fn total(response: &Response) -> Option<i64> {
+    (response.status == 200).then(|| response.body.trim_end().parse().unwrap())
 }
 
 fn totals_stay_exact(topic: &'static str, coordination: &[(&str, &str)]) {
@@ -71,17 +70,17 @@ fn totals_stay_exact(topic: &'static str, coordination: &[(&str, &str)]) {
     let (mut ledger, a, b) = (Ledger { topic, totals: BTreeMap::new() }, start(), start());
     ledger.transfer();
     ledger.served_by(&[&a, &b]);
-    assert!(get(&a.1, "/troupe/metrics").contains(topic));
+    assert!(get(&a.1, "/troupe/metrics").body.contains(topic));
 
     // the questions wait in the sockets, and are the first thing that the former owner sees
     a.0.signal(Signal::STOP);
-    let ask = |customer| request(&a.1, &format!("/totals/{customer}"));
-    let waiting: Vec<TcpStream> = ledger.totals.keys().map(ask).collect();
+    let ask = |customer| Request::new("GET", &a.1, &format!("/totals/{customer}")).send();
+    let waiting: Vec<Exchange> = ledger.totals.keys().map(ask).collect();
     ledger.transfer();
     ledger.served_by(&[&b]);
     a.0.signal(Signal::CONT);
-    for (socket, expected) in waiting.into_iter().zip(ledger.totals.values()) {
-        let response = response(socket);
+    for (exchange, expected) in waiting.into_iter().zip(ledger.totals.values()) {
+        let response = exchange.response();
         assert!(
             total(&response).is_none_or(|it| it == *expected),
             "a stale answer instead of {expected}: {response}"
@@ -103,13 +102,12 @@ fn totals_stay_exact(topic: &'static str, coordination: &[(&str, &str)]) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn totals_stay_exact_through_a_pause_and_kill_9_in_a_zookeeper_group() {
     totals_stay_exact("totals-zookeeper", &[]);
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn totals_stay_exact_through_a_pause_and_kill_9_in_a_broker_group() {
     totals_stay_exact("totals-brokers", &[("BROKERS", cluster().bootstrap())]);
 }

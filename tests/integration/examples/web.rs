@@ -1,29 +1,9 @@
 //! The actix-web examples.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-
 use troupe_cluster::until;
+use troupe_http::get;
 
 use crate::examples::process::{Example, cluster};
-
-/// Returns the raw HTTP response to a GET request.
-pub fn get(server: &str, path: &str) -> String {
-    response(request(server, path))
-}
-
-pub fn request(server: &str, path: &str) -> TcpStream {
-    let mut socket = TcpStream::connect(server).unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: {server}\r\nconnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes()).unwrap();
-    socket
-}
-
-pub fn response(mut socket: TcpStream) -> String {
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).unwrap();
-    answer
-}
 
 #[test]
 fn web_serves_its_own_route_health_metrics_and_the_dashboard_and_leaves_its_group() {
@@ -32,16 +12,17 @@ fn web_serves_its_own_route_health_metrics_and_the_dashboard_and_leaves_its_grou
     let server = address.trim_start_matches("http://").trim_end_matches("/troupe/");
     until("all clicks are counted", || {
         let answer = get(server, "/");
-        let clicks = answer.lines().last().and_then(|line| line.strip_suffix(" clicks")?.parse::<u64>().ok());
+        let clicks =
+            answer.body.lines().last().and_then(|line| line.strip_suffix(" clicks")?.parse::<u64>().ok());
         if clicks >= Some(1_000) { Ok(()) } else { Err(answer) }
     });
     until("it is healthy", || {
         let answer = get(server, "/troupe/healthz");
-        if answer.starts_with("HTTP/1.1 200 ") { Ok(()) } else { Err(answer) }
+        if answer.status == 200 { Ok(()) } else { Err(answer) }
     });
     let page = get(server, "/troupe/");
-    assert!(page.starts_with("HTTP/1.1 200 ") && page.contains("<!doctype html>"), "{page}");
-    let metrics = get(server, "/troupe/metrics");
+    assert!(page.status == 200 && page.body.contains("<!doctype html>"), "{page}");
+    let metrics = get(server, "/troupe/metrics").body;
     assert!(metrics.contains("troupe_") && metrics.contains("clicks"), "{metrics}");
     example.terminate();
     let committed = cluster().zookeeper_offsets("web", "clicks").unwrap();
@@ -57,8 +38,8 @@ fn web_stays_live_while_no_server_responds_to_its_start() {
     let server = address.trim_start_matches("http://").trim_end_matches("/troupe/");
     // the first connect fails after 6 s
     std::thread::sleep(std::time::Duration::from_secs(9));
-    assert!(get(server, "/troupe/livez").starts_with("HTTP/1.1 200 "));
-    assert!(get(server, "/troupe/readyz").starts_with("HTTP/1.1 503 "));
+    assert_eq!(get(server, "/troupe/livez").status, 200);
+    assert_eq!(get(server, "/troupe/readyz").status, 503);
     example.terminate();
 }
 
@@ -69,12 +50,12 @@ fn actors_replaces_its_actor_until_the_order_that_ends_it_is_a_dead_letter() {
     let server = address.trim_start_matches("http://").trim_end_matches("/troupe/");
     until("the orders after the bad one are added up", || {
         let answer = get(server, "/totals/alice");
-        if answer.ends_with("\r\n42") { Ok(()) } else { Err(answer) }
+        if answer.body == "42" { Ok(()) } else { Err(answer) }
     });
 
-    let status = get(server, "/troupe/status");
+    let status = get(server, "/troupe/status").body;
     assert!(status.contains("the handler panicked: an order of bob is free"), "{status}");
-    let metrics = get(server, "/troupe/metrics");
+    let metrics = get(server, "/troupe/metrics").body;
     let is_counted =
         |line: &str| line.starts_with("troupe_actor_panics_total") && line.ends_with("handler/sales-0\"} 2");
     assert!(metrics.lines().any(is_counted), "{metrics}");

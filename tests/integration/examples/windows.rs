@@ -4,7 +4,6 @@ use crate::examples::process::Example;
 use crate::support::*;
 
 #[test]
-#[ignore = "long run"]
 fn windows_counts_each_record_once_despite_kills() {
     let cluster = Cluster::shared(V4_1_1);
     let [clicks, counts] =

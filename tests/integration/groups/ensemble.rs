@@ -5,12 +5,12 @@ use troupe_cluster::Ensemble;
 
 use crate::support::*;
 
-on_versions!([], long [V1_1_1, V3_9_1]:
+on_versions!([V1_1_1], long [V3_9_1]:
     sessions_outlive_their_leader_and_a_short_loss_of_quorum,
     a_member_behind_a_paused_leader_stops_before_another_claims,
     nobody_delivers_while_the_quorum_is_lost_for_longer_than_a_session,
 );
-on_versions!([], long [V1_1_1, V3_9_1]: a_member_behind_a_cut_off_follower_stops_before_another_claims);
+on_versions!([V1_1_1], long [V3_9_1]: a_member_behind_a_cut_off_follower_stops_before_another_claims);
 
 /// [`SHORT_SESSION`] in milliseconds.
 const SESSION: i64 = 3000;

@@ -48,7 +48,6 @@ fn a_mixed_group_handles_every_record(version: KafkaVersion) {
 
 /// By default a Scala member gives up after four attempts, 2 s apart. Troupe releases the partition before that.
 #[test]
-#[ignore = "long run"]
 fn a_scala_member_gets_its_share_although_a_handler_blocks() {
     let group = Group::shared(V1_1_1, "waited", 2);
     group.produce_placed();

@@ -9,7 +9,7 @@ on_versions!([V1_1_1], long [V3_9_1]:
     an_unreadable_registration_is_left_out_of_the_assignment,
     a_peer_with_an_unsupported_filter_freezes_the_assignment,
 );
-on_versions!([], long [V1_1_1, V3_9_1]: a_scala_member_that_gave_up_is_reported_until_it_leaves);
+on_versions!([V1_1_1], long [V3_9_1]: a_scala_member_that_gave_up_is_reported_until_it_leaves);
 
 const FOUR_ATTEMPTS: &str = "auto.offset.reset=smallest\nrebalance.max.retries=4\nrebalance.backoff.ms=500";
 const ROUND_ROBIN: &str = "partition.assignment.strategy=roundrobin";
@@ -97,7 +97,6 @@ fn members_with_different_strategies_report_each_other(version: KafkaVersion) {
 
 /// The Scala member requires identical subscriptions, and Troupe does not.
 #[test]
-#[ignore = "long run"]
 fn a_scala_member_that_refuses_round_robin_is_reported_with_the_reason() {
     let group = Group::shared(V1_1_1, "refuses", 2);
     group.on("refuses-not").create(2);
@@ -117,7 +116,6 @@ fn a_scala_member_that_refuses_round_robin_is_reported_with_the_reason() {
 
 /// Brokers of 0.8 have no use for `__transaction_state`, so creating it disturbs no other test.
 #[test]
-#[ignore = "long run"]
 fn a_setting_matches_the_internal_topics_of_members_before_0_11() {
     let (group, filter) = (Group::shared(V0_8_2_2, "state", 2), "state|__transaction_state");
     let internal = group.on("__transaction_state").create(2);

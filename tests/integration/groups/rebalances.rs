@@ -28,7 +28,7 @@ fn members_in_one_process_deliver_only_while_they_own(version: KafkaVersion) {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn sixteen_members_start_at_once_and_half_of_them_die() {
     for round in 0..rounds().unwrap_or(1) {
         let group = Group::shared(V1_1_1, &format!("crowd-{round}"), 46).with_records(4600);

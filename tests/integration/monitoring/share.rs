@@ -47,7 +47,6 @@ fn each_figure_has_its_documented_series_and_only_an_assigned_partition_has_a_la
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_member_reports_records_that_stop_hang_or_retry_and_no_series_of_owners() {
     let (cluster, group) = (Cluster::shared(KafkaVersion::V4_4_0), "metrics-share");
     cluster.set_group_config(group, &[("share.auto.offset.reset", "earliest")]).unwrap();

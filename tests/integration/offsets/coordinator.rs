@@ -3,7 +3,7 @@
 use super::rollout::KAFKA;
 use crate::support::*;
 
-on_versions!([], long [V1_1_1, V3_9_1]: commits_follow_the_coordinator_through_rebalances);
+on_versions!([V1_1_1], long [V3_9_1]: commits_follow_the_coordinator_through_rebalances);
 
 fn start(group: &Group<'_>, member: &str, more: &[&str]) -> Local {
     let quick = ["offsets.channel.backoff.ms=100", "zookeeper.session.timeout.ms=6000"];
@@ -69,7 +69,6 @@ fn commits_follow_the_coordinator_through_rebalances(version: KafkaVersion) {
 
 /// The group's offsets have one replica, which is down when a member starts and again when one leaves.
 #[test]
-#[ignore = "long run"]
 fn a_missing_coordinator_is_reported_and_does_not_block_shutdown() {
     let cluster = Cluster::like_shared(V3_9_1).brokers(2).start().unwrap();
     cluster.create_topic("unreachable", 2, 2).unwrap();

@@ -6,8 +6,8 @@ use super::accounts;
 use super::rollout::{BOTH, KAFKA, Rollout, ZOOKEEPER, scala_member};
 use crate::support::*;
 
-on_versions!([], long [V1_1_1, V3_9_1]: a_group_with_scala_members_moves_its_offsets_to_kafka_and_back);
-on_versions!([], long [V1_1_1, V3_9_1, V4_1_1]: the_java_consumer_takes_over_and_hands_back_at_the_exact_offset);
+on_versions!([V1_1_1], long [V3_9_1]: a_group_with_scala_members_moves_its_offsets_to_kafka_and_back);
+on_versions!([V1_1_1], long [V3_9_1, V4_1_1]: the_java_consumer_takes_over_and_hands_back_at_the_exact_offset);
 
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const ACTIVE: &str = "are active under this group.id";
@@ -67,7 +67,6 @@ fn the_java_consumer_takes_over_and_hands_back_at_the_exact_offset(version: Kafk
 
 /// A Scala member assumes that ZooKeeper holds the offset that it read, which is the larger one.
 #[test]
-#[ignore = "long run"]
 fn dual_commit_raises_an_idle_offset_that_a_scala_member_leaves_behind() {
     let group = Group::shared(V1_1_1, "behind", 1).with_records(10);
     group.cluster.client().commit_offset("behind", "behind", 0, 10).unwrap();
@@ -86,7 +85,6 @@ fn dual_commit_raises_an_idle_offset_that_a_scala_member_leaves_behind() {
 
 /// Neither member sees the other, so both read everything.
 #[test]
-#[ignore = "long run"]
 fn a_member_that_joins_a_java_consumer_logs_why_it_cannot_commit() {
     let group = Group::shared(V3_9_1, "beside", 1).with_records(10);
     let mut java = group.java(&["auto.offset.reset=earliest"]);

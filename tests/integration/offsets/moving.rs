@@ -9,7 +9,6 @@ use super::rollout::{BOTH, Running, ZOOKEEPER, scala_member};
 use crate::support::*;
 
 #[test]
-#[ignore = "long run"]
 fn a_running_group_moves_to_the_brokers_and_back() {
     // in KRaft mode the builder creates the chroot, which a broker would do otherwise
     let home = Cluster::like_shared(V4_1_1).brokers(0).start().unwrap();
@@ -39,13 +38,8 @@ fn a_running_group_moves_to_the_brokers_and_back() {
 
 /// The broker converts the bridges' classic group when the first KIP-848 member joins, and back when the last one leaves.
 #[test]
-#[ignore = "long run"]
 fn bridges_share_a_group_with_kip_848_members() {
-    let cluster = Cluster::like_shared(V4_1_1)
-        .broker_property("group.consumer.min.heartbeat.interval.ms", "500")
-        .broker_property("group.consumer.heartbeat.interval.ms", "500");
-    let cluster = cluster.start().unwrap();
-    let group = Group::new(&cluster, "journey", 4);
+    let group = Group::shared(V4_1_1, "journey", 4);
     group.start_load_every(Duration::from_millis(750), 15);
     let mut journey = Journey { group: &group, storage: BOTH, members: Vec::new() };
     journey.roll(&["bridge-1", "bridge-2"]);

@@ -12,7 +12,6 @@ use prost_reflect::prost_types::Timestamp;
 use troupe_cluster::{ProduceRecord, until, until_async};
 
 use super::{printed, registry};
-use crate::avro::http::Server;
 use crate::avro::{APICURIO, REGISTERING, config, first, python};
 use crate::examples::process::Example;
 use crate::tools::support::on_3_9_1;
@@ -89,7 +88,6 @@ const PRINTED: [&str; 5] = [
 ];
 
 #[tokio::test]
-#[ignore = "long run"]
 async fn confluent_writes_several_types_and_reads_what_a_member_makes_of_them() {
     let _turn = REGISTERING.lock().await;
     python("protobuf", "protobuf-events");
@@ -157,7 +155,6 @@ async fn confluent_writes_several_types_and_reads_what_a_member_makes_of_them() 
 
 /// Confluent's deserializer cannot read a text from Apicurio, so this compares the bytes of its serializer.
 #[tokio::test]
-#[ignore = "long run"]
 async fn a_registered_text_gives_the_bytes_of_confluents_serializer() {
     let _turn = REGISTERING.lock().await;
     python("protobuf", "protobuf-theirs");
@@ -199,7 +196,6 @@ fn descriptor_of(text: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long run"]
 async fn confluent_reads_a_descriptor_that_troupe_has_registered() {
     let _turn = REGISTERING.lock().await;
     let subject = registry().subject("protobuf-descriptor-value").protobuf::<Money>();
@@ -227,8 +223,8 @@ async fn the_indexes_are_those_of_the_registrys_copy() {
     let may_only_write = response("403 Forbidden", serde_json::json!({ "error_code": 40301 }));
 
     for (copy, indexes) in [(as_text, [4, 2, 0]), (may_only_write, [4, 2, 2])] {
-        let server = Server::scripted(vec![no_subject(), registered(), no_subject(), copy]);
-        let config = config("unused", &format!("schema.registry.url=http://127.0.0.1:{}", server.port));
+        let server = troupe_http::Server::scripted(&[&no_subject(), &registered(), &no_subject(), &copy]);
+        let config = config("unused", &format!("schema.registry.url={}", server.url()));
         let registry = kafka_troupe::schema_registry::Registry::from_config(&config).unwrap();
 
         let encoder =
@@ -238,7 +234,6 @@ async fn the_indexes_are_those_of_the_registrys_copy() {
 }
 
 #[tokio::test]
-#[ignore = "long run"]
 async fn the_example_bills_the_events_of_confluents_serializer() {
     let _turn = REGISTERING.lock().await;
     let cluster = on_3_9_1();

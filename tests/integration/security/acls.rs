@@ -121,7 +121,6 @@ async fn output_waits_for_its_acl_and_continues_through_reauthentication() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn transactions_need_write_on_their_id_and_on_the_target() {
     let cluster = SecureCluster::shared();
     let (name, target) = (topic(cluster, "transacting"), "transacting-copy");
@@ -174,19 +173,16 @@ async fn check_revocation(cluster: &SecureCluster, name: &str, has_bootstrap_ser
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_topic_that_an_acl_hides_does_not_count_as_deleted() {
     check_revocation(SecureCluster::shared(), "revoked", true).await;
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_member_without_bootstrap_servers_resumes_after_a_denial() {
     check_revocation(SecureCluster::shared(), "revoked-zookeeper", false).await;
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_filter_commits_and_skips_a_hidden_topic_without_failing() {
     let (cluster, name) = (SecureCluster::shared(), "filtered");
     let config = config(cluster, name, &(set_up(cluster, name) + "auto.commit.interval.ms=3600000\n"));
@@ -271,7 +267,7 @@ fn tools_name_each_missing_acl() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 async fn other_kafka_versions_need_the_same_acls() {
     for version in [KafkaVersion::V1_1_1, KafkaVersion::V4_1_1] {
         let cluster = SecureCluster::start(version, |builder| builder).unwrap();

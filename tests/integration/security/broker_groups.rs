@@ -39,25 +39,22 @@ async fn check_member(cluster: &SecureCluster, settings: &str) {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_member_names_the_missing_group_acl_and_reads_when_it_is_granted() {
     check_member(SecureCluster::shared(), "heartbeat.interval.ms=500").await;
 }
 
 /// The member may not read the group's session timeout, which needs DescribeConfigs.
 #[actix::test]
-#[ignore = "long run"]
 async fn a_kip_848_member_needs_the_same_acls() {
-    let cluster = SecureCluster::start(KafkaVersion::V4_1_1, |builder| builder).unwrap();
-    check_member(&cluster, "group.protocol=consumer").await;
+    let cluster = SecureCluster::shared_of(KafkaVersion::V4_4_0);
+    check_member(cluster, "group.protocol=consumer").await;
 }
 
 /// The broker refuses a whole heartbeat that lists a denied topic.
 #[actix::test]
-#[ignore = "long run"]
 async fn a_kip_848_member_with_a_filter_reads_on_without_a_denied_topic() {
-    let cluster = SecureCluster::start(KafkaVersion::V4_1_1, |builder| builder).unwrap();
-    let (first, second) = (topic(&cluster, "matching-first"), topic(&cluster, "matching-second"));
+    let cluster = SecureCluster::shared_of(KafkaVersion::V4_4_0);
+    let (first, second) = (topic(cluster, "matching-first"), topic(cluster, "matching-second"));
     let file = cluster.client_file(Listener::SaslSsl)
         + &login("SCRAM-SHA-512", "bob", PASSWORD)
         + "group.id=matching\nauto.offset.reset=earliest\ngroup.protocol=consumer";

@@ -106,7 +106,7 @@ fn check_renewal(realm: &Realm) {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn kerberos_works_with_the_raw_messages_of_kafka_0_10() {
     let realm = Realm::start(KafkaVersion::V0_10_2_2);
     realm.check_reads(&realm.keytab_file("alice.keytab"), "keytab.cache");

@@ -1,7 +1,5 @@
 //! OAUTHBEARER with signed tokens from an endpoint, a file and a callback.
 
-use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,8 +11,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 use troupe_cluster::secure::{Keys, Listener, PASSWORD, SecureCluster, TOKEN_KEY};
+use troupe_http::{PROXY_USER, Server, response};
 
-use crate::avro::http::{PROXY_USER, Server};
 use crate::security::observe::tool_command;
 use crate::security::sasl::connect;
 use crate::security::support::{RECORDS, config, read_all, refusal, topic};
@@ -50,29 +48,21 @@ pub fn endpoint(token: String) -> (String, Arc<AtomicUsize>) {
     let tls = ServerConfig::builder_with_provider(rustls_graviola::default_provider().into());
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let tls = Arc::new(tls.with_single_cert(vec![certificate], key).unwrap());
-    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<AtomicUsize>::default());
-    let started = (format!("https://{}/token", listener.local_addr().unwrap()), Arc::clone(&requests));
-    let serve = move |socket: TcpStream| -> io::Result<()> {
-        let mut stream = StreamOwned::new(ServerConnection::new(Arc::clone(&tls)).unwrap(), socket);
-        let (mut request, mut byte) = (String::new(), [0]);
-        while !request.ends_with("grant_type=client_credentials&scope=kafka") {
-            stream.read_exact(&mut byte)?;
-            request.push(byte[0].into());
+    let encrypt = move |socket| StreamOwned::new(ServerConnection::new(Arc::clone(&tls)).unwrap(), socket);
+
+    let requests = Arc::<AtomicUsize>::default();
+    let counter = Arc::clone(&requests);
+    let server = Server::responding_over(encrypt, move |request| {
+        assert_eq!(request.body, "grant_type=client_credentials&scope=kafka");
+        counter.fetch_add(1, Relaxed);
+
+        if request.head.contains(&format!("Basic {}\r\n", basic_credentials())) {
+            response("200 OK", &format!(r#"{{"access_token":"{token}"}}"#))
+        } else {
+            response("401 Unauthorized", r#"{"error":"invalid_client"}"#)
         }
-        requests.fetch_add(1, Relaxed);
-        let (status, body) = match request.contains(&format!("Basic {}\r\n", basic_credentials())) {
-            true => ("200 OK", format!(r#"{{"access_token":"{token}"}}"#)),
-            false => ("401 Unauthorized", r#"{"error":"invalid_client"}"#.to_owned()),
-        };
-        write!(
-            stream,
-            "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
-            body.len()
-        )
-    };
-    // a client that distrusts the certificate disconnects
-    std::thread::spawn(move || listener.incoming().for_each(|socket| drop(socket.and_then(&serve))));
-    started
+    });
+    (format!("https://{}/token", server.address), requests)
 }
 
 fn client_file(url: &str, options: &str) -> String {

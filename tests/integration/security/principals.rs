@@ -108,7 +108,6 @@ fn a_connection_continues_as_the_next_principal() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_wrong_token_after_a_changed_principal_is_reported_and_backs_off() {
     let (cluster, rotation) = (SecureCluster::shared(), Rotation::signed("then-wrong"));
     let config = rotation.apply(config(cluster, "then-wrong", &cluster.client_file(Listener::Reauth)));
@@ -213,14 +212,14 @@ fn a_broker_group_with_transactions_and_its_clients_notice_no_change() {
     check_clients("principals-transactions", settings);
 }
 
-on_versions!([], long [V4_2_0, V4_4_0]: the_locks_of_a_share_group_outlast_the_changes);
+on_versions!([V4_4_0], long [V4_2_0]: the_locks_of_a_share_group_outlast_the_changes);
 
 /// A broker releases the locks of a connection that it closes, so each job here outlasts several connections.
 fn the_locks_of_a_share_group_outlast_the_changes(version: KafkaVersion) {
-    let cluster = SecureCluster::start(version, |builder| builder).unwrap();
+    let cluster = SecureCluster::shared_of(version);
     let (name, rotation, calls) = ("principals", Rotation::unsigned(), Calls::default());
     let short_locks = ("share.record.lock.duration.ms", "5000");
-    prepare(&cluster, name, &[EARLIEST, short_locks], &["first", "second"]);
+    prepare(cluster, name, &[EARLIEST, short_locks], &["first", "second"]);
 
     let file = cluster.client_file(Listener::Reauth)
         + &format!("group.id={name}\ntroupe.coordination=share\nauto.offset.reset=earliest");

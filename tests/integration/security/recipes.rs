@@ -104,7 +104,6 @@ fn each_recipe_gives_its_settings_without_a_warning() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn each_recipe_logs_in_to_a_local_broker() {
     let (cluster, keys, recipes) = (SecureCluster::shared(), Keys::shared(), recipes("recipes"));
     keys.keytool(&format!(

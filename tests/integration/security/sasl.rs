@@ -83,7 +83,7 @@ async fn a_wrong_login_stops_members_producers_and_tools() {
 
 /// Kafka 0.10.2 exchanges raw messages, and Kafka 1.1 has no session lifetime.
 #[actix::test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 async fn other_kafka_versions_accept_and_reject_logins() {
     for (version, count) in
         [(KafkaVersion::V0_10_2_2, 3), (KafkaVersion::V1_1_1, 3), (KafkaVersion::V4_1_1, 4)]
@@ -133,7 +133,6 @@ async fn one_connection_outlives_its_sessions_while_idle_and_in_long_polls() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_running_member_reports_a_changed_password_and_recovers() {
     let (cluster, name) = (SecureCluster::shared(), "rotated");
     cluster.add_scram_user(name, PASSWORD);

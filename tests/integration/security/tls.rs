@@ -54,6 +54,39 @@ async fn client_files_that_work_in_java_work_unchanged() {
 }
 
 #[actix::test]
+async fn jks_stores_may_have_several_keys_and_a_separate_key_password() {
+    let keys = Keys::shared();
+    keys.issue("unrelated", "other-ca", 999, Keys::LOOPBACK);
+    for name in ["client", "unrelated"] {
+        keys.keytool(&format!(
+            "-importkeystore -srckeystore {name}.p12 -srcstorepass {PASSWORD} -alias {name} \
+             -destkeystore all.jks -deststoretype JKS -deststorepass pässwört -destkeypass {PASSWORD}"
+        ));
+    }
+    keys.keytool("-importcert -file ca.pem -keystore all.jks -storepass pässwört");
+
+    let cluster = SecureCluster::shared();
+    let servers = cluster.address(Listener::MutualTls);
+    let store = keys.path("all.jks");
+    let trusting =
+        format!("bootstrap.servers={servers}\nsecurity.protocol=SSL\nssl.truststore.location={store}\n");
+    let with_key =
+        |password| format!("{trusting}ssl.keystore.location={store}\nssl.keystore.password={password}\n");
+
+    let complete = format!("{}ssl.key.password={PASSWORD}", with_key("pässwört"));
+    read_all(cluster, topic(cluster, "tls-jks"), &complete).await;
+
+    for (file, expected) in [
+        (with_key("pässwört"), "ssl.key.password is wrong"),
+        (with_key("wrong"), "ssl.keystore.password is wrong"),
+        (format!("{trusting}ssl.truststore.password=wrong"), "ssl.truststore.password"),
+    ] {
+        let error = refusal(cluster, &file).await;
+        assert!(error.contains(expected) && !error.contains(PASSWORD), "{error}");
+    }
+}
+
+#[actix::test]
 async fn brokers_in_zookeeper_are_reached_on_their_tls_listener() {
     let cluster = SecureCluster::shared();
     let file = cluster.client_file(Listener::Ssl) + "offsets.storage=kafka\ndual.commit.enabled=false\n";
@@ -121,7 +154,7 @@ async fn a_wrong_setting_stops_members_and_tools() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 async fn tls_works_and_fails_alike_on_other_versions() {
     for version in [KafkaVersion::V4_1_1, KafkaVersion::V1_1_1, KafkaVersion::V0_10_2_2] {
         eprintln!("Kafka {version}");
@@ -130,7 +163,7 @@ async fn tls_works_and_fails_alike_on_other_versions() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn a_brokers_unsupported_key_is_named() {
     let keys = Keys::shared();
     let listeners = [

@@ -39,7 +39,6 @@ const COMMANDS: &str = "\
     groups delete ZK --group tools CONFIG | tools | NoAuth";
 
 #[actix::test]
-#[ignore = "long run"]
 async fn every_tool_connects_with_the_settings_of_the_client_file() {
     let (cluster, keys) = (SecureCluster::shared(), Keys::shared());
     let (zookeeper, brokers) = (cluster.zookeeper_connect(), cluster.address(Listener::SaslSsl));

@@ -62,14 +62,13 @@ on_both! { MemoryBrokers::new(1), crate::share::cluster() =>
 }
 
 on_both! { MemoryBrokers::new(2), &Cluster::start(V4_4_0, 2).unwrap() =>
-    #[ignore = "long run"]
     a_leader_move_ends_locks_and_uses_up_no_delivery,
 }
 
 on_both! {
     without_state_topic(),
     &Cluster::builder().kafka(V4_4_0).broker_property(STATE_REPLICAS, "3").start().unwrap() =>
-    #[ignore = "long run"]
+    #[ignore = "long run: rare set-up"]
     a_broker_that_is_not_set_up_assigns_nothing_or_refuses,
 }
 

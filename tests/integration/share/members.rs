@@ -112,7 +112,6 @@ fn a_job_that_lasts_three_locks_is_delivered_once() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn after_the_commands_of_the_manual_the_brokers_keep_a_rejected_record() {
     let (cluster, name) = (cluster(), "from-the-manual");
     cluster.create_topic(name, 1, 1).unwrap();
@@ -148,7 +147,7 @@ fn an_old_broker_and_a_consumer_group_of_the_same_name_fail_the_start() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn a_cluster_that_is_not_set_up_names_its_fix() {
     let (builder, factor) = (
         || Cluster::builder().kafka(V4_4_0).zookeepers(0),
@@ -178,29 +177,27 @@ fn a_cluster_that_is_not_set_up_names_its_fix() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_least_acls_suffice_and_a_lock_outlasts_sasl_sessions() {
-    let (cluster, name, calls) =
-        (SecureCluster::start(V4_4_0, |it| it).unwrap(), "secured", Calls::default());
-    prepare(&cluster, name, &[EARLIEST, SHORT_LOCKS], &["job"]);
+    let (cluster, name, calls) = (SecureCluster::shared_of(V4_4_0), "secured", Calls::default());
+    prepare(cluster, name, &[EARLIEST, SHORT_LOCKS], &["job"]);
     let file = |password| {
         cluster.client_file(Listener::Reauth)
             + &login("SCRAM-SHA-512", "bob", password)
             + "auto.offset.reset=earliest"
     };
-    assert!(matches!(start(&cluster, name, &file("wrong"), idle(name)), Err(StartError::Security(_))));
+    assert!(matches!(start(cluster, name, &file("wrong"), idle(name)), Err(StartError::Security(_))));
     for (advice, operation, resource) in [
         ("grant DescribeConfigs on the group", "DESCRIBE_CONFIGS", Resource::Group(name)),
         ("grant Read on group secured", "READ", Resource::Group(name)),
         ("grant Read on topic secured", "READ", Resource::Topic(name)),
     ] {
         assert_contains(
-            &start(&cluster, name, &file(PASSWORD), idle(name)).unwrap_err().to_string(),
+            &start(cluster, name, &file(PASSWORD), idle(name)).unwrap_err().to_string(),
             &[advice],
         );
         cluster.grant("bob", operation, resource);
     }
-    let member = start(&cluster, name, &file(PASSWORD), working(name, 2 * LOCK, &calls)).unwrap();
+    let member = start(cluster, name, &file(PASSWORD), working(name, 2 * LOCK, &calls)).unwrap();
     until_value("the job", || figures(&member), |it| (it.accepted, it.lag) == (1, Some(0)));
     assert_eq!((calls.lock().unwrap().clone(), member.health().wait()), (vec![(0, 1)], Health::Healthy));
     member.shutdown().wait();

@@ -129,7 +129,7 @@ fn a_letter_without_a_copy_of_its_record_is_listed_and_not_redriven() {
     assert_eq!(cluster.log_end_offsets(name).unwrap(), [1]);
 }
 
-on_versions!([], long [V4_2_0, V4_4_0]: the_delivery_limit_of_the_brokers_applies);
+on_versions!([V4_4_0], long [V4_2_0]: the_delivery_limit_of_the_brokers_applies);
 
 fn the_delivery_limit_of_the_brokers_applies(version: KafkaVersion) {
     let builder = Cluster::builder().kafka(version).zookeepers(0);
@@ -144,7 +144,6 @@ fn the_delivery_limit_of_the_brokers_applies(version: KafkaVersion) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_aborted_transaction_that_fills_the_locks_is_reported_and_the_advice_works() {
     let (cluster, name, calls) = (cluster(), "large-abort", Calls::default());
     prepare(cluster, name, &[EARLIEST, ("share.isolation.level", "read_committed")], &[]);
@@ -209,7 +208,6 @@ fn traffic(member: &ConsumerHandle) -> (u64, u64) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_compacted_queue_needs_few_fetches() {
     let (cluster, name) = (cluster(), "compacted-queue");
     let settings = [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];

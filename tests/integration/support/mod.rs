@@ -41,18 +41,25 @@ pub const FINAL_COMMIT_ONLY: &str = "auto.commit.interval.ms=3600000";
 /// The owners of four partitions that two members share.
 pub const HALVES: [&str; 4] = ["m1-0", "m1-0", "m2-0", "m2-0"];
 
-/// Declares the test `function::VERSION` for each function and version. The `long` versions are ignored by default.
+/// Declares the test `function::VERSION` for each function and version. The long run has the `long` versions,
+/// which repeat a test of the default run, and all versions of a `rare` set-up.
 macro_rules! on_versions {
-    ($normal:tt, long $long:tt: $($name:ident),+ $(,)?) => {
-        $(on_versions!(@ $name $normal $long);)+
+    ([$($normal:ident),+], long $long:tt: $($name:ident),+ $(,)?) => {
+        on_versions!(@each [$($normal),+] $long $($name)+);
     };
-    (@ $name:ident [$($normal:ident),*] [$($long:ident),*]) => {
+    (rare $versions:tt: $name:ident) => {
+        on_versions!(@one $name [] #[ignore = "long run: rare set-up"] $versions);
+    };
+    (@each $normal:tt $long:tt $($name:ident)+) => {
+        $(on_versions!(@one $name $normal #[ignore = "long run: more versions"] $long);)+
+    };
+    (@one $name:ident [$($normal:ident),*] #[$ignore:meta] [$($long:ident),*]) => {
         #[allow(non_snake_case, reason = "the tests are named after variants")]
         mod $name {
             $(#[test]
             fn $normal() { super::$name(super::$normal); })*
             $(#[test]
-            #[ignore = "long run"]
+            #[$ignore]
             fn $long() { super::$name(super::$long); })*
         }
     };

@@ -131,7 +131,6 @@ fn a_log_named_by_mistake_is_refused_at_its_first_line() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn unknown_keys_get_a_suggestion_and_a_bounded_report() {
     topic("files-keys");
     let others: String = (0..2000).map(|n| format!("app.setting.{n}=x\n")).collect();

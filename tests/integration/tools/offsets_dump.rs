@@ -112,10 +112,10 @@ fn json_matches_kafkas_formatters(cluster: &Cluster) {
     let deleted = json_lines(cluster, group, "OffsetsMessageFormatter", offsets.len() + 2);
     assert!(deleted.iter().any(|line| line["value"].is_null()), "{deleted:#?}");
 }
-test_on!(json_matches_kafkas_formatters: ; long on_3_9_1 on_4_1_1);
+test_on!(json_matches_kafkas_formatters: on_3_9_1; long on_4_1_1);
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 fn text_matches_the_formatter_of_0_8_2_2() {
     let (cluster, group) = (on_0_8_2_2(), "dumped");
     cluster.create_topic(group, 2, 1).unwrap();
@@ -157,7 +157,6 @@ fn json_rows_have_every_field_and_latest_keeps_the_last_value() {
 
 /// Has its own cluster, because an open transaction hides the commits of other groups too.
 #[test]
-#[ignore = "long run"]
 fn latest_omits_the_offsets_of_aborted_and_open_transactions() {
     let (cluster, group) = (&Cluster::like_shared(V3_9_1).start().unwrap(), "transactional");
     write(cluster, group);

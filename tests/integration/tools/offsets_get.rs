@@ -41,7 +41,7 @@ fn ends_and_chosen_partitions(cluster: &Cluster, class: &str) {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 fn log_offsets_and_times_match_0_8_2_2() {
     let cluster = on_0_8_2_2();
     ends_and_chosen_partitions(cluster, CLASS);

@@ -74,7 +74,7 @@ fn every_codec_of_the_java_producer_is_read(cluster: &Cluster) {
     let expected: Vec<_> = (0..).zip(written).collect();
     assert!(read == expected, "{} of {} records", read.len(), expected.len());
 }
-test_on!(every_codec_of_the_java_producer_is_read: ; long on_3_9_1 on_0_8_2_2 on_1_1_1 on_4_1_1);
+test_on!(every_codec_of_the_java_producer_is_read: on_3_9_1; long on_0_8_2_2 on_1_1_1 on_4_1_1);
 
 fn read_committed_omits_aborted_and_open_transactions(cluster: &Cluster) {
     let (topic, key) = ("reader-transactions", TopicPartition::new("reader-transactions", 0));

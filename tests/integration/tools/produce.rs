@@ -99,7 +99,6 @@ fn an_interrupted_run_stores_exactly_the_lines_that_it_counts() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_second_interrupt_names_the_lines_that_a_silent_broker_may_have_stored() {
     let (cluster, _lock) = exclusive();
     topic(cluster, "unanswered", 1, 0);
@@ -121,7 +120,6 @@ fn a_second_interrupt_names_the_lines_that_a_silent_broker_may_have_stored() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn records_and_partitions_equal_those_of_the_console_producer() {
     let cluster = on_3_9_1();
     let input = "a:1,b:2:3,\tk1\tv\tw\r\nNIL\tk2\tNIL\na:NIL,bare,,c:\tgröße\t\na:1\t\tv\na:1\tk3\tlast";

@@ -26,7 +26,7 @@ fn assert_reading_creates_no_topic(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 fn reading_creates_no_topic_on_other_versions() {
     for version in [V0_8_2_2, V4_1_1] {
         assert_reading_creates_no_topic(&Cluster::start(version, 1).unwrap());
@@ -40,7 +40,6 @@ fn reading_creates_no_topic_on_1_1_1() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn offsets_are_read_even_if_an_acl_hides_the_offsets_topic() {
     let cluster = secured();
     topic(cluster, "hidden", 1, 1);

@@ -28,7 +28,6 @@ fn a_created_topic_is_listed_and_refusals_name_their_cause(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_oldest_brokers_list_topics_but_create_none() {
     let cluster = on_0_8_2_2();
     topic(cluster, "old-listing", 2, 0);

@@ -198,13 +198,13 @@ const BRIEF: &str =
     "--faults kill-member,pause-member,isolate-member,grow-topic,recreate-topic,panicking-handlers";
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn classic_groups_keep_the_guarantees_under_faults() {
     run(&format!("--coordination classic {BRIEF}")).unwrap();
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn the_other_modes_keep_the_guarantees_under_faults() {
     run(&format!("--coordination zookeeper {BRIEF}")).unwrap();
     run(&format!("--coordination consumer {BRIEF}")).unwrap();
@@ -212,7 +212,7 @@ fn the_other_modes_keep_the_guarantees_under_faults() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn a_share_group_handles_or_dead_letters_each_record_under_faults() {
     let faults = "kill-member,restart-member,pause-member,reset-connections,move-leaders";
     run(&format!("--coordination share --whole-round --faults {faults}")).unwrap();
@@ -223,44 +223,52 @@ fn run_exactly_once(arguments: &str) {
     let brief =
         "--faults kill-member-in-commit,pause-member,kill-transaction-coordinator,delay-end-txn,slow-writes"
             .to_owned();
-    let extent = super::number("TROUPE_CHAOS_MINUTES").map_or(brief, |it| format!("--minutes {it}"));
+    let extent =
+        std::env::var("TROUPE_CHAOS_MINUTES").map_or(brief, |minutes| format!("--minutes {minutes}"));
     run(&format!("--exactly-once --whole-round {arguments} {extent}")).unwrap();
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn output_appears_exactly_once_in_classic_groups() {
     run_exactly_once("--coordination classic --kafka 3.9.1");
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn output_appears_exactly_once_in_kip_848_groups() {
     run_exactly_once("--coordination consumer --kafka 4.4.0");
 }
 
+/// Also makes the checks of the runs without state: of skips, readers, commits, and output exactly once.
 #[test]
-#[ignore = "long run"]
 fn durable_state_ends_with_exact_counts() {
+    let faults = "--faults kill-member-in-commit,pause-member";
+    run(&format!("--coordination classic --exactly-once --state --whole-round {faults}")).unwrap();
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn durable_state_ends_with_exact_counts_in_kip_848_groups() {
     run_exactly_once("--coordination consumer --kafka 4.4.0 --state");
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn plain_commits_beside_transactions_are_caught() {
     let arguments = "--coordination classic --exactly-once --faults kill-member-in-commit --plain-commits";
     fails_with(run(arguments), "repeated output");
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn commits_that_do_not_wait_for_output_are_caught() {
     let faults = "--faults kill-member,cut-member-from-leader";
     fails_with(run(&format!("--coordination classic {faults} --detached-output")), "missing output");
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn members_without_a_lease_are_caught_as_second_readers() {
     for mode in ["zookeeper", "classic"] {
         let arguments = format!("--coordination {mode} --minutes 5 --faults pause-member --without-lease");

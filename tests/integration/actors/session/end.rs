@@ -1,15 +1,24 @@
-//! This test has its own process, because it counts the process's threads and reads the global log.
-mod support {
-    pub mod session;
+//! What a session leaves behind in its process.
+
+use std::process::Command;
+use std::{env, io, thread};
+
+use kafka_troupe_actors::zk_session::CLIENT_THREAD;
+
+use super::*;
+
+/// Set in a process that runs only one test.
+const ALONE: &str = "TROUPE_TEST_ALONE";
+
+/// Runs the current test in a new process of this program, and asserts that it passes.
+fn run_alone() {
+    let test = thread::current().name().expect("a test's thread has its name").to_owned();
+    let mut program = Command::new(env::current_exe().unwrap());
+    let output = program.args(["--exact", &test]).env(ALONE, "1").output().unwrap();
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
 }
-
-use std::io;
-use std::sync::{Arc, Mutex};
-
-use kafka_troupe_actors::zk_session::{CLIENT_THREAD, SessionEvent, Shutdown};
-use troupe_cluster::until_async;
-
-use support::session::{Session, own_zookeeper};
 
 fn client_threads() -> usize {
     let tasks = std::fs::read_dir("/proc/self/task").expect("the threads of this process");
@@ -31,8 +40,13 @@ impl io::Write for Log {
     }
 }
 
+/// Has its own process, because it counts the threads and reads the global log.
 #[actix::test]
 async fn a_session_leaks_no_thread_and_logs_no_password() {
+    if env::var_os(ALONE).is_none() {
+        return run_alone();
+    }
+
     let log = Log::default();
     let writer = log.clone();
     let everything = tracing_subscriber::fmt().with_max_level(tracing::Level::TRACE);

@@ -9,7 +9,7 @@ use super::*;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
 on_versions!(the_lease_ends_behind_a_cut_off_follower: V3_8_4; V3_4_10);
-on_versions!(a_heartbeat_after_a_pause_does_not_grant_a_full_lease: ; V3_8_4 V3_4_10);
+on_versions!(a_heartbeat_after_a_pause_does_not_grant_a_full_lease: V3_8_4; V3_4_10);
 
 async fn three(version: ZooKeeperVersion) -> Cluster {
     let cluster = zookeepers(version).zookeepers(3).start().expect("three servers");
@@ -114,26 +114,22 @@ async fn fails_over(on_leader: bool, timeout: Duration, fault: fn(&Ensemble, usi
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_session_fails_over_from_a_cut_off_follower() {
     fails_over(false, SESSION_TIMEOUT, Ensemble::cut_off).await;
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_session_fails_over_from_a_frozen_follower() {
     fails_over(false, SESSION_TIMEOUT, |it, server| it.servers()[server].pause().unwrap()).await;
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_session_fails_over_from_a_frozen_leader() {
     // the followers need six seconds to notice
     fails_over(true, Duration::from_secs(20), |it, server| it.servers()[server].pause().unwrap()).await;
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn sessions_and_watches_survive_the_death_of_the_leader() {
     let cluster = three(ZooKeeperVersion::V3_8_4).await;
     let ensemble = cluster.ensemble();

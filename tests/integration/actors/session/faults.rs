@@ -52,7 +52,6 @@ async fn the_session_expires_when_the_server_is_silent_for_its_timeout() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_new_session_starts_after_the_server_loses_its_data() {
     let server = own_zookeeper();
     let (mut session, epoch) = Session::connected(&server.zookeeper_connect()).await;
@@ -115,7 +114,6 @@ async fn an_expired_client_reports_it_and_never_switches_sessions() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn a_session_that_ended_while_no_actor_ran_is_replaced() {
     let server = own_zookeeper();
     let connect = server.zookeeper_connect();

@@ -101,7 +101,6 @@ async fn assert_lease_ends_before_session(session: &Session, server: &Cluster) {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn the_lease_follows_a_server_that_restarts_with_a_lower_maximum_timeout() {
     let server = server();
     let (mut session, epoch) = registered(&server.zookeeper_connect(), LONG).await;

@@ -134,7 +134,6 @@ async fn reconnects_to_a_server_that_closes_at_once_are_rate_limited() {
 }
 
 #[actix::test]
-#[ignore = "long run"]
 async fn many_operations_at_once_delay_no_heartbeat() {
     let connect = chroot().await;
     let (mut session, _) = Session::connected(&connect).await;

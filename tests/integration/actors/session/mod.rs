@@ -1,4 +1,5 @@
 //! The session actor against a real ZooKeeper: what it reads, writes and watches.
+mod end;
 mod ensemble;
 mod faults;
 mod limits;

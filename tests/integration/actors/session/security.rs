@@ -116,7 +116,7 @@ async fn parents_that_exist_need_no_permission() {
 
 #[actix::test]
 async fn members_and_tools_protect_their_nodes_and_recover_from_a_denial() -> Result {
-    let cluster = shared(KafkaVersion::V3_9_1);
+    let cluster = Cluster::shared(KafkaVersion::V3_9_1);
     cluster.create_topic("protected", 1, 1)?;
     cluster.produce("protected", numbered(1, 0..1))?;
     let connect = cluster.zookeeper_connect();

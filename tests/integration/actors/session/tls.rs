@@ -69,7 +69,6 @@ async fn a_reconnect_restores_all_identities_and_uses_a_renewed_certificate() {
 
 /// The library presumes that a session has expired after 7/5 of its timeout, but a restart renews all sessions.
 #[actix::test]
-#[ignore = "long run"]
 async fn a_session_survives_a_long_pause_during_which_the_server_was_down() {
     let server = secured_zookeepers(ZooKeeperVersion::V3_4_10).start().unwrap();
     let mut config = config(&server.zookeeper_connect());

@@ -54,7 +54,6 @@ fn each_codec_matches_java(version: KafkaVersion) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn consistent_random_matches_librdkafka() {
     troupe_cluster::debian_program("kcat", "kcat").unwrap();
     let [group, target] = ["crc32", "crc32-copy"].map(|name| Group::shared(V3_9_1, name, PARTITIONS));

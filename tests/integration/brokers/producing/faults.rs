@@ -2,7 +2,7 @@
 
 use super::*;
 
-on_versions!([], long [V3_9_1, V4_4_0]: lost_responses_and_leader_changes_neither_repeat_nor_reorder_output);
+on_versions!([V3_9_1], long [V4_4_0]: lost_responses_and_leader_changes_neither_repeat_nor_reorder_output);
 
 const TARGET: &str = "copies";
 

@@ -4,7 +4,7 @@ use kafka_troupe::{ConsumerConfig, Delivery, Producer};
 
 use super::*;
 
-on_versions!([], long [V3_9_1, V4_4_0]: confirmed_records_are_stored_once_and_in_order_when_a_leader_is_killed);
+on_versions!([V3_9_1], long [V4_4_0]: confirmed_records_are_stored_once_and_in_order_when_a_leader_is_killed);
 
 const TOPIC: &str = "numbers";
 /// Broker 0 is the only controller in KRaft mode.

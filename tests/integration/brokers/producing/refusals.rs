@@ -4,8 +4,8 @@ use kafka_troupe::Health;
 
 use super::*;
 
-on_versions!([], long [V0_10_2_2, V1_1_1, V3_9_1]: batches_are_split_and_a_large_record_waits_for_a_higher_limit);
-on_versions!([], long [V1_1_1, V3_9_1]: a_null_key_waits_while_the_topic_is_compacted);
+on_versions!([V3_9_1], long [V0_10_2_2, V1_1_1]: batches_are_split_and_a_large_record_waits_for_a_higher_limit);
+on_versions!([V1_1_1], long [V3_9_1]: a_null_key_waits_while_the_topic_is_compacted);
 
 /// A group with its input, and the topic `NAME-copy` with one setting.
 fn topics(version: KafkaVersion, name: &str, setting: (&str, &str)) -> (Group<'static>, Group<'static>) {
@@ -56,7 +56,6 @@ fn a_null_key_waits_while_the_topic_is_compacted(version: KafkaVersion) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_old_message_format_stores_records_until_one_has_headers() {
     let (group, target) = topics(V1_1_1, "old-format", ("message.format.version", "0.10.2"));
     group.produce(70);

@@ -2,8 +2,8 @@
 
 use super::*;
 
-on_versions!([], long [V2_8_2, V3_9_1, V4_4_0]: output_is_committed_once_through_hand_overs_aborts_and_split_batches);
-on_versions!([], long [V3_9_1, V4_4_0]: a_backlog_is_committed_under_a_produce_quota);
+on_versions!([V3_9_1], long [V2_8_2, V4_4_0]: output_is_committed_once_through_hand_overs_aborts_and_split_batches);
+on_versions!([V3_9_1], long [V4_4_0]: a_backlog_is_committed_under_a_produce_quota);
 
 fn output_is_committed_once_through_hand_overs_aborts_and_split_batches(version: KafkaVersion) {
     let protocol = if version.is_kraft() { KIP_848 } else { STICKY };

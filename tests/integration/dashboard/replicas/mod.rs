@@ -127,7 +127,7 @@ async fn click_through(service: &Service, browser: &Browser, hostile: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 async fn every_replica_shows_the_stopped_record_and_carries_out_each_action_also_with_one_killed() {
     let browser = browser().await;
     let mut service = Service::start("replicas", true).await;
@@ -172,7 +172,7 @@ async fn every_replica_shows_the_stopped_record_and_carries_out_each_action_also
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 async fn without_peers_the_page_flags_the_stopped_partition_of_another_member_and_names_its_owner() {
     let browser = browser().await;
     let service = Service::start("strangers", false).await;

@@ -1,17 +1,16 @@
 //! Three replicas on a real broker, behind Debian's nginx with round robin.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use kafka_troupe::{Outgoing, Producer, ProducerConfig};
 use serde_json::Value;
 use tempfile::TempDir;
 use troupe_cluster::secure::Keys;
 use troupe_cluster::{Cluster, KafkaVersion, Process, debian_unpacked, free_port, until};
+use troupe_http::Request;
 
 use crate::examples::process::program;
 
@@ -140,18 +139,10 @@ fn owned_by(address: &str) -> Vec<i32> {
 /// Sends a request such as `GET status` to a dashboard, and returns the status and the JSON.
 pub fn request(address: &str, line: &str, token: &str) -> (u16, Value) {
     let (method, route) = line.split_once(' ').unwrap();
-    let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    write!(
-        socket,
-        "{method} /troupe/{route} HTTP/1.0\r\nhost: {address}\r\nauthorization: Bearer {token}\r\n\r\n"
-    )
-    .unwrap();
+    let request = Request::new(method, address, &format!("/troupe/{route}"));
+    let response = request.header("authorization", &format!("Bearer {token}")).send().response();
 
-    let mut response = String::new();
-    socket.read_to_string(&mut response).unwrap();
-    let (head, body) = response.split_once("\r\n\r\n").unwrap();
-    (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
+    (response.status, serde_json::from_str(&response.body).unwrap_or_default())
 }
 
 /// The library that makes a process resolve names from a file of the test.

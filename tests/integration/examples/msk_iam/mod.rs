@@ -137,7 +137,7 @@ fn accepted_logins(log: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn the_program_keeps_its_principal_with_each_source_of_credentials() {
     let stage = Stage::new();
 
@@ -162,7 +162,7 @@ fn the_program_keeps_its_principal_with_each_source_of_credentials() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn the_tests_of_the_token_pass() {
     let output = cargo("test").args(["--test", "token"]).output().unwrap();
     let results = String::from_utf8_lossy(&output.stdout);

@@ -9,15 +9,15 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 
 use troupe_cluster::{Client, Signal};
+use troupe_http::{Request, get};
 
-use crate::examples::web::{get, request, response};
 use crate::support::*;
 use setting::{Service, Setting};
 
 /// Longer than a session, and than a member waits for a listener's actor.
 const OUTAGE: Duration = Duration::from_secs(70);
 
-on_versions!([], long [V3_9_1, V4_1_1]: the_service_stays_exact_through_every_fault_and_fails_no_request);
+on_versions!(rare [V3_9_1, V4_1_1]: the_service_stays_exact_through_every_fault_and_fails_no_request);
 
 /// Produces the amounts from 0 on, and now and then a value that the handler or the database rejects.
 struct Load {
@@ -112,7 +112,7 @@ fn assert_serves_during_shutdown(mut service: Service, load: &Load) {
     let mut last_ready = Instant::now();
     let mut requests = 0;
     while last_ready.elapsed() < Duration::from_secs(1) {
-        assert_contains(&get(&service.address, "/invoices/alice"), &["HTTP/1.1 200 "]);
+        assert_eq!(get(&service.address, "/invoices/alice").status, 200);
         service.post("alice", load.next_amount.fetch_add(1, SeqCst));
         requests += 2;
 
@@ -128,7 +128,7 @@ fn assert_serves_during_shutdown(mut service: Service, load: &Load) {
 /// Only the member has opened connections so far, and it ends while requests wait on them.
 fn assert_finishes_blocked_requests(mut service: Service, setting: &Setting) {
     let requests = setting.with_lock("invoices", || {
-        let requests = [(); 8].map(|()| request(&service.address, "/invoices/alice"));
+        let requests = [(); 8].map(|()| Request::new("GET", &service.address, "/invoices/alice").send());
         setting.wait_for_blocked(8);
 
         service.process.begin_shutdown();
@@ -139,13 +139,13 @@ fn assert_finishes_blocked_requests(mut service: Service, setting: &Setting) {
     });
 
     for request in requests {
-        assert_contains(&response(request), &["HTTP/1.1 200 "]);
+        assert_eq!(request.response().status, 200);
     }
     service.process.succeeds();
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn the_service_refuses_a_former_owners_write_and_a_restart_continues() {
     let setting = Setting::start(V4_1_1);
     let mut service = setting.service();
@@ -160,12 +160,12 @@ fn the_service_refuses_a_former_owners_write_and_a_restart_continues() {
 
     let service = setting.service();
     setting.wait_for_amounts("invoices", 2);
-    assert!(get(&service.address, "/invoices/alice").ends_with("\r\n1"));
+    assert_eq!(get(&service.address, "/invoices/alice").body, "1");
     assert_eq!(setting.dead_letters(), BTreeSet::new());
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn a_unique_key_stores_each_record_once_through_an_outage_hung_calls_and_kill_9() {
     const TABLE: &str = "keyed_invoices";
     let mut setting = Setting::start(V3_9_1);
@@ -190,7 +190,7 @@ fn a_unique_key_stores_each_record_once_through_an_outage_hung_calls_and_kill_9(
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn the_pages_advice_for_a_replay_and_for_a_recreated_topic_works() {
     let setting = Setting::start(V4_1_1);
     let service = setting.service();

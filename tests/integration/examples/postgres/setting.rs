@@ -1,7 +1,5 @@
 //! A broker and a database of their own, and the example's processes on them.
 
-use std::io::Write as _;
-use std::net::TcpStream;
 use std::process::Command;
 use std::sync::LazyLock;
 use std::thread;
@@ -9,10 +7,10 @@ use std::thread;
 use kafka_troupe::actors::admin::KafkaAdmin;
 use kafka_troupe::{ConsumerConfig, DeadLetter, Protobuf};
 use troupe_cluster::Postgres;
+use troupe_http::{Request, get};
 
 use super::package::PROGRAMS;
 use crate::examples::process::Example;
-use crate::examples::web::{get, response};
 use crate::support::*;
 
 pub struct Setting {
@@ -120,18 +118,14 @@ pub struct Service {
 
 impl Service {
     pub fn is_ready(&self) -> bool {
-        get(&self.address, "/readyz").starts_with("HTTP/1.1 200 ")
+        get(&self.address, "/readyz").status == 200
     }
 
     /// Posts an invoice, and asserts that the service accepts it.
     #[track_caller]
     pub fn post(&self, customer: &str, cents: u64) {
-        let body = cents.to_string();
-        let headers =
-            format!("host: {}\r\nconnection: close\r\ncontent-length: {}", self.address, body.len());
-
-        let mut socket = TcpStream::connect(&self.address).unwrap();
-        write!(socket, "POST /invoices/{customer} HTTP/1.1\r\n{headers}\r\n\r\n{body}").unwrap();
-        assert_contains(&response(socket), &["HTTP/1.1 202 "]);
+        let request = Request::new("POST", &self.address, &format!("/invoices/{customer}"));
+        let response = request.body(&cents.to_string()).send().response();
+        assert_eq!(response.status, 202, "{response}");
     }
 }

@@ -5,7 +5,7 @@ use troupe_cluster::Postgres;
 use super::package::cargo_test;
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: rare set-up"]
 fn both_recipes_pass_their_stories_and_a_plain_insert_is_exposed() {
     let mut cargo = cargo_test("simulation");
     let database = Postgres::start();

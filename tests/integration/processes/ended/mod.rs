@@ -1,16 +1,15 @@
 //! A member leaves its group however its process ends. By the exit, its handled records are committed and its nodes are
 //! gone, although its session would last much longer.
 
-mod page;
 mod pool;
 mod process;
 mod producer;
 
 use std::time::{Duration, Instant};
 
-use page::Page;
 use process::Member;
 use troupe_cluster::{Cluster, KafkaVersion, ProduceRecord, Running, Signal};
+use troupe_http::Request;
 
 const RECORDS: u32 = 4_000;
 const PARTITIONS: i32 = 2;
@@ -21,12 +20,18 @@ fn cluster() -> &'static Cluster {
     Cluster::shared(KafkaVersion::V3_9_1)
 }
 
+/// The name of a test's topic and group in the shared cluster.
+fn prefixed(name: &str) -> String {
+    format!("ended-{name}")
+}
+
 /// Starts a process that ends in this way, in a group of this name, on a topic of its own.
 fn start(how: &str, name: &str) -> Member {
     start_with(how, name, &[])
 }
 
 fn start_with(how: &str, name: &str, more: &[&str]) -> Member {
+    let name = &prefixed(name);
     let cluster = cluster();
     cluster.create_topic(name, PARTITIONS, 1).expect("a topic is made");
     cluster
@@ -42,6 +47,8 @@ fn check(name: &str, process: &Member) {
 }
 
 fn check_group(name: &str, process: &Member) {
+    let name = &prefixed(name);
+
     // lists the ephemeral nodes of all sessions
     let dump = cluster().zookeeper().command("dump").unwrap();
     assert!(dump.contains("/brokers/ids/0") && !dump.contains(&format!("/consumers/{name}/")), "{dump}");
@@ -86,12 +93,13 @@ fn a_hung_handler_is_cut_off_at_the_deadline() {
     process.wait();
     check("hung", &process);
     assert!(process.has("complete false"));
-    assert!((0..PARTITIONS).any(|it| process.has_start_of(&format!("hung-{it}: the record at offset "))));
+    assert!(
+        (0..PARTITIONS).any(|it| process.has_start_of(&format!("ended-hung-{it}: the record at offset ")))
+    );
 }
 
 /// Signals within the first second count as one.
 #[test]
-#[ignore = "long run"]
 fn a_repeated_sigterm_cuts_the_shutdown_short() {
     let hurry = |attempt| {
         let name = format!("hurried{attempt}");
@@ -109,20 +117,23 @@ fn a_repeated_sigterm_cuts_the_shutdown_short() {
     check(&name, &process);
     assert!(process.has("complete false"));
     assert!(process.has("cut short by SIGTERM, after SIGTERM"));
-    assert!((0..PARTITIONS).any(|it| process.has_start_of(&format!("{name}-{it}: the record at offset "))));
+    assert!(
+        (0..PARTITIONS).any(|it| process.has_start_of(&format!("ended-{name}-{it}: the record at offset ")))
+    );
 }
 
 /// The web server waits for open connections, and a dashboard's event stream never ends by itself.
 #[test]
 fn an_open_dashboard_page_does_not_delay_sigterm() {
     let mut process = start("served", "served");
-    let page = Page::open(&process.wait_for("serving "));
+    let mut page = Request::new("GET", &process.wait_for("serving "), "/troupe/events").keep_alive().send();
+    page.wait_for("event: picture");
     process.wait_for_handled(40);
     process.signal(Signal::TERM);
     process.wait();
     check("served", &process);
     assert!(process.has("served"));
-    page.has_ended();
+    assert!(page.response().is_chunked, "the events end with their final chunk");
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn a_pool_outlasts_the_members_whose_actors_and_closures_have_filled_it() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn a_thousand_members_collect_no_threads_or_sockets() {
     members_collect_nothing("pool-1000-members", Duration::from_secs(900));
 }

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 use troupe_cluster::audit::Audit;
 use troupe_cluster::{Process, Signal, until};
 
+use crate::examples::process::program;
+
 pub struct Member(Process);
 
 impl Member {
     pub fn start(how: &str, name: &str, zookeeper: &str, more: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe-ended"));
+        let mut command = Command::new(program("ended_member"));
         command
             .env("RUST_LOG", "error,kafka_troupe_actors::system::consumer_system::shutdown=info")
             .args([how, name, "auto.offset.reset=smallest", "rebalance.backoff.ms=1000"])

@@ -5,6 +5,7 @@ use std::process::Command;
 use troupe_cluster::{Process, Proxy};
 
 use super::{PARTITIONS, cluster};
+use crate::examples::process::program;
 
 const WAYS: [&str; 4] =
     ["producer-dropped", "producer-kept", "tokio-producer-dropped", "tokio-producer-kept"];
@@ -13,7 +14,7 @@ const RECORDS: i64 = 1_234;
 
 /// Starts a process that writes to the topic with the name of its way to end.
 fn start(how: &str, bootstrap: &str, more: &[&str]) -> Process {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_troupe-ended"));
+    let mut command = Command::new(program("ended_member"));
     command.env("RUST_LOG", "error").args([how, how, &format!("bootstrap.servers={bootstrap}")]).args(more);
     Process::with_lines(&mut command).unwrap()
 }

@@ -4,7 +4,6 @@
 //!
 //! `TROUPE_ROUNDS` overrides the number of rounds for each storage, and `TROUPE_SEED` the first seed.
 
-mod chaos;
 mod journal;
 mod kills;
 mod round;
@@ -20,13 +19,13 @@ use troupe_killed::storage::{Storage, Store};
 const AT_ONCE: u64 = 5;
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn every_record_is_handled_at_least_once_with_offsets_in_zookeeper() {
     rounds(Storage::ZooKeeper, KafkaVersion::V1_1_1, 1, 2);
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn every_record_is_handled_at_least_once_with_offsets_in_kafka() {
     rounds(Storage::Kafka, KafkaVersion::V3_9_1, 3, 2);
 }
@@ -37,7 +36,7 @@ fn every_record_is_handled_at_least_once_with_offsets_in_both() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn every_record_is_handled_at_least_once_with_further_seeds() {
     for storage in [Storage::ZooKeeper, Storage::Kafka, Storage::Both] {
         rounds(storage, KafkaVersion::V2_8_2, 1, 5);
@@ -65,7 +64,9 @@ fn rounds(storage: Storage, kafka: KafkaVersion, first: u64, count: u64) {
 /// What is stored has never gone down, and is the end of the log now.
 #[track_caller]
 fn check_stored(cluster: &Cluster, store: Store, names: &[String]) {
-    let commits = store.commits(cluster).expect("the store can be read");
+    let commits = store
+        .commits_of(cluster, &|group| names.iter().any(|name| name == group))
+        .expect("the store can be read");
     for name in names {
         let ends = cluster.log_end_offsets(name).expect("the topic has ends");
         for (partition, end) in (0..).zip(ends) {

@@ -8,8 +8,9 @@ use fastrand::Rng;
 use troupe_cluster::{Cluster, PATIENCE, Process, ProduceRecord};
 use troupe_killed::storage::Storage;
 
-use crate::journal::Journal;
-use crate::kills::{Kill, Moment};
+use super::journal::Journal;
+use super::kills::{Kill, Moment};
+use crate::examples::process::program;
 
 const RECORDS: usize = 10_000;
 const PARTITIONS: i32 = 8;
@@ -96,8 +97,8 @@ impl<'a> Round<'a> {
             self.started += 1;
             let name = format!("m{}", self.started);
             let journal = self.folder.join("journal").display().to_string();
-            let head =
-                ["RUST_LOG=info", env!("CARGO_BIN_EXE_troupe-killed"), &journal, &name].map(str::to_owned);
+            let executable = program("killed_member").display().to_string();
+            let head = ["RUST_LOG=info", &executable, &journal, &name].map(str::to_owned);
             let log = self.folder.join(format!("{name}.log"));
             let process = Process::start(head.into_iter().chain(self.arguments()), &log).unwrap();
             self.members.push(Member { name, begun: Instant::now(), process });

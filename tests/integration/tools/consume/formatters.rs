@@ -79,7 +79,7 @@ impl<'a> Comparison<'a> {
 const SERIALIZATION: &str = "org.apache.kafka.common.serialization";
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 fn output_matches_0_8_2_2() {
     let comparison = Comparison::of(on_0_8_2_2(), "formats", &[]);
     comparison.check("", &[]);
@@ -89,7 +89,7 @@ fn output_matches_0_8_2_2() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more versions"]
 fn output_matches_1_1_1() {
     let comparison = Comparison::of(on_1_1_1(), "formats", &[]);
     comparison.check("", &[]);
@@ -105,7 +105,6 @@ fn output_matches_1_1_1() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn log_append_times_match_1_1_1() {
     let comparison = Comparison::of(on_1_1_1(), "appended", &[("message.timestamp.type", "LogAppendTime")]);
     comparison.check("", &["print.timestamp=true"]);
@@ -113,7 +112,6 @@ fn log_append_times_match_1_1_1() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn output_matches_3_9_1() {
     let comparison = Comparison::of(on_3_9_1(), "formats", &[]);
     let all = "print.timestamp=true print.partition=true print.offset=true print.headers=true print.key=true";
@@ -126,7 +124,6 @@ fn output_matches_3_9_1() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn deserializers_match_3_9_1() {
     let cluster = on_3_9_1();
     let doubles =

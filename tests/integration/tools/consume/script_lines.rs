@@ -59,4 +59,4 @@ fn the_offsets_topic_is_inspected_as_with_kafkas_scripts(cluster: &Cluster) {
         }
     }
 }
-test_on!(the_offsets_topic_is_inspected_as_with_kafkas_scripts: ; long on_1_1_1 on_0_10_2_2);
+test_on!(the_offsets_topic_is_inspected_as_with_kafkas_scripts: on_1_1_1; long on_0_10_2_2);

@@ -76,7 +76,6 @@ fn checking_for_offsets_does_not_create_the_offsets_topic() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn brokers_that_cannot_delete_offsets_get_a_working_alternative() {
     let (cluster, name) = (on_0_8_2_2(), "again-oldest");
     topic_with(cluster, name, 1, &numbered(0, 10));

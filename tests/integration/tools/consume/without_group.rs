@@ -39,7 +39,7 @@ fn output_matches_the_simple_consumer_shell(cluster: &Cluster) {
         assert_eq!(ours, said, "{more:?}");
     }
 }
-test_on!(output_matches_the_simple_consumer_shell: ; long on_1_1_1 on_0_8_2_2);
+test_on!(output_matches_the_simple_consumer_shell: on_1_1_1; long on_0_8_2_2);
 
 #[test]
 fn a_partition_is_read_from_named_offsets_with_brokers_from_zookeeper() {
@@ -188,7 +188,6 @@ fn a_whole_topic_is_read_without_a_group(cluster: &Cluster) {
 test_on!(a_whole_topic_is_read_without_a_group: on_4_1_1; long on_3_9_1);
 
 #[test]
-#[ignore = "long run"]
 fn a_lost_broker_stops_only_its_own_partition_which_is_named() {
     let cluster = Cluster::builder().kafka(V0_8_2_2).brokers(2).proxied_brokers().start().unwrap();
     topic(&cluster, "half");

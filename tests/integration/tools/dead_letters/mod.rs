@@ -101,9 +101,8 @@ fn a_rejected_letter_or_a_replaced_log_stops_the_redrive_until_it_is_reset() {
 
 /// Old brokers keep the offsets of a deleted topic.
 #[test]
-#[ignore = "long run"]
 fn a_recreated_topic_is_noticed_even_if_it_has_grown_past_the_progress() {
-    let cluster = &Cluster::start(V0_9_0_1, 1).unwrap();
+    let cluster = Cluster::shared(V0_9_0_1);
     let redrive = prepare(cluster, "anew", [letter("anew", "g", "old")]);
     run(cluster, &redrive).assert(0, "1 of 1");
     cluster.delete_topic("anew-dlt").unwrap();
@@ -112,7 +111,6 @@ fn a_recreated_topic_is_noticed_even_if_it_has_grown_past_the_progress() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_interrupted_run_repeats_nothing_and_a_killed_one_at_most_a_window() {
     let (cluster, total) = (on_3_9_1(), 12_000);
     let redrive = prepare(cluster, "resumed", (0..total).map(|n| letter("resumed", "g", format!("v{n}"))));

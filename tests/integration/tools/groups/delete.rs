@@ -126,7 +126,7 @@ fn a_group_of_kafka_is_deleted_once_it_has_no_members(cluster: &Cluster) {
     commit();
     old.assert_reproduced();
 }
-test_on!(a_group_of_kafka_is_deleted_once_it_has_no_members: ; long on_1_1_1 on_3_9_1);
+test_on!(a_group_of_kafka_is_deleted_once_it_has_no_members: on_1_1_1; long on_3_9_1);
 
 #[test]
 fn with_both_servers_a_name_is_deleted_in_both_places() {
@@ -155,7 +155,6 @@ fn stored(cluster: &Cluster, group: &str, topics: [&str; 2]) -> [Option<i64>; 2]
 }
 
 #[test]
-#[ignore = "long run"]
 fn one_topic_of_a_group_of_kafka_is_deleted_as_by_the_tool_of_3_9_1() {
     let (cluster, topics) = (on_3_9_1(), ["offsets-a", "offsets-b"]);
     let servers = cluster.bootstrap();

@@ -60,7 +60,6 @@ fn old_facts(ended: &Ended, topic: usize, member: usize) -> (Vec<[Option<String>
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_mixed_group_with_an_idle_member_matches_kafkas_tool() {
     let (cluster, group) = (on_1_1_1(), "described-mixed");
     topic(cluster, group, 3, 30);
@@ -137,7 +136,6 @@ fn without_members_the_offsets_stay(cluster: &Cluster, group: &str) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn offsets_in_either_store_match_the_offset_checker() {
     let (cluster, connect) = (on_0_8_2_2(), on_0_8_2_2().zookeeper_connect());
     for store in ["zookeeper", "kafka"] {
@@ -216,7 +214,7 @@ fn a_kafka_group_matches_kafkas_tool(cluster: &Cluster) {
     let state = described(cluster, Of::Kafka, group, &["--state"]);
     assert_eq!(state[0]["type"], if version == V4_1_1 { "consumer" } else { "classic" });
 }
-test_on!(a_kafka_group_matches_kafkas_tool:; long on_4_1_1 on_1_1_1 on_3_9_1);
+test_on!(a_kafka_group_matches_kafkas_tool: on_4_1_1; long on_1_1_1 on_3_9_1);
 
 #[test]
 fn log_ends_on_a_kraft_cluster_require_bootstrap_servers() {

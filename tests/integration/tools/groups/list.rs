@@ -61,7 +61,6 @@ fn kafka_groups_match_kafkas_tool(cluster: &Cluster) {
 test_on!(kafka_groups_match_kafkas_tool: on_1_1_1; long on_3_9_1);
 
 #[test]
-#[ignore = "long run"]
 fn groups_of_the_new_protocol_are_listed_with_their_type() {
     let cluster = on_4_1_1();
     topic(cluster, "listed-topic", 2, 4);
@@ -93,7 +92,6 @@ fn groups_of_the_new_protocol_are_listed_with_their_type() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_old_or_unreachable_server_is_an_error_rather_than_an_empty_list() {
     // brokers of 0.8 name no broker before there is a topic
     topic(on_0_8_2_2(), "listed-old", 1, 1);

@@ -11,7 +11,6 @@ fn run_on(cluster: &Cluster, group: &str, command: &str) -> Ended {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_stopped_group_moves_with_its_offsets_and_the_tools_follow_it() {
     let cluster = on_3_9_1();
     topic(cluster, "emigrant", 1, 20);
@@ -81,7 +80,6 @@ fn a_stopped_group_moves_with_its_offsets_and_the_tools_follow_it() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_running_bridge_moves_to_the_brokers_and_back() {
     let cluster = on_3_9_1();
     topic(cluster, "commuter", 2, 20);

@@ -57,7 +57,6 @@ fn an_empty_kafka_group_shows_all_its_offsets() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn zookeeper_groups_are_shown_with_brokers_that_coordinate_none() {
     let (cluster, group) = (on_0_8_2_2(), "odd-old");
     topic(cluster, group, 1, 4);
@@ -79,7 +78,6 @@ fn zookeeper_groups_are_shown_with_brokers_that_coordinate_none() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_unresponsive_broker_is_reported_and_the_others_results_are_shown() {
     let cluster = Cluster::start(V1_1_1, 2).unwrap();
     topic(&cluster, "odd-silent", 1, 4);

@@ -78,7 +78,7 @@ fn share_and_streams_groups_are_identified_and_never_changed(cluster: &Cluster) 
     }
     are_not_deleted(cluster);
 }
-test_on!(share_and_streams_groups_are_identified_and_never_changed:; long on_4_1_1 on_4_4_0);
+test_on!(share_and_streams_groups_are_identified_and_never_changed: on_4_1_1; long on_4_4_0);
 
 /// The brokers would delete these groups, because the request is the same for every type.
 fn are_not_deleted(cluster: &Cluster) {

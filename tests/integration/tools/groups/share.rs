@@ -31,7 +31,6 @@ fn pick(row: &Value, keys: &str) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "long run"]
 async fn a_share_group_is_shown_with_its_readers_and_its_unfinished_records() {
     let cluster = on_4_4_0();
     topic(cluster, NAME, 1, 3);

@@ -166,7 +166,7 @@ fn each_tool_reads_the_others_export(cluster: &'static Cluster) {
         assert_eq!(of_json(&group.ours(&arguments)), rows, "{lines:?}");
     }
 }
-test_on!(each_tool_reads_the_others_export: ; long on_3_9_1 on_1_1_1);
+test_on!(each_tool_reads_the_others_export: on_3_9_1; long on_1_1_1);
 
 fn nothing_is_reset_if_any_new_offset_is_unknown(cluster: &'static Cluster) {
     let group = Group { name: "group-half".to_owned(), ..Group::on(cluster, "reset-half") };
@@ -242,7 +242,6 @@ fn a_new_group_can_be_given_start_offsets() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_group_of_the_new_protocol_is_reset_once_its_members_have_gone() {
     let cluster = on_4_1_1();
     let group = Group::on(cluster, "reset-kip-848");

@@ -93,10 +93,10 @@ pub fn interleave(cluster: &Cluster, line: &str, meanwhile: impl FnOnce()) -> En
 
 /// Declares a test of a scenario for each cluster. The clusters after `; long` are left to the long run.
 macro_rules! test_on {
-    ($scenario:ident: $($cluster:ident)* $(; long $($long:ident)+)?) => {
+    ($scenario:ident: $($cluster:ident)+ $(; long $($long:ident)+)?) => {
         mod $scenario {
             $(#[test] fn $cluster() { super::$scenario($crate::tools::support::$cluster()); })*
-            $($(#[test] #[ignore = "long run"] fn $long() { super::$scenario($crate::tools::support::$long()); })+)?
+            $($(#[test] #[ignore = "long run: more versions"] fn $long() { super::$scenario($crate::tools::support::$long()); })+)?
         }
     };
 }

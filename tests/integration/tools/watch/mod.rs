@@ -62,7 +62,6 @@ fn a_signal_or_ctrl_c_restores_the_terminal() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_last_view_stays_on_screen_during_a_zookeeper_outage() {
     let cluster = Cluster::builder().kafka(V3_9_1).brokers(0).start().unwrap();
     let znodes = Znodes::of(&cluster);

@@ -31,7 +31,7 @@ fn threads() -> Vec<String> {
     let tasks = fs::read_dir("/proc/self/task").expect("it can be read").flatten();
     let names = tasks.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());
     let ours = names.map(|name| name.trim().to_owned());
-    ours.filter(|name| name.starts_with("troupe-") && !name.starts_with("troupe-ended")).collect()
+    ours.filter(|name| name.starts_with("troupe-")).collect()
 }
 
 /// Counts only TCP sockets, because tokio keeps a socket pair for signals.

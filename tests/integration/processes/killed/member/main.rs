@@ -1,5 +1,5 @@
 //! A member whose handling is seen from outside: each record that it handles is a line in a journal file. It commits
-//! each 100 records, and only then, until SIGTERM. `tests/rounds` kills it.
+//! each 100 records, and only then, until SIGTERM. The tests in the parent folder kill it.
 //!
 //! Arguments: the journal, the member's name in it, the topic, the number of streams, KEY=VALUE properties.
 
