@@ -126,13 +126,15 @@ open_leader_epoch() {
 # letters FOLDER COMMAND FLAG...: that build's `troupe dead-letters`.
 letters() { "$1/bin/troupe" --output json dead-letters "$2" --bootstrap-server "$BROKERS" "${@:3}"; }
 
+# with_fields_of OLD NEW: prints the objects of the JSON array in the file NEW, without fields that no object in OLD has.
+with_fields_of() { jq -cS --slurpfile old "$1" '.[] | with_entries(select(.key | in($old[0] | add)))' "$2"; }
+
 # expect_letters RELEASE TOPIC COUNT: both builds list COUNT letters, and agree on each field that the release has.
 expect_letters() {
   letters "$1" list --topic "$2" >old.json
   letters git list --topic "$2" >new.json
   diff <(echo "$3") <(jq 'map(select(.format == "spring")) | length' new.json)
-  diff <(jq -cS '.[]' old.json | sort) \
-    <(jq -cS --slurpfile old old.json '.[] | with_entries(select(.key | in($old[0][0])))' new.json | sort)
+  diff <(jq -cS '.[]' old.json | sort) <(with_fields_of old.json new.json | sort)
 }
 
 # open_retries RELEASE: the release leaves 20 waiting retries and 20 letters, and has redriven the first 10 letters. This
@@ -195,4 +197,41 @@ open_format_4() {
   step letters git redrive "${flags[@]}" --to "$topic.roomy"
   step expect_letters "$old" "$topic.roomy" 1
   jq -r '.[].value' new.json | cmp large -
+}
+
+# open_format_5 RELEASE: the release writes values, deletions, expiries and timers to a changelog. This tree prints the
+# same records, finds the last seal in the stamp, restores the state, fires the timer and repeats no input.
+open_format_5() {
+  local old=$1 topic=$1-stateful build seal
+  cluster topic "$topic" --partitions 1
+  cluster topic "$topic.state" --partitions 1 --config cleanup.policy=compact
+  cluster topic "$topic.empty" --partitions 1 --config cleanup.policy=compact
+
+  # in two runs, so that the changelog has an entry before its deletion
+  send_commands "$old" "$topic" "put 1 one" "put -2 minus" "put 3 three" "lend 4 lasting 86400" "wake cancelled 40"
+  send_commands "$old" "$topic" "delete 3" "cancel cancelled" "lend 5 expired 30" "wake kept 40"
+
+  for build in "$old" git; do
+    "$build/bin/troupe" --output json changelog --bootstrap-server "$BROKERS" --topic "$topic.state" >"$build/changelog.json"
+  done
+  step diff <(jq -cS '.[]' "$old/changelog.json") <(with_fields_of "$old/changelog.json" git/changelog.json)
+
+  # only the stamp tells this tree that an empty changelog lacks something
+  seal=$(jq 'map(.seal) | max' "$old/changelog.json")
+  git/bin/keeper "$BROKERS" "$topic" "$topic.empty" 2>"$topic.log" &
+  step wait_until grep -s "the committed offset includes seal $seal," "$topic.log"
+  kill $!
+  wait $!
+
+  step consume 1 git/bin/keeper "$BROKERS" "$topic" "$topic.state"
+  diff - output <<<'alarm kept: [(-2, "minus"), (1, "one"), (4, "lasting")] [("minus", -2), ("one", 1), ("three", 3)]'
+}
+
+# send_commands RELEASE TOPIC COMMAND...: that release's keeper applies the commands, and commits.
+send_commands() {
+  local old=$1 topic=$2 commands=("${@:3}")
+  printf '%s\n' "${commands[@]}" | "$old/bin/troupe" produce --bootstrap-server "$BROKERS" --topic "$topic"
+
+  step consume ${#commands[@]} "$old/bin/keeper" "$BROKERS" "$topic" "$topic.state"
+  diff <(printf '%s\n' "${commands[@]}" | sort) output
 }
