@@ -20,6 +20,9 @@ from typing import Any
 import rust_source
 
 DIFFERENCES = Path(".ci/behaviour/differences.toml")
+PACKAGE = Path(".ci/behaviour/package.toml")
+RELEASED = Path("released")
+STORIES_LIBRARY = "tests/stories/src/lib.rs"
 KINDS = ("corrected result", "wording", "hidden internal", "prevents a loss", "releases conflict")
 SUITE_TIMEOUT_SECONDS = 3600
 
@@ -31,16 +34,17 @@ LONG_RUN = "is left to the long run"
 
 @dataclass(frozen=True)
 class Suite:
-    """A test target of Cargo."""
+    """A test program of a release."""
 
     name: str
-    target: str
-    # The folder of the target's main.rs.
-    sources: str
+    # The folder of the program's main.rs, or its only file.
+    sources: Path
+    # Whether the tests that the release has left to its long run are run too.
+    includes_ignored: bool = False
 
-
-IN_MEMORY = Suite(name="in_memory", target="released_in_memory", sources="released/tests/in_memory")
-ENDED = Suite(name="ended", target="ends", sources="tests/ended/tests/ends")
+    def target(self) -> str:
+        """The name of its target for Cargo, which differs from those of today's tests."""
+        return f"released_{self.name}"
 
 
 @dataclass(frozen=True)
@@ -59,7 +63,7 @@ class TestProgram:
     """A compiled suite."""
 
     executable: str
-    # The compiler's error for each function that was left out.
+    # The compiler's error for each function or story that was left out.
     errors: dict[str, str]
 
 
@@ -84,34 +88,49 @@ def read_differences(file: Path, known_releases: set[str]) -> dict[str, set[str]
     return listed
 
 
-def declare_in_memory_target() -> None:
-    """Adds the test target for a release's tests/in_memory.
-
-    Those tests stay beside their release's docs, which some of them read. The library keeps its own.
-    """
-    with open("Cargo.toml", "a") as manifest:
-        manifest.write(f'[[test]]\nname = "{IN_MEMORY.target}"\npath = "{IN_MEMORY.sources}/main.rs"\n')
+def declare_package() -> None:
+    """Adds the package of a release's tests to the workspace, whose lock file and profiles then apply."""
+    manifest = Path("Cargo.toml")
+    manifest.write_text(manifest.read_text().replace("members = [", f'members = ["{RELEASED}",', 1))
 
 
-def install_tests(release: str) -> None:
-    """Puts the two suites of a release into the tree."""
-    released = Path("released").resolve()
-    shutil.rmtree(released, ignore_errors=True)
-    released.mkdir()
+def unpack(release: str) -> None:
+    """Unpacks a whole release, because some of its tests read its manual, manifests or source."""
+    shutil.rmtree(RELEASED, ignore_errors=True)
+    RELEASED.mkdir()
 
-    archive = subprocess.check_output(["git", "archive", release, "docs", "tests/in_memory", "tests/ended"])
+    archive = subprocess.check_output(["git", "archive", release])
     # --touch, because Cargo only compiles files that are newer than its last build
-    subprocess.run(["tar", "--extract", "--touch", "--directory", released], input=archive, check=True)
+    subprocess.run(["tar", "--extract", "--touch", "--directory", RELEASED], input=archive, check=True)
 
-    shutil.rmtree("tests/ended")
-    shutil.move(released / "tests/ended", "tests/ended")
+
+def find_suites() -> list[Suite]:
+    """Returns the suites of the unpacked release. Releases before 11e32412 have no stories."""
+    in_memory = Suite("in_memory", RELEASED / "tests/in_memory", includes_ignored=True)
+    stories = [Suite(sources.stem, sources) for sources in sorted(RELEASED.glob("tests/stories/tests/*"))]
+    ended = Suite("ended", RELEASED / "tests/ended/tests/ends")
+
+    return [in_memory, *stories, ended]
+
+
+def write_manifest(suites: list[Suite]) -> None:
+    """Replaces the release's manifest by one that builds only its suites, against the tree's library."""
+    manifest = PACKAGE.read_text()
+
+    if (RELEASED / STORIES_LIBRARY).exists():
+        manifest += f'\n[lib]\nname = "troupe_stories"\npath = "{STORIES_LIBRARY}"\n'
+
+    for suite in suites:
+        root = suite.sources / "main.rs" if suite.sources.is_dir() else suite.sources
+        manifest += f'\n[[test]]\nname = "{suite.target()}"\npath = "{root.relative_to(RELEASED)}"\n'
+
+    (RELEASED / "Cargo.toml").write_text(manifest)
 
 
 def compile_suite(suite: Suite) -> TestProgram:
     """Compiles a suite without the items that no longer compile."""
-    # --workspace gives both suites the same features, so that the library is built once
-    command = ["cargo", "test", "--workspace", "--no-run", "--message-format=json", "--test", suite.target]
-    sources = Path(suite.sources)
+    # --workspace gives the library the features that it has in today's tests
+    command = ["cargo", "test", "--workspace", "--no-run", "--message-format=json", "--test", suite.target()]
     errors_by_test: dict[str, str] = {}
 
     while True:
@@ -122,28 +141,31 @@ def compile_suite(suite: Suite) -> TestProgram:
 
         diagnostics = [message["message"] for message in messages if message["reason"] == "compiler-message"]
         errors = [diagnostic for diagnostic in diagnostics if diagnostic["level"] == "error"]
-        removals = rust_source.remove_causes(errors, sources)
+        removals = rust_source.remove_causes(errors, suite.sources)
         if not removals:
             rendered = "".join(error["rendered"] for error in errors)
             sys.exit(f"{rendered}{suite.name} does not compile, and leaving out tests cannot change that")
 
         for removal in removals:
             print(f"left out {removal.place}:\n{removal.error}")
-            if removal.function:
-                errors_by_test[removal.function] = removal.error
+            if removal.path:
+                errors_by_test[removal.path] = removal.error
 
 
 def executable_of(suite: Suite, messages: list[Any]) -> str:
     for message in messages:
-        if message.get("executable") and message["target"]["name"] == suite.target:
+        if message.get("executable") and message["target"]["name"] == suite.target():
             return str(message["executable"])
-    sys.exit(f"Cargo built no program for the test target {suite.target}")
+    sys.exit(f"Cargo built no program for the test target {suite.target()}")
 
 
-def run_program(executable: str) -> dict[str, Outcome]:
+def run_program(suite: Suite, executable: str) -> dict[str, Outcome]:
     """Runs a test program, and returns the outcome of each test that has ended."""
     # RUSTC_BOOTSTRAP unlocks the JSON format
     command = ["timeout", str(SUITE_TIMEOUT_SECONDS), executable, "-Zunstable-options", "--format=json"]
+    if suite.includes_ignored:
+        command.append("--include-ignored")
+
     # many tests panic on purpose, and those backtraces would bury the failures
     environment = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RUST_BACKTRACE": "0"}
     run = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=False)
@@ -163,11 +185,13 @@ def run_program(executable: str) -> dict[str, Outcome]:
 
 def run_suite(suite: Suite) -> dict[str, Outcome]:
     """Returns the outcome of each test in a suite's source, by a name such as `in_memory::lag::NAME`."""
-    tests = rust_source.tests_in(Path(suite.sources))
+    tests = rust_source.tests_in(suite.sources)
     program = compile_suite(suite)
 
-    outcomes = run_program(program.executable)
-    for test in tests - set(outcomes):
+    outcomes = run_program(suite, program.executable)
+    # a story is a test, or a module of tests
+    modules = {test.rpartition("::")[0] for test in outcomes}
+    for test in tests - set(outcomes) - modules:
         if test not in program.errors:
             sys.exit(f"{suite.name}::{test} is in the source, but the test program did not run it")
         outcomes[test] = Outcome(DOES_NOT_COMPILE, program.errors[test])
@@ -201,14 +225,17 @@ def main() -> None:
     tree, *releases = sys.argv[1:]
     os.chdir(tree)
     listed = read_differences(DIFFERENCES, set(os.environ["TESTED_RELEASES"].split()))
-    declare_in_memory_target()
+    declare_package()
 
     summary = []
     problems = []
     for release in releases:
-        install_tests(release)
+        unpack(release)
+        suites = find_suites()
+        write_manifest(suites)
+
         outcomes: dict[str, Outcome] = {}
-        for suite in (IN_MEMORY, ENDED):
+        for suite in suites:
             print(f"\n== {suite.name} of {release}")
             of_suite = run_suite(suite)
             print_unlisted_failures(of_suite, listed[release])

@@ -1,5 +1,7 @@
 """Finds the tests in a folder of Rust files, and removes the items that the compiler rejects.
 
+A test program of one file takes the place of a folder.
+
 The files must be formatted by rustfmt, because indentation tells where an item starts. No edit adds or
 removes a line, so the line numbers in failures are those of the release.
 """
@@ -12,6 +14,8 @@ from typing import Any
 # A condition that is never true.
 DISABLED = "#[cfg(any())] "
 TEST = re.compile(r"^#\[test\]\n(?:#\[.*\n|//.*\n)*fn (\w+)", re.MULTILINE)
+# A call of a macro of tests/stories, whose first argument names the tests that it declares.
+STORY = re.compile(r"^(?:recipe|mistake)! ?[({]\s*(?://.*\s*)*(\w+)", re.MULTILINE)
 FUNCTION = re.compile(r"\s*(?:pub\S* )?(?:const |async )*fn (\w+)")
 IMPORT = re.compile(r"(?:pub\S* )?use ")
 INHERENT_IMPL = re.compile(r"impl\b(?!.* for )")
@@ -25,12 +29,15 @@ class Removal:
 
     place: str
     error: str
-    # The path of the removed function within its test program, if it is a function.
-    function: str | None
+    # The path of the removed item within its test program, if it is a function or a story.
+    path: str | None
 
 
 def path_of(function: str, file: Path, folder: Path) -> str:
     """For example, `f` in FOLDER/a/b.rs is `a::b::f`, and in FOLDER/a/mod.rs it is `a::f`."""
+    if file == folder:
+        return function
+
     modules = list(file.relative_to(folder).with_suffix("").parts)
     if modules[-1] in ("main", "mod"):
         modules.pop()
@@ -38,11 +45,14 @@ def path_of(function: str, file: Path, folder: Path) -> str:
 
 
 def tests_in(folder: Path) -> set[str]:
-    """The names of all tests, as their test program reports them."""
+    """The names of all tests and stories, as their test program reports them."""
+    files = list(folder.rglob("*.rs")) if folder.is_dir() else [folder]
+
     tests = set()
-    for file in folder.rglob("*.rs"):
-        for function in TEST.findall(file.read_text()):
-            tests.add(path_of(function, file, folder))
+    for file in files:
+        source = file.read_text()
+        for name in TEST.findall(source) + STORY.findall(source):
+            tests.add(path_of(name, file, folder))
     return tests
 
 
@@ -89,7 +99,7 @@ def remove_cause(error: Any, span: Any, folder: Path) -> Removal | None:
     before = lines[index][: span["column_start"] - 1]
     after = lines[index][span["column_end"] - 1 :]
     is_imported_name = IMPORT.match(lines[start]) and after.startswith((",", "}"))
-    function = FUNCTION.match(lines[start])
+    named = FUNCTION.match(lines[start]) or STORY.match("\n".join(lines[start:]))
 
     if is_imported_name:
         # `use a::{Gone, Kept};` becomes `use a::{{}, Kept};`
@@ -98,8 +108,8 @@ def remove_cause(error: Any, span: Any, folder: Path) -> Removal | None:
         lines[start] = DISABLED + lines[start]
     file.write_text("\n".join(lines))
 
-    path = path_of(function[1], file, folder) if function else None
-    return Removal(place=f"{file}:{start + 1}", error=error["rendered"], function=path)
+    path = path_of(named[1], file, folder) if named else None
+    return Removal(place=f"{file}:{start + 1}", error=error["rendered"], path=path)
 
 
 def remove_causes(errors: list[Any], folder: Path) -> list[Removal]:
