@@ -260,14 +260,13 @@ fn output_is_committed_exactly_once_despite_faults() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn output_is_committed_exactly_once_despite_more_faults() {
     check(2, true);
     check(3, false);
 }
 
 #[test]
-#[ignore = "long run"]
 fn each_broken_rule_repeats_or_loses_output() {
     use Mutation::*;
     for mutation in [PlainProof, NoGeneration, UnstableRead, EpochKept, OutcomeAssumed, OutputNotAwaited] {

@@ -501,7 +501,7 @@ fn transactions_commit_each_result_once() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn both_modes_hold_despite_more_faults() {
     check(false, 2);
     check(true, 2);

@@ -267,7 +267,7 @@ fn locks_hold_their_rules_through_one_fault() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn locks_hold_their_rules_through_two_faults() {
     check(2, 4);
 }

@@ -358,7 +358,7 @@ fn writes_timers_output_and_the_offset_take_effect_together() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn they_do_so_despite_more_faults() {
     check(3);
 }

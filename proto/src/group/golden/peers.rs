@@ -59,7 +59,6 @@ fn nobody_is_reported_where_the_settings_are_those_of_the_peers() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn every_partition_planned_differently_is_reported() {
     let mut groups = 0;
     for (peer, ours) in [(V1_1, Strategy::RoundRobinBefore1), (V0_10_2, Strategy::RoundRobin)] {

@@ -249,7 +249,7 @@ macro_rules! scenarios {
         $(#[test] fn $test() { check($group, $limit); })*
 
         mod long {
-            $(#[test] #[ignore = "long run"] fn $test() { super::check_long(super::$group); })*
+            $(#[test] #[ignore = "long run: more sizes"] fn $test() { super::check_long(super::$group); })*
         }
     };
 }

@@ -105,7 +105,7 @@ fn a_timeout_does_not_keep_a_node_of_the_wrong_session() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_random_groups_converge_after_faults() {
     check(long_run_seeds(18_000));
 }

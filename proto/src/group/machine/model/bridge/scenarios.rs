@@ -175,6 +175,6 @@ tests! {
     the_broker_lease_is_needed: violates(LOST_SYNC, Some(Mutation::NoBrokerLease), ONE_READER);
     the_check_for_outsiders_is_needed: violates(WIPE, Some(Mutation::NoOutsiderCheck), ONE_READER);
 
-    #[ignore = "long run"]
+    #[ignore = "long run: more seeds"]
     a_larger_group_survives_mixed_faults_with_more_seeds: walk(long_run_seeds(2_000));
 }

@@ -39,7 +39,7 @@ fn a_join_survives_any_fault_at_any_step() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn a_join_survives_any_two_faults() {
     for scenario in PROTOCOLS {
         search(Scenario { budget: 2, window: 2 * TICK, ..scenario });
@@ -93,13 +93,12 @@ fn random_groups_settle_after_faults() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_random_groups_settle_after_faults() {
     walks(super::super::walks::long_run_seeds(18_000));
 }
 
 #[test]
-#[ignore = "long run"]
 fn each_broken_rule_violates_a_property() {
     let mutations = [
         (Mutation::Without(Proof::Heartbeat), ONE_READER),
