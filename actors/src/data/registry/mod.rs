@@ -20,7 +20,7 @@ mod puller;
 mod unit_limit;
 
 use std::num::NonZeroU32;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use dashmap::DashMap;
 use kafka_troupe_proto::TopicPartition;
@@ -51,8 +51,12 @@ pub(crate) use pausing::BY_OPERATOR;
 use pausing::Pauses;
 pub(crate) use puller::{AckStyle, Puller};
 
+/// The number of shards of the maps that periodic checks scan. A scan locks each shard, even an empty one, and
+/// dashmap's default is four shards for each core. These maps change only when a claim begins or ends, so more
+/// shards would gain nothing.
+const SCANNED_SHARDS: usize = 2;
+
 /// The partitions that one member owns.
-#[derive(Default)]
 pub struct TopicRegistry {
     /// The current claims.
     partitions: DashMap<TopicPartition, Arc<OwnedPartition>>,
@@ -73,7 +77,25 @@ pub struct TopicRegistry {
     /// The number of partitions of each topic that the member has read, 0 if it does not exist.
     pub(crate) partition_counts: DashMap<Arc<str>, u32>,
     /// With `troupe.exactly.once`, identifies the writer whose transactions all claims take part in.
-    pub(crate) transactional_writer: std::sync::OnceLock<u32>,
+    pub(crate) transactional_writer: OnceLock<u32>,
+}
+
+impl Default for TopicRegistry {
+    fn default() -> Self {
+        Self {
+            partitions: DashMap::with_shard_amount(SCANNED_SHARDS),
+            retired: DashMap::with_shard_amount(SCANNED_SHARDS),
+            in_final_commit: DashMap::with_shard_amount(SCANNED_SHARDS),
+            paused: Pauses::default(),
+            skipped: Arc::default(),
+            named: Arc::default(),
+            give_up_counts: Arc::default(),
+            history: History::default(),
+            past_deliveries: DashMap::with_shard_amount(SCANNED_SHARDS),
+            partition_counts: DashMap::new(),
+            transactional_writer: OnceLock::new(),
+        }
+    }
 }
 
 impl TopicRegistry {
