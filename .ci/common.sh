@@ -26,6 +26,9 @@ need_kerberos() {
   need pkg-config pkg-config
 }
 
+# Builds the executables of the examples, which tests on real servers start. `cargo test --test NAME` does not.
+build_examples() { step cargo build --profile test --workspace --examples; }
+
 # from_conda FOLDER ARGUMENT...: installs packages of conda-forge into FOLDER, unless that was done, and puts their
 # programs first on the PATH.
 from_conda() {
