@@ -1,49 +1,9 @@
-//! What the tests of the public simulation share: the kinds of group, a fake store, and inputs.
+//! What the tests of the public simulation share: a fake store and inputs.
 #![deny(missing_docs)]
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kafka_troupe::testkit::{Cause, EffectError, Failure, Process, Simulation, TestCluster, TestRecord};
-
-/// A way to coordinate a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Group {
-    /// The classic protocol, with the default assignor.
-    Classic,
-    /// The classic protocol, with static members.
-    Static,
-    /// KIP-848.
-    Consumer,
-    /// A ZooKeeper group.
-    ZooKeeper,
-    /// A ZooKeeper group whose members can move to the brokers.
-    Bridge,
-    /// A share group.
-    Share,
-    /// Members without a group, each of which reads every partition.
-    None,
-}
-
-impl Group {
-    /// Every kind.
-    pub const ALL: [Self; 7] =
-        [Self::Classic, Self::Static, Self::Consumer, Self::ZooKeeper, Self::Bridge, Self::Share, Self::None];
-
-    /// Creates a cluster without topics, whose `config` selects this kind of group.
-    pub fn cluster(self, brokers: i32) -> TestCluster {
-        let coordinated = |property, value| TestCluster::without_zookeeper(brokers).property(property, value);
-
-        match self {
-            Self::Classic => TestCluster::without_zookeeper(brokers),
-            Self::Static => coordinated("group.instance.id", "instance"),
-            Self::Consumer => coordinated("group.protocol", "consumer"),
-            Self::ZooKeeper => TestCluster::with_brokers(brokers),
-            Self::Bridge => TestCluster::kraft(brokers).property("troupe.coordination", "bridge"),
-            Self::Share => coordinated("troupe.coordination", "share"),
-            Self::None => coordinated("troupe.coordination", "none"),
-        }
-    }
-}
+use kafka_troupe::testkit::{Cause, EffectError, Failure, Process, Simulation, TestRecord};
 
 /// A fake database whose tables are a `T`. Clones share the tables.
 #[derive(Debug, Default)]

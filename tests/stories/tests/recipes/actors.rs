@@ -1,4 +1,4 @@
-//! `actors.md`, and "Stopping" in `handlers.md`: a ledger as each kind of actor.
+//! actors.md, and "Stopping" in handlers.md: a ledger as each kind of actor.
 
 use std::time::Duration;
 
@@ -9,11 +9,12 @@ use kafka_troupe::{
     Attach, Builder, FailurePolicy, HandlerResult, MarkError as _, Record, Subscription, Then,
 };
 use tokio::time::sleep;
-use troupe_stories::{Connection, Group, Store};
+use troupe_stories::{Connection, Store};
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{
-    LETTERS, Row, Rows, Scene, TOPIC, assert_exactly_once, assert_none_lost, insert, insert_until_stored,
+use crate::harness::{
+    Damage, LETTERS, Mistake, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once,
+    assert_none_lost, insert, insert_until_stored, mistake, recipe,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -194,49 +195,67 @@ impl Variant for Kind {
 }
 
 recipe! {
-    /// `actors.md`: an actor returns a `ResponseFuture`, and an undecodable record gets a letter.
-    per_stream: Kind::PerStream, Group::Classic
+    /// actors.md: an actor returns a `ResponseFuture`, and an undecodable record gets a letter.
+    per_stream,
+    Recipe {
+        simulation: |group| Kind::PerStream.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `actors.md`: an attached actor writes before it returns `Ok`, and its replacement loses no record.
-    attached: Kind::Attached, Group::ZooKeeper
+    /// actors.md: an attached actor writes before it returns `Ok`, and its replacement loses no record.
+    attached,
+    Recipe {
+        simulation: |group| Kind::Attached.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `actors.md`: the same for `send_to` and `replace_recipient`.
-    sent_to: Kind::SentTo, Group::Consumer
+    /// actors.md: the same for `send_to` and `replace_recipient`.
+    sent_to,
+    Recipe {
+        simulation: |group| Kind::SentTo.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `actors.md`, "Share an actor with the web server": totals that are only in memory do not last.
-    attached_in_memory: Mistake {
-        wrong: Kind::AttachedInMemory,
-        corrected: Kind::Attached,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// actors.md, "Share an actor with the web server": totals that are only in memory do not last.
+    attached_in_memory,
+    Mistake {
+        wrong: Kind::AttachedInMemory.simulation(Group::Cooperative),
+        corrected: Kind::Attached.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=7 kill/at/9705/8895",
     }
 }
 
 mistake! {
-    /// `actors.md`: write to the database before returning `Ok`.
-    storing_in_background: Mistake {
-        wrong: Kind::StoringInBackground,
-        corrected: Kind::PerStream,
-        group: Group::Consumer,
-        harm: Harm::Lost,
+    /// actors.md: write to the database before returning `Ok`.
+    storing_in_background,
+    Mistake {
+        wrong: Kind::StoringInBackground.simulation(Group::Consumer),
+        corrected: Kind::PerStream.simulation(Group::Consumer),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=528591607 members=1 inputs=1-3,5-10,12-15 failed-effect/before/insert/-/13",
     }
 }
 
 mistake! {
-    /// `handlers.md`, "Stopping": do not acknowledge a record that is only in the actor's memory.
-    storing_when_stopped: Mistake {
-        wrong: Kind::StoringWhenStopped,
-        corrected: Kind::PerStream,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// handlers.md, "Stopping": do not acknowledge a record that is only in the actor's memory.
+    storing_when_stopped,
+    Mistake {
+        wrong: Kind::StoringWhenStopped.simulation(Group::Cooperative),
+        corrected: Kind::PerStream.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=768712127 members=1 inputs=18 kill/before/insert/-/1",
     }
 }

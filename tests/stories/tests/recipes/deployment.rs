@@ -6,11 +6,13 @@ use kafka_troupe::Subscription;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::{ErrorCode, Fault, Simulation, TestCluster};
 use tokio::time::sleep;
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{BROKER_GROUPS, Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_exactly_once, numbers, orders_in, some_orders};
-use crate::outages::duration_up_to;
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, assert_exactly_once, duration_up_to, mistake, numbers, orders_in,
+    recipe, some_orders,
+};
 
 const CALL_DURATION: Duration = Duration::from_secs(2);
 const LONG_DRAIN: &str = "3000";
@@ -45,17 +47,21 @@ fn draining(drain_timeout_ms: &'static str, group: Group) -> Simulation {
 recipe! {
     /// deployment.md, "The grace period": `troupe.drain.timeout.ms` exceeds the slowest handler call.
     a_drain_timeout_above_the_slowest_call,
-    Recipe { simulation: |group| draining(LONG_DRAIN, group), usual_group: Group::Static, groups: OWNING_GROUPS }
+    Recipe {
+        simulation: |group| draining(LONG_DRAIN, group),
+        usual_group: Group::Static,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
     /// deployment.md, "The grace period": a shorter drain timeout cuts a call off, and its record is repeated.
     a_drain_timeout_below_the_slowest_call,
     Mistake {
-        wrong: draining(SHORT_DRAIN, Group::Classic),
-        corrected: draining(LONG_DRAIN, Group::Classic),
+        wrong: draining(SHORT_DRAIN, Group::Cooperative),
+        corrected: draining(LONG_DRAIN, Group::Cooperative),
         damage: Damage::Repeated,
-        triggers: &["join", "leave"],
+        trigger: Trigger::OneOf(&["join", "leave"]),
         line: "v1 seed=264548409 members=1 inputs=3 leave/before/append/3/1",
     }
 }
@@ -117,8 +123,8 @@ recipe! {
     a_producer_that_is_closed,
     Recipe {
         simulation: |group| enqueuing(Exit::ClosesTheProducer, group),
-        usual_group: Group::Classic,
-        groups: BROKER_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
     }
 }
 
@@ -126,10 +132,10 @@ mistake! {
     /// producing.md, "The producer": `std::process::exit` bypasses the wait for enqueued records.
     an_exit_without_closing_the_producer,
     Mistake {
-        wrong: enqueuing(Exit::AtOnce, Group::Classic),
-        corrected: enqueuing(Exit::ClosesTheProducer, Group::Classic),
+        wrong: enqueuing(Exit::AtOnce, Group::Cooperative),
+        corrected: enqueuing(Exit::ClosesTheProducer, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["refused-writes"],
+        trigger: Trigger::OneOf(&["refused-writes"]),
         line: "v1 seed=522717797 members=1 inputs=13 own:refused-writes/at/10266/6548 \
             leave/at/11758/6676 own:refused-writes/at/3872/5564",
     }

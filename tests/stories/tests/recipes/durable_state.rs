@@ -9,9 +9,10 @@ use kafka_troupe::producer::Outgoing;
 use kafka_troupe::state::{Changelog, Map, State, Timer};
 use kafka_troupe::testkit::{Process, Simulation, StoredRecord, TestCluster, TestRecord};
 use kafka_troupe::{FailurePolicy, HandlerError, HandlerResult, MarkError as _, Record, Subscription, Then};
-use troupe_stories::{Group, number, orders};
+use troupe_stories::{number, orders};
+use troupe_ways::Group;
 
-use crate::cases::{BROKER_GROUPS, Recipe, recipe};
+use crate::harness::{Recipe, recipe};
 
 const PARTITIONS: i32 = 3;
 /// No story lasts so long.
@@ -219,13 +220,17 @@ fn summing(group: Group) -> Simulation {
 recipe! {
     /// durable-state.md: a call's writes, timers, output and offset take effect together or not at all.
     maps_and_timers,
-    Recipe { simulation: summing, usual_group: Group::Classic, groups: BROKER_GROUPS }
+    Recipe {
+        simulation: summing,
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
+    }
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn two_thousand_stories_agree_with_a_plain_map_and_a_list_of_timers() {
-    for (group, stories) in [(Group::Classic, 800), (Group::Consumer, 800), (Group::Static, 400)] {
+    for (group, stories) in [(Group::Cooperative, 800), (Group::Consumer, 800), (Group::Static, 400)] {
         println!("{group:?}: {}", summing(group).seed(troupe_audit::seed(1)).stories(stories).check());
     }
 }

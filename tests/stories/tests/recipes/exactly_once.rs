@@ -8,11 +8,12 @@ use kafka_troupe::config::ConsumerConfigBuilder;
 use kafka_troupe::producer::{Outgoing, Output};
 use kafka_troupe::testkit::{Process, Simulation, StoredRecord, TestCluster};
 use kafka_troupe::{Flush, HandlerResult, MarkError as _, PartitionClaim, Record, Subscription};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{BROKER_GROUPS, Mistake, Recipe, mistake, recipe};
-use crate::checks::{
-    Damage, assert_exactly_once, assert_in_order, customer_of, numbers, orders_in, some_orders,
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, assert_exactly_once, assert_in_order, customer_of, mistake, numbers,
+    orders_in, recipe, some_orders,
 };
 
 /// The faults that abort a transaction, or redeliver its records.
@@ -79,7 +80,7 @@ recipe! {
     Recipe {
         simulation: |group| invoicing(Writing::Emits, group),
         usual_group: Group::Consumer,
-        groups: BROKER_GROUPS,
+        groups: Group::is_broker_group,
     }
 }
 
@@ -87,10 +88,10 @@ mistake! {
     /// exactly-once.md, "What is not covered": records written with `Output::send`.
     output_through_send,
     Mistake {
-        wrong: invoicing(Writing::Sends, Group::Classic),
-        corrected: invoicing(Writing::Emits, Group::Classic),
+        wrong: invoicing(Writing::Sends, Group::Cooperative),
+        corrected: invoicing(Writing::Emits, Group::Cooperative),
         damage: Damage::Repeated,
-        triggers: ABORTS,
+        trigger: Trigger::OneOf(ABORTS),
         line: "v1 seed=264548409 members=1 inputs=11 isolation/at/5301/8086",
     }
 }
@@ -99,10 +100,10 @@ mistake! {
     /// exactly-once.md, "What is not covered": records written with a `Producer`.
     output_through_a_producer,
     Mistake {
-        wrong: invoicing(Writing::UsesProducer, Group::Classic),
-        corrected: invoicing(Writing::Emits, Group::Classic),
+        wrong: invoicing(Writing::UsesProducer, Group::Cooperative),
+        corrected: invoicing(Writing::Emits, Group::Cooperative),
         damage: Damage::Repeated,
-        triggers: ABORTS,
+        trigger: Trigger::OneOf(ABORTS),
         line: "v1 seed=504504406 members=2 inputs=9 aborted-transaction/at/1717/6181",
     }
 }
@@ -144,8 +145,8 @@ recipe! {
     a_reader_of_committed_records,
     Recipe {
         simulation: |group| pipeline("read_committed", group),
-        usual_group: Group::Classic,
-        groups: BROKER_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
     }
 }
 
@@ -153,10 +154,10 @@ mistake! {
     /// exactly-once.md, "What is not covered": readers with `read_uncommitted` also see aborted records.
     a_reader_of_uncommitted_records,
     Mistake {
-        wrong: pipeline("read_uncommitted", Group::Classic),
-        corrected: pipeline("read_committed", Group::Classic),
+        wrong: pipeline("read_uncommitted", Group::Cooperative),
+        corrected: pipeline("read_committed", Group::Cooperative),
         damage: Damage::Repeated,
-        triggers: ABORTS,
+        trigger: Trigger::OneOf(ABORTS),
         line: "v1 seed=264548409 members=2 inputs=11 isolation/at/5301/8086",
     }
 }
@@ -248,8 +249,8 @@ recipe! {
     state_that_is_rebuilt_from_the_log,
     Recipe {
         simulation: |group| counting(State::RebuiltFromTheLog, group),
-        usual_group: Group::Classic,
-        groups: BROKER_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
     }
 }
 
@@ -257,10 +258,10 @@ mistake! {
     /// exactly-once.md, "What is not covered": state in memory, except in a partition's actor.
     state_in_the_memory_of_the_process,
     Mistake {
-        wrong: counting(State::InTheProcess, Group::Classic),
-        corrected: counting(State::RebuiltFromTheLog, Group::Classic),
+        wrong: counting(State::InTheProcess, Group::Cooperative),
+        corrected: counting(State::RebuiltFromTheLog, Group::Cooperative),
         damage: Damage::Wrong,
-        triggers: &["kill", "aborted-transaction", "isolation", "join", "leave"],
+        trigger: Trigger::OneOf(&["kill", "aborted-transaction", "isolation", "join", "leave"]),
         line: "v1 seed=264548409 members=1 inputs=6,16 kill/at/1941/4884",
     }
 }

@@ -5,10 +5,13 @@ use std::time::Duration;
 use kafka_troupe::status::FaultKind;
 use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{ConsumerHandle, MarkError as _, Subscription};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_at_least_once, good_numbers, some_orders, validate};
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, assert_at_least_once, good_numbers, mistake, recipe, some_orders,
+    validate,
+};
 
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -65,8 +68,8 @@ recipe! {
     a_skip,
     Recipe {
         simulation: |group| operating(Action::Skip, group),
-        usual_group: Group::Classic,
-        groups: OWNING_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 
@@ -74,10 +77,10 @@ mistake! {
     /// failures.md, "Skipping a record": any other seek drops or repeats records.
     a_seek_instead_of_a_skip,
     Mistake {
-        wrong: operating(Action::SeekToEnd, Group::Classic),
-        corrected: operating(Action::Skip, Group::Classic),
+        wrong: operating(Action::SeekToEnd, Group::Cooperative),
+        corrected: operating(Action::Skip, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=264548409 members=1 inputs=7-8",
     }
 }

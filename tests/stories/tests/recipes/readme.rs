@@ -3,10 +3,12 @@
 use actix::prelude::*;
 use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{HandlerResult, Record, Subscription};
-use troupe_stories::{Connection, Group, Store, number};
+use troupe_stories::{Connection, Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_at_least_once, numbers, some_orders};
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, assert_at_least_once, mistake, numbers, recipe, some_orders,
+};
 
 struct Orders {
     printer: Connection<Vec<u64>>,
@@ -47,7 +49,11 @@ fn printing(offset_reset: &'static str, group: Group) -> Simulation {
 recipe! {
     /// README.md, "Guarantees": a record is committed only after its handler has succeeded.
     an_actor_for_each_stream,
-    Recipe { simulation: |group| printing("earliest", group), usual_group: Group::ZooKeeper, groups: &Group::ALL }
+    Recipe {
+        simulation: |group| printing("earliest", group),
+        usual_group: Group::ZooKeeper,
+        groups: |_| true,
+    }
 }
 
 mistake! {
@@ -57,7 +63,7 @@ mistake! {
         wrong: printing("latest", Group::ZooKeeper),
         corrected: printing("earliest", Group::ZooKeeper),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=3",
     }
 }
@@ -69,7 +75,7 @@ mistake! {
         wrong: printing("latest", Group::Share),
         corrected: printing("earliest", Group::Share),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=3",
     }
 }

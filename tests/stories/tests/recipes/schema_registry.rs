@@ -6,11 +6,12 @@ use kafka_troupe::schema_registry::Registry;
 use kafka_troupe::testkit::{MemoryRegistry, Run, Simulation, TestRecord};
 use kafka_troupe::{Builder, FailurePolicy, Record, Subscription, Then};
 use tokio::time::{Duration, sleep};
-use troupe_stories::{Group, number};
+use troupe_stories::number;
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_at_least_once, some_orders};
-use crate::outages::duration_up_to;
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, assert_at_least_once, duration_up_to, mistake, recipe, some_orders,
+};
 
 /// prost implements this message as `u64`.
 const PROTOBUF: &str =
@@ -130,24 +131,28 @@ recipe! {
     Recipe {
         simulation: |group| billing(Format::Protobuf, group, with_checked_protobuf),
         usual_group: Group::ZooKeeper,
-        groups: &Group::ALL,
+        groups: |_| true,
     }
 }
 
 recipe! {
     /// json-schema.md: an outage of the registry skips no order.
     a_json_invoice,
-    Recipe { simulation: |group| billing(Format::Json, group, with_checked_json), usual_group: Group::Share, groups: &Group::ALL }
+    Recipe {
+        simulation: |group| billing(Format::Json, group, with_checked_json),
+        usual_group: Group::Share,
+        groups: |_| true,
+    }
 }
 
 mistake! {
     /// schema-registry.md, "Failures": an error that is converted to text counts as an undecodable record.
     a_wait_for_a_schema_as_text,
     Mistake {
-        wrong: billing(Format::Protobuf, Group::Classic, with_a_closure_that_returns_text),
-        corrected: billing(Format::Protobuf, Group::Classic, with_a_closure_that_returns_the_error),
+        wrong: billing(Format::Protobuf, Group::Cooperative, with_a_closure_that_returns_text),
+        corrected: billing(Format::Protobuf, Group::Cooperative, with_a_closure_that_returns_the_error),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=1 members=1 inputs=1",
     }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use kafka_troupe::testkit::{Fault, Simulation};
 use kafka_troupe::{FailurePolicy, InFlight, MarkError as _, Record, Subscribed, Subscription, Then};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, Recipe, mistake, recipe};
-use crate::checks::{
-    BAD_ORDER, Damage, assert_at_least_once, assert_exactly_once, assert_latest, bad_numbers, customer_of,
-    good_numbers, letters_in, some_orders, validate,
+use crate::harness::{
+    BAD_ORDER, Damage, Mistake, Recipe, Trigger, assert_at_least_once, assert_exactly_once, assert_latest,
+    bad_numbers, customer_of, good_numbers, letters_in, mistake, recipe, some_orders, validate,
 };
 
 fn jobs(work: impl AsyncFn(Record) -> anyhow::Result<()> + Send + Sync + 'static) -> Subscribed {
@@ -85,7 +85,7 @@ recipe! {
     Recipe {
         simulation: |group| working(Variant::AsAdvised, group),
         usual_group: Group::Share,
-        groups: &[Group::Share],
+        groups: |group| group == Group::Share,
     }
 }
 
@@ -96,7 +96,9 @@ mistake! {
         wrong: working(Variant::NotIdempotent, Group::Share),
         corrected: working(Variant::AsAdvised, Group::Share),
         damage: Damage::Repeated,
-        triggers: &["kill", "zombie", "late-effect", "lost-effect-response", "isolation", "broker-outage"],
+        trigger: Trigger::OneOf(&[
+            "kill", "zombie", "late-effect", "lost-effect-response", "isolation", "broker-outage",
+        ]),
         line: "v1 seed=264548409 members=2 inputs=1,4 kill/before/finish/4/1",
     }
 }
@@ -108,7 +110,7 @@ mistake! {
         wrong: working(Variant::ReliesOnOrder, Group::Share),
         corrected: working(Variant::AsAdvised, Group::Share),
         damage: Damage::Wrong,
-        triggers: &["late-effect", "failed-effect", "zombie", "kill"],
+        trigger: Trigger::OneOf(&["late-effect", "failed-effect", "zombie", "kill"]),
         line: "v1 seed=504504406 members=1 inputs=1,6 late-effect/before/finish/1/1",
     }
 }
@@ -144,7 +146,11 @@ fn crashing(delivery_limit: &'static str, group: Group) -> Simulation {
 recipe! {
     /// share-groups.md, "A job that crashes its worker": the good jobs succeed, and the broker drops only the fatal one.
     a_job_that_crashes_its_worker,
-    Recipe { simulation: |group| crashing("5", group), usual_group: Group::Share, groups: &[Group::Share] }
+    Recipe {
+        simulation: |group| crashing("5", group),
+        usual_group: Group::Share,
+        groups: |group| group == Group::Share,
+    }
 }
 
 mistake! {
@@ -154,7 +160,7 @@ mistake! {
         wrong: crashing("2", Group::Share),
         corrected: crashing("5", Group::Share),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=85295033 members=2 inputs=7-8",
     }
 }

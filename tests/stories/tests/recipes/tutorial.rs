@@ -5,14 +5,13 @@ use std::time::Duration;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{Builder, FailurePolicy, InFlight, MarkError as _, Origin, Subscription, Then};
-use troupe_stories::{Connection, Group, Store, number};
+use troupe_stories::{Connection, Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{BROKER_GROUPS, Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{
-    Damage, assert_at_least_once, assert_exactly_once, assert_in_order, bad_numbers, good_numbers,
-    letters_in, orders_in, some_orders, validate,
+use crate::harness::{
+    Damage, Mistake, Outages, Recipe, Trigger, assert_at_least_once, assert_exactly_once, assert_in_order,
+    bad_numbers, good_numbers, letters_in, mistake, orders_in, recipe, some_orders, validate,
 };
-use crate::outages::Outages;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Variant {
@@ -98,8 +97,8 @@ recipe! {
     a_slow_service_and_a_receipt,
     Recipe {
         simulation: |group| service(Variant::AtLeastOnce, group),
-        usual_group: Group::Classic,
-        groups: OWNING_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 
@@ -109,7 +108,7 @@ recipe! {
     Recipe {
         simulation: |group| service(Variant::ExactlyOnce, group),
         usual_group: Group::Static,
-        groups: BROKER_GROUPS,
+        groups: Group::is_broker_group,
     }
 }
 
@@ -120,7 +119,7 @@ mistake! {
         wrong: service(Variant::WithoutTransactions, Group::Static),
         corrected: service(Variant::ExactlyOnce, Group::Static),
         damage: Damage::Repeated,
-        triggers: &["kill", "isolation", "zombie"],
+        trigger: Trigger::OneOf(&["kill", "isolation", "zombie"]),
         line: "v1 seed=768712127 members=1 inputs=14-15 kill/after/book/15/1",
     }
 }
@@ -132,7 +131,7 @@ mistake! {
         wrong: service(Variant::WithoutUniqueKey, Group::Static),
         corrected: service(Variant::ExactlyOnce, Group::Static),
         damage: Damage::Repeated,
-        triggers: &["kill", "lost-effect-response", "aborted-transaction", "zombie"],
+        trigger: Trigger::OneOf(&["kill", "lost-effect-response", "aborted-transaction", "zombie"]),
         line: "v1 seed=264548409 members=1 inputs=11 kill/after/book/11/1",
     }
 }

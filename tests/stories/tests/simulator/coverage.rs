@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kafka_troupe::testkit::{Cause, Fault, Simulation};
-use troupe_stories::{Group, Store, number, orders};
-
-use crate::ways::{self, Way, Work};
+use kafka_troupe::testkit::{self, Cause, Fault, Simulation};
+use troupe_stories::{Store, number, orders};
+use troupe_ways::{Consumer, Group, Way, Work};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Counting {
@@ -22,14 +21,15 @@ struct Tables {
 
 fn summing(way: Way, group: Group, counting: Counting) -> Simulation {
     Simulation::new(async move |run| {
-        let cluster = run.cluster(group.cluster(1).topic("orders", 2));
+        let cluster = run.cluster(way.prepare(group.cluster(1).topic("orders", 2), 2));
         let store = Store::<Tables>::default();
 
         let shared = store.clone();
         let count = if group == Group::None { 1 } else { 2 };
         run.processes(count, cluster.config("billing"), async move |builder, process| {
             let database = shared.through(process);
-            let work: Work = Arc::new(move |orders| {
+            let work: Work = Arc::new(move |records| {
+                let orders: Vec<_> = records.iter().map(|record| number(&record.text())).collect();
                 let database = database.clone();
                 let add = move |tables: &mut Tables| {
                     for order in orders {
@@ -41,7 +41,7 @@ fn summing(way: Way, group: Group, counting: Counting) -> Simulation {
                 Box::pin(async move { Ok(database.transact("add", add).await?) })
             });
 
-            ways::start(way, builder, work).await.map(drop)
+            Consumer::new(way, work).spawn(builder, "orders").await.map(drop)
         });
 
         let sent = run.inputs("orders", orders(8));
@@ -50,11 +50,23 @@ fn summing(way: Way, group: Group, counting: Counting) -> Simulation {
     })
 }
 
+/// Whether a story can tell an effect's input. That needs Troupe to poll the call, which it does not do
+/// behind a mailbox or in an `AtomicResponse`.
+fn names_inputs(way: Way) -> bool {
+    use Way::*;
+
+    match way {
+        Mailbox | MailboxByKey | BatchMailbox | AtomicActor | GatheredActor => false,
+        Closure | ByKey | ByPartition | Window | WithTimeout | OnRuntime | OnRuntimeByKey | Batches
+        | GatheredClosure | GatheredReordering | Actor | WindowActor | BatchActor | PartitionActor
+        | State | Attached | Pull | PullBatches | PullWithAcks | Replies => true,
+    }
+}
+
 /// Asserts that a fault at the first effect for input 1 counts an order twice, unless the handler prevents that.
 #[track_caller]
 fn assert_repeats(way: Way, group: Group, fault: &str) {
-    // Troupe does not poll the calls behind a mailbox or in an `AtomicResponse`, so it cannot tell their records.
-    let input = if matches!(way, Way::Mailbox | Way::BatchMailbox | Way::GatheredActor) { "-" } else { "1" };
+    let input = if names_inputs(way) { "1" } else { "-" };
     let line = format!("v1 seed=7 members=2 inputs=1-3 {fault}/add/{input}/1");
 
     let failure = summing(way, group, Counting::EachDelivery)
@@ -66,8 +78,26 @@ fn assert_repeats(way: Way, group: Group, fault: &str) {
     assert!(report.redeliveries() > 0, "{way:?} in {group:?}: {report}");
 }
 
+/// Tests leave out what `works_in` denies, so a wrong answer would hide a combination from all of them.
 #[test]
-#[ignore = "long run"]
+fn a_member_starts_exactly_if_its_way_works_in_its_group() {
+    for group in Group::ALL {
+        for way in Way::ALL {
+            let started = testkit::run(async {
+                let cluster = way.prepare(group.cluster(1).topic("orders", 1), 1);
+                let config = cluster.config("billing").build()?;
+                let consumer = Consumer::new(way, Arc::new(|_| Box::pin(async { Ok(()) })));
+
+                consumer.spawn(cluster.builder(config), "orders").await?;
+                anyhow::Ok(())
+            });
+
+            assert_eq!(started.is_ok(), way.works_in(group), "{way:?} in {group:?}: {started:?}");
+        }
+    }
+}
+
+#[test]
 fn a_kill_can_be_aimed_in_every_way_to_consume() {
     for way in Way::ALL {
         assert_repeats(way, Group::Consumer, "kill/after");
@@ -91,7 +121,7 @@ fn stories_pass_in_every_kind_of_group() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
 fn stories_pass_and_expose_a_repeat_in_every_way_and_kind_of_group() {
     for group in Group::ALL {
         for way in Way::ALL.into_iter().filter(|way| way.works_in(group)) {

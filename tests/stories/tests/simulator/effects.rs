@@ -12,7 +12,8 @@ use kafka_troupe::{FailurePolicy, HandlerResult, Record, Subscription, Then};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
-use troupe_stories::{Group, Store, exposes, number, orders};
+use troupe_stories::{Store, exposes, number, orders};
+use troupe_ways::Group;
 
 use crate::causes::{add_member, assert_fails, handling};
 
@@ -118,7 +119,6 @@ fn the_clock_and_the_random_numbers_of_a_process_repeat() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_failure_does_not_depend_on_the_number_of_threads() {
     let simulation = handling(async |process, _| {
         assert_ne!(process.name(), "member-3");

@@ -7,9 +7,8 @@ use actix::prelude::*;
 use kafka_troupe::testkit::{self, TestCluster, until};
 use kafka_troupe::{Builder, ConsumerHandle, Flush, HandlerResult, Record, Subscription};
 use tokio::time::sleep;
-use troupe_stories::{Group, Store};
-
-use crate::ways::{self, Way, Work};
+use troupe_stories::Store;
+use troupe_ways::{Consumer, Group, Way, Work};
 
 type Writes = Store<Vec<&'static str>>;
 
@@ -46,21 +45,21 @@ async fn kill_between_writes(
 fn a_kill_drops_the_running_call_in_every_way_to_consume() {
     let mut survivors = Vec::new();
 
-    for group in [Group::Classic, Group::ZooKeeper, Group::Share] {
+    for group in [Group::Cooperative, Group::ZooKeeper, Group::Share] {
         for way in Way::ALL.into_iter().filter(|way| way.works_in(group)) {
             let written = testkit::run(async {
-                let cluster = group.cluster(1).topic("orders", 1);
+                let cluster = way.prepare(group.cluster(1).topic("orders", 1), 1);
                 let writes = Writes::default();
                 cluster.produce("orders", "1");
 
-                let work = work(&writes);
+                let consumer = Consumer::new(way, work(&writes));
                 let started = if way.runs_in_own_tasks() {
                     let config = cluster.config("billing").build().unwrap();
                     cluster
-                        .start_process(config, async move |builder| ways::start(way, builder, work).await)
+                        .start_process(config, async move |builder| consumer.spawn(builder, "orders").await)
                         .await
                 } else {
-                    ways::start(way, builder(&cluster), work).await
+                    consumer.spawn(builder(&cluster), "orders").await
                 };
 
                 let written = kill_between_writes(&cluster, &started.unwrap(), &writes).await;

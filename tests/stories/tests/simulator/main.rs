@@ -6,4 +6,3 @@ mod effects;
 mod killing;
 mod manual;
 mod mistakes;
-mod ways;

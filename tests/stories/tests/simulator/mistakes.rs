@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_troupe::testkit::{Fault, Simulation, TestRecord};
+use kafka_troupe::testkit::{Fault, Report, Simulation, TestRecord};
 use kafka_troupe::{HandlerResult, Record, Subscription};
-use troupe_stories::{Connection, Group, Store, exposes, number, orders};
+use troupe_stories::{Connection, Store, exposes, number, orders};
+use troupe_ways::Group;
 
 #[derive(Default)]
 pub struct Tables {
@@ -119,7 +120,7 @@ pub fn simulation(task: Task, version: Version, group: Group) -> Simulation {
 #[test]
 fn each_mistake_is_exposed_and_shrunk_and_its_line_passes_after_the_correction() {
     for task in TASKS {
-        let wrong = simulation(task, Version::Wrong, Group::Classic);
+        let wrong = simulation(task, Version::Wrong, Group::Cooperative);
         let failure = exposes(&wrong);
         println!("{failure}");
         assert!((1..=2).contains(&failure.faults()) && failure.inputs() <= 3, "{failure}");
@@ -128,14 +129,11 @@ fn each_mistake_is_exposed_and_shrunk_and_its_line_passes_after_the_correction()
         let steps = |text: String| text.split_once('\n').unwrap().1.to_owned();
         assert_eq!(steps(replayed.to_string()), steps(failure.to_string()));
 
-        simulation(task, Version::Corrected, Group::Classic).replay(&failure.replay_line());
+        simulation(task, Version::Corrected, Group::Cooperative).replay(&failure.replay_line());
     }
 }
 
-#[test]
-#[ignore = "long run"]
-fn a_passing_simulation_reports_every_fault_that_applies() {
-    let report = simulation(Task::Total, Version::Corrected, Group::Classic).check();
+fn assert_reports_every_fault(report: &Report, stories: usize) {
     let text = report.to_string();
 
     for (fault, name) in [
@@ -157,19 +155,33 @@ fn a_passing_simulation_reports_every_fault_that_applies() {
         assert_eq!(report.faults(fault), 0, "{fault:?}");
     }
 
-    assert_eq!(report.stories(), 100);
-    assert!(report.redeliveries() > 0 && report.effects() > 4_000, "{text}");
+    assert_eq!(report.stories(), stories);
+    assert!(report.redeliveries() > 0 && report.effects() > 40 * stories, "{text}");
     assert_eq!(report.late_effects(), report.faults(Fault::LateEffect) + report.faults(Fault::Zombie));
 }
 
 #[test]
-#[ignore = "long run"]
+fn a_passing_simulation_reports_every_fault_that_applies() {
+    // Some faults are rare: the first 20 stories lose no response to a commit.
+    let report = simulation(Task::Total, Version::Corrected, Group::Cooperative).stories(40).check();
+    assert_reports_every_fault(&report, 40);
+}
+
+#[test]
+#[ignore = "long run: more seeds"]
+fn the_default_stories_report_every_fault_that_applies() {
+    let report = simulation(Task::Total, Version::Corrected, Group::Cooperative).check();
+    assert_reports_every_fault(&report, 100);
+}
+
+#[test]
+#[ignore = "long run: more seeds"]
 fn the_default_stories_expose_each_mistake_for_19_of_20_seeds() {
     let first_seed = troupe_audit::seed(1);
 
     for task in TASKS {
         let is_exposed =
-            |seed: &u64| match simulation(task, Version::Wrong, Group::Classic).seed(*seed).try_check() {
+            |seed: &u64| match simulation(task, Version::Wrong, Group::Cooperative).seed(*seed).try_check() {
                 Ok(_) => false,
                 Err(failure) => {
                     println!("{task:?}, seed {seed}: {}", failure.to_string().lines().next().unwrap());
@@ -186,10 +198,10 @@ fn the_default_stories_expose_each_mistake_for_19_of_20_seeds() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn each_correction_passes_1000_stories() {
     for task in TASKS {
-        simulation(task, Version::Corrected, Group::Classic)
+        simulation(task, Version::Corrected, Group::Cooperative)
             .seed(troupe_audit::seed(1))
             .stories(1_000)
             .check();

@@ -1,4 +1,4 @@
-//! The manual's two recipes for a database, with SQLite in memory as the store. Each transaction is an effect.
+//! database.md: both recipes, with SQLite in memory as the store. Each transaction is an effect.
 
 use std::rc::Rc;
 
@@ -8,7 +8,8 @@ use kafka_troupe::{
     AssignedPartitions, Builder, HandlerResult, InFlight, Record, RecordBatch, Subscription, TopicPartition,
 };
 use rusqlite::{OptionalExtension as _, Transaction};
-use troupe_stories::{Connection, Group, Store, exposes, orders};
+use troupe_stories::{Connection, Store, exposes, orders};
+use troupe_ways::Group;
 
 const TOPIC: &str = "orders";
 
@@ -58,7 +59,7 @@ impl Sqlite {
 }
 
 #[derive(Clone, Copy)]
-enum Recipe {
+enum Design {
     /// A closure inserts each record, with its origin as the key.
     UniqueKey,
     /// An actor inserts each batch, and the database holds the offsets.
@@ -73,7 +74,7 @@ enum Transactions {
     Two,
 }
 
-impl Recipe {
+impl Design {
     fn table(self) -> &'static str {
         match self {
             Self::UniqueKey => "keyed_orders",
@@ -196,21 +197,21 @@ fn advance_offset(transaction: &Transaction, batch: &RecordBatch) -> anyhow::Res
 }
 
 /// Two members store 30 orders, each of which must get exactly one row.
-fn simulation(recipe: Recipe) -> Simulation {
+fn simulation(design: Design) -> Simulation {
     Simulation::new(async move |run| {
-        let cluster = run.cluster(Group::Classic.cluster(3).topic(TOPIC, 4));
+        let cluster = run.cluster(Group::Cooperative.cluster(3).topic(TOPIC, 4));
         let store = Store::<Sqlite>::default();
 
         let shared = store.clone();
         run.members(2, cluster.config("billing"), move |builder, process| {
-            recipe.subscribe(builder, shared.through(process))
+            design.subscribe(builder, shared.through(process))
         });
 
         let sent = run.inputs(TOPIC, orders(30));
         run.finish().await;
 
         let expected = Vec::from_iter(sent.iter().map(TestRecord::text));
-        assert_eq!(store.tables().numbers(recipe.table()), expected);
+        assert_eq!(store.tables().numbers(design.table()), expected);
     })
 }
 
@@ -221,19 +222,19 @@ fn assert_has_met_repeats(report: &Report) {
 
 #[test]
 fn a_closure_with_a_unique_key_stores_each_order_once() {
-    let report = simulation(Recipe::UniqueKey).stories(10).check();
+    let report = simulation(Design::UniqueKey).stories(10).check();
     assert_has_met_repeats(&report);
 }
 
 #[test]
 fn an_actor_with_offsets_in_the_transaction_stores_each_order_once() {
-    let report = simulation(Recipe::Offsets(Transactions::One)).stories(10).check();
+    let report = simulation(Design::Offsets(Transactions::One)).stories(10).check();
     assert_has_met_repeats(&report);
 }
 
 #[test]
 fn rows_and_offset_in_two_transactions_are_exposed() {
-    let failure = exposes(&simulation(Recipe::Offsets(Transactions::Two)));
+    let failure = exposes(&simulation(Design::Offsets(Transactions::Two)));
     println!("{failure}");
 
     assert_eq!(failure.faults(), 1, "{failure}");
@@ -241,10 +242,10 @@ fn rows_and_offset_in_two_transactions_are_exposed() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn both_recipes_pass_300_stories() {
-    for recipe in [Recipe::UniqueKey, Recipe::Offsets(Transactions::One)] {
-        let report = simulation(recipe).seed(troupe_audit::seed(1)).stories(300).check();
+    for design in [Design::UniqueKey, Design::Offsets(Transactions::One)] {
+        let report = simulation(design).seed(troupe_audit::seed(1)).stories(300).check();
 
         assert_has_met_repeats(&report);
         assert!(report.faults(Fault::Zombie) > 0, "{report}");

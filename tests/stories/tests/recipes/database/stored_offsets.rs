@@ -1,4 +1,4 @@
-//! `database.md`: offsets in the transaction. The sink follows that of `examples/postgres`.
+//! database.md: offsets in the transaction. The sink follows that of `examples/postgres`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,13 @@ use kafka_troupe::{
     Then, TopicPartition,
 };
 use tokio::time::timeout;
-use troupe_stories::{Connection, Group};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{LETTERS, RETRIES, Scene, TOPIC, assert_exactly_once};
+use crate::harness::{
+    Damage, LETTERS, Mistake, RETRIES, Recipe, Scene, TOPIC, Trigger, Variant, assert_exactly_once, mistake,
+    recipe,
+};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -160,67 +163,82 @@ impl Variant for Sink {
 }
 
 recipe! {
-    /// `database.md`, "Offsets in the transaction": each record is stored once, and only a bad one gets a letter.
-    recipe: Sink::Recipe, Group::Consumer
+    /// database.md, "Offsets in the transaction": each record is stored once, and only a bad one gets a letter.
+    recipe,
+    Recipe {
+        simulation: |group| Sink::Recipe.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `failures.md`, "Waiting for a dead letter": with `on_assigned`, a partition waits even if the property is `false`.
-    not_waiting_for_letters: Sink::NotWaitingForLetters, Group::Classic
+    /// failures.md, "Waiting for a dead letter": with `on_assigned`, a partition waits even if the property is `false`.
+    not_waiting_for_letters,
+    Recipe {
+        simulation: |group| Sink::NotWaitingForLetters.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `database.md`, "Offsets in the transaction": ignore the records before the stored offset.
-    not_ignoring_repeats: Mistake {
-        wrong: Sink::NotIgnoringRepeats,
-        corrected: Sink::Recipe,
-        group: Group::Classic,
-        harm: Harm::Repeated,
+    /// database.md, "Offsets in the transaction": ignore the records before the stored offset.
+    not_ignoring_repeats,
+    Mistake {
+        wrong: Sink::NotIgnoringRepeats.simulation(Group::Cooperative),
+        corrected: Sink::Recipe.simulation(Group::Cooperative),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=504504406 members=1 inputs=12 lost-effect-response/after/store/12/1",
     }
 }
 
 mistake! {
-    /// `database.md`, "Offsets in the transaction": write the rows and the offsets in one transaction.
-    two_transactions: Mistake {
-        wrong: Sink::TwoTransactions,
-        corrected: Sink::Recipe,
-        group: Group::ZooKeeper,
-        harm: Harm::Repeated,
+    /// database.md, "Offsets in the transaction": write the rows and the offsets in one transaction.
+    two_transactions,
+    Mistake {
+        wrong: Sink::TwoTransactions.simulation(Group::ZooKeeper),
+        corrected: Sink::Recipe.simulation(Group::ZooKeeper),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=9 kill/after/store/9/1",
     }
 }
 
 mistake! {
-    /// `database.md`, "Offsets in the transaction": use no retry topics.
-    retry_topic: Mistake {
-        wrong: Sink::RetryTopic,
-        corrected: Sink::Recipe,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// database.md, "Offsets in the transaction": use no retry topics.
+    retry_topic,
+    Mistake {
+        wrong: Sink::RetryTopic.simulation(Group::Cooperative),
+        corrected: Sink::Recipe.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=735697374 members=1 inputs=8,14 failed-effect/before/store/8/1",
     }
 }
 
 mistake! {
-    /// `database.md`, "Offsets in the transaction": do not use `allow_reordering`.
-    reordering: Mistake {
-        wrong: Sink::Reordering,
-        corrected: Sink::Recipe,
-        group: Group::Consumer,
-        harm: Harm::Lost,
+    /// database.md, "Offsets in the transaction": do not use `allow_reordering`.
+    reordering,
+    Mistake {
+        wrong: Sink::Reordering.simulation(Group::Consumer),
+        corrected: Sink::Recipe.simulation(Group::Consumer),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=2 inputs=2,4,11,14,18 kill/before/claim/-/2 \
             lost-effect-response/after/claim/-/1",
     }
 }
 
 mistake! {
-    /// `database.md`, "If the topic is recreated": delete the topic's rows in the table of offsets.
-    offsets_of_deleted_topic: Mistake {
-        wrong: Sink::WithOffsetsOfDeletedTopic,
-        corrected: Sink::Recipe,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// database.md, "If the topic is recreated": delete the topic's rows in the table of offsets.
+    offsets_of_deleted_topic,
+    Mistake {
+        wrong: Sink::WithOffsetsOfDeletedTopic.simulation(Group::Cooperative),
+        corrected: Sink::Recipe.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=1 inputs=18",
     }
 }

@@ -1,4 +1,4 @@
-//! `database.md`: what both recipes need, and the one with a unique key.
+//! database.md: what both recipes need, and the one with a unique key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -7,10 +7,13 @@ use std::time::Duration;
 use kafka_troupe::testkit::{EffectError, Run};
 use kafka_troupe::{FailurePolicy, HandlerError, HandlerResult, InFlight, Record, Subscription, Then};
 use tokio::time::sleep;
-use troupe_stories::{Connection, Group};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{BACKOFF, Key, LETTERS, RETRIES, Row, Rows, Scene, TOPIC, assert_exactly_once};
+use crate::harness::{
+    BACKOFF, Damage, Key, LETTERS, Mistake, RETRIES, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant,
+    assert_exactly_once, mistake, recipe,
+};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// An outage outlasts all attempts at one record.
@@ -116,66 +119,81 @@ impl Variant for Sink {
 }
 
 recipe! {
-    /// `database.md`, "A unique key": each record is stored once, and only a bad one gets a letter.
-    recipe: Sink::Recipe, Group::Classic
+    /// database.md, "A unique key": each record is stored once, and only a bad one gets a letter.
+    recipe,
+    Recipe {
+        simulation: |group| Sink::Recipe.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `database.md`, "A unique key": records may be stored in any order, with retry topics.
-    retry_topic: Sink::RetryTopic, Group::Consumer
+    /// database.md, "A unique key": records may be stored in any order, with retry topics.
+    retry_topic,
+    Recipe {
+        simulation: |group| Sink::RetryTopic.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `database.md`: a sink must recognize repeats.
-    without_key: Mistake {
-        wrong: Sink::WithoutKey,
-        corrected: Sink::Recipe,
-        group: Group::ZooKeeper,
-        harm: Harm::Repeated,
+    /// database.md: a sink must recognize repeats.
+    without_key,
+    Mistake {
+        wrong: Sink::WithoutKey.simulation(Group::ZooKeeper),
+        corrected: Sink::Recipe.simulation(Group::ZooKeeper),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=2,8 kill/before/insert/8/1",
     }
 }
 
 mistake! {
-    /// `database.md`, "A unique key": unlike the offset, the origin stays the same in a retry topic.
-    keyed_by_offset: Mistake {
-        wrong: Sink::RetryTopicKeyedByOffset,
-        corrected: Sink::RetryTopic,
-        group: Group::Classic,
-        harm: Harm::Repeated,
+    /// database.md, "A unique key": unlike the offset, the origin stays the same in a retry topic.
+    keyed_by_offset,
+    Mistake {
+        wrong: Sink::RetryTopicKeyedByOffset.simulation(Group::Cooperative),
+        corrected: Sink::RetryTopic.simulation(Group::Cooperative),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=504504406 members=1 inputs=12 lost-effect-response/after/insert/12/1",
     }
 }
 
 mistake! {
-    /// `database.md`, "What both need": tell a bad record from an outage.
-    blaming_errors: Mistake {
-        wrong: Sink::BlamingErrors,
-        corrected: Sink::Recipe,
-        group: Group::Consumer,
-        harm: Harm::GivenUp,
+    /// database.md, "What both need": tell a bad record from an outage.
+    blaming_errors,
+    Mistake {
+        wrong: Sink::BlamingErrors.simulation(Group::Consumer),
+        corrected: Sink::Recipe.simulation(Group::Consumer),
+        damage: Damage::GivenUp,
+        trigger: Trigger::Any,
         line: "v1 seed=595926195 members=1 inputs=1 failed-effect/before/insert/1/1",
     }
 }
 
 mistake! {
-    /// `database.md`, "What both need": blame no record for a timeout.
-    blaming_timeouts: Mistake {
-        wrong: Sink::BlamingTimeouts,
-        corrected: Sink::Recipe,
-        group: Group::Classic,
-        harm: Harm::GivenUp,
+    /// database.md, "What both need": blame no record for a timeout.
+    blaming_timeouts,
+    Mistake {
+        wrong: Sink::BlamingTimeouts.simulation(Group::Cooperative),
+        corrected: Sink::Recipe.simulation(Group::Cooperative),
+        damage: Damage::GivenUp,
+        trigger: Trigger::Any,
         line: "v1 seed=36297970 members=1 inputs=18 own:outage/at/2419/2718",
     }
 }
 
 mistake! {
-    /// `database.md`, "If the topic is recreated": start a new table for the unique keys.
-    table_of_deleted_topic: Mistake {
-        wrong: Sink::WithTableOfDeletedTopic,
-        corrected: Sink::Recipe,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// database.md, "If the topic is recreated": start a new table for the unique keys.
+    table_of_deleted_topic,
+    Mistake {
+        wrong: Sink::WithTableOfDeletedTopic.simulation(Group::Cooperative),
+        corrected: Sink::Recipe.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=1 inputs=18",
     }
 }

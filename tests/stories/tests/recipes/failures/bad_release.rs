@@ -7,11 +7,10 @@ use std::time::Duration;
 use kafka_troupe::status::FaultKind;
 use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{ConsumerHandle, FailurePolicy, MarkError as _, Subscription, Then, TopicPartition};
-use troupe_stories::{Group, Store, number, orders};
+use troupe_stories::{Store, number, orders};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{Damage, numbers};
-use crate::outages::Outages;
+use crate::harness::{Damage, Mistake, Outages, Recipe, Trigger, mistake, numbers, recipe};
 
 const MOST_GIVEN_UP: u32 = 10;
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(2);
@@ -85,7 +84,7 @@ recipe! {
     Recipe {
         simulation: |group| skipping(Policy::Limited, group),
         usual_group: Group::Consumer,
-        groups: OWNING_GROUPS,
+        groups: Group::has_owners,
     }
 }
 
@@ -93,10 +92,10 @@ mistake! {
     /// failures.md, "Limiting the records that are given up": a bad release can fail every record.
     a_policy_without_a_limit,
     Mistake {
-        wrong: skipping(Policy::Unlimited, Group::Classic),
-        corrected: skipping(Policy::Limited, Group::Classic),
+        wrong: skipping(Policy::Unlimited, Group::Cooperative),
+        corrected: skipping(Policy::Limited, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["outage"],
+        trigger: Trigger::OneOf(&["outage"]),
         line: "v1 seed=504504406 members=1 inputs=10-20 own:outage/at/5026/9109 own:outage/at/2994/5904",
     }
 }

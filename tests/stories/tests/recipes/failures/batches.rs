@@ -9,13 +9,13 @@ use kafka_troupe::{
     FailurePolicy, Gather, HandlerError, HandlerResult, MarkError as _, Record, RecordBatch, Subscription,
     Then,
 };
-use troupe_stories::{Connection, Group, Store, number};
+use troupe_stories::{Connection, Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{
-    Damage, assert_at_least_once, bad_numbers, good_numbers, letters_in, numbers, some_orders, validate,
+use crate::harness::{
+    Damage, Mistake, Outages, Recipe, Trigger, assert_at_least_once, bad_numbers, good_numbers, letters_in,
+    mistake, numbers, recipe, some_orders, validate,
 };
-use crate::outages::Outages;
 
 fn policy() -> FailurePolicy {
     FailurePolicy::retry(3).then(Then::DeadLetter("orders.dead".into()))
@@ -83,7 +83,7 @@ recipe! {
     Recipe {
         simulation: |group| gathered(Gathering::NamesTheRecord, group),
         usual_group: Group::ZooKeeper,
-        groups: OWNING_GROUPS,
+        groups: Group::has_owners,
     }
 }
 
@@ -93,7 +93,7 @@ recipe! {
     Recipe {
         simulation: |group| gathered(Gathering::FailsTheBatch, group),
         usual_group: Group::Consumer,
-        groups: OWNING_GROUPS,
+        groups: Group::has_owners,
     }
 }
 
@@ -101,10 +101,10 @@ mistake! {
     /// failures.md, "Failures in a batch": mark the errors of an outage as transient, or every record fails alone in turn.
     an_outage_that_is_not_marked,
     Mistake {
-        wrong: gathered(Gathering::LeavesOutagesUnmarked, Group::Classic),
-        corrected: gathered(Gathering::NamesTheRecord, Group::Classic),
+        wrong: gathered(Gathering::LeavesOutagesUnmarked, Group::Cooperative),
+        corrected: gathered(Gathering::NamesTheRecord, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["outage"],
+        trigger: Trigger::OneOf(&["outage"]),
         line: "v1 seed=36297970 members=1 inputs=13 own:outage/at/2419/2718",
     }
 }
@@ -181,7 +181,7 @@ recipe! {
     Recipe {
         simulation: |group| batched(Looping::ReturnsThePlainError, group),
         usual_group: Group::Static,
-        groups: OWNING_GROUPS,
+        groups: Group::has_owners,
     }
 }
 
@@ -189,10 +189,10 @@ mistake! {
     /// failures.md, "Failures in a batch": `at` acknowledges the earlier records of a transaction that is rolled back.
     at_in_a_batch_that_is_rolled_back,
     Mistake {
-        wrong: batched(Looping::NamesTheRecord, Group::Classic),
-        corrected: batched(Looping::ReturnsThePlainError, Group::Classic),
+        wrong: batched(Looping::NamesTheRecord, Group::Cooperative),
+        corrected: batched(Looping::ReturnsThePlainError, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=264548409 members=1 inputs=3,7",
     }
 }
@@ -201,10 +201,10 @@ mistake! {
     /// failures.md, "Failures in a batch": `try_for_each` acknowledges the earlier records in the same way.
     try_for_each_in_a_batch_that_is_rolled_back,
     Mistake {
-        wrong: batched(Looping::UsesTryForEach, Group::Classic),
-        corrected: batched(Looping::ReturnsThePlainError, Group::Classic),
+        wrong: batched(Looping::UsesTryForEach, Group::Cooperative),
+        corrected: batched(Looping::ReturnsThePlainError, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=264548409 members=1 inputs=3,7",
     }
 }

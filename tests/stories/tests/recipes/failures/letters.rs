@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use kafka_troupe::testkit::{Fault, Simulation};
 use kafka_troupe::{FailurePolicy, MarkError as _, Record, Subscription, Then};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{BROKER_GROUPS, Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{
-    Damage, assert_at_least_once, assert_exactly_once, bad_numbers, good_numbers, letters_in, some_orders,
-    validate,
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, add_refused_writes, assert_at_least_once, assert_exactly_once,
+    bad_numbers, good_numbers, letters_in, mistake, recipe, some_orders, validate,
 };
-use crate::outages::add_refused_writes;
 
 const DEFAULTS: &str = "";
 const CONTINUES: &str = "troupe.dead.letters.wait=false";
@@ -76,7 +75,11 @@ fn storing(properties: &'static str, offsets: Offsets, group: Group) -> Simulati
 recipe! {
     /// failures.md, "Waiting for a dead letter": if you store offsets yourself, call `stores_offsets`.
     stored_offsets,
-    Recipe { simulation: |group| storing(DEFAULTS, Offsets::Declared, group), usual_group: Group::Bridge, groups: OWNING_GROUPS }
+    Recipe {
+        simulation: |group| storing(DEFAULTS, Offsets::Declared, group),
+        usual_group: Group::Bridge,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
@@ -84,8 +87,8 @@ recipe! {
     stored_offsets_beside_transactions,
     Recipe {
         simulation: |group| storing(TRANSACTIONS, Offsets::Declared, group),
-        usual_group: Group::Classic,
-        groups: BROKER_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
     }
 }
 
@@ -94,10 +97,10 @@ mistake! {
     an_offset_that_passes_a_letter,
     Mistake {
         // the kill must fall between a record and its letter, which few of all possible stories have
-        wrong: storing(CONTINUES, Offsets::Undeclared, Group::Classic).only([Fault::Kill]),
-        corrected: storing(DEFAULTS, Offsets::Declared, Group::Classic),
+        wrong: storing(CONTINUES, Offsets::Undeclared, Group::Cooperative).only([Fault::Kill]),
+        corrected: storing(DEFAULTS, Offsets::Declared, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["refused-writes", "kill", "isolation"],
+        trigger: Trigger::OneOf(&["refused-writes", "kill", "isolation"]),
         line: "v1 seed=528272287 members=1 inputs=7-8 kill/after/store/8/1",
     }
 }
@@ -106,10 +109,10 @@ mistake! {
     /// exactly-once.md, "What is not covered": with transactions, later records do not wait for a letter by default.
     an_offset_that_passes_an_aborted_letter,
     Mistake {
-        wrong: storing(TRANSACTIONS, Offsets::Undeclared, Group::Classic),
-        corrected: storing(TRANSACTIONS, Offsets::Declared, Group::Classic),
+        wrong: storing(TRANSACTIONS, Offsets::Undeclared, Group::Cooperative),
+        corrected: storing(TRANSACTIONS, Offsets::Declared, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["refused-writes", "kill", "aborted-transaction", "isolation", "zombie"],
+        trigger: Trigger::OneOf(&["refused-writes", "kill", "aborted-transaction", "isolation", "zombie"]),
         line: "v1 seed=283221139 members=1 inputs=7,13 lost-effect-response/after/store/13/1 \
             kill/before/store/13/2 own:refused-writes/at/2368/4521",
     }

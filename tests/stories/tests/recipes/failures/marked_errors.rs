@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kafka_troupe::testkit::Simulation;
 use kafka_troupe::{FailurePolicy, MarkError as _, Subscription, Then};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, Recipe, mistake, recipe};
-use crate::checks::{
-    Damage, assert_at_least_once, bad_numbers, good_numbers, letters_in, some_orders, validate,
+use crate::harness::{
+    Damage, Mistake, Outages, Recipe, Trigger, assert_at_least_once, bad_numbers, good_numbers, letters_in,
+    mistake, recipe, some_orders, validate,
 };
-use crate::outages::Outages;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Variant {
@@ -79,7 +79,7 @@ recipe! {
     Recipe {
         simulation: |group| inserting(Variant::AsAdvised, Call::Fails, group),
         usual_group: Group::None,
-        groups: &Group::ALL,
+        groups: |_| true,
     }
 }
 
@@ -89,7 +89,7 @@ recipe! {
     Recipe {
         simulation: |group| inserting(Variant::AsAdvised, Call::Hangs, group),
         usual_group: Group::Static,
-        groups: &Group::ALL,
+        groups: |_| true,
     }
 }
 
@@ -97,10 +97,10 @@ mistake! {
     /// failures.md: mark an outage as transient, or the policy gives up good records.
     an_outage_that_is_not_marked,
     Mistake {
-        wrong: inserting(Variant::UnmarkedErrors, Call::Fails, Group::Classic),
-        corrected: inserting(Variant::AsAdvised, Call::Fails, Group::Classic),
+        wrong: inserting(Variant::UnmarkedErrors, Call::Fails, Group::Cooperative),
+        corrected: inserting(Variant::AsAdvised, Call::Fails, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["outage"],
+        trigger: Trigger::OneOf(&["outage"]),
         line: "v1 seed=36297970 members=1 inputs=16 own:outage/at/2419/2718",
     }
 }
@@ -109,10 +109,10 @@ mistake! {
     /// failures.md: without `transient_timeouts()`, each record uses up its retries on calls that hang.
     timeouts_that_are_not_transient,
     Mistake {
-        wrong: inserting(Variant::UnmarkedTimeouts, Call::Hangs, Group::Classic),
-        corrected: inserting(Variant::AsAdvised, Call::Hangs, Group::Classic),
+        wrong: inserting(Variant::UnmarkedTimeouts, Call::Hangs, Group::Cooperative),
+        corrected: inserting(Variant::AsAdvised, Call::Hangs, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["outage"],
+        trigger: Trigger::OneOf(&["outage"]),
         line: "v1 seed=283221139 members=1 inputs=14 own:outage/at/6987/8962",
     }
 }

@@ -3,12 +3,12 @@
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::{Process, Simulation};
 use kafka_troupe::{FailurePolicy, Subscription, Then};
-use troupe_stories::{Group, number};
+use troupe_stories::number;
+use troupe_ways::Group;
 
-use crate::cases::{BROKER_GROUPS, Recipe, recipe};
-use crate::checks::{
-    BAD_ORDER, assert_at_least_once, assert_exactly_once, bad_numbers, good_numbers, letters_in, orders_in,
-    some_orders,
+use crate::harness::{
+    BAD_ORDER, Recipe, assert_at_least_once, assert_exactly_once, bad_numbers, good_numbers, letters_in,
+    orders_in, recipe, some_orders,
 };
 
 const MAX_MESSAGE_BYTES: usize = 2_000;
@@ -64,7 +64,7 @@ recipe! {
     Recipe {
         simulation: |group| invoicing(Guarantee::AtLeastOnce, group),
         usual_group: Group::Share,
-        groups: &Group::ALL,
+        groups: |_| true,
     }
 }
 
@@ -73,7 +73,7 @@ recipe! {
     a_letter_for_rejected_output_in_a_transaction,
     Recipe {
         simulation: |group| invoicing(Guarantee::ExactlyOnce, group),
-        usual_group: Group::Classic,
-        groups: BROKER_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
     }
 }

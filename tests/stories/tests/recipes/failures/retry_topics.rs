@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use kafka_troupe::testkit::{Simulation, TestCluster};
 use kafka_troupe::{FailurePolicy, MarkError as _, Record, Subscription, Then};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{
-    BAD_ORDER, Damage, assert_at_least_once, assert_exactly_once, assert_latest, bad_numbers, customer_of,
-    good_numbers, letters_in, numbers, some_orders, validate,
+use crate::harness::{
+    BAD_ORDER, Damage, Mistake, Outages, Recipe, Trigger, assert_at_least_once, assert_exactly_once,
+    assert_latest, bad_numbers, customer_of, good_numbers, letters_in, mistake, numbers, recipe, some_orders,
+    validate,
 };
-use crate::outages::Outages;
 
 const FIRST_RETRY_TOPIC: &str = "billing.orders.1m";
 const SECOND_RETRY_TOPIC: &str = "billing.orders.1h";
@@ -113,8 +113,8 @@ recipe! {
     retries_after_a_delay,
     Recipe {
         simulation: |group| retrying(Variant::AsAdvised, group),
-        usual_group: Group::Classic,
-        groups: OWNING_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 
@@ -122,10 +122,10 @@ mistake! {
     /// failures.md, "Retry topics": only `origin()` has a retried record's first topic, partition and offset.
     a_unique_key_from_the_offset,
     Mistake {
-        wrong: retrying(Variant::KeyedByOffset, Group::Classic),
-        corrected: retrying(Variant::AsAdvised, Group::Classic),
+        wrong: retrying(Variant::KeyedByOffset, Group::Cooperative),
+        corrected: retrying(Variant::AsAdvised, Group::Cooperative),
         damage: Damage::Repeated,
-        triggers: &["outage"],
+        trigger: Trigger::OneOf(&["outage"]),
         line: "v1 seed=36297970 members=1 inputs=15 own:outage/at/2419/2718",
     }
 }
@@ -134,10 +134,10 @@ mistake! {
     /// failures.md, "Retry topics": later records overtake a retried one.
     a_retry_that_overwrites_a_later_record,
     Mistake {
-        wrong: retrying(Variant::ReliesOnOrder, Group::Classic),
-        corrected: retrying(Variant::AsAdvised, Group::Classic),
+        wrong: retrying(Variant::ReliesOnOrder, Group::Cooperative),
+        corrected: retrying(Variant::AsAdvised, Group::Cooperative),
         damage: Damage::Wrong,
-        triggers: &["outage"],
+        trigger: Trigger::OneOf(&["outage"]),
         line: "v1 seed=36297970 members=1 inputs=9,14 own:outage/at/2419/2718",
     }
 }
@@ -219,7 +219,7 @@ recipe! {
     Recipe {
         simulation: |group| releasing(Release::RenamesAndListsTheGroup, group),
         usual_group: Group::Consumer,
-        groups: &[Group::Classic, Group::Consumer, Group::ZooKeeper],
+        groups: |group| matches!(group, Group::Cooperative | Group::Consumer | Group::ZooKeeper),
     }
 }
 
@@ -227,10 +227,10 @@ mistake! {
     /// failures.md, "Retry topics": without `troupe.former.group.ids`, a member skips the retries of its former group.
     a_former_group_that_is_not_listed,
     Mistake {
-        wrong: releasing(Release::OnlyRenamesTheGroup, Group::Classic),
-        corrected: releasing(Release::RenamesAndListsTheGroup, Group::Classic),
+        wrong: releasing(Release::OnlyRenamesTheGroup, Group::Cooperative),
+        corrected: releasing(Release::RenamesAndListsTheGroup, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=16",
     }
 }
@@ -239,10 +239,10 @@ mistake! {
     /// failures.md, "Retry topics": remove one from the policy only when it has no lag.
     a_retry_topic_that_is_removed_with_lag,
     Mistake {
-        wrong: releasing(Release::RemovesTheRetryTopics, Group::Classic),
-        corrected: releasing(Release::KeepsTheRetryTopics, Group::Classic),
+        wrong: releasing(Release::RemovesTheRetryTopics, Group::Cooperative),
+        corrected: releasing(Release::KeepsTheRetryTopics, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=16",
     }
 }

@@ -1,13 +1,14 @@
-//! `guarantees.md`, and "Concurrency" in `handlers.md`: a closure that stores each record.
-
-use std::collections::BTreeMap;
+//! guarantees.md, and "Concurrency" in handlers.md: a closure that stores each record.
 
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{HandlerResult, InFlight, Offsets, Record, Subscription};
-use troupe_stories::{Connection, Group, number, orders};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{ORDERS, Row, Rows, Scene, TOPIC, assert_exactly_once, insert};
+use crate::harness::{
+    Damage, Mistake, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once, assert_in_order,
+    insert, mistake, recipe,
+};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Closure {
@@ -58,18 +59,6 @@ impl Closure {
     }
 }
 
-fn assert_each_key_in_order(stored: &[u64]) {
-    let keys: BTreeMap<_, _> =
-        orders(ORDERS).iter().map(|order| (number(&order.text()), order.key_text())).collect();
-
-    let mut by_key = BTreeMap::<_, Vec<u64>>::new();
-    for order in stored {
-        by_key.entry(&keys[order]).or_default().push(*order);
-    }
-
-    assert!(by_key.values().all(|orders| orders.is_sorted()), "{}: {stored:?}", Harm::Reordered.text());
-}
-
 impl Variant for Closure {
     async fn story(self, run: Run, group: Group) {
         let scene = Scene::<Rows>::new(run, group);
@@ -92,70 +81,94 @@ impl Variant for Closure {
         let sent = scene.finish().await;
         let stored = scene.store.tables().orders();
         assert_exactly_once(&stored, &sent);
-        assert_each_key_in_order(&stored);
+        assert_in_order(&stored);
     }
 }
 
 recipe! {
-    /// `guarantees.md`: with its origin as the key, a redelivered record overwrites its own row.
-    upsert: Closure::Upsert, Group::ZooKeeper
+    /// guarantees.md: with its origin as the key, a redelivered record overwrites its own row.
+    upsert,
+    Recipe {
+        simulation: |group| Closure::Upsert.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `handlers.md`, "Concurrency": `InFlight::by_partition` keeps each partition, and so each key, in order.
-    by_partition: Closure::ByPartition, Group::ZooKeeper
+    /// handlers.md, "Concurrency": `InFlight::by_partition` keeps each partition, and so each key, in order.
+    by_partition,
+    Recipe {
+        simulation: |group| Closure::ByPartition.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `handlers.md`, "Concurrency": `InFlight::by_key` keeps each key in order.
-    by_key: Closure::ByKey, Group::Consumer
+    /// handlers.md, "Concurrency": `InFlight::by_key` keeps each key in order.
+    by_key,
+    Recipe {
+        simulation: |group| Closure::ByKey.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `guarantees.md`, "Committing", and `commit_message` in `rdkafka.md`: a handler commits its own record.
-    commit_after_write: Closure::CommitAfterWrite, Group::Classic
+    /// guarantees.md, "Committing", and `commit_message` in rdkafka.md: a handler commits its own record.
+    commit_after_write,
+    Recipe {
+        simulation: |group| Closure::CommitAfterWrite.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `guarantees.md`, "Redelivery": records repeat even with `commit_after(1)`.
-    append_with_commit_after_each: Mistake {
-        wrong: Closure::AppendWithCommitAfterEach,
-        corrected: Closure::Upsert,
-        group: Group::Classic,
-        harm: Harm::Repeated,
+    /// guarantees.md, "Redelivery": records repeat even with `commit_after(1)`.
+    append_with_commit_after_each,
+    Mistake {
+        wrong: Closure::AppendWithCommitAfterEach.simulation(Group::Cooperative),
+        corrected: Closure::Upsert.simulation(Group::Cooperative),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=8 kill/after/insert/8/1",
     }
 }
 
 mistake! {
-    /// `guarantees.md`, "One reader per partition": a check of the lease does not make a repeat harmless.
-    append_unless_fenced: Mistake {
-        wrong: Closure::AppendUnlessFenced,
-        corrected: Closure::Upsert,
-        group: Group::ZooKeeper,
-        harm: Harm::Repeated,
+    /// guarantees.md, "One reader per partition": a check of the lease does not make a repeat harmless.
+    append_unless_fenced,
+    Mistake {
+        wrong: Closure::AppendUnlessFenced.simulation(Group::ZooKeeper),
+        corrected: Closure::Upsert.simulation(Group::ZooKeeper),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=14 kill/after/insert/14/1",
     }
 }
 
 mistake! {
-    /// `handlers.md`, "Concurrency": `InFlight::window` keeps no order.
-    window: Mistake {
-        wrong: Closure::Window,
-        corrected: Closure::ByKey,
-        group: Group::Classic,
-        harm: Harm::Reordered,
+    /// handlers.md, "Concurrency": `InFlight::window` keeps no order.
+    window,
+    Mistake {
+        wrong: Closure::Window.simulation(Group::Cooperative),
+        corrected: Closure::ByKey.simulation(Group::Cooperative),
+        damage: Damage::Reordered,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=1,6",
     }
 }
 
 mistake! {
-    /// `guarantees.md`, "Committing": `commit_record` commits a record even while it is being handled.
-    commit_before_write: Mistake {
-        wrong: Closure::CommitBeforeWrite,
-        corrected: Closure::CommitAfterWrite,
-        group: Group::Consumer,
-        harm: Harm::Lost,
+    /// guarantees.md, "Committing": `commit_record` commits a record even while it is being handled.
+    commit_before_write,
+    Mistake {
+        wrong: Closure::CommitBeforeWrite.simulation(Group::Consumer),
+        corrected: Closure::CommitAfterWrite.simulation(Group::Consumer),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=7 kill/before/insert/7/1",
     }
 }

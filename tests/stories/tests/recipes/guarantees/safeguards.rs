@@ -10,7 +10,8 @@ use kafka_troupe::{
     Subscription,
 };
 use tokio::time::sleep;
-use troupe_stories::{Group, Store};
+use troupe_stories::Store;
+use troupe_ways::Group;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -30,7 +31,7 @@ fn with_retry_topic() -> Subscription {
 #[test]
 fn an_id_is_the_same_in_a_retry_topic_and_ignores_copied_headers() {
     testkit::run(async {
-        let cluster = cluster(Group::Classic);
+        let cluster = cluster(Group::Cooperative);
         let deliveries = Store::<Vec<Record>>::default();
 
         // a service upstream has copied the headers of its own input to both
@@ -76,11 +77,11 @@ fn stores_offsets_refuses_whatever_lets_a_record_overtake_another() {
 
     for (group, properties, subscribed, complaint) in [
         (Group::Share, "", ignoring(orders()), "a share group keeps no order"),
-        (Group::Classic, "troupe.dead.letters.wait=false", ignoring(orders()), "remove that property"),
+        (Group::Cooperative, "troupe.dead.letters.wait=false", ignoring(orders()), "remove that property"),
         (Group::ZooKeeper, "", ignoring(with_retry_topic()), "topic orders has retry topics"),
-        (Group::Classic, "", ignoring(orders().in_flight(InFlight::by_key(4))), "has in_flight"),
+        (Group::Cooperative, "", ignoring(orders().in_flight(InFlight::by_key(4))), "has in_flight"),
         (
-            Group::Classic,
+            Group::Cooperative,
             "",
             orders().handle_gathered_async(reordered, async |_| anyhow::Ok(())),
             "has Gather::allow_reordering",
@@ -137,7 +138,7 @@ fn a_flush_commits_what_preceded_it_also_for_an_added_member() {
 #[test]
 fn a_failed_flush_commits_nothing_and_that_of_another_member_waits_for_it() {
     testkit::run(async {
-        let cluster = cluster(Group::Classic);
+        let cluster = cluster(Group::Cooperative);
         let member = start_buffering(&cluster).await;
         let added = member.subscribe().subscription(ignoring(Subscription::topic("refunds")));
         let offsets = added.start().await.unwrap().offsets();
@@ -166,7 +167,7 @@ fn a_failed_flush_commits_nothing_and_that_of_another_member_waits_for_it() {
 #[test]
 fn a_flush_does_not_commit_a_partition_whose_log_was_replaced_meanwhile() {
     testkit::run(async {
-        let cluster = cluster(Group::Classic);
+        let cluster = cluster(Group::Cooperative);
         let member = start_buffering(&cluster).await;
 
         // the new log reaches the same offset with records that the flush has not seen

@@ -1,14 +1,17 @@
-//! `handlers.md`: gathered batches, and batches of one partition.
+//! handlers.md: gathered batches, and batches of one partition.
 
 use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{Gather, Gathered, HandlerResult, RecordBatch, Subscribed, Subscription};
-use troupe_stories::{Connection, Group};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{Row, Rows, Scene, TOPIC, assert_exactly_once, insert};
+use crate::harness::{
+    Damage, Mistake, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once, insert, mistake,
+    recipe,
+};
 
 #[derive(Clone, Copy)]
 enum Batches {
@@ -72,22 +75,33 @@ impl Variant for Batches {
 }
 
 recipe! {
-    /// `handlers.md`, "Gathered batches": with reordering, commits stop at the first unfinished batch.
-    gathered_in_any_order: Batches::GatheredInAnyOrder, Group::Classic
+    /// handlers.md, "Gathered batches": with reordering, commits stop at the first unfinished batch.
+    gathered_in_any_order,
+    Recipe {
+        simulation: |group| Batches::GatheredInAnyOrder.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `handlers.md`, "Batches of one partition", with an actor.
-    of_one_partition: Batches::OfOnePartition, Group::ZooKeeper
+    /// handlers.md, "Batches of one partition", with an actor.
+    of_one_partition,
+    Recipe {
+        simulation: |group| Batches::OfOnePartition.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `handlers.md`, "Gathered batches": a batch can repeat even if it is stored in one transaction.
-    gathered_without_key: Mistake {
-        wrong: Batches::GatheredWithoutKey,
-        corrected: Batches::GatheredInAnyOrder,
-        group: Group::Consumer,
-        harm: Harm::Repeated,
+    /// handlers.md, "Gathered batches": a batch can repeat even if it is stored in one transaction.
+    gathered_without_key,
+    Mistake {
+        wrong: Batches::GatheredWithoutKey.simulation(Group::Consumer),
+        corrected: Batches::GatheredInAnyOrder.simulation(Group::Consumer),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=8 kill/after/insert/8/1",
     }
 }

@@ -1,14 +1,16 @@
-//! "Joining topics" in `handlers.md`. The join is only in memory, so each new owner reads its partitions from their start.
+//! "Joining topics" in handlers.md. The join is only in memory, so each new owner reads its partitions from their start.
 
 use std::collections::BTreeSet;
 
 use actix::prelude::*;
 use kafka_troupe::testkit::{Fault, Run, Simulation, TestRecord};
 use kafka_troupe::{HandlerResult, Record, Subscription};
-use troupe_stories::{Connection, Group, number, orders};
+use troupe_stories::{Connection, number, orders};
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{PARTITIONS, Scene, TOPIC, assert_exactly_once};
+use crate::harness::{
+    Damage, Mistake, PARTITIONS, Recipe, Scene, TOPIC, Trigger, Variant, assert_exactly_once, mistake, recipe,
+};
 
 const PAYMENTS: &str = "payments";
 
@@ -75,27 +77,29 @@ impl Variant for Topics {
         assert_exactly_once(&stored, &complete);
     }
 
-    fn groups(self) -> &'static [Group] {
-        &[Group::Classic, Group::Static]
-    }
-
     fn configure(self, simulation: Simulation) -> Simulation {
         simulation.only([Fault::FailedEffect, Fault::LostEffectResponse])
     }
 }
 
 recipe! {
-    /// `handlers.md`: co-partitioned topics of one subscription share a stream and its actor.
-    co_partitioned: Topics::CoPartitioned, Group::Classic
+    /// handlers.md: co-partitioned topics of one subscription share a stream and its actor.
+    co_partitioned,
+    Recipe {
+        simulation: |group| Topics::CoPartitioned.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: |group| matches!(group, Group::Cooperative | Group::Static),
+    }
 }
 
 mistake! {
-    /// `handlers.md` and `rdkafka.md`: the default assignor separates the partitions of a join.
-    undeclared: Mistake {
-        wrong: Topics::Undeclared,
-        corrected: Topics::CoPartitioned,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// handlers.md and rdkafka.md: the default assignor separates the partitions of a join.
+    undeclared,
+    Mistake {
+        wrong: Topics::Undeclared.simulation(Group::Cooperative),
+        corrected: Topics::CoPartitioned.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=2 inputs=8,16",
     }
 }

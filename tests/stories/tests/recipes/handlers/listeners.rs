@@ -1,13 +1,16 @@
-//! `handlers.md`, "Rebalances": a handler that only collects its records, and a listener that stores them.
+//! handlers.md, "Rebalances": a handler that only collects its records, and a listener that stores them.
 
 use actix::prelude::*;
 use kafka_troupe::messages::{BeforeReleasingPartitions, BeforeStartingPartitions, OwnershipLost};
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{HandlerResult, Offsets, Subscription};
-use troupe_stories::{Connection, Group, Store};
+use troupe_stories::{Connection, Store};
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{Row, Rows, Scene, TOPIC, assert_exactly_once, insert};
+use crate::harness::{
+    Damage, Mistake, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once, insert, mistake,
+    recipe,
+};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Commits {
@@ -102,17 +105,23 @@ impl Variant for Commits {
 }
 
 recipe! {
-    /// `handlers.md`: if only the listener stores your state, turn off automatic commits, and commit after each flush.
-    recipe: Commits::OfReleasedPartitions, Group::Classic
+    /// handlers.md: if only the listener stores your state, turn off automatic commits, and commit after each flush.
+    recipe,
+    Recipe {
+        simulation: |group| Commits::OfReleasedPartitions.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `handlers.md`: automatic commits pass the records that only the listener would store.
-    automatic_commits: Mistake {
-        wrong: Commits::Automatic,
-        corrected: Commits::OfReleasedPartitions,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// handlers.md: automatic commits pass the records that only the listener would store.
+    automatic_commits,
+    Mistake {
+        wrong: Commits::Automatic.simulation(Group::Cooperative),
+        corrected: Commits::OfReleasedPartitions.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=16 kill/before/insert/-/1",
     }
 }

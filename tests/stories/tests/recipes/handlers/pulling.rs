@@ -1,4 +1,4 @@
-//! "Pulling" in `handlers.md`, and the loops of `rdkafka.md`.
+//! "Pulling" in handlers.md, and the loops of rdkafka.md.
 
 use std::time::Duration;
 
@@ -8,11 +8,12 @@ use kafka_troupe::pull::KafkaStream;
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{ConsumerHandle, Record, Subscription};
 use tokio::time::{Instant, sleep, timeout_at};
-use troupe_stories::{Connection, Group};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{
-    BACKOFF, GROUP, Row, Rows, Scene, TOPIC, assert_exactly_once, insert, insert_until_stored,
+use crate::harness::{
+    BACKOFF, Damage, GROUP, Mistake, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once,
+    insert, insert_until_stored, mistake, recipe,
 };
 
 /// How long a collecting loop waits for further records. An automatic commit falls within this time.
@@ -153,104 +154,131 @@ impl Variant for Loop {
         assert_exactly_once(&scene.store.tables().orders(), &sent);
 
         let lag = scene.cluster.group(GROUP).lag(TOPIC);
-        assert_eq!(lag, 0, "{} at the next start", Harm::Repeated.text());
+        assert_eq!(lag, 0, "{} at the next start", Damage::Repeated.heading());
     }
 }
 
 recipe! {
-    /// `handlers.md`, "Pulling": to retry a record, call `stream.seek`.
-    seeking_after_errors: Loop::SeekingAfterErrors, Group::Classic
+    /// handlers.md, "Pulling": to retry a record, call `stream.seek`.
+    seeking_after_errors,
+    Recipe {
+        simulation: |group| Loop::SeekingAfterErrors.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `handlers.md`, "Pulling": a token acknowledges one record, from any task and in any order.
-    tokens: Loop::Tokens, Group::Consumer
+    /// handlers.md, "Pulling": a token acknowledges one record, from any task and in any order.
+    tokens,
+    Recipe {
+        simulation: |group| Loop::Tokens.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `handlers.md`, "Pulling": a collecting loop has a timer, and calls `stream.ack()` when it has stored its
+    /// handlers.md, "Pulling": a collecting loop has a timer, and calls `stream.ack()` when it has stored its
     /// records.
-    collecting: Loop::Collecting, Group::ZooKeeper
+    collecting,
+    Recipe {
+        simulation: |group| Loop::Collecting.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `rdkafka.md`, `commit_consumer_state`: a loop calls `stream.ack()` before it commits.
-    committing_after_ack: Loop::CommittingAfterAck, Group::Consumer
+    /// rdkafka.md, `commit_consumer_state`: a loop calls `stream.ack()` before it commits.
+    committing_after_ack,
+    Recipe {
+        simulation: |group| Loop::CommittingAfterAck.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `handlers.md`, "Pulling": each pull acknowledges the record before it, even one that has failed.
-    continuing_after_errors: Mistake {
-        wrong: Loop::ContinuingAfterErrors,
-        corrected: Loop::SeekingAfterErrors,
-        group: Group::ZooKeeper,
-        harm: Harm::Lost,
+    /// handlers.md, "Pulling": each pull acknowledges the record before it, even one that has failed.
+    continuing_after_errors,
+    Mistake {
+        wrong: Loop::ContinuingAfterErrors.simulation(Group::ZooKeeper),
+        corrected: Loop::SeekingAfterErrors.simulation(Group::ZooKeeper),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=643095037 members=1 inputs=5 failed-effect/before/insert/5/1",
     }
 }
 
 mistake! {
-    /// `handlers.md`, "Pulling": a loop that finishes records later needs `pull_with_acks`.
-    tasks_without_tokens: Mistake {
-        wrong: Loop::TasksWithoutTokens,
-        corrected: Loop::Tokens,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// handlers.md, "Pulling": a loop that finishes records later needs `pull_with_acks`.
+    tasks_without_tokens,
+    Mistake {
+        wrong: Loop::TasksWithoutTokens.simulation(Group::Cooperative),
+        corrected: Loop::Tokens.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=528591607 members=1 inputs=4-16 failed-effect/before/insert/-/13",
     }
 }
 
 mistake! {
-    /// `rdkafka.md`: `ack_with_earlier` covers the earlier records of its partition, finished or not.
-    tasks_acknowledging_earlier: Mistake {
-        wrong: Loop::TasksAcknowledgingEarlier,
-        corrected: Loop::Tokens,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// rdkafka.md: `ack_with_earlier` covers the earlier records of its partition, finished or not.
+    tasks_acknowledging_earlier,
+    Mistake {
+        wrong: Loop::TasksAcknowledgingEarlier.simulation(Group::Cooperative),
+        corrected: Loop::Tokens.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=528591607 members=1 inputs=1-10,13-16 failed-effect/before/insert/-/13",
     }
 }
 
 mistake! {
-    /// `rdkafka.md`: `stream.ack()` acknowledges all records pulled so far.
-    tasks_with_stream_ack: Mistake {
-        wrong: Loop::TasksWithStreamAck,
-        corrected: Loop::Tokens,
-        group: Group::Consumer,
-        harm: Harm::Lost,
+    /// rdkafka.md: `stream.ack()` acknowledges all records pulled so far.
+    tasks_with_stream_ack,
+    Mistake {
+        wrong: Loop::TasksWithStreamAck.simulation(Group::Consumer),
+        corrected: Loop::Tokens.simulation(Group::Consumer),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=528591607 members=1 inputs=4-16 failed-effect/before/insert/-/13",
     }
 }
 
 mistake! {
-    /// `handlers.md`, "Pulling": a loop that collects records needs `pull_with_acks`.
-    collecting_without_acks: Mistake {
-        wrong: Loop::CollectingWithoutAcks,
-        corrected: Loop::Collecting,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// handlers.md, "Pulling": a loop that collects records needs `pull_with_acks`.
+    collecting_without_acks,
+    Mistake {
+        wrong: Loop::CollectingWithoutAcks.simulation(Group::Cooperative),
+        corrected: Loop::Collecting.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=12 kill/before/insert/12/1",
     }
 }
 
 mistake! {
-    /// `handlers.md` and `rdkafka.md`: do not rely on `enable.auto.offset.store=false`.
-    collecting_with_offset_store_off: Mistake {
-        wrong: Loop::CollectingWithOffsetStoreOff,
-        corrected: Loop::Collecting,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// handlers.md and rdkafka.md: do not rely on `enable.auto.offset.store=false`.
+    collecting_with_offset_store_off,
+    Mistake {
+        wrong: Loop::CollectingWithOffsetStoreOff.simulation(Group::Cooperative),
+        corrected: Loop::Collecting.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=980289385 members=1 inputs=11-12 kill/before/insert/12/1",
     }
 }
 
 mistake! {
-    /// `rdkafka.md`, `commit_consumer_state`: without `stream.ack()`, the commit omits the last record.
-    committing_without_ack: Mistake {
-        wrong: Loop::CommittingWithoutAck,
-        corrected: Loop::CommittingAfterAck,
-        group: Group::Classic,
-        harm: Harm::Repeated,
+    /// rdkafka.md, `commit_consumer_state`: without `stream.ack()`, the commit omits the last record.
+    committing_without_ack,
+    Mistake {
+        wrong: Loop::CommittingWithoutAck.simulation(Group::Cooperative),
+        corrected: Loop::CommittingAfterAck.simulation(Group::Cooperative),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=1 inputs=16",
     }
 }

@@ -1,35 +1,35 @@
 //! What is tested of each recipe and of each mistake.
 
 use kafka_troupe::testkit::{Cause, Failure, Simulation};
-use troupe_stories::{Group, exposes};
+use troupe_stories::exposes;
+use troupe_ways::Group;
 
-use crate::checks::Damage;
+use super::checks::Damage;
 
-/// The kinds of group in which a partition has one owner.
-pub const OWNING_GROUPS: &[Group] =
-    &[Group::Classic, Group::Static, Group::Consumer, Group::ZooKeeper, Group::Bridge];
-/// The kinds of group that have transactions.
-pub const BROKER_GROUPS: &[Group] = &[Group::Classic, Group::Static, Group::Consumer];
+const DEFAULT_STORIES: usize = 4;
+const LONG_RUN_STORIES: usize = 30;
 
 /// An application that follows the manual.
 pub struct Recipe {
     pub simulation: fn(Group) -> Simulation,
-    /// The kind of group in the short test.
+    /// The kind of group in the default run.
     pub usual_group: Group,
-    pub groups: &'static [Group],
+    /// Selects the kinds of group in the long run.
+    pub groups: fn(Group) -> bool,
 }
 
 impl Recipe {
     pub fn check_briefly(&self) {
-        (self.simulation)(self.usual_group).stories(4).check();
+        assert!((self.groups)(self.usual_group), "the long run must include the usual group");
+        (self.simulation)(self.usual_group).stories(DEFAULT_STORIES).check();
     }
 
     pub fn check_in_each_group(&self) {
         let seed = troupe_audit::seed(1);
 
-        for group in self.groups {
+        for group in Group::ALL.into_iter().filter(|group| (self.groups)(*group)) {
             println!("{group:?}:");
-            (self.simulation)(*group).seed(seed).stories(30).check();
+            (self.simulation)(group).seed(seed).stories(LONG_RUN_STORIES).check();
         }
     }
 }
@@ -40,19 +40,31 @@ pub struct Mistake {
     /// The same application without the mistake.
     pub corrected: Simulation,
     pub damage: Damage,
-    /// The shrunk story must have one of these faults. If there are none, the mistake needs no fault.
-    pub triggers: &'static [&'static str],
-    /// A shrunk story that exposes the mistake, which spares the quick test the search.
+    pub trigger: Trigger,
+    /// A shrunk story that exposes the mistake, which spares the default run the search.
     pub line: &'static str,
+}
+
+/// Which faults the shrunk story of a mistake must have.
+pub enum Trigger {
+    /// Any story will do, with or without faults.
+    Any,
+    /// The mistake does its damage without a fault.
+    NoFault,
+    /// The story has a fault with one of these names.
+    OneOf(&'static [&'static str]),
 }
 
 impl Mistake {
     pub fn replay(&self) {
         // A change of Troupe's timing can outdate the line. The search must then find another story.
-        let Err(failure) = self.wrong.try_replay(self.line) else { return self.search() };
+        let Err(failure) = self.wrong.try_replay(self.line) else {
+            println!("This line is outdated: {}", self.line);
+            return self.search();
+        };
         self.assert_reason(&failure);
 
-        self.corrected.try_replay(self.line).unwrap();
+        self.corrected.replay(self.line);
     }
 
     pub fn search(&self) {
@@ -60,24 +72,25 @@ impl Mistake {
         println!("{failure}");
         self.assert_reason(&failure);
 
-        self.corrected.try_replay(&failure.replay_line()).unwrap();
+        self.corrected.replay(&failure.replay_line());
     }
 
     fn assert_reason(&self, failure: &Failure) {
         assert_eq!(failure.cause(), Cause::Check, "{failure}");
         assert!(failure.to_string().contains(self.damage.heading()), "expected {:?}: {failure}", self.damage);
 
-        if self.triggers.is_empty() {
-            assert_eq!(failure.faults(), 0, "{failure}");
-            return;
+        match self.trigger {
+            Trigger::Any => {}
+            Trigger::NoFault => assert_eq!(failure.faults(), 0, "{failure}"),
+            Trigger::OneOf(faults) => {
+                let line = failure.replay_line();
+                let has_fault = faults.iter().any(|fault| line.contains(&format!("{fault}/")));
+
+                // the second member's start is a join too
+                let is_triggered = has_fault || (faults.contains(&"join") && line.contains("members=2"));
+                assert!(is_triggered, "expected one of {faults:?}: {failure}");
+            }
         }
-
-        let line = failure.replay_line();
-        let has_fault = self.triggers.iter().any(|fault| line.contains(&format!("{fault}/")));
-
-        // the second member's start is a join too
-        let is_triggered = has_fault || (self.triggers.contains(&"join") && line.contains("members=2"));
-        assert!(is_triggered, "expected one of {:?}: {failure}", self.triggers);
     }
 }
 
@@ -88,15 +101,19 @@ macro_rules! recipe {
         mod $name {
             use super::*;
 
-            #[test]
-            fn passes_a_few_stories() {
-                $recipe.check_briefly();
+            fn case() -> Recipe {
+                $recipe
             }
 
             #[test]
-            #[ignore = "long run"]
+            fn passes_a_few_stories() {
+                case().check_briefly();
+            }
+
+            #[test]
+            #[ignore = "long run: more groups"]
             fn passes_further_stories_in_each_kind_of_group() {
-                $recipe.check_in_each_group();
+                case().check_in_each_group();
             }
         }
     };
@@ -109,15 +126,19 @@ macro_rules! mistake {
         mod $name {
             use super::*;
 
-            #[test]
-            fn fails_a_story_that_its_correction_passes() {
-                $mistake.replay();
+            fn case() -> Mistake {
+                $mistake
             }
 
             #[test]
-            #[ignore = "long run"]
+            fn fails_a_story_that_its_correction_passes() {
+                case().replay();
+            }
+
+            #[test]
+            #[ignore = "long run: more seeds"]
             fn is_exposed_by_the_search() {
-                $mistake.search();
+                case().search();
             }
         }
     };

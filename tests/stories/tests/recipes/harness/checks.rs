@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_troupe::testkit::{TestCluster, TestRecord};
 use troupe_stories::{number, orders};
 
+/// The number of inputs in most stories.
+pub const ORDERS: u64 = 16;
 /// The order that no attempt can handle, in the recipes that have a failure policy.
 pub const BAD_ORDER: u64 = 7;
 
@@ -13,6 +15,13 @@ pub const BAD_ORDER: u64 = 7;
 pub enum Damage {
     Lost,
     Repeated,
+    LostOrRepeated,
+    /// An order has overtaken an earlier one of its customer.
+    Reordered,
+    /// A good order has a dead letter.
+    GivenUp,
+    /// An order has a result, although it is bad or was never sent.
+    Invented,
     /// A result is based on an outdated record, or on too few.
     Wrong,
 }
@@ -23,6 +32,10 @@ impl Damage {
         match self {
             Self::Lost => "orders are lost",
             Self::Repeated => "orders are repeated",
+            Self::LostOrRepeated => "orders are ",
+            Self::Reordered => "orders have overtaken others",
+            Self::GivenUp => "good orders have a letter",
+            Self::Invented => "orders have a result that they should not have",
             Self::Wrong => "results are wrong",
         }
     }
@@ -30,7 +43,7 @@ impl Damage {
 
 /// The inputs of most stories.
 pub fn some_orders() -> Vec<TestRecord> {
-    orders(16)
+    orders(ORDERS)
 }
 
 /// Fails for the bad order, as a parser or a constraint would.
@@ -78,20 +91,29 @@ pub fn letters_in(cluster: &TestCluster, topic: &str) -> Vec<u64> {
     orders
 }
 
-pub fn assert_at_least_once(results: &[u64], expected: &[u64]) {
+// Each damage has its own assertion, because shrinking keeps the place at which a story fails.
+
+pub fn assert_none_lost(results: &[u64], expected: &[u64]) {
     let lost: Vec<_> = expected.iter().filter(|order| !results.contains(order)).collect();
     assert!(lost.is_empty(), "{}: {lost:?}", Damage::Lost.heading());
+}
 
-    let unexpected: Vec<_> = results.iter().filter(|order| !expected.contains(order)).collect();
-    assert!(unexpected.is_empty(), "orders have a result that they should not have: {unexpected:?}");
+pub fn assert_none_repeated(results: &[u64]) {
+    let mut seen = BTreeSet::new();
+    let repeated: Vec<_> = results.iter().filter(|order| !seen.insert(**order)).collect();
+    assert!(repeated.is_empty(), "{}: {repeated:?}", Damage::Repeated.heading());
+}
+
+pub fn assert_at_least_once(results: &[u64], expected: &[u64]) {
+    assert_none_lost(results, expected);
+
+    let invented: Vec<_> = results.iter().filter(|order| !expected.contains(order)).collect();
+    assert!(invented.is_empty(), "{}: {invented:?}", Damage::Invented.heading());
 }
 
 pub fn assert_exactly_once(results: &[u64], expected: &[u64]) {
     assert_at_least_once(results, expected);
-
-    let mut seen = BTreeSet::new();
-    let repeated: Vec<_> = results.iter().filter(|order| !seen.insert(**order)).collect();
-    assert!(repeated.is_empty(), "{}: {repeated:?}", Damage::Repeated.heading());
+    assert_none_repeated(results);
 }
 
 /// Asserts that the first results of each customer's orders follow the order of the inputs.
@@ -101,7 +123,11 @@ pub fn assert_in_order(results: &[u64]) {
 
     for order in results.iter().filter(|order| seen.insert(**order)) {
         let previous = latest.insert(customer_of(*order), order);
-        assert!(previous < Some(order), "order {order} follows {previous:?} in {results:?}");
+        assert!(
+            previous < Some(order),
+            "{}: {order} follows {previous:?} in {results:?}",
+            Damage::Reordered.heading()
+        );
     }
 }
 

@@ -1,15 +1,16 @@
-//! What all stories here share: a cluster, a store, orders as inputs, and the checks of what was stored.
+//! A ready-made story for applications that store orders: a cluster, a database, two members and inputs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_troupe::config::ConsumerConfigBuilder;
-use kafka_troupe::testkit::{EffectError, Run, StoredRecord, TestCluster, TestRecord};
+use kafka_troupe::testkit::{EffectError, Run, Simulation, TestCluster, TestRecord};
 use kafka_troupe::{Builder, Origin, Record};
 use tokio::time::sleep;
-use troupe_stories::{Connection, Group, Store, number, orders};
+use troupe_stories::{Connection, Store, number};
+use troupe_ways::Group;
 
-use crate::cases::Harm;
+use super::checks::{Damage, numbers, some_orders};
 
 pub const TOPIC: &str = "orders";
 pub const RETRIES: &str = "orders.retry";
@@ -17,10 +18,25 @@ pub const LETTERS: &str = "orders.dead";
 pub const OUTPUT: &str = "totals";
 pub const GROUP: &str = "billing";
 pub const PARTITIONS: usize = 3;
-pub const ORDERS: u64 = 16;
 
 /// How long an application waits before it repeats a failed call itself.
 pub const BACKOFF: Duration = Duration::from_secs(1);
+
+/// One way to write an application, right or wrong.
+pub trait Variant: Copy + Send + Sync + 'static {
+    /// Describes the application, runs the story, and checks the result.
+    async fn story(self, run: Run, group: Group);
+
+    /// Changes the default simulation.
+    fn configure(self, simulation: Simulation) -> Simulation {
+        simulation
+    }
+
+    /// Simulates the application in a kind of group.
+    fn simulation(self, group: Group) -> Simulation {
+        self.configure(Simulation::new(async move |run| self.story(run, group).await))
+    }
+}
 
 /// One story's cluster, and its database with the tables `T`.
 pub struct Scene<T> {
@@ -64,8 +80,7 @@ impl<T: Default + 'static> Scene<T> {
 
     /// Offers the orders, and returns the numbers of those that the story writes.
     pub fn send(&self) -> Vec<u64> {
-        let sent = self.run.inputs(TOPIC, orders(ORDERS));
-        sent.iter().map(|order| number(&order.text())).collect()
+        numbers(&self.run.inputs(TOPIC, some_orders()))
     }
 
     /// Runs the story, and returns the numbers of its orders.
@@ -78,7 +93,7 @@ impl<T: Default + 'static> Scene<T> {
     /// Runs the story with two bad records among the orders, and checks that exactly those have letters. Returns the
     /// numbers of the good orders.
     pub async fn finish_with_bad_records(&self) -> Vec<u64> {
-        let mut inputs = orders(ORDERS);
+        let mut inputs = some_orders();
         inputs.insert(3, TestRecord::value("bad 1").key("customer-1"));
         inputs.insert(10, TestRecord::value("bad 2").key("customer-2"));
 
@@ -88,7 +103,7 @@ impl<T: Default + 'static> Scene<T> {
         let (bad, good): (BTreeSet<_>, BTreeSet<_>) =
             sent.iter().map(TestRecord::text).partition(|value| value.starts_with("bad"));
         let given_up = self.values_with_letters();
-        assert!(given_up.is_disjoint(&good), "{}: {given_up:?}", Harm::GivenUp.text());
+        assert!(given_up.is_disjoint(&good), "{}: {given_up:?}", Damage::GivenUp.heading());
         assert_eq!(given_up, bad, "each bad record needs a letter");
 
         good.iter().map(|value| number(value)).collect()
@@ -107,12 +122,6 @@ impl<T: Default + 'static> Scene<T> {
         }
 
         values
-    }
-
-    /// The numbers in the values of a topic's records.
-    pub fn numbers_in(&self, topic: &str) -> Vec<u64> {
-        let values: Vec<_> = self.cluster.records(topic).iter().map(StoredRecord::text).collect();
-        values.iter().flat_map(|value| value.split(' ')).map(number).collect()
     }
 }
 
@@ -174,33 +183,4 @@ pub async fn insert_until_stored(database: &Connection<Rows>, rows: Vec<Row>) {
     while insert(database, rows.clone()).await.is_err() {
         sleep(BACKOFF).await;
     }
-}
-
-// Each harm has its own assertion, because shrinking keeps the place at which a story fails.
-
-pub fn assert_none_lost(stored: &[u64], sent: &[u64]) {
-    let lost: Vec<_> = sent.iter().filter(|order| !stored.contains(order)).collect();
-    assert!(lost.is_empty(), "{}: {lost:?}", Harm::Lost.text());
-}
-
-pub fn assert_none_repeated(stored: &[u64]) {
-    let mut counts = BTreeMap::<u64, usize>::new();
-    for order in stored {
-        *counts.entry(*order).or_default() += 1;
-    }
-
-    counts.retain(|_, count| *count > 1);
-    assert!(counts.is_empty(), "{}: {counts:?}", Harm::Repeated.text());
-}
-
-pub fn assert_at_least_once(stored: &[u64], sent: &[u64]) {
-    assert_none_lost(stored, sent);
-
-    let invented: Vec<_> = stored.iter().filter(|order| !sent.contains(order)).collect();
-    assert!(invented.is_empty(), "{}: {invented:?}", Harm::Invented.text());
-}
-
-pub fn assert_exactly_once(stored: &[u64], sent: &[u64]) {
-    assert_at_least_once(stored, sent);
-    assert_none_repeated(stored);
 }

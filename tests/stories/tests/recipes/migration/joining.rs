@@ -5,10 +5,10 @@ use std::sync::Mutex;
 
 use kafka_troupe::Subscription;
 use kafka_troupe::testkit::Simulation;
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, mistake};
-use crate::checks::{Damage, assert_at_least_once, numbers, some_orders};
+use crate::harness::{Damage, Mistake, Trigger, assert_at_least_once, mistake, numbers, some_orders};
 
 const TOPICS: [&str; 2] = ["orders", "payments"];
 
@@ -21,7 +21,7 @@ enum Topics {
 /// The join is in memory, and so the stories have no faults. An odd number of partitions cannot be divided evenly.
 fn joining(topics: Topics) -> Simulation {
     let simulation = Simulation::new(async move |run| {
-        let cluster = run.cluster(Group::Classic.cluster(3).topic("orders", 3).topic("payments", 3));
+        let cluster = run.cluster(Group::Cooperative.cluster(3).topic("orders", 3).topic("payments", 3));
         let paid = Store::<Vec<u64>>::default();
 
         let shared = paid.clone();
@@ -67,7 +67,7 @@ mistake! {
         wrong: joining(Topics::Undeclared),
         corrected: joining(Topics::CoPartitioned),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=2 inputs=16,32",
     }
 }

@@ -2,10 +2,13 @@
 
 use kafka_troupe::testkit::{Fault, Simulation, TestCluster};
 use kafka_troupe::{Subscription, TopicPartition};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_at_least_once, assert_exactly_once, numbers, some_orders};
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, assert_at_least_once, assert_exactly_once, mistake, numbers, recipe,
+    some_orders,
+};
 
 /// The steps of "Moving offsets between ZooKeeper and Kafka".
 const STEP_1: &str = "offsets.storage=zookeeper";
@@ -90,7 +93,7 @@ fn with_clean_stops(properties: [&'static str; 2]) -> Simulation {
 
 /// The properties select the kind of group.
 fn zookeeper_recipe(simulation: fn(Group) -> Simulation) -> Recipe {
-    Recipe { simulation, usual_group: Group::ZooKeeper, groups: &[Group::ZooKeeper] }
+    Recipe { simulation, usual_group: Group::ZooKeeper, groups: |group| group == Group::ZooKeeper }
 }
 
 recipe! {
@@ -124,7 +127,7 @@ mistake! {
         wrong: with_clean_stops([STEP_1, STEP_3]),
         corrected: with_clean_stops([STEP_1, STEP_2]),
         damage: Damage::Repeated,
-        triggers: &["join", "leave"],
+        trigger: Trigger::OneOf(&["join", "leave"]),
         line: "v1 seed=264548409 members=1 inputs=3 leave/before/append/3/1",
     }
 }
@@ -136,7 +139,7 @@ mistake! {
         wrong: with_clean_stops([STEP_1, BROKER_GROUP]),
         corrected: with_clean_stops([STEP_1, BRIDGE]),
         damage: Damage::Repeated,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=16",
     }
 }
@@ -148,7 +151,7 @@ mistake! {
         wrong: with_clean_stops([BRIDGE, BROKER_GROUP]),
         corrected: with_clean_stops([BRIDGE, BRIDGE]),
         damage: Damage::Repeated,
-        triggers: &["join", "leave"],
+        trigger: Trigger::OneOf(&["join", "leave"]),
         line: "v1 seed=264548409 members=1 inputs=1,4 leave/before/append/1/1",
     }
 }
@@ -160,7 +163,7 @@ mistake! {
         wrong: mixed_group([STEP_2, STEP_2], Stops::Clean, Leftovers::InKafka),
         corrected: with_clean_stops([STEP_2, STEP_2]),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=3",
     }
 }
@@ -172,7 +175,7 @@ mistake! {
         wrong: mixed_group([STEP_2, STEP_2], Stops::Clean, Leftovers::InZooKeeper),
         corrected: with_clean_stops([STEP_2, STEP_2]),
         damage: Damage::Lost,
-        triggers: &[],
+        trigger: Trigger::NoFault,
         line: "v1 seed=502142137 members=1 inputs=3",
     }
 }

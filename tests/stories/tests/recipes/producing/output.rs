@@ -3,13 +3,12 @@
 use kafka_troupe::Subscription;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::testkit::{Fault, Simulation};
-use troupe_stories::Group;
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{
-    Damage, assert_at_least_once, assert_exactly_once, assert_in_order, numbers, orders_in, some_orders,
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, add_refused_writes, assert_at_least_once, assert_exactly_once,
+    assert_in_order, mistake, numbers, orders_in, recipe, some_orders,
 };
-use crate::outages::add_refused_writes;
 
 fn billing(group: Group) -> Simulation {
     Simulation::new(async move |run| {
@@ -69,7 +68,11 @@ fn billing_before_a_call(writing: Writing, group: Group) -> Simulation {
 recipe! {
     /// producing.md, "Output": no commit passes an input whose output is not stored, and order is kept.
     an_emitted_invoice,
-    Recipe { simulation: billing, usual_group: Group::Bridge, groups: &Group::ALL }
+    Recipe {
+        simulation: billing,
+        usual_group: Group::Bridge,
+        groups: |_| true,
+    }
 }
 
 recipe! {
@@ -78,7 +81,7 @@ recipe! {
     Recipe {
         simulation: |group| billing_before_a_call(Writing::Emits, group),
         usual_group: Group::Consumer,
-        groups: OWNING_GROUPS,
+        groups: Group::has_owners,
     }
 }
 
@@ -89,7 +92,7 @@ mistake! {
         wrong: billing_before_a_call(Writing::Sends, Group::Consumer),
         corrected: billing_before_a_call(Writing::Emits, Group::Consumer),
         damage: Damage::Repeated,
-        triggers: &["failed-effect", "lost-effect-response"],
+        trigger: Trigger::OneOf(&["failed-effect", "lost-effect-response"]),
         line: "v1 seed=264548409 members=1 inputs=2 lost-effect-response/after/notify/2/1",
     }
 }

@@ -7,11 +7,13 @@ use kafka_troupe::actors::testkit::Fate;
 use kafka_troupe::producer::Outgoing;
 use kafka_troupe::proto::kafka::frame::ApiKey;
 use kafka_troupe::testkit::{Run, Simulation, TestCluster};
-use troupe_stories::{Group, Store, number};
+use troupe_stories::{Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_exactly_once, numbers, orders_in, some_orders};
-use crate::outages::duration_up_to;
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, assert_exactly_once, duration_up_to, mistake, numbers, orders_in,
+    recipe, some_orders,
+};
 
 const LONGEST_SILENCE: Duration = Duration::from_secs(20);
 
@@ -78,8 +80,8 @@ recipe! {
     a_record_that_is_not_stored,
     Recipe {
         simulation: |group| archiving(Resending::OnlyIfNotStored, group),
-        usual_group: Group::Classic,
-        groups: &[Group::Classic],
+        usual_group: Group::Cooperative,
+        groups: |group| group == Group::Cooperative,
     }
 }
 
@@ -87,10 +89,10 @@ mistake! {
     /// producing.md, "The producer": a record that may be stored is duplicated if you send it again.
     a_record_that_may_be_stored,
     Mistake {
-        wrong: archiving(Resending::Always, Group::Classic),
-        corrected: archiving(Resending::OnlyIfNotStored, Group::Classic),
+        wrong: archiving(Resending::Always, Group::Cooperative),
+        corrected: archiving(Resending::OnlyIfNotStored, Group::Cooperative),
         damage: Damage::Repeated,
-        triggers: &["unanswered-writes"],
+        trigger: Trigger::OneOf(&["unanswered-writes"]),
         line: "v1 seed=595926195 members=1 inputs=16 own:unanswered-writes/at/3751/5790",
     }
 }

@@ -3,11 +3,12 @@
 use kafka_troupe::producer::{Outgoing, Producer};
 use kafka_troupe::testkit::{Simulation, TestCluster};
 use kafka_troupe::{InFlight, Subscribed, Subscription};
-use troupe_stories::Group;
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_at_least_once, assert_in_order, numbers, orders_in, some_orders};
-use crate::outages::add_refused_writes;
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, add_refused_writes, assert_at_least_once, assert_in_order, mistake,
+    numbers, orders_in, recipe, some_orders,
+};
 
 #[derive(Clone, Copy)]
 enum Writing {
@@ -51,8 +52,8 @@ recipe! {
     an_awaited_send,
     Recipe {
         simulation: |group| mirroring(Writing::Sends, group),
-        usual_group: Group::Classic,
-        groups: OWNING_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 
@@ -60,10 +61,10 @@ mistake! {
     /// producing.md, "Writing to a second cluster": no commit waits for a record that is only enqueued.
     a_record_that_is_only_enqueued,
     Mistake {
-        wrong: mirroring(Writing::Enqueues, Group::Classic),
-        corrected: mirroring(Writing::Sends, Group::Classic),
+        wrong: mirroring(Writing::Enqueues, Group::Cooperative),
+        corrected: mirroring(Writing::Sends, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["refused-writes"],
+        trigger: Trigger::OneOf(&["refused-writes"]),
         line: "v1 seed=792558390 members=1 inputs=9 own:refused-writes/at/2371/2183 kill/at/5561/6371",
     }
 }

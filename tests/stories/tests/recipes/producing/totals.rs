@@ -6,11 +6,13 @@ use actix::prelude::*;
 use kafka_troupe::producer::{Outgoing, Output};
 use kafka_troupe::testkit::{Fault, Simulation};
 use kafka_troupe::{FailurePolicy, Gather, HandlerResult, RecordBatch, Subscription, Then};
-use troupe_stories::{Group, number};
+use troupe_stories::number;
+use troupe_ways::Group;
 
-use crate::cases::{Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{Damage, assert_at_least_once, numbers, orders_in, some_orders, total_of};
-use crate::outages::{add_refused_writes, add_rejected_records};
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, add_refused_writes, add_rejected_records, assert_at_least_once,
+    mistake, numbers, orders_in, recipe, some_orders, total_of,
+};
 
 #[derive(Clone, Copy)]
 enum Writing {
@@ -97,8 +99,8 @@ recipe! {
     the_total_of_a_batch,
     Recipe {
         simulation: |group| batch_totals(Writing::AsAdvised, group),
-        usual_group: Group::Classic,
-        groups: OWNING_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 
@@ -106,10 +108,10 @@ mistake! {
     /// producing.md, "Output": the summary of a batch needs `emit_total`, or the policy gives it up with one record.
     emit_for_the_total_of_a_batch,
     Mistake {
-        wrong: batch_totals(Writing::Emits, Group::Classic),
-        corrected: batch_totals(Writing::AsAdvised, Group::Classic),
+        wrong: batch_totals(Writing::Emits, Group::Cooperative),
+        corrected: batch_totals(Writing::AsAdvised, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["rejected-records"],
+        trigger: Trigger::OneOf(&["rejected-records"]),
         line: "v1 seed=85295033 members=1 inputs=15 own:rejected-records/at/3226/9315",
     }
 }
@@ -120,7 +122,7 @@ recipe! {
     Recipe {
         simulation: |group| gathered_totals(Writing::AsAdvised, group),
         usual_group: Group::Consumer,
-        groups: OWNING_GROUPS,
+        groups: Group::has_owners,
     }
 }
 
@@ -128,10 +130,10 @@ mistake! {
     /// producing.md, "Output": the emitted summary of a gathered batch holds back only its own partition.
     emit_for_the_total_of_a_gathered_batch,
     Mistake {
-        wrong: gathered_totals(Writing::Emits, Group::Classic).only([Fault::Kill]),
-        corrected: gathered_totals(Writing::AsAdvised, Group::Classic),
+        wrong: gathered_totals(Writing::Emits, Group::Cooperative).only([Fault::Kill]),
+        corrected: gathered_totals(Writing::AsAdvised, Group::Cooperative),
         damage: Damage::Lost,
-        triggers: &["refused-writes"],
+        trigger: Trigger::OneOf(&["refused-writes"]),
         line: "v1 seed=528591607 members=1 inputs=9-10 kill/at/11582/7608 own:refused-writes/at/1710/2849",
     }
 }

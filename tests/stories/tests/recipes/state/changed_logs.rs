@@ -1,4 +1,4 @@
-//! `state.md`, "When the log changes". Nobody can store a deleted record, so only those that remain in the log are expected.
+//! state.md, "When the log changes". Nobody can store a deleted record, so only those that remain in the log are expected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +7,13 @@ use actix::prelude::*;
 use kafka_troupe::proto::TopicId;
 use kafka_troupe::testkit::{Fault, Run, Simulation};
 use kafka_troupe::{Flush, HandlerResult, PartitionClaim, Record, Subscription};
-use troupe_stories::{Connection, Group, number};
+use troupe_stories::{Connection, number};
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{PARTITIONS, Scene, TOPIC, assert_none_lost, assert_none_repeated};
+use crate::harness::{
+    Damage, Mistake, PARTITIONS, Recipe, Scene, TOPIC, Trigger, Variant, assert_none_lost,
+    assert_none_repeated, mistake, orders_in, recipe,
+};
 
 /// A log changes in a story's first seconds, and an offset must be stored before that.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
@@ -119,16 +122,12 @@ impl Variant for Change {
 
         let stored: Vec<_> =
             scene.store.tables().values().flat_map(|snapshot| snapshot.orders.clone()).collect();
-        assert_none_lost(&stored, &scene.numbers_in(TOPIC));
+        assert_none_lost(&stored, &orders_in(&scene.cluster, TOPIC));
 
         // A member that has seen the recreation ignores a start offset that would skip records, so records can repeat.
         if self != Self::RecreationWithTopicId {
             assert_none_repeated(&stored);
         }
-    }
-
-    fn groups(self) -> &'static [Group] {
-        &[Group::Classic, Group::Static, Group::Consumer]
     }
 
     fn configure(self, simulation: Simulation) -> Simulation {
@@ -143,44 +142,57 @@ impl Variant for Change {
 }
 
 recipe! {
-    /// `state.md`: if retention has deleted the start offset, `auto.offset.reset=earliest` loses no further record.
-    retention: Change::RetentionWithEarliest, Group::Consumer
+    /// state.md: if retention has deleted the start offset, `auto.offset.reset=earliest` loses no further record.
+    retention,
+    Recipe {
+        simulation: |group| Change::RetentionWithEarliest.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::is_broker_group,
+    }
 }
 
 recipe! {
-    /// `state.md`: store `claim.topic_id()` with the offset, and compare it.
-    recreation: Change::RecreationWithTopicId, Group::Classic
+    /// state.md: store `claim.topic_id()` with the offset, and compare it.
+    recreation,
+    Recipe {
+        simulation: |group| Change::RecreationWithTopicId.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::is_broker_group,
+    }
 }
 
 mistake! {
-    /// `state.md`: set `auto.offset.reset` to `earliest`.
-    retention_with_latest: Mistake {
-        wrong: Change::RetentionWithLatest,
-        corrected: Change::RetentionWithEarliest,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// state.md: set `auto.offset.reset` to `earliest`.
+    retention_with_latest,
+    Mistake {
+        wrong: Change::RetentionWithLatest.simulation(Group::Cooperative),
+        corrected: Change::RetentionWithEarliest.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=987164196 members=1 inputs=2,7 retention/at/1875/6617",
     }
 }
 
 mistake! {
-    /// `state.md`: records can be skipped if the topic was recreated before the member started.
-    recreation_without_topic_id: Mistake {
-        wrong: Change::RecreationWithoutTopicId,
-        corrected: Change::RecreationWithTopicId,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// state.md: records can be skipped if the topic was recreated before the member started.
+    recreation_without_topic_id,
+    Mistake {
+        wrong: Change::RecreationWithoutTopicId.simulation(Group::Cooperative),
+        corrected: Change::RecreationWithTopicId.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=661663242 members=1 inputs=2,12 own:recreation/at/4111/3677 kill/at/2495/1668",
     }
 }
 
 mistake! {
-    /// `state.md`: after a truncation, a start offset skips the new records, or is reset so that old ones count again.
-    truncation: Mistake {
-        wrong: Change::TruncationWithStartAt,
-        corrected: Change::TruncationWithGroupOffset,
-        group: Group::Classic,
-        harm: Harm::LostOrRepeated,
+    /// state.md: after a truncation, a start offset skips the new records, or is reset so that old ones count again.
+    truncation,
+    Mistake {
+        wrong: Change::TruncationWithStartAt.simulation(Group::Cooperative),
+        corrected: Change::TruncationWithGroupOffset.simulation(Group::Cooperative),
+        damage: Damage::LostOrRepeated,
+        trigger: Trigger::Any,
         line: "v1 seed=547559004 members=1 inputs=3-5,8-10 truncation/at/5992/8233 kill/after/save/-/1",
     }
 }

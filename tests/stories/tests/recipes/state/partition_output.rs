@@ -1,4 +1,4 @@
-//! `state.md`: a partition's actor that writes output, and stores its own offset.
+//! state.md: a partition's actor that writes output, and stores its own offset.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,13 @@ use actix::prelude::*;
 use kafka_troupe::producer::{Outgoing, Output};
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{Flush, HandlerResult, PartitionClaim, Record, Subscription};
-use troupe_stories::{Connection, Group};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{OUTPUT, Scene, TOPIC, assert_at_least_once};
+use crate::harness::{
+    Damage, Mistake, OUTPUT, Recipe, Scene, TOPIC, Trigger, Variant, assert_at_least_once, mistake,
+    orders_in, recipe,
+};
 
 /// When the actor stores its offset.
 #[derive(Clone, Copy, PartialEq)]
@@ -106,27 +109,38 @@ impl Variant for Saving {
         });
 
         let sent = scene.finish().await;
-        assert_at_least_once(&scene.numbers_in(OUTPUT), &sent);
+        assert_at_least_once(&orders_in(&scene.cluster, OUTPUT), &sent);
     }
 }
 
 recipe! {
-    /// `state.md`: store the offset in `Flush`, which waits until earlier output is stored.
-    in_flush: Saving::InFlush, Group::Consumer
+    /// state.md: store the offset in `Flush`, which waits until earlier output is stored.
+    in_flush,
+    Recipe {
+        simulation: |group| Saving::InFlush.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `state.md`: if you store the offset at another time, `send` the output first.
-    after_send: Saving::AfterSend, Group::ZooKeeper
+    /// state.md: if you store the offset at another time, `send` the output first.
+    after_send,
+    Recipe {
+        simulation: |group| Saving::AfterSend.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `state.md`: an offset that is stored outside `Flush` must not pass emitted output.
-    after_emit: Mistake {
-        wrong: Saving::AfterEmit,
-        corrected: Saving::AfterSend,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// state.md: an offset that is stored outside `Flush` must not pass emitted output.
+    after_emit,
+    Mistake {
+        wrong: Saving::AfterEmit.simulation(Group::Cooperative),
+        corrected: Saving::AfterSend.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=665792696 members=1 inputs=11-12 zombie/before/save/11/1",
     }
 }

@@ -1,4 +1,4 @@
-//! `state.md`: an actor that stores its partition's state. The state lists the orders, which shows more than a count would.
+//! state.md: an actor that stores its partition's state. The state lists the orders, which shows more than a count would.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,12 @@ use kafka_troupe::{
     FailurePolicy, Flush, HandlerError, HandlerResult, MarkError as _, PartitionClaim, Record, Subscription,
     Then,
 };
-use troupe_stories::{Connection, Group};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{LETTERS, Scene, TOPIC, assert_exactly_once};
+use crate::harness::{
+    Damage, LETTERS, Mistake, Recipe, Scene, TOPIC, Trigger, Variant, assert_exactly_once, mistake, recipe,
+};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Storing {
@@ -170,55 +172,69 @@ impl Variant for Storing {
 }
 
 recipe! {
-    /// `state.md`: store the state with its offset, and restore both with `start_at`.
-    snapshots: Storing::Snapshots, Group::Classic
+    /// state.md: store the state with its offset, and restore both with `start_at`.
+    snapshots,
+    Recipe {
+        simulation: |group| Storing::Snapshots.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `state.md`: make the transaction depend on the offset that the actor last stored.
-    conditional_changes: Storing::ConditionalChanges, Group::ZooKeeper
+    /// state.md: make the transaction depend on the offset that the actor last stored.
+    conditional_changes,
+    Recipe {
+        simulation: |group| Storing::ConditionalChanges.simulation(group),
+        usual_group: Group::ZooKeeper,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `state.md`: without `start_at`, the actor may see records again.
-    without_start_at: Mistake {
-        wrong: Storing::WithoutStartAt,
-        corrected: Storing::Snapshots,
-        group: Group::Consumer,
-        harm: Harm::Repeated,
+    /// state.md: without `start_at`, the actor may see records again.
+    without_start_at,
+    Mistake {
+        wrong: Storing::WithoutStartAt.simulation(Group::Consumer),
+        corrected: Storing::Snapshots.simulation(Group::Consumer),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=12,14 kill/before/save/-/2",
     }
 }
 
 mistake! {
-    /// `state.md`: store the state and its offset in one transaction.
-    offset_apart: Mistake {
-        wrong: Storing::OffsetApart,
-        corrected: Storing::Snapshots,
-        group: Group::Classic,
-        harm: Harm::Repeated,
+    /// state.md: store the state and its offset in one transaction.
+    offset_apart,
+    Mistake {
+        wrong: Storing::OffsetApart.simulation(Group::Cooperative),
+        corrected: Storing::Snapshots.simulation(Group::Cooperative),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=18 lost-effect-response/after/save/-/1",
     }
 }
 
 mistake! {
-    /// `state.md`: let the store tolerate a late flush.
-    unconditional_changes: Mistake {
-        wrong: Storing::UnconditionalChanges,
-        corrected: Storing::ConditionalChanges,
-        group: Group::Classic,
-        harm: Harm::Repeated,
+    /// state.md: let the store tolerate a late flush.
+    unconditional_changes,
+    Mistake {
+        wrong: Storing::UnconditionalChanges.simulation(Group::Cooperative),
+        corrected: Storing::ConditionalChanges.simulation(Group::Cooperative),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=665792696 members=1 inputs=12-14 failed-effect/before/save/-/1 zombie/before/save/-/4",
     }
 }
 
 mistake! {
-    /// `state.md`: return an error only if the record has left the state unchanged.
-    error_after_change: Mistake {
-        wrong: Storing::CallAfterChange,
-        corrected: Storing::CallBeforeChange,
-        group: Group::ZooKeeper,
-        harm: Harm::Repeated,
+    /// state.md: return an error only if the record has left the state unchanged.
+    error_after_change,
+    Mistake {
+        wrong: Storing::CallAfterChange.simulation(Group::ZooKeeper),
+        corrected: Storing::CallBeforeChange.simulation(Group::ZooKeeper),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=85295033 members=1 inputs=18 lost-effect-response/after/call/18/1",
     }
 }

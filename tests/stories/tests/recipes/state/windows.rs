@@ -2,29 +2,15 @@
 
 use std::time::Duration;
 
-use actix::prelude::*;
-use kafka_troupe::producer::{Outgoing, Output};
+use kafka_troupe::Subscription;
 use kafka_troupe::testkit::Simulation;
-use kafka_troupe::{FailurePolicy, Flush, HandlerResult, PartitionClaim, Receipt, Record, Subscription};
-use troupe_stories::{Group, number};
+use troupe_ways::Group;
 
-use crate::cases::{BROKER_GROUPS, Mistake, OWNING_GROUPS, Recipe, mistake, recipe};
-use crate::checks::{
-    Damage, assert_at_least_once, assert_exactly_once, numbers, orders_in, some_orders, total_of,
+use super::window_actor::{Closing, Variant, Windows};
+use crate::harness::{
+    Damage, Mistake, Recipe, Trigger, add_refused_writes, add_rejected_records, assert_at_least_once,
+    assert_exactly_once, mistake, numbers, orders_in, recipe, some_orders,
 };
-use crate::outages::{add_refused_writes, add_rejected_records};
-
-#[derive(Clone, Copy, PartialEq)]
-enum Variant {
-    AsAdvised,
-    /// Keeps the final flush open too.
-    HandsOverWhole,
-    DefersNothing,
-    AcknowledgesBeforeEmitting,
-    /// Neither closes the window nor keeps it open when a flush is due.
-    IgnoresFlushes,
-    DiscardsRejectedTotals,
-}
 
 #[derive(Clone, Copy)]
 struct Timing {
@@ -43,86 +29,6 @@ enum Guarantee {
     ExactlyOnce,
 }
 
-struct Window {
-    variant: Variant,
-    length: Duration,
-    claim: PartitionClaim,
-    output: Output,
-    orders: Vec<u64>,
-    last: Option<Receipt>,
-}
-
-impl Window {
-    fn close(&mut self) -> HandlerResult {
-        if matches!(self.variant, Variant::AcknowledgesBeforeEmitting | Variant::DefersNothing) {
-            return self.close_in_two_calls();
-        }
-
-        if let Some(receipt) = self.last.clone() {
-            let total = Outgoing::to("counts").value(total_of(self.orders.iter().copied()));
-            self.claim.close_window(&self.output, [total], receipt)?;
-        }
-
-        self.orders.clear();
-        self.last = None;
-        Ok(())
-    }
-
-    fn close_in_two_calls(&mut self) -> HandlerResult {
-        if let Some(receipt) = self.last.take() {
-            receipt.acknowledge();
-        }
-
-        if !self.orders.is_empty() {
-            let total = total_of(self.orders.iter().copied());
-            self.claim.emit(&self.output, Outgoing::to("counts").value(total))?;
-        }
-
-        self.orders.clear();
-        Ok(())
-    }
-}
-
-impl Actor for Window {
-    type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Context<Self>) {
-        ctx.run_interval(self.length, |window, ctx| {
-            if window.close().is_err() {
-                ctx.stop();
-            }
-        });
-    }
-}
-
-impl Handler<Record> for Window {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        self.orders.push(number(&record.text()));
-        if self.variant != Variant::DefersNothing {
-            self.last = Some(self.claim.defer(&record));
-        }
-
-        Ok(())
-    }
-}
-
-impl Handler<Flush> for Window {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, flush: Flush, _: &mut Context<Self>) -> HandlerResult {
-        if flush.is_forced || (flush.is_final && self.variant != Variant::HandsOverWhole) {
-            return self.close();
-        }
-
-        if self.variant != Variant::IgnoresFlushes {
-            flush.keep_open();
-        }
-        Ok(())
-    }
-}
-
 fn windows(variant: Variant, timing: Timing, guarantee: Guarantee, group: Group) -> Simulation {
     Simulation::new(async move |run| {
         let cluster = run.cluster(group.cluster(3).topic("clicks", 2).topic("counts", 1));
@@ -133,23 +39,16 @@ fn windows(variant: Variant, timing: Timing, guarantee: Guarantee, group: Group)
         let config = cluster.config("windows").property("troupe.exactly.once", &has_transactions.to_string());
 
         run.members(2, config, move |builder, _| {
-            let mut clicks = Subscription::topic("clicks").flush_after(timing.flush_after);
-            if variant == Variant::DiscardsRejectedTotals {
-                clicks = clicks.on_failure(FailurePolicy::default().discard_rejected_totals());
-            }
+            let windows = Windows {
+                variant,
+                closing: Closing::CloseWindow,
+                length: timing.window,
+                output_topic: "counts",
+            };
+            let clicks = Subscription::topic("clicks").flush_after(timing.flush_after);
 
-            let output = builder.output();
-            builder.subscription(clicks.handle_partitions(async move |claim| {
-                let output = output.clone();
-                anyhow::Ok(Window {
-                    variant,
-                    length: timing.window,
-                    claim,
-                    output,
-                    orders: Vec::new(),
-                    last: None,
-                })
-            }))
+            let subscribed = windows.subscribe(clicks, builder.output());
+            builder.subscription(subscribed)
         });
 
         let sent = run.inputs("clicks", some_orders());
@@ -163,8 +62,12 @@ fn windows(variant: Variant, timing: Timing, guarantee: Guarantee, group: Group)
     })
 }
 
+/// The faults after which an open window, or its total, is gone.
+const WINDOW_LOSSES: &[&str] =
+    &["kill", "aborted-transaction", "isolation", "refused-writes", "rejected-records"];
+
 fn short_windows(variant: Variant) -> Simulation {
-    windows(variant, SECONDS, Guarantee::ExactlyOnce, Group::Classic)
+    windows(variant, SECONDS, Guarantee::ExactlyOnce, Group::Cooperative)
 }
 
 recipe! {
@@ -172,8 +75,8 @@ recipe! {
     windows_of_five_minutes,
     Recipe {
         simulation: |group| windows(Variant::AsAdvised, MINUTES, Guarantee::AtLeastOnce, group),
-        usual_group: Group::Classic,
-        groups: OWNING_GROUPS,
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
     }
 }
 
@@ -183,7 +86,7 @@ recipe! {
     Recipe {
         simulation: |group| windows(Variant::AsAdvised, SECONDS, Guarantee::ExactlyOnce, group),
         usual_group: Group::Consumer,
-        groups: BROKER_GROUPS,
+        groups: Group::is_broker_group,
     }
 }
 
@@ -193,7 +96,7 @@ recipe! {
     Recipe {
         simulation: |group| windows(Variant::HandsOverWhole, SECONDS, Guarantee::AtLeastOnce, group),
         usual_group: Group::ZooKeeper,
-        groups: OWNING_GROUPS,
+        groups: Group::has_owners,
     }
 }
 
@@ -204,7 +107,7 @@ mistake! {
         wrong: short_windows(Variant::DefersNothing),
         corrected: short_windows(Variant::AsAdvised),
         damage: Damage::Lost,
-        triggers: &["kill", "aborted-transaction", "isolation", "refused-writes", "rejected-records"],
+        trigger: Trigger::OneOf(WINDOW_LOSSES),
         line: "v1 seed=264548409 members=1 inputs=8 kill/at/1908/4632",
     }
 }
@@ -216,7 +119,7 @@ mistake! {
         wrong: short_windows(Variant::AcknowledgesBeforeEmitting),
         corrected: short_windows(Variant::AsAdvised),
         damage: Damage::Lost,
-        triggers: &["kill", "aborted-transaction", "isolation", "refused-writes", "rejected-records"],
+        trigger: Trigger::OneOf(WINDOW_LOSSES),
         line: "v1 seed=595926195 members=1 inputs=16 own:rejected-records/at/2944/3482",
     }
 }
@@ -228,7 +131,7 @@ mistake! {
         wrong: short_windows(Variant::IgnoresFlushes),
         corrected: short_windows(Variant::AsAdvised),
         damage: Damage::Lost,
-        triggers: &["kill", "aborted-transaction", "isolation", "refused-writes", "rejected-records"],
+        trigger: Trigger::OneOf(WINDOW_LOSSES),
         line: "v1 seed=264548409 members=1 inputs=8 kill/at/1908/4632",
     }
 }
@@ -240,7 +143,7 @@ mistake! {
         wrong: short_windows(Variant::DiscardsRejectedTotals),
         corrected: short_windows(Variant::AsAdvised),
         damage: Damage::Lost,
-        triggers: &["rejected-records"],
+        trigger: Trigger::OneOf(&["rejected-records"]),
         line: "v1 seed=595926195 members=1 inputs=16 own:rejected-records/at/2944/3482",
     }
 }

@@ -1,171 +1,102 @@
-//! `state.md`, "Windows". A total lists its orders, so that a check can tell a loss from a repeat.
+//! state.md, "Windows", without `close_window`: the actor emits the total, and then acknowledges the receipt.
 
 use std::time::Duration;
 
-use actix::prelude::*;
-use kafka_troupe::producer::{Outgoing, Output};
-use kafka_troupe::testkit::Run;
-use kafka_troupe::{Flush, HandlerResult, PartitionClaim, Receipt, Record, Subscription};
-use troupe_stories::Group;
+use kafka_troupe::Subscription;
+use kafka_troupe::testkit::Simulation;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{OUTPUT, Scene, TOPIC, assert_at_least_once};
+use super::window_actor::{Closing, Variant, Windows};
+use crate::harness::{
+    Damage, Mistake, OUTPUT, Recipe, Scene, TOPIC, Trigger, assert_at_least_once, mistake, orders_in, recipe,
+};
 
-#[derive(Clone, Copy, PartialEq)]
-enum Windows {
-    FiveMinutes,
-    Recipe,
-    HandedOverWhole,
-    NotDeferring,
-    NotKeptOpen,
-    NotClosedAtTheEnd,
-}
+fn windows(variant: Variant, length: Duration, flush_after: Option<Duration>, group: Group) -> Simulation {
+    let windows = Windows { variant, closing: Closing::EmitAndAcknowledge, length, output_topic: OUTPUT };
 
-impl Windows {
-    /// Timed faults occur in a story's first 12 s, so most variants close and flush their windows within that time.
-    fn length(self) -> Duration {
-        Duration::from_secs(if self == Self::FiveMinutes { 300 } else { 10 })
-    }
-
-    fn subscription(self) -> Subscription {
-        let orders = Subscription::topic(TOPIC);
-        if self == Self::FiveMinutes { orders } else { orders.flush_after(Duration::from_secs(1)) }
-    }
-}
-
-struct Window {
-    variant: Windows,
-    claim: PartitionClaim,
-    output: Output,
-    orders: Vec<String>,
-    last: Option<Receipt>,
-}
-
-impl Window {
-    fn close(&mut self) -> HandlerResult {
-        if !self.orders.is_empty() {
-            self.claim.emit(&self.output, Outgoing::to(OUTPUT).value(self.orders.join(" ")))?;
-        }
-        if let Some(receipt) = self.last.take() {
-            receipt.acknowledge();
-        }
-
-        self.orders.clear();
-        Ok(())
-    }
-}
-
-impl Actor for Window {
-    type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Context<Self>) {
-        ctx.run_interval(self.variant.length(), |window, ctx| {
-            if window.close().is_err() {
-                ctx.stop();
-            }
-        });
-    }
-}
-
-impl Handler<Record> for Window {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        self.orders.push(record.text().into_owned());
-        if self.variant != Windows::NotDeferring {
-            self.last = Some(self.claim.defer(&record));
-        }
-        Ok(())
-    }
-}
-
-impl Handler<Flush> for Window {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, flush: Flush, _: &mut Context<Self>) -> HandlerResult {
-        if flush.is_final && self.variant == Windows::NotClosedAtTheEnd {
-            return Ok(());
-        }
-        if flush.is_forced || (flush.is_final && self.variant != Windows::HandedOverWhole) {
-            return self.close();
-        }
-
-        if self.variant != Windows::NotKeptOpen {
-            flush.keep_open();
-        }
-        Ok(())
-    }
-}
-
-impl Variant for Windows {
-    async fn story(self, run: Run, group: Group) {
+    Simulation::new(async move |run| {
         let scene = Scene::<()>::new(run, group);
 
         scene.members(scene.config(), move |builder, _| {
-            let output = builder.output();
-            let open = async move |claim| {
-                anyhow::Ok(Window {
-                    variant: self,
-                    claim,
-                    output: output.clone(),
-                    orders: Vec::new(),
-                    last: None,
-                })
-            };
-            builder.subscription(self.subscription().handle_partitions(open))
+            let mut orders = Subscription::topic(TOPIC);
+            if let Some(age) = flush_after {
+                orders = orders.flush_after(age);
+            }
+
+            let subscribed = windows.subscribe(orders, builder.output());
+            builder.subscription(subscribed)
         });
 
         let sent = scene.finish().await;
-        assert_at_least_once(&scene.numbers_in(OUTPUT), &sent);
-    }
+        assert_at_least_once(&orders_in(&scene.cluster, OUTPUT), &sent);
+    })
 }
 
-/// `state.md`, "Windows", with the times of the manual.
+/// Timed faults occur in a story's first 12 s, so these windows close and are flushed among them.
+fn short_windows(variant: Variant, group: Group) -> Simulation {
+    windows(variant, Duration::from_secs(10), Some(Duration::from_secs(1)), group)
+}
+
+/// state.md, "Windows", with the times of the manual.
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn windows_of_five_minutes_pass_in_each_group() {
-    crate::cases::check_in_each_group(Windows::FiveMinutes);
+    let simulation = |group| windows(Variant::AsAdvised, Duration::from_secs(300), None, group);
+    Recipe { simulation, usual_group: Group::Cooperative, groups: Group::has_owners }.check_in_each_group();
 }
 
 recipe! {
-    /// `state.md`, "Windows": no commit passes a window before its total is stored.
-    recipe: Windows::Recipe, Group::Classic
+    /// state.md, "Windows": no commit passes a window before its total is stored.
+    recipe,
+    Recipe {
+        simulation: |group| short_windows(Variant::AsAdvised, group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `state.md`, "Windows": to hand a window over whole, keep the final flush open too.
-    handed_over_whole: Windows::HandedOverWhole, Group::Consumer
+    /// state.md, "Windows": to hand a window over whole, keep the final flush open too.
+    handed_over_whole,
+    Recipe {
+        simulation: |group| short_windows(Variant::HandsOverWhole, group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `state.md`, "Windows": defer each input.
-    not_deferring: Mistake {
-        wrong: Windows::NotDeferring,
-        corrected: Windows::Recipe,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// state.md, "Windows": defer each input.
+    not_deferring,
+    Mistake {
+        wrong: short_windows(Variant::DefersNothing, Group::Cooperative),
+        corrected: short_windows(Variant::AsAdvised, Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=7 kill/at/9705/8895",
     }
 }
 
 mistake! {
-    /// `state.md`, "The life of an actor": `Ok` acknowledges all deferred records, unless the actor keeps them open.
-    not_kept_open: Mistake {
-        wrong: Windows::NotKeptOpen,
-        corrected: Windows::Recipe,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// state.md, "The life of an actor": `Ok` acknowledges all deferred records, unless the actor keeps them open.
+    not_kept_open,
+    Mistake {
+        wrong: short_windows(Variant::IgnoresFlushes, Group::Cooperative),
+        corrected: short_windows(Variant::AsAdvised, Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=7 kill/at/9705/8895",
     }
 }
 
 mistake! {
-    /// `state.md`, "Windows": the final flush must close the window, or keep it open.
-    not_closed_at_the_end: Mistake {
-        wrong: Windows::NotClosedAtTheEnd,
-        corrected: Windows::Recipe,
-        group: Group::ZooKeeper,
-        harm: Harm::Lost,
+    /// state.md, "Windows": the final flush must close the window, or keep it open.
+    not_closed_at_the_end,
+    Mistake {
+        wrong: short_windows(Variant::IgnoresTheFinalFlush, Group::ZooKeeper),
+        corrected: short_windows(Variant::AsAdvised, Group::ZooKeeper),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=595926195 members=2 inputs=3 join/at/1660/6771",
     }
 }

@@ -1,4 +1,4 @@
-//! "Jobs" and "Catching up" in `tables.md`. The simulation starts a job again whenever it ends, as a scheduler would.
+//! "Jobs" and "Catching up" in tables.md. The simulation starts a job again whenever it ends, as a scheduler would.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,10 +6,13 @@ use std::time::Duration;
 use kafka_troupe::testkit::Run;
 use kafka_troupe::{Builder, ConsumerHandle, HandlerResult, Subscription};
 use tokio::sync::Mutex;
-use troupe_stories::{Connection, Group, Store, number};
+use troupe_stories::{Connection, Store, number};
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{Row, Rows, Scene, TOPIC, assert_exactly_once, assert_none_lost, insert};
+use crate::harness::{
+    Damage, Mistake, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once,
+    assert_none_lost, insert, mistake, recipe,
+};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Export {
@@ -146,60 +149,79 @@ impl Variant for Export {
 }
 
 recipe! {
-    /// `tables.md`, "Jobs": when a job succeeds, the group has handled all that existed at its start.
-    run_to_end: Export::RunToEnd, Group::Classic
+    /// tables.md, "Jobs": when a job succeeds, the group has handled all that existed at its start.
+    run_to_end,
+    Recipe {
+        simulation: |group| Export::RunToEnd.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `tables.md`, "A deadline and manual commits": use `flush_and_commit`.
-    flushing_and_committing: Export::FlushingAndCommitting, Group::Classic
+    /// tables.md, "A deadline and manual commits": use `flush_and_commit`.
+    flushing_and_committing,
+    Recipe {
+        simulation: |group| Export::FlushingAndCommitting.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 recipe! {
-    /// `tables.md`, "A deadline and manual commits": a plain `commit` is safe only while the buffer is locked.
-    storing_then_committing: Export::StoringThenCommitting, Group::Consumer
+    /// tables.md, "A deadline and manual commits": a plain `commit` is safe only while the buffer is locked.
+    storing_then_committing,
+    Recipe {
+        simulation: |group| Export::StoringThenCommitting.simulation(group),
+        usual_group: Group::Consumer,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `tables.md`, "Jobs": set `auto.offset.reset=earliest`, or a job without offsets starts at the end.
-    starting_at_the_end: Mistake {
-        wrong: Export::StartingAtTheEnd,
-        corrected: Export::RunToEnd,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// tables.md, "Jobs": set `auto.offset.reset=earliest`, or a job without offsets starts at the end.
+    starting_at_the_end,
+    Mistake {
+        wrong: Export::StartingAtTheEnd.simulation(Group::Cooperative),
+        corrected: Export::RunToEnd.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=1 inputs=3",
     }
 }
 
 mistake! {
-    /// `tables.md`, "Catching up": in a group, `caught_up` does not mean that a topic is finished.
-    ending_when_caught_up: Mistake {
-        wrong: Export::EndingWhenCaughtUp,
-        corrected: Export::RunToEnd,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// tables.md, "Catching up": in a group, `caught_up` does not mean that a topic is finished.
+    ending_when_caught_up,
+    Mistake {
+        wrong: Export::EndingWhenCaughtUp.simulation(Group::Cooperative),
+        corrected: Export::RunToEnd.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=2 inputs=1-3",
     }
 }
 
 mistake! {
-    /// `tables.md`, "A deadline and manual commits": first store whatever the handlers have buffered.
-    committing_then_storing: Mistake {
-        wrong: Export::CommittingThenStoring,
-        corrected: Export::FlushingAndCommitting,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// tables.md, "A deadline and manual commits": first store whatever the handlers have buffered.
+    committing_then_storing,
+    Mistake {
+        wrong: Export::CommittingThenStoring.simulation(Group::Cooperative),
+        corrected: Export::FlushingAndCommitting.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=504504406 members=1 inputs=3 failed-effect/before/insert/-/1",
     }
 }
 
 mistake! {
-    /// `tables.md`, "A deadline and manual commits": a plain `commit` covers a record that arrived during the write.
-    unlocking_before_commit: Mistake {
-        wrong: Export::UnlockingBeforeCommit,
-        corrected: Export::FlushingAndCommitting,
-        group: Group::Consumer,
-        harm: Harm::Lost,
+    /// tables.md, "A deadline and manual commits": a plain `commit` covers a record that arrived during the write.
+    unlocking_before_commit,
+    Mistake {
+        wrong: Export::UnlockingBeforeCommit.simulation(Group::Consumer),
+        corrected: Export::FlushingAndCommitting.simulation(Group::Consumer),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=504504406 members=1 inputs=15 late-effect/before/insert/-/1",
     }
 }

@@ -1,13 +1,16 @@
-//! `tables.md`, "Tables": a handler that stores each order that has a price.
+//! tables.md, "Tables": a handler that stores each order that has a price.
 
 use kafka_troupe::decoder::{Json, Utf8};
 use kafka_troupe::proto::kafka::error_code::ErrorCode;
 use kafka_troupe::testkit::{Run, TestRecord};
 use kafka_troupe::{HandlerResult, Record, Subscription, Table};
-use troupe_stories::{Connection, Group};
+use troupe_stories::Connection;
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{ORDERS, Row, Rows, Scene, TOPIC, assert_exactly_once, insert};
+use crate::harness::{
+    Damage, Mistake, ORDERS, Recipe, Row, Rows, Scene, TOPIC, Trigger, Variant, assert_exactly_once, insert,
+    mistake, recipe,
+};
 
 const PRICES: &str = "prices";
 
@@ -67,17 +70,23 @@ impl Variant for Lookup {
 }
 
 recipe! {
-    /// `tables.md`: a handler that returns the error of a lookup is retried, and its record is never skipped.
-    returning_errors: Lookup::ReturningErrors, Group::Classic
+    /// tables.md: a handler that returns the error of a lookup is retried, and its record is never skipped.
+    returning_errors,
+    Recipe {
+        simulation: |group| Lookup::ReturningErrors.simulation(group),
+        usual_group: Group::Cooperative,
+        groups: Group::has_owners,
+    }
 }
 
 mistake! {
-    /// `tables.md`: a lookup that fails does not mean that the key is missing.
-    ignoring_errors: Mistake {
-        wrong: Lookup::IgnoringErrors,
-        corrected: Lookup::ReturningErrors,
-        group: Group::Classic,
-        harm: Harm::Lost,
+    /// tables.md: a lookup that fails does not mean that the key is missing.
+    ignoring_errors,
+    Mistake {
+        wrong: Lookup::IgnoringErrors.simulation(Group::Cooperative),
+        corrected: Lookup::ReturningErrors.simulation(Group::Cooperative),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=1 inputs=3",
     }
 }

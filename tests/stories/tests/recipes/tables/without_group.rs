@@ -1,14 +1,16 @@
-//! "Handlers without a group" in `tables.md`, and `assign` and `isolation.level` in `rdkafka.md`.
+//! "Handlers without a group" in tables.md, and `assign` and `isolation.level` in rdkafka.md.
 
 use std::collections::BTreeMap;
 
 use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::testkit::{Run, TestCluster};
 use kafka_troupe::{Builder, Record, Subscription, TopicPartition};
-use troupe_stories::{Connection, Group, number};
+use troupe_stories::{Connection, number};
+use troupe_ways::Group;
 
-use crate::cases::{Harm, Mistake, Variant};
-use crate::scene::{Scene, TOPIC, assert_exactly_once};
+use crate::harness::{
+    Damage, Mistake, Recipe, Scene, TOPIC, Trigger, Variant, assert_exactly_once, mistake, recipe,
+};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Reader {
@@ -84,46 +86,50 @@ impl Variant for Reader {
         let sent = scene.finish().await;
         assert_exactly_once(&scene.store.tables().orders, &sent);
     }
-
-    fn groups(self) -> &'static [Group] {
-        &[Group::None]
-    }
 }
 
 recipe! {
-    /// `rdkafka.md`, `assign`: store each record's offset + 1, and pass it to `start_offsets`.
-    recipe: Reader::Recipe, Group::None
+    /// rdkafka.md, `assign`: store each record's offset + 1, and pass it to `start_offsets`.
+    recipe,
+    Recipe {
+        simulation: |group| Reader::Recipe.simulation(group),
+        usual_group: Group::None,
+        groups: |group| group == Group::None,
+    }
 }
 
 mistake! {
-    /// `rdkafka.md`, `assign`: the stored offset is that of the next record.
-    storing_own_offset: Mistake {
-        wrong: Reader::StoringOwnOffset,
-        corrected: Reader::Recipe,
-        group: Group::None,
-        harm: Harm::Repeated,
+    /// rdkafka.md, `assign`: the stored offset is that of the next record.
+    storing_own_offset,
+    Mistake {
+        wrong: Reader::StoringOwnOffset.simulation(Group::None),
+        corrected: Reader::Recipe.simulation(Group::None),
+        damage: Damage::Repeated,
+        trigger: Trigger::Any,
         line: "v1 seed=264548409 members=1 inputs=14 kill/after/store/14/1",
     }
 }
 
 mistake! {
-    /// `tables.md`: each process starts anew, by default at the end.
-    starting_at_the_end: Mistake {
-        wrong: Reader::StartingAtTheEnd,
-        corrected: Reader::Recipe,
-        group: Group::None,
-        harm: Harm::Lost,
+    /// tables.md: each process starts anew, by default at the end.
+    starting_at_the_end,
+    Mistake {
+        wrong: Reader::StartingAtTheEnd.simulation(Group::None),
+        corrected: Reader::Recipe.simulation(Group::None),
+        damage: Damage::Lost,
+        trigger: Trigger::Any,
         line: "v1 seed=502142137 members=1 inputs=3",
     }
 }
 
 mistake! {
-    /// `rdkafka.md`: set `isolation.level`, or handlers get the records of aborted transactions.
-    reading_uncommitted: Mistake {
-        wrong: Reader::ReadingUncommitted,
-        corrected: Reader::Recipe,
-        group: Group::None,
-        harm: Harm::Invented,
+    /// rdkafka.md: set `isolation.level`, or handlers get the records of aborted transactions.
+    reading_uncommitted,
+    Mistake {
+        wrong: Reader::ReadingUncommitted.simulation(Group::None),
+        corrected: Reader::Recipe.simulation(Group::None),
+        damage: Damage::Invented,
+        trigger: Trigger::Any,
         line: "v1 seed=595926195 members=1 inputs=16 own:aborted-order/at/9215/4826",
     }
 }

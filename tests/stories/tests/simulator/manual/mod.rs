@@ -2,6 +2,8 @@
 
 use std::panic::catch_unwind;
 
+use kafka_troupe::testkit::Simulation;
+
 // These keep the layout of the pages.
 #[rustfmt::skip]
 mod testing;
@@ -16,6 +18,9 @@ mod tutorial_fixed;
 
 const TESTING_PAGE: &str = include_str!("../../../../../docs/testing.md");
 const TUTORIAL: &str = include_str!("../../../../../docs/tutorial.md");
+
+/// What a fixed test returns here, so that the default run and the long run can each choose its stories.
+type Fixed = Simulation;
 
 /// The code block of a page that contains `text`, without its fences.
 fn block<'a>(page: &'a str, text: &str) -> &'a str {
@@ -34,6 +39,10 @@ fn lines(code: &str) -> Vec<&str> {
 /// Asserts that exactly the lines of `diff` differ between two programs.
 #[track_caller]
 fn assert_diff(wrong: &str, fixed: &str, diff: &str) {
+    // On its page, the fixed test checks its simulation itself.
+    let fixed = fixed.replace(" -> super::Fixed {", " {") + ".check();";
+    let fixed = fixed.as_str();
+
     let marked = |mark| Vec::from_iter(diff.lines().filter_map(|line| line.strip_prefix(mark)));
     let only_in =
         |code, other| Vec::from_iter(lines(code).into_iter().filter(|line| !lines(other).contains(line)));
@@ -51,6 +60,16 @@ fn assert_fails_as_shown(test: fn(), shown: &str) {
     assert_eq!(sentences(printed), sentences(shown), "it prints:\n{printed}");
 }
 
+/// Asserts that a fixed program passes the story that fails on its page, and a few others.
+#[track_caller]
+fn assert_fix_works(fixed: Fixed, page: &str) {
+    let (_, rest) = block(page, "It is shrunk").split_once(".replay(\"").unwrap();
+    let (line, _) = rest.split_once('"').unwrap();
+
+    fixed.replay(line);
+    fixed.stories(10).check();
+}
+
 fn sentences(failure: &str) -> Vec<&str> {
     let lines = lines(failure).into_iter().filter(|line| !line.starts_with("The test fails at"));
     lines.map(|line| line.split_once(" s  ").map_or(line, |(_, sentence)| sentence)).collect()
@@ -63,6 +82,7 @@ fn the_testing_page_shows_a_real_failure_and_its_fix() {
     assert_fails_as_shown(testing::each_payment_is_booked_once, block(TESTING_PAGE, "It is shrunk"));
 
     assert_diff(wrong, include_str!("testing_fixed.rs"), block(TESTING_PAGE, "\n+let"));
+    assert_fix_works(testing_fixed::each_payment_is_booked_once(), TESTING_PAGE);
 }
 
 #[test]
@@ -76,12 +96,13 @@ fn the_tutorial_shows_a_real_failure_and_its_fix() {
     assert_fails_as_shown(tutorial::each_invoice_is_booked_once, block(TUTORIAL, "It is shrunk"));
 
     assert_diff(wrong, include_str!("tutorial_fixed.rs"), block(TUTORIAL, "\n+let"));
+    assert_fix_works(tutorial_fixed::each_invoice_is_booked_once(), TUTORIAL);
     tutorial_fixed::an_outage_delays_a_confirmation_and_only_the_invalid_invoice_is_a_dead_letter();
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn both_fixes_pass_all_their_stories() {
-    testing_fixed::each_payment_is_booked_once();
-    tutorial_fixed::each_invoice_is_booked_once();
+    testing_fixed::each_payment_is_booked_once().check();
+    tutorial_fixed::each_invoice_is_booked_once().check();
 }

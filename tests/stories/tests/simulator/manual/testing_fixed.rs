@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use kafka_troupe::Subscription;
 use kafka_troupe::testkit::{Simulation, TestCluster};
 
-pub fn each_payment_is_booked_once() {
+pub fn each_payment_is_booked_once() -> super::Fixed {
     Simulation::new(async |run| {
         let cluster = run.cluster(TestCluster::without_zookeeper(1).topic("payments", 2));
         let ledger = Arc::new(Mutex::new(BTreeMap::new()));
@@ -25,5 +25,4 @@ pub fn each_payment_is_booked_once() {
         run.finish().await;
         assert_eq!(ledger.lock().unwrap().len(), sent.len());
     })
-    .check();
 }

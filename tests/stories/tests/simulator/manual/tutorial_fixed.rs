@@ -50,7 +50,7 @@ pub fn an_outage_delays_a_confirmation_and_only_the_invalid_invoice_is_a_dead_le
     });
 }
 
-pub fn each_invoice_is_booked_once() {
+pub fn each_invoice_is_booked_once() -> super::Fixed {
     use std::sync::{Arc, Mutex};
     use kafka_troupe::testkit::{Simulation, TestCluster};
 
@@ -74,5 +74,4 @@ pub fn each_invoice_is_booked_once() {
         assert_eq!(cluster.records("confirmations").len(), sent.len(), "confirmations");
         assert_eq!(bookings.lock().unwrap().len(), sent.len(), "bookings");
     })
-    .check();
 }

@@ -1,0 +1,6 @@
+//! handlers.md: batches, joins, rebalances and pulling.
+
+mod batches;
+mod joins;
+mod listeners;
+mod pulling;
