@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::StreamExt as _;
-use kafka_troupe::error::{ReplaceError, StartError};
+use kafka_troupe::error::StartError;
 use kafka_troupe::pull::{DecodedStream, KafkaStream};
 use kafka_troupe::state::{Changelog, State};
 use kafka_troupe::{
-    Builder, ConsumerHandle, Decoder, Gather, HandlerError, InFlight, Record, RecordBatch, Subscribed,
-    Subscription, on_runtime,
+    Builder, ConsumerHandle, Decoder, Gather, HandlerError, InFlight, Record, Subscribed, Subscription,
+    on_runtime,
 };
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use crate::worker::{AtomicWorker, StatefulWorker, Worker, call_with_batch};
-use crate::{CHANGELOG, Concurrency, Method, Way, Work};
+use crate::{CHANGELOG, Concurrency, Way, Work};
 
 /// How long a pulling loop waits before it repeats a failed call.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -36,8 +36,6 @@ pub struct Consumer {
     way: Way,
     work: Work,
     has_decoder: bool,
-    /// The latest actor that was started for `attach_to`, `send_to` or `send_batches_to`.
-    existing_actor: Option<Addr<Worker>>,
 }
 
 impl Consumer {
@@ -52,7 +50,6 @@ impl Consumer {
             way,
             work,
             has_decoder: false,
-            existing_actor: None,
         }
     }
 
@@ -70,6 +67,7 @@ impl Consumer {
 
     /// Ends a subscription. Call [`pull_from`](Self::pull_from) when its member has started.
     pub fn subscribe(&mut self, subscription: Subscription) -> Subscribed {
+        self.has_decoder = false;
         self.end(subscription)
     }
 
@@ -108,36 +106,7 @@ impl Consumer {
         }
     }
 
-    /// Gives the member a new actor, if the [existing one](Way::uses_existing_actor) has ended.
-    ///
-    /// # Errors
-    /// Fails if the member refuses the new actor.
-    pub async fn replace_ended_actor(
-        &mut self,
-        member: &ConsumerHandle,
-        topic: &str,
-    ) -> Result<(), ReplaceError> {
-        if self.existing_actor.as_ref().is_none_or(Addr::connected) {
-            return Ok(());
-        }
-
-        let actor = self.start_actor();
-        if self.way.method() == Method::AttachTo {
-            member.replace_actor(topic, actor).await
-        } else if self.way.takes_batches() {
-            member.replace_recipient(topic, actor.recipient::<RecordBatch>()).await
-        } else {
-            member.replace_recipient(topic, actor.recipient::<Record>()).await
-        }
-    }
-
-    fn start_actor(&mut self) -> Addr<Worker> {
-        let actor = Worker(Arc::clone(&self.work)).start();
-        self.existing_actor = Some(actor.clone());
-        actor
-    }
-
-    fn end<D: Decoder<Output = ()>>(&mut self, mut topic: Subscription<D>) -> Subscribed {
+    fn end<D: Decoder<Output = ()>>(&self, mut topic: Subscription<D>) -> Subscribed {
         let mut gather = self.gather;
         match self.way.concurrency() {
             Concurrency::One => {}
@@ -177,9 +146,9 @@ impl Consumer {
                 let load = async move |state: State| StatefulWorker::new(Arc::clone(&work), &state);
                 topic.handle_state(Changelog::topic(self.changelog.clone()), load)
             }
-            Way::Attached => topic.attach_to(self.start_actor()),
-            Way::Mailbox | Way::MailboxByKey => topic.send_to(self.start_actor().recipient()),
-            Way::BatchMailbox => topic.send_batches_to(self.batch_size, self.start_actor().recipient()),
+            Way::Attached => topic.attach_to(worker.start()),
+            Way::Mailbox | Way::MailboxByKey => topic.send_to(worker.start().recipient()),
+            Way::BatchMailbox => topic.send_batches_to(self.batch_size, worker.start().recipient()),
             Way::Pull | Way::PullBatches => topic.pull(),
             Way::PullWithAcks => topic.pull_with_acks(),
             Way::Replies => {

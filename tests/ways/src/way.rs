@@ -132,26 +132,6 @@ impl Method {
             Self::PullWithReplies => "pull_with_replies",
         }
     }
-
-    /// The way that calls this method without any option.
-    pub fn plain_way(self) -> Way {
-        match self {
-            Self::HandleAsync => Way::Closure,
-            Self::HandleBatchesAsync => Way::Batches,
-            Self::HandleGatheredAsync => Way::GatheredClosure,
-            Self::Handle => Way::Actor,
-            Self::HandleBatches => Way::BatchActor,
-            Self::HandleGathered => Way::GatheredActor,
-            Self::HandlePartitions => Way::PartitionActor,
-            Self::HandleState => Way::State,
-            Self::AttachTo => Way::Attached,
-            Self::SendTo => Way::Mailbox,
-            Self::SendBatchesTo => Way::BatchMailbox,
-            Self::Pull => Way::Pull,
-            Self::PullWithAcks => Way::PullWithAcks,
-            Self::PullWithReplies => Way::Replies,
-        }
-    }
 }
 
 impl Way {
