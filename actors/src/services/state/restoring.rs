@@ -110,6 +110,7 @@ impl Restoring<'_> {
 
         self.store.owner = None;
         self.store.layers.keep_base();
+        self.store.uncommitted_marks.clear();
         self.store.charge();
         self.claim.begin_restore(self.store.was_complete);
     }

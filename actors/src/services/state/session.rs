@@ -1,7 +1,6 @@
 //! One actor's use of one partition's state: its calls, and the seals of their work.
 
 use std::cell::{Cell, Ref, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -41,8 +40,6 @@ struct Shared {
     /// Set while the actor runs.
     claim: RefCell<Option<Arc<OwnedPartition>>>,
     call: RefCell<Option<Call>>,
-    /// The marks of the seals that the base lacks, oldest first.
-    uncommitted_marks: RefCell<VecDeque<Mark>>,
     /// Calls have succeeded since the last seal.
     is_holding: Cell<bool>,
     is_seal_full: Cell<bool>,
@@ -97,7 +94,6 @@ impl Session {
             store: RefCell::new(Some(store)),
             claim: RefCell::default(),
             call: RefCell::default(),
-            uncommitted_marks: RefCell::default(),
             is_holding: Cell::new(false),
             is_seal_full: Cell::new(false),
             lacks_room: Cell::new(None),
@@ -183,9 +179,8 @@ impl Session {
         store.layers.commit(seals.committed());
         store.position = store.position.max(seals.committed_end());
 
-        let mut marks = self.0.uncommitted_marks.borrow_mut();
-        while marks.front().is_some_and(|mark| mark.seal <= seals.committed()) {
-            store.mark = marks.pop_front();
+        while store.uncommitted_marks.front().is_some_and(|mark| mark.seal <= seals.committed()) {
+            store.mark = store.uncommitted_marks.pop_front();
         }
 
         // Nobody else writes to the changelog under this claim's lease, and what the base lacks is being committed now.
@@ -342,7 +337,7 @@ impl Session {
                 sealing.push(|out| format::write_mark(record(), &mark).encode(out));
             });
         });
-        self.0.uncommitted_marks.borrow_mut().push_back(mark);
+        store.uncommitted_marks.push_back(mark);
     }
 
     /// The earliest time of a timer or an expiry, in Unix milliseconds.

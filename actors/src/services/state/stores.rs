@@ -4,7 +4,7 @@
 //! *parked* otherwise. The store of a revoked partition stays parked for a while, or each eager rebalance would read all
 //! changelogs again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
@@ -32,6 +32,9 @@ pub(super) struct Store {
     pub(super) position: Option<i64>,
     /// The last mark before that offset.
     pub(super) mark: Option<Mark>,
+    /// The marks of the seals that the base lacks, oldest first. Like those seals, they outlive an actor: if it
+    /// panics after seal 3, the next actor sees that seal commit, and must advance `mark` with `position`.
+    pub(super) uncommitted_marks: VecDeque<Mark>,
     pub(super) changelog_id: Option<TopicId>,
     /// The base lacks no change from before this time, or its first restore began then.
     pub(super) current_at: BootInstant,
@@ -55,6 +58,7 @@ impl Store {
             layers: Layers::default(),
             position: None,
             mark: None,
+            uncommitted_marks: VecDeque::new(),
             changelog_id: None,
             current_at: BootInstant::now(),
             was_complete: false,
