@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use troupe_ways::{Group, Way};
+
 use crate::combinations::Choice;
 
 /// How often each kind of event occurred. Tests use the counts to detect runs that exercise nothing.
@@ -15,4 +17,8 @@ pub struct Findings {
     pub counts: Counts,
     /// The choices that have taken effect, for a seed that combines features.
     pub met: BTreeSet<Choice>,
+    /// The ways in which the processes of a combination have consumed.
+    pub ways: BTreeSet<Way>,
+    /// The kind of group.
+    pub group: Option<Group>,
 }

@@ -1,43 +1,44 @@
-//! `cargo sim --seeds N [--from S]` runs seeds until one fails, and prints its event log and its shrunk story.
+//! `cargo sim [FAMILY]` runs seeds until one fails, and prints its event log and its shrunk story.
 #![expect(clippy::print_stdout, reason = "the program prints its reports")]
 
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use clap::Parser;
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, Parser, ValueEnum as _};
 use troupe_simulation::{
-    BROKER_SEEDS, COMBINATION_SEEDS, Choice, MemberLog, Report, SHARE_SEEDS, STORE_SEEDS, Story, choices_of,
-    run_story, shrink, unmet_pairs,
+    ALL_CHOICES, Choice, Family, MemberLog, Report, Story, choices_of, command_for, name_of, run_story,
+    shrink, unmet_pairs,
 };
 
 /// Simulates whole groups on in-memory ZooKeeper and brokers, with seeded random faults.
 #[derive(Parser)]
+#[command(bin_name = "cargo sim")]
 struct Args {
+    /// The family of the seeds. By default, fresh seeds rotate through all families.
+    #[arg(conflicts_with_all = ["combinations", "share", "stores"])]
+    family: Option<Family>,
     /// The number of seeds to run.
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// The first seed. Small seeds use ZooKeeper. Add 10000000000 for broker coordination, 20000000000 for changes
-    /// to topics and their owners, and 40000000000 for the handlers of services or 80000000000 for pipelines. Seeds from
-    /// 120000000000 on combine features, those from 130000000000 on run share groups, and those from 140000000000 on
-    /// run an application with its own store.
-    /// A change grows, recreates or truncates a topic, or removes an ACL, within 3 s of a change of owner. Services add
-    /// marked errors, timeouts, outages, gathered batches and partition actors, and pipelines add faults of the writer.
-    /// By default, seeds are derived from the current time and rotate through all ranges.
+    /// The number of the first seed in its family. By default, it is derived from the current time.
+    ///
+    /// Without a family, the seed is absolute: each family has the next 10000000000, in the order above.
     #[arg(long)]
     from: Option<u64>,
-    /// Run only fresh seeds that combine features.
+    /// Run fresh seeds of the family `combinations`.
     #[arg(long, conflicts_with = "from")]
     combinations: bool,
-    /// Of those seeds, run only the combinations with this choice. Repeat the flag to require several.
+    /// Run only the combinations with this choice. Repeat the flag to require several.
     #[arg(long, value_name = "CHOICE", hide_possible_values = true)]
     with: Vec<Choice>,
-    /// Run only fresh seeds of share groups.
+    /// Run fresh seeds of the family `share`.
     #[arg(long, conflicts_with_all = ["from", "combinations", "with"])]
     share: bool,
-    /// Run only fresh seeds of applications with their own store.
+    /// Run fresh seeds of the family `stores`.
     #[arg(long, conflicts_with_all = ["from", "combinations", "with", "share"])]
     stores: bool,
-    /// Run each seed's application through this many stories. This affects only the seeds from 120000000000 on.
+    /// Run each seed's application through this many stories, in `combinations`, `share` and `stores`.
     #[arg(long, default_value_t = 1)]
     stories: u64,
     /// Run the story that a failure has printed, with the application of the seed in --from.
@@ -49,29 +50,74 @@ struct Args {
     /// Continue after a failure.
     #[arg(long)]
     keep_going: bool,
+    /// Print the selected seeds without running them.
+    #[arg(long)]
+    list: bool,
+}
+
+impl Args {
+    /// The family that a name or a flag has selected.
+    fn family(&self) -> Option<Family> {
+        if self.combinations {
+            Some(Family::Combinations)
+        } else if self.share {
+            Some(Family::Share)
+        } else if self.stores {
+            Some(Family::Stores)
+        } else {
+            self.family
+        }
+    }
+
+    /// The absolute seed for a number. Ends the program if the family has no such seed.
+    fn seed(&self, number: u64) -> u64 {
+        let all = Family::value_variants();
+        let family = match self.family() {
+            Some(family) => family,
+            None if self.from.is_some() => return number,
+            None => all[(number % all.len() as u64) as usize],
+        };
+
+        family.seed(number).unwrap_or_else(|| {
+            refuse(&format!("{family} has no seed {number}; for an absolute seed, omit the family"))
+        })
+    }
+
+    /// The absolute seeds to run.
+    fn selected_seeds(&self) -> impl Iterator<Item = u64> {
+        if !self.with.is_empty() && self.family().is_some_and(|family| family != Family::Combinations) {
+            refuse("only combinations have choices; remove --with");
+        }
+
+        let first = self.from.unwrap_or_else(fresh_number);
+        let count = if self.story.is_some() { 1 } else { self.seeds };
+
+        let seeds = (first..first.saturating_add(count)).map(|number| self.seed(number));
+        seeds.filter(|seed| self.with.iter().all(|choice| choices_of(*seed).contains(choice)))
+    }
+}
+
+fn refuse(reason: &str) -> ! {
+    Args::command().error(ErrorKind::ArgumentConflict, reason).exit()
 }
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let from = args.from.unwrap_or_else(fresh_seed);
-    if let Some(line) = &args.story {
-        let has_passed = run_and_print(from, Story::Line(line), &args).wrong.is_none();
+
+    if args.list {
+        for seed in args.selected_seeds() {
+            println!("{}", name_of(seed));
+        }
+        return ExitCode::SUCCESS;
+    }
+    if let (Some(line), Some(number)) = (&args.story, args.from) {
+        let has_passed = run_and_print(args.seed(number), Story::Line(line), &args).wrong.is_none();
         return if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
 
-    let (mut failed, mut met) = (Vec::new(), Vec::new());
-    for seed in from..from.saturating_add(args.seeds) {
-        let seed = match args.from {
-            Some(_) => seed,
-            None if args.combinations => COMBINATION_SEEDS + seed,
-            None if args.share => SHARE_SEEDS + seed,
-            None if args.stores => STORE_SEEDS + seed,
-            None => seed + seed % 15 * BROKER_SEEDS,
-        };
-        if args.with.iter().any(|choice| !choices_of(seed).contains(choice)) {
-            continue;
-        }
-
+    let mut failed = Vec::new();
+    let mut met = Vec::new();
+    for seed in args.selected_seeds() {
         for number in (seed..).take(args.stories as usize) {
             let report = run_and_print(seed, Story::Drawn(number), &args);
             met.push(report.met);
@@ -86,30 +132,31 @@ fn main() -> ExitCode {
         }
     }
     if met.is_empty() {
-        println!("no seed was run; raise --seeds");
+        println!(
+            "no seed was run; raise --seeds. Only the combinations from {ALL_CHOICES} on have all choices."
+        );
         return ExitCode::FAILURE;
     }
-    if args.seeds > 1
-        && args.with.is_empty()
-        && (args.combinations || (COMBINATION_SEEDS..SHARE_SEEDS).contains(&from))
-    {
+
+    let family = args.family().or(args.from.map(Family::of));
+    if args.seeds > 1 && args.with.is_empty() && family == Some(Family::Combinations) {
         let unmet = unmet_pairs(&met);
         println!("{} supported pairs of choices never met: {unmet:?}", unmet.len());
     }
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
-    println!(
-        "failed seeds: {failed:?}; replay one with: cargo sim --seeds 1 --stories {} --from {}",
-        args.stories, failed[0]
-    );
+
+    let names = Vec::from_iter(failed.iter().copied().map(name_of));
+    println!("failed seeds: {}", names.join(", "));
+    println!("replay one with: {} --seeds 1 --stories {}", command_for(failed[0]), args.stories);
     ExitCode::FAILURE
 }
 
-/// Returns a seed derived from the system clock.
-fn fresh_seed() -> u64 {
+/// Returns the number of a seed, derived from the system clock.
+fn fresh_number() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    now.as_millis() as u64 % 1_000_000_000
+    ALL_CHOICES + now.as_millis() as u64 % 1_000_000_000
 }
 
 /// Runs one story, and prints its result. For the last run, a failure also gets its event log and is shrunk.
@@ -127,7 +174,7 @@ fn run_and_print(seed: u64, story: Story<'_>, args: &Args) -> Report {
     println!("{report}");
 
     if is_explained && let Some(failure) = shrink(&report) {
-        println!("\n{failure}\nHere, that is: cargo sim --from {seed} --story '{}'", failure.replay_line());
+        println!("\n{failure}\nHere, that is: {} --story '{}'", command_for(seed), failure.replay_line());
     }
     report
 }

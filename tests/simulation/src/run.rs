@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use kafka_troupe::testkit::internals::Outcome;
 use kafka_troupe::testkit::{Failure, Run, Simulation};
+use troupe_ways::{Group, Way};
 
 use crate::INJECTED_PANIC;
 use crate::combinations::{self, COMBINATION_SEEDS, Choice};
+use crate::family::name_of;
 use crate::findings::{Counts, Findings};
 use crate::member_log::MemberLog;
 use crate::sharing::{self, SHARE_SEEDS};
@@ -30,6 +32,10 @@ pub struct Report {
     pub counts: Counts,
     /// The choices that have taken effect, for a seed that combines features.
     pub met: BTreeSet<Choice>,
+    /// The ways in which the processes of a combination have consumed.
+    pub ways: BTreeSet<Way>,
+    /// The kind of group.
+    pub group: Option<Group>,
     /// The simulated duration.
     pub lasted: Duration,
     /// A hash of all events, equal for identical runs.
@@ -61,7 +67,8 @@ pub fn replay(seed: u64) -> Report {
 pub fn run_story(seed: u64, story: Story<'_>, log: MemberLog) -> Report {
     let findings = Arc::<Mutex<Findings>>::default();
     let outcome = outcome_of(&simulation(seed, log, Arc::clone(&findings)), story);
-    let Findings { counts, met, .. } = findings.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let Findings { counts, met, ways, group, .. } =
+        findings.lock().unwrap_or_else(PoisonError::into_inner).clone();
 
     Report {
         seed,
@@ -69,6 +76,8 @@ pub fn run_story(seed: u64, story: Story<'_>, log: MemberLog) -> Report {
         wrong: outcome.violation().map(str::to_owned),
         counts,
         met,
+        ways,
+        group,
         lasted: outcome.lasted,
         fingerprint: outcome.trace.fingerprint(),
         trace: outcome.trace.lines(),
@@ -120,13 +129,16 @@ async fn run_application(run: &Run, seed: u64, log: MemberLog) -> Findings {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts = self.counts.iter().map(|(what, count)| format!("{count} {what}"));
-        let counts: Vec<_> = counts.chain(self.met.iter().map(|choice| format!("{choice:?}"))).collect();
-        write!(f, "seed {}: ", self.seed)?;
+        let mut facts = Vec::from_iter(self.counts.iter().map(|(what, count)| format!("{count} {what}")));
+        facts.extend(self.ways.iter().map(|way| format!("Way::{way:?}")));
+        facts.extend(self.group.iter().map(|group| format!("Group::{group:?}")));
+        facts.extend(self.met.iter().map(|choice| format!("{choice:?}")));
+
+        write!(f, "{}: ", name_of(self.seed))?;
         match &self.wrong {
             Some(wrong) => write!(f, "FAILED: {wrong}")?,
             None => write!(f, "ok")?,
         }
-        write!(f, " ({:.0} s; {})", self.lasted.as_secs_f64(), counts.join(", "))
+        write!(f, " ({:.0} s; {})", self.lasted.as_secs_f64(), facts.join(", "))
     }
 }

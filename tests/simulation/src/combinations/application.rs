@@ -7,19 +7,19 @@ use std::time::Duration;
 use actix::prelude::*;
 use futures_util::StreamExt as _;
 use kafka_troupe::testkit::Process;
-use kafka_troupe_actors::consumer_system::{Builder, PendingHandle, Subscribed};
-use kafka_troupe_actors::{HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
-use kafka_troupe_proto::{FailurePolicy, Gather, InFlight, Outgoing, Then};
+use kafka_troupe_actors::consumer_system::Builder;
+use kafka_troupe_actors::{AckToken, HandlerError, HandlerResult, KafkaStream, Output, Record, Subscription};
+use kafka_troupe_proto::{FailurePolicy, Outgoing, Then};
 use tokio::time::{Instant, sleep};
+use troupe_ways::Way;
 
 use super::Choice::*;
-use super::existing::Existing;
 use super::journal::Excuse;
 use super::lookups::Prices;
 use super::standstill::Stall;
+use super::subscribing::consume;
 use super::{
     DEAD_LETTERS, INPUT, Id, LIMIT, MAX_MESSAGE_BYTES, OUTPUT, PARTNER, RECOVERY_TIMEOUT, RETRIES, Scene,
-    summing,
 };
 use crate::INJECTED_PANIC;
 
@@ -27,7 +27,6 @@ use crate::INJECTED_PANIC;
 pub const OUTPUT_BYTES: usize = 500;
 /// The most records of a batch, and of a window.
 pub const WIDTH: usize = 4;
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a call hangs unless it times out. This exceeds the drain timeout.
 const HANG: Duration = Duration::from_secs(7);
 /// The number, in each of two partitions, of the record whose output the topic rejects.
@@ -130,11 +129,18 @@ impl Attempt {
     /// Starts a task that emits after the attempt has failed.
     fn leave_task_behind(&self) {
         let (app, number, record) = (Arc::clone(&self.app), self.number, self.records[0].clone());
-        actix::spawn(async move {
+        let task = async move {
             sleep(app.scene.chance.millis(1, 200)).await;
             // the checks find this output if it is accepted
             let _ = app.output.emit(&record, result(number, &[Id::of(&record)]));
-        });
+        };
+
+        // a call on the application's runtime cannot start a local task
+        if matches!(self.app.scene.plan.way, Some(Way::OnRuntime | Way::OnRuntimeByKey)) {
+            tokio::spawn(task);
+        } else {
+            actix::spawn(task);
+        }
     }
 
     pub fn succeed(mut self) {
@@ -184,7 +190,7 @@ pub fn result(attempt: u64, inputs: &[Id]) -> Outgoing<'static> {
 }
 
 impl Application {
-    async fn call(self: Arc<Self>, records: Vec<Record>, is_actor: bool) -> HandlerResult {
+    pub async fn call(self: Arc<Self>, records: Vec<Record>, is_actor: bool) -> HandlerResult {
         let attempt = Attempt::begin(&self, records);
         attempt.emit(false)?;
         attempt.work(is_actor).await?;
@@ -193,7 +199,7 @@ impl Application {
         Ok(())
     }
 
-    fn policy(&self) -> Option<FailurePolicy> {
+    pub fn policy(&self) -> Option<FailurePolicy> {
         let endings = [
             (StopPartition, Then::StopPartition),
             (StopStream, Then::StopStream),
@@ -227,7 +233,7 @@ impl Application {
     }
 
     /// Waits as for a database, which is sometimes slow.
-    async fn query(&self) {
+    pub async fn query(&self) {
         let scene = &self.scene;
         let longest = if scene.is_troubled() && scene.chance.once_in(4) { 900 } else { 5 };
 
@@ -256,81 +262,26 @@ impl Application {
 
         let member = builder.pending_handle();
         if !self.scene.has(CoPartitioned) {
-            return builder.subscription(self.consume(Subscription::topic(INPUT), member));
+            return builder.subscription(consume(self, Subscription::topic(INPUT), member));
         }
         let builder = builder.co_partitioned([INPUT, PARTNER]);
-        if self.scene.has(PartitionActor) {
-            // the actors' database knows a partition only by its number
+        if self.scene.has(PartitionActor) || self.scene.has(DurableState) {
+            // the actors' database and a changelog know a partition only by its number
             let partner = Subscription::topic(PARTNER).handle_async(async |_| HandlerResult::Ok(()));
-            builder.subscription(partner).subscription(self.consume(Subscription::topic(INPUT), member))
+            builder.subscription(partner).subscription(consume(self, Subscription::topic(INPUT), member))
         } else {
-            builder.subscription(self.consume(Subscription::topics([INPUT, PARTNER]), member))
+            builder.subscription(consume(self, Subscription::topics([INPUT, PARTNER]), member))
         }
-    }
-
-    fn consume(self: Arc<Self>, topic: Subscription, member: PendingHandle) -> Subscribed {
-        let scene = Arc::clone(&self.scene);
-        let mut topic = self.policy().into_iter().fold(topic, Subscription::on_failure);
-        if scene.has(Timeouts) {
-            topic = topic.timeout(TIMEOUT);
-        }
-        if scene.has(Window) {
-            topic = topic.in_flight(InFlight::window(WIDTH));
-        } else if scene.has(ByKey) {
-            topic = topic.in_flight(InFlight::by_key(WIDTH));
-        } else if scene.has(ByPartition) {
-            // one partition fewer than there are, so that they also take turns
-            topic = topic.in_flight(InFlight::by_partition(super::PARTITIONS - 1));
-        }
-        let mut gather = Gather::records(WIDTH);
-        if scene.has(SeveralBatches) {
-            gather = gather.in_flight(super::PARTITIONS);
-        }
-        if scene.has(Reordering) {
-            gather = gather.allow_reordering();
-        }
-        let app = move || Arc::clone(&self);
-        match () {
-            () if scene.has(PullsWithAcks) => topic.pull_with_acks(),
-            () if scene.has(Pull) => topic.pull(),
-            () if scene.has(Replies) => app().reply_from_tasks(topic),
-            () if scene.has(PartitionActor) => topic
-                .flush_after(scene.chance.millis(300, 5_000))
-                .handle_partitions(async move |claim| summing::load(app(), claim).await),
-            () if scene.has(Batches) => topic
-                .handle_batches_async(WIDTH, async move |it| app().call(it.records().collect(), false).await),
-            () if scene.has(GatheredBatches) => {
-                topic.handle_gathered_async(gather, async move |it| app().call(it.to_vec(), false).await)
-            }
-            () if scene.has(StreamActor) || (!scene.has(Closure) && scene.chance.once_in(2)) => {
-                match Existing::chosen_in(&scene) {
-                    Some(existing) => existing.subscribe(app(), topic, member),
-                    None => topic.handle(move || Worker(app())),
-                }
-            }
-            () => topic.handle_async(async move |it| app().call(vec![it], false).await),
-        }
-    }
-
-    fn reply_from_tasks(self: Arc<Self>, topic: Subscription) -> Subscribed {
-        let (subscribed, mut stream) = topic.pull_with_replies();
-        actix::spawn(async move {
-            while let Some((record, reply)) = stream.next().await {
-                let call = Arc::clone(&self).call(vec![record], false);
-                actix::spawn(async move { reply.send(call.await) });
-            }
-        });
-        subscribed
     }
 
     /// Pulls a stream to its end.
     pub async fn pull(self: Arc<Self>, mut stream: KafkaStream) {
-        while let Some(Ok(record)) = stream.next().await {
-            let (token, call) = (record.ack_token(), Arc::clone(&self).call(vec![record], false));
+        while let Some(Pulled { records, token }) = self.pull_next(&mut stream).await {
+            let call = Arc::clone(&self).call(records, false);
             match token {
-                Ok(token) => drop(actix::spawn(async move { call.await.map(|()| token.ack()) })),
-                Err(_) if call.await.is_err() => return,
-                Err(_) => {}
+                Some(token) => drop(actix::spawn(async move { call.await.map(|()| token.ack()) })),
+                None if call.await.is_err() => return,
+                None => {}
             }
             let has_tokens = self.scene.has(ExplicitAcks) || self.scene.has(PullsWithAcks);
             if self.scene.is_stalled_by(Stall::IdleLoop) && !has_tokens {
@@ -341,6 +292,23 @@ impl Application {
             }
         }
     }
+
+    async fn pull_next(&self, stream: &mut KafkaStream) -> Option<Pulled> {
+        if self.scene.plan.way.is_some_and(Way::takes_batches) {
+            let batch = stream.next_batch(WIDTH).await?.ok()?;
+            Some(Pulled { token: batch.ack_token().ok(), records: batch.records().collect() })
+        } else {
+            let record = stream.next().await?.ok()?;
+            Some(Pulled { token: record.ack_token().ok(), records: vec![record] })
+        }
+    }
+}
+
+/// The result of one pull.
+struct Pulled {
+    records: Vec<Record>,
+    /// `None` if the next pull acknowledges the records.
+    token: Option<AckToken>,
 }
 
 pub struct Worker(pub Arc<Application>);

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use kafka_troupe::testkit::internals::{Chance, chooses};
+use clap::ValueEnum;
+use kafka_troupe::testkit::internals::{Chance, chooses, picks};
 
 use Choice::*;
 
-/// A way to consume, a failure policy, a feature or a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+/// A kind of delivery, a failure policy, a feature or a fault. A choice follows the one that it needs.
+///
+/// Several ways to consume can share a kind of delivery. `plan` has the choices of each way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 #[value(rename_all = "verbatim")]
 #[expect(missing_docs, reason = "the variants have the names of the manual")]
 pub enum Choice {
@@ -19,6 +22,7 @@ pub enum Choice {
     ByKey,
     PartitionActor,
     Pull,
+    DurableState,
 
     NoPolicy,
     StopPartition,
@@ -92,7 +96,8 @@ pub enum Choice {
     LetterOutages,
 }
 
-const WAYS: &[Choice] =
+/// The kinds of delivery for a seed that names no way. A further one would change the runs of those seeds.
+const DELIVERIES: &[Choice] =
     &[StreamActor, Closure, Batches, GatheredBatches, Window, ByKey, PartitionActor, Pull];
 const POLICIES: &[Choice] = &[NoPolicy, StopPartition, StopStream, Skip, DeadLetter];
 const FEATURES: &[Choice] = &[
@@ -180,8 +185,19 @@ impl Choice {
             | (Pull | NoPolicy, SettledRejections) => true,
             // the retry topic has fewer partitions than the input, which the member reports
             (RetryTopics, CoPartitioned) => true,
-            _ => self != other && [WAYS, POLICIES].iter().any(|it| it.contains(&self) && it.contains(&other)),
+            (DurableState, RetryTopics | NoGroup | Replies | RebalanceClosures | ByPartition) => true,
+            (delivery, DurableState) => DELIVERIES.contains(&delivery),
+            _ => {
+                self != other
+                    && [DELIVERIES, POLICIES].iter().any(|it| it.contains(&self) && it.contains(&other))
+            }
         }
+    }
+
+    /// Whether this choice can be added to those that are made.
+    fn fits(self, chosen: &BTreeSet<Self>) -> bool {
+        let has_needs = self.needs().is_none_or(|needed| chosen.contains(&needed));
+        has_needs && chosen.iter().all(|other| other.goes_with(self))
     }
 
     fn goes_with(self, other: Self) -> bool {
@@ -193,7 +209,7 @@ impl Choice {
 /// Draws a way to consume, a policy, and any features and faults that go with them.
 pub fn draw(chance: &Chance, apart: Option<&Chance>, of_operators: Option<&Chance>) -> BTreeSet<Choice> {
     // partition actors have the most features
-    let way = chance.one_of(&[WAYS, &[PartitionActor; 3]].concat()).unwrap_or(Closure);
+    let way = chance.one_of(&[DELIVERIES, &[PartitionActor; 3]].concat()).unwrap_or(Closure);
     let policy = chance.one_of(POLICIES).filter(|it| it.goes_with(way)).unwrap_or(NoPolicy);
     let mut chosen = BTreeSet::from([way, policy]);
     for &choice in FEATURES.iter().chain(FAULTS).chain(DRAWN_LAST).chain(OF_OPERATORS) {
@@ -207,8 +223,7 @@ pub fn draw(chance: &Chance, apart: Option<&Chance>, of_operators: Option<&Chanc
             }),
             _ => chance.once_in(if FAULTS.contains(&choice) { 3 } else { 2 }),
         };
-        let has_needs = choice.needs().is_none_or(|it| chosen.contains(&it));
-        if is_drawn && has_needs && chosen.iter().all(|it| it.goes_with(choice)) {
+        if is_drawn && choice.fits(&chosen) {
             chosen.insert(choice);
         }
     }
@@ -237,10 +252,27 @@ pub fn add_by_name(chosen: &mut BTreeSet<Choice>, seed: u64) {
     let is_attached = chosen.contains(&StreamActor) && chooses(seed, ATTACHED_ACTOR, 2);
 
     for &choice in BY_NAME.iter().filter(|&&choice| !(is_attached && choice == ByPartition)) {
-        let has_needs = choice.needs().is_none_or(|needed| chosen.contains(&needed));
-        let fits = chosen.iter().all(|other| other.goes_with(choice));
+        if choice.fits(chosen) && chooses(seed, &format!("{choice:?}"), 2) {
+            chosen.insert(choice);
+        }
+    }
+}
 
-        if has_needs && fits && chooses(seed, &format!("{choice:?}"), 2) {
+/// Adds a policy, features and faults to the choices of a way to consume. Each is drawn by its name.
+pub fn complete_by_name(chosen: &mut BTreeSet<Choice>, seed: u64, is_allowed: impl Fn(Choice) -> bool) {
+    let policy = picks(seed, "Policy", POLICIES);
+    chosen.insert(if policy.fits(chosen) { policy } else { NoPolicy });
+
+    for &choice in Choice::value_variants() {
+        let once_in = |times| chooses(seed, &format!("{choice:?}"), times);
+        let is_drawn = match choice {
+            Emits | Deferral => !once_in(4),
+            SecondCluster | NarrowLink | Standstill => once_in(6),
+            Job | Lookups => once_in(3),
+            _ => once_in(2),
+        };
+
+        if is_drawn && is_allowed(choice) && choice.fits(chosen) {
             chosen.insert(choice);
         }
     }
@@ -248,9 +280,7 @@ pub fn add_by_name(chosen: &mut BTreeSet<Choice>, seed: u64) {
 
 /// The supported pairs of choices that have met in none of these runs.
 pub fn unmet_pairs(runs: &[BTreeSet<Choice>]) -> Vec<(Choice, Choice)> {
-    let all =
-        [WAYS, POLICIES, FEATURES, FAULTS, DRAWN_LAST, OF_OPERATORS, OF_READERS, OF_SUBSCRIPTIONS, BY_NAME]
-            .concat();
+    let all = Choice::value_variants();
     let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
     let supported = pairs.filter(|(one, other)| one < other && one.goes_with(*other));
     supported.filter(|(one, other)| !runs.iter().any(|it| it.contains(one) && it.contains(other))).collect()

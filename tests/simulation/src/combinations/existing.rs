@@ -6,20 +6,23 @@ use std::time::Duration;
 use actix::prelude::*;
 use kafka_troupe::testkit::internals::chooses;
 use kafka_troupe_actors::consumer_system::{PendingHandle, Subscribed};
-use kafka_troupe_actors::{Attach, Record, Subscription};
+use kafka_troupe_actors::{Attach, HandlerResult, Record, RecordBatch, Subscription};
 use tokio::time::{Instant, sleep};
+use troupe_ways::Way;
 
 use super::Choice::*;
-use super::application::{Application, Worker};
+use super::application::{Application, WIDTH, Worker};
 use super::choices::ATTACHED_ACTOR;
 use super::journal::Excuse;
-use super::{CHOICES_BY_NAME, INPUT, Scene};
+use super::plan::CHOICES_BY_NAME;
+use super::{INPUT, Scene};
 
 /// How records reach the application's actor.
 #[derive(Clone, Copy, Debug)]
 pub enum Existing {
     Attached,
     Mailbox,
+    BatchMailbox,
 }
 
 impl Handler<Attach<Self>> for Worker {
@@ -27,6 +30,14 @@ impl Handler<Attach<Self>> for Worker {
 
     fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
         attach.to(ctx);
+    }
+}
+
+impl Handler<RecordBatch> for Worker {
+    type Result = ResponseFuture<HandlerResult>;
+
+    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> Self::Result {
+        Box::pin(Arc::clone(&self.0).call(batch.records().collect(), true))
     }
 }
 
@@ -45,15 +56,17 @@ impl Handler<Stop> for Worker {
 }
 
 impl Existing {
-    /// Whether the seed's application starts its own actor, in place of those that Troupe would create.
-    pub fn chosen_in(scene: &Scene) -> Option<Self> {
+    /// The way of an application that starts its own actor, in place of those that Troupe would create.
+    pub fn chosen_in(scene: &Scene) -> Option<Way> {
         let is_chosen = |name| scene.seed >= CHOICES_BY_NAME && chooses(scene.seed, name, 2);
 
         if scene.has(StreamActor) && is_chosen(ATTACHED_ACTOR) {
-            Some(Self::Attached)
+            Some(Way::Attached)
         } else {
+            let way = if scene.has(ByKey) { Way::MailboxByKey } else { Way::Mailbox };
+
             // a timeout cannot cancel a message
-            (!scene.has(Timeouts) && is_chosen("MailboxActor")).then_some(Self::Mailbox)
+            (!scene.has(Timeouts) && is_chosen("MailboxActor")).then_some(way)
         }
     }
 
@@ -64,6 +77,7 @@ impl Existing {
         match self {
             Self::Attached => topic.attach_to(actor),
             Self::Mailbox => topic.send_to(actor.recipient()),
+            Self::BatchMailbox => topic.send_batches_to(WIDTH, actor.recipient()),
         }
     }
 
@@ -85,6 +99,9 @@ impl Existing {
             let replaced = match self {
                 Self::Attached => member.replace_actor(INPUT, actor.clone()).await,
                 Self::Mailbox => member.replace_recipient(INPUT, actor.clone().recipient::<Record>()).await,
+                Self::BatchMailbox => {
+                    member.replace_recipient(INPUT, actor.clone().recipient::<RecordBatch>()).await
+                }
             };
             app.scene.trace.log(format_args!("the application replaces its {self:?} actor: {replaced:?}"));
         }

@@ -13,6 +13,7 @@ use kafka_troupe_actors::testkit::{Fate, ScriptedRequest};
 use kafka_troupe_proto::kafka::frame::ApiKey;
 use kafka_troupe_proto::{ErrorCode, TopicPartition};
 use tokio::time::{Instant, sleep_until};
+use troupe_ways::CHANGELOG;
 
 use super::Choice::{self, *};
 use super::journal::Excuse;
@@ -47,6 +48,11 @@ pub fn add(run: &Run, scene: &Arc<Scene>) {
     if scene.has(Lookups) {
         repeat(run, scene, "new-table", Duration::from_millis(3_500), async |scene, chance| {
             Prices::recreate(scene, &chance);
+        });
+    }
+    if scene.has(DurableState) {
+        repeat(run, scene, "compaction", Duration::from_secs(4), async |scene, _| {
+            scene.cluster.compact(CHANGELOG);
         });
     }
     if scene.has(Retention) {

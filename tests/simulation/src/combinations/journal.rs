@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
+use troupe_ways::Way;
 
 use super::Choice::{self, *};
 use super::{DEAD_LETTERS, INPUT, Id, LIMIT, OUTPUT, Scene};
@@ -28,6 +29,7 @@ pub enum Excuse {
 pub struct Journal {
     /// The choices that have taken effect.
     pub met: BTreeSet<Choice>,
+    pub ways: BTreeSet<Way>,
     pub violation: Option<String>,
     pub attempts: u64,
     pub failed_attempts: BTreeSet<u64>,
@@ -54,6 +56,11 @@ impl Journal {
         self.excuses.push((excuse, began..=Instant::now() + lasts));
     }
 
+    /// Whether the policy, the operator or an offset reset may have skipped this input.
+    pub fn is_skipped(&self, input: Id) -> bool {
+        self.skipped.contains_key(&input) || self.given_up.contains(&input)
+    }
+
     fn check_repeats(&self, id: Id) -> Result<(), String> {
         let is_excused = |calls: &[Instant]| {
             self.excuses.iter().any(|(_, time)| calls[0] <= *time.end() && *time.start() <= calls[1])
@@ -67,22 +74,45 @@ impl Journal {
     }
 }
 
+/// An input, and the attempt that has derived a result from it.
+pub struct Call {
+    pub input: Id,
+    pub attempt: u64,
+}
+
+/// The calls whose output is committed.
+pub fn outputs(scene: &Scene) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for record in scene.records(OUTPUT) {
+        let text = record.text();
+        let attempt = attempt_of(&text);
+        calls.extend(text.split(' ').filter_map(Id::parse).map(|input| Call { input, attempt }));
+    }
+    calls
+}
+
+fn attempt_of(output: &str) -> u64 {
+    output.split(' ').next().and_then(|word| word.parse().ok()).unwrap_or_default()
+}
+
+/// The input of each committed dead letter.
+pub fn dead_letters(scene: &Scene) -> Vec<Id> {
+    let letters = scene.records(DEAD_LETTERS).into_iter().filter_map(|record| record.dead_letter());
+    letters.filter_map(|letter| Id::parse(&String::from_utf8_lossy(letter.value()))).collect()
+}
+
 /// Checks every input, once all of them are committed.
 pub fn check(scene: &Scene) -> Result<(), String> {
     let journal = scene.journal();
-    let mut outputs = Vec::new();
     for record in scene.records(OUTPUT) {
         let text = record.text();
-        let mut words = text.split(' ');
-        let attempt = words.next().and_then(|it| it.parse().ok()).unwrap_or_default();
-        if journal.failed_attempts.contains(&attempt) {
+        if journal.failed_attempts.contains(&attempt_of(&text)) {
             return Err(format!("output of a failed attempt: {text:.30}"));
         }
-        outputs.extend(words.filter_map(Id::parse));
     }
-    let letters = scene.records(DEAD_LETTERS).into_iter();
-    let letters: Vec<_> =
-        letters.filter_map(|it| Id::parse(&String::from_utf8_lossy(it.dead_letter()?.value()))).collect();
+
+    let outputs = Vec::from_iter(outputs(scene).iter().map(|call| call.input));
+    let letters = dead_letters(scene);
     let has_lost_progress = journal.excuses.iter().any(|(it, _)| *it == Excuse::LostProgress);
     for id in scene.inputs() {
         let [outputs, letters] = [&outputs, &letters].map(|all| all.iter().filter(|it| **it == id).count());

@@ -5,6 +5,7 @@
 
 mod application;
 mod choices;
+mod durable_state;
 mod existing;
 mod faults;
 mod job;
@@ -12,8 +13,10 @@ mod journal;
 mod lookups;
 mod mirror;
 mod operator;
+mod plan;
 mod program;
 mod standstill;
+mod subscribing;
 mod summing;
 
 use std::collections::BTreeSet;
@@ -28,8 +31,10 @@ use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, StoredRecord};
 use kafka_troupe_proto::TopicPartition;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing_subscriber::filter::LevelFilter;
+use troupe_ways::Group;
 
 use crate::GROUP;
+use crate::family::Family;
 use crate::findings::Findings;
 use crate::member_log::MemberLog;
 use Choice::*;
@@ -37,22 +42,12 @@ pub use choices::{Choice, unmet_pairs};
 use journal::{Journal, Reports};
 use lookups::Prices;
 use mirror::Mirror;
+pub use plan::ALL_CHOICES;
+use plan::Plan;
 use standstill::Stall;
 
 /// The first seed that combines a way to consume with policies, features and faults.
 pub const COMBINATION_SEEDS: u64 = 120_000_000_000;
-/// Earlier seeds lack the choices that are drawn apart, so that they reproduce the faults for which tests name them.
-const CHOICES_APART: u64 = COMBINATION_SEEDS + 5_000;
-/// Earlier seeds lack the choices of operators, for the same reason.
-const CHOICES_OF_OPERATORS: u64 = COMBINATION_SEEDS + 20_000;
-/// Earlier seeds lack the choices of readers.
-const CHOICES_OF_READERS: u64 = COMBINATION_SEEDS + 30_000;
-/// Earlier seeds lack the choices of subscriptions.
-const CHOICES_OF_SUBSCRIPTIONS: u64 = COMBINATION_SEEDS + 40_000;
-/// Earlier seeds lack the choices that are drawn by name.
-const CHOICES_BY_NAME: u64 = COMBINATION_SEEDS + 50_000;
-/// Earlier seeds lack the rebalance closures, which change the timing of a whole run.
-const ALL_CHOICES: u64 = COMBINATION_SEEDS + 100_000;
 
 const INPUT: &str = "orders";
 const PARTNER: &str = "payments";
@@ -97,7 +92,7 @@ impl fmt::Display for Id {
 /// The choices and the cluster of one run.
 pub struct Scene {
     seed: u64,
-    choices: BTreeSet<Choice>,
+    plan: Plan,
     chance: Chance,
     trace: Trace,
     cluster: TestCluster,
@@ -108,32 +103,10 @@ pub struct Scene {
     newest_process: Mutex<Option<Process>>,
 }
 
-fn draw(seed: u64, chance: &Chance) -> BTreeSet<Choice> {
-    let (apart, of_operators) = (Chance::new(seed, 2), Chance::new(seed, 4));
-    let mut chosen = choices::draw(
-        chance,
-        (seed >= CHOICES_APART).then_some(&apart),
-        (seed >= CHOICES_OF_OPERATORS).then_some(&of_operators),
-    );
-    if seed >= CHOICES_OF_READERS {
-        choices::add_readers(&mut chosen, &Chance::new(seed, 5));
-    }
-    if seed >= CHOICES_OF_SUBSCRIPTIONS {
-        choices::add_subscriptions(&mut chosen, &Chance::new(seed, 6));
-    }
-    if seed >= CHOICES_BY_NAME {
-        choices::add_by_name(&mut chosen, seed);
-    }
-    if seed < ALL_CHOICES {
-        chosen.remove(&RebalanceClosures);
-    }
-    chosen
-}
-
 /// The choices of a seed that combines features, without running it. Other seeds have none.
 pub fn choices_of(seed: u64) -> BTreeSet<Choice> {
-    let combines = (COMBINATION_SEEDS..crate::SHARE_SEEDS).contains(&seed);
-    if combines { draw(seed, &Chance::new(seed, 0)) } else { BTreeSet::new() }
+    let combines = Family::of(seed) == Family::Combinations;
+    if combines { Plan::draw(seed, &Chance::new(seed, 0)).choices } else { BTreeSet::new() }
 }
 
 /// Runs the application of a seed through the story of `run`.
@@ -147,6 +120,8 @@ pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
         wrong: journal.violation.clone().or(result.err()),
         counts: [("calls", journal.attempts)].into(),
         met: journal.met.clone(),
+        ways: journal.ways.clone(),
+        group: Some(scene.plan.group),
     }
 }
 
@@ -166,15 +141,25 @@ async fn play(run: &Run, scene: &Arc<Scene>) -> Result<(), String> {
         job::run(run, scene).await?;
     } else {
         scene.finish(run).await?;
+        if scene.has(DurableState) {
+            durable_state::await_timers(scene).await?;
+        }
     }
     run.shut_down().await;
 
     scene.mirror.get().map_or(Ok(()), Mirror::check)?;
+    if scene.has(DurableState) {
+        durable_state::check(scene)?;
+    }
     journal::check(scene)
 }
 
-fn create_cluster(choices: &BTreeSet<Choice>) -> TestCluster {
-    let cluster = TestCluster::without_zookeeper(1);
+fn create_cluster(plan: &Plan) -> TestCluster {
+    let mut cluster = plan.group.cluster(1);
+    if let Some(way) = plan.way {
+        cluster = way.prepare(cluster, PARTITIONS);
+    }
+
     let brokers = cluster.brokers();
     brokers.set_generation(0, Generation::Kafka4);
     brokers.set_consumer_session(Duration::from_secs(10), Duration::from_secs(2));
@@ -183,7 +168,7 @@ fn create_cluster(choices: &BTreeSet<Choice>) -> TestCluster {
     for topic in [OUTPUT, RETRIES, DEAD_LETTERS] {
         cluster.create_topic(topic, 1);
     }
-    if choices.contains(&CoPartitioned) {
+    if plan.choices.contains(&CoPartitioned) {
         cluster.create_topic(PARTNER, PARTITIONS);
     }
     brokers.set_max_message_bytes(OUTPUT, MAX_MESSAGE_BYTES);
@@ -194,16 +179,16 @@ fn create_cluster(choices: &BTreeSet<Choice>) -> TestCluster {
 impl Scene {
     fn new(run: &Run, seed: u64) -> Arc<Self> {
         let chance = Chance::new(seed, 0);
-        let choices = draw(seed, &chance);
-        run.trace().log(format_args!("{choices:?}"));
+        let plan = Plan::draw(seed, &chance);
+        run.trace().log(format_args!("{:?}", plan.choices));
 
         let mut journal = Journal::default();
-        journal.met.extend(choices.iter().filter(|choice| !choices::FAULTS.contains(choice)));
+        journal.met.extend(plan.choices.iter().filter(|choice| !choices::FAULTS.contains(choice)));
 
         Arc::new(Self {
             seed,
-            cluster: run.cluster(create_cluster(&choices)),
-            choices,
+            cluster: run.cluster(create_cluster(&plan)),
+            plan,
             chance,
             trace: run.trace(),
             calm_at: Instant::now() + TROUBLED,
@@ -245,12 +230,12 @@ impl Scene {
     }
 
     fn has(&self, choice: Choice) -> bool {
-        self.choices.contains(&choice)
+        self.plan.choices.contains(&choice)
     }
 
     /// Whether the run has this fault, which the caller then injects.
     fn meets(&self, fault: Choice) -> bool {
-        self.journal().met.extend(self.choices.get(&fault));
+        self.journal().met.extend(self.plan.choices.get(&fault));
         self.has(fault)
     }
 
@@ -274,6 +259,9 @@ impl Scene {
 
     /// The group's offset, or the one that the member without a group has in memory.
     fn committed(&self, key: &TopicPartition) -> Option<i64> {
+        if self.plan.group == Group::ZooKeeper {
+            return self.cluster.group(GROUP).committed(&key.topic, key.partition);
+        }
         if !self.has(NoGroup) {
             return self.brokers().stored_offset(GROUP, key);
         }

@@ -12,6 +12,7 @@ use kafka_troupe_actors::ConsumerHandle;
 use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_proto::config::ConsumerConfigBuilder;
 use tokio::time::{Instant, sleep};
+use troupe_ways::Group;
 
 use super::Choice::*;
 use super::application::{Application, WIDTH};
@@ -85,13 +86,13 @@ pub fn config(scene: &Scene) -> ConsumerConfigBuilder {
     config
 }
 
+/// Adds the settings of the classic protocol, if the group uses it.
 fn with_protocol(scene: &Scene, config: ConsumerConfigBuilder) -> ConsumerConfigBuilder {
-    let assignors = match scene.seed % 3 {
-        _ if scene.has(NoGroup) => return config.property("troupe.coordination", "none"),
-        0 => "range",
-        1 if scene.has(CoPartitioned) => "range,cooperative-sticky",
-        1 => "cooperative-sticky",
-        _ => return config.property("group.protocol", "consumer"),
+    let assignors = match scene.plan.group {
+        Group::Eager => "range",
+        Group::Cooperative | Group::Static if scene.has(CoPartitioned) => "range,cooperative-sticky",
+        Group::Cooperative | Group::Static => "cooperative-sticky",
+        Group::Consumer | Group::ZooKeeper | Group::Bridge | Group::Share | Group::None => return config,
     };
 
     config

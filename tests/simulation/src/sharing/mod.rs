@@ -10,7 +10,6 @@ mod load;
 mod plan;
 mod scene;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use kafka_troupe_proto::health::Health;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::Identity;
+use troupe_ways::Group;
 
 use crate::GROUP;
 use crate::findings::Findings;
@@ -48,7 +48,7 @@ pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
 
     let journal = scene.journal();
     let wrong = journal.violation.clone().or(result.err());
-    Findings { wrong, counts: journal.counts.clone(), met: BTreeSet::new() }
+    Findings { wrong, counts: journal.counts.clone(), group: Some(Group::Share), ..Findings::default() }
 }
 
 /// Injects faults, waits until the group has recovered, and checks what became of each record.

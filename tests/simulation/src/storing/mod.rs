@@ -21,7 +21,6 @@ mod scene;
 mod store;
 mod verdict;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
 
     let journal = scene.journal();
     let wrong = journal.violation.clone().or(result.err());
-    Findings { wrong, counts: journal.counts.clone(), met: BTreeSet::new() }
+    Findings { wrong, counts: journal.counts.clone(), group: Some(scene.plan.group), ..Findings::default() }
 }
 
 /// Injects faults while records arrive, waits until the group has recovered, and checks what became of each input.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe::testkit::internals::{chooses, picks};
+use troupe_ways::{Group, Way};
 
 /// A way to keep results and offsets that the manual describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,24 +22,8 @@ pub enum Recipe {
     Windows,
 }
 
-/// How a closure receives its records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Delivery {
-    OneAtATime,
-    /// One at a time in each partition.
-    ByPartition,
-    ByKey,
-    Batches,
-    Gathered,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Group {
-    ZooKeeper,
-    Eager,
-    Cooperative,
-    Kip848,
-}
+/// The kinds of group that a seed picks from. A further one would change the picks of existing seeds.
+const GROUPS: [Group; 4] = [Group::ZooKeeper, Group::Eager, Group::Cooperative, Group::Consumer];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Commits {
@@ -143,8 +128,8 @@ const FEATURES: &[(Feature, u64)] = &[
 pub struct Plan {
     pub seed: u64,
     pub recipe: Recipe,
-    /// `OneAtATime` in the recipes that have a partition's actor or a buffer.
-    pub delivery: Delivery,
+    /// `Closure` in the recipes that have a partition's actor or a buffer.
+    pub way: Way,
     pub group: Group,
     pub commits: Commits,
     features: BTreeSet<Feature>,
@@ -166,17 +151,14 @@ impl Plan {
             Windows,
         ];
         let recipe = picks(seed, "Recipe", &recipes);
-        let group =
-            picks(seed, "Group", &[Group::ZooKeeper, Group::Eager, Group::Cooperative, Group::Kip848]);
-        let delivery = match picks(seed, "Delivery", recipe.deliveries()) {
-            Delivery::OneAtATime if recipe.deliveries().len() > 1 && chooses(seed, "ByPartition", 2) => {
-                Delivery::ByPartition
-            }
-            delivery => delivery,
+        let group = picks(seed, "Group", &GROUPS);
+        let way = match picks(seed, "Delivery", recipe.ways()) {
+            Way::Closure if recipe.ways().len() > 1 && chooses(seed, "ByPartition", 2) => Way::ByPartition,
+            way => way,
         };
-        let commits = picks(seed, "Commits", recipe.commits(delivery));
+        let commits = picks(seed, "Commits", recipe.commits(way));
 
-        let mut plan = Self { seed, recipe, delivery, group, commits, features: BTreeSet::new() };
+        let mut plan = Self { seed, recipe, way, group, commits, features: BTreeSet::new() };
         for &(feature, once_in) in FEATURES {
             if plan.fits(feature) && chooses(seed, &format!("{feature:?}"), once_in) {
                 plan.features.insert(feature);
@@ -258,7 +240,7 @@ impl Plan {
     }
 
     /// The names under which a report counts this run's choices.
-    pub fn names(&self) -> [&'static str; 3] {
+    pub fn names(&self) -> [&'static str; 2] {
         let recipe = match self.recipe {
             Recipe::UniqueKey => "unique keys",
             Recipe::OffsetWithResult => "offsets with results",
@@ -267,40 +249,34 @@ impl Plan {
             Recipe::Snapshots => "actors with snapshots",
             Recipe::Windows => "actors with windows",
         };
-        let group = match self.group {
-            Group::ZooKeeper => "ZooKeeper groups",
-            Group::Eager => "eager groups",
-            Group::Cooperative => "cooperative groups",
-            Group::Kip848 => "KIP-848 groups",
-        };
         let mode = if self.has(Feature::Transactions) {
             "runs with transactions"
         } else {
             "runs without transactions"
         };
 
-        [recipe, group, mode]
+        [recipe, mode]
     }
 }
 
 impl Recipe {
-    fn deliveries(self) -> &'static [Delivery] {
-        use Delivery::*;
+    fn ways(self) -> &'static [Way] {
+        use Way::*;
 
         match self {
-            Self::UniqueKey => &[OneAtATime, ByKey, Batches, Gathered],
+            Self::UniqueKey => &[Closure, ByKey, Batches, GatheredClosure],
             // one offset stands for all earlier records, so none may overtake another
-            Self::OffsetWithResult | Self::SeekingListener => &[OneAtATime, Batches, Gathered],
-            Self::Buffer | Self::Snapshots | Self::Windows => &[OneAtATime],
+            Self::OffsetWithResult | Self::SeekingListener => &[Closure, Batches, GatheredClosure],
+            Self::Buffer | Self::Snapshots | Self::Windows => &[Closure],
         }
     }
 
-    fn commits(self, delivery: Delivery) -> &'static [Commits] {
+    fn commits(self, way: Way) -> &'static [Commits] {
         use Commits::*;
 
         match self {
             // the commit of one record would pass the unfinished records of other keys
-            _ if delivery == Delivery::ByKey => &[Automatic],
+            _ if way == Way::ByKey => &[Automatic],
             Self::UniqueKey | Self::OffsetWithResult => &[Automatic, AfterEachWrite],
             Self::SeekingListener => &[Automatic, AfterEachWrite, Never],
             Self::Buffer => &[AfterEachWrite],

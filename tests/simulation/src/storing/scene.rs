@@ -9,10 +9,11 @@ use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, StoredRecord};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::zk::paths::GroupPaths;
 use tokio::time::Instant;
+use troupe_ways::Group;
 
 use super::input::{DEAD_LETTERS, INPUT, Input, Kind, MAX_MESSAGE_BYTES, OUTPUT, PARTITIONS, RETRIES};
 use super::journal::Journal;
-use super::plan::{Feature, Group, Plan};
+use super::plan::{Feature, Plan};
 use super::store::Store;
 use crate::GROUP;
 
@@ -35,8 +36,7 @@ impl Scene {
         trace.log(format_args!("{plan:?}"));
 
         let has_zookeeper = plan.group == Group::ZooKeeper;
-        let cluster =
-            run.cluster(if has_zookeeper { TestCluster::new() } else { TestCluster::without_zookeeper(1) });
+        let cluster = run.cluster(plan.group.cluster(1));
 
         let brokers = cluster.brokers();
         if !has_zookeeper {

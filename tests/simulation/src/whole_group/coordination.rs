@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kafka_troupe::testkit::internals::Chance;
 use kafka_troupe_actors::testkit::{Generation, MemoryBrokers};
+use troupe_ways::Group;
 
 use super::changes::CHANGE_SEEDS;
 use super::plan::Plan;
@@ -58,6 +59,16 @@ impl ByBrokers {
         self.is_static
             && self.protocol != Protocol::Consumer
             && self.rebalance_timeout <= plan.session_timeout
+    }
+
+    /// The kind of group. Static members count as one kind here, whichever protocol they use.
+    pub fn group(self) -> Group {
+        match self.protocol {
+            _ if self.is_static => Group::Static,
+            Protocol::Eager => Group::Eager,
+            Protocol::Cooperative => Group::Cooperative,
+            Protocol::Consumer => Group::Consumer,
+        }
     }
 
     /// The name under which runs of this kind are counted.

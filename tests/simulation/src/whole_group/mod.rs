@@ -32,7 +32,6 @@ mod verdict;
 mod worker;
 mod world;
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,11 +40,13 @@ use futures_util::future::join;
 use kafka_troupe::testkit::Run;
 use tokio::time::{Instant, sleep};
 use tracing_subscriber::filter::LevelFilter;
+use troupe_ways::Group;
 
 use crate::findings::Findings;
 use crate::member_log::MemberLog;
 pub use changes::CHANGE_SEEDS;
 pub use coordination::BROKER_SEEDS;
+use coordination::ByBrokers;
 use service::Kind;
 pub use service::{PIPELINE_SEEDS, SERVICE_SEEDS};
 use skips::Warnings;
@@ -68,7 +69,8 @@ pub async fn run(run: &Run, seed: u64, log: MemberLog) -> Findings {
     Findings {
         wrong: world.history.violation().or(result.err()),
         counts: world.history.counts(),
-        met: BTreeSet::new(),
+        group: Some(world.plan.by_brokers.map_or(Group::ZooKeeper, ByBrokers::group)),
+        ..Findings::default()
     }
 }
 

@@ -1,8 +1,11 @@
 //! The seeds that combine the features of an application.
 
-use troupe_simulation::{COMBINATION_SEEDS, Choice, MemberLog, Story, choices_of, run_story, unmet_pairs};
+use troupe_simulation::{
+    ALL_CHOICES, COMBINATION_SEEDS, Choice, MemberLog, Story, choices_of, command_for, run_story, unmet_pairs,
+};
+use troupe_ways::{Group, Way};
 
-use crate::check;
+use crate::{assert_groups, check};
 
 /// A story that adds nothing to what the seed's application does by itself.
 const NO_FAULTS: &str = "v1 seed=1 members=1 inputs=";
@@ -12,36 +15,73 @@ const NO_FAULTS: &str = "v1 seed=1 members=1 inputs=";
 fn check_story(seed: u64, story: Story<'_>, event: &str) {
     let report = run_story(COMBINATION_SEEDS + seed, story, MemberLog::Included);
 
-    assert!(report.wrong.is_none(), "{report}\nthe story is: {}", report.story);
+    let command = format!("{} --story '{}'", command_for(report.seed), report.story);
+    assert!(report.wrong.is_none(), "{report}\nfor the full log, run: {command}");
     assert!(report.trace.iter().any(|line| line.contains(event)), "the log lacks {event:?}: {report}");
 }
 
+/// Asserts that the seeds pass, and have every supported pair of choices, way to consume and kind of group.
+///
 /// Runs half of the seeds on another thread, because these tests would otherwise end long after all others.
-fn assert_all_pairs_meet(seeds: impl IntoIterator<Item = u64>) {
+fn assert_all_meet(seeds: impl IntoIterator<Item = u64>) {
     let seeds = Vec::from_iter(seeds);
     let (first_half, second_half) = seeds.split_at(seeds.len() / 2);
-    let met_by = |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|seed| check(COMBINATION_SEEDS + seed).met));
+    let check_each = |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|seed| check(COMBINATION_SEEDS + seed)));
 
-    let met = std::thread::scope(|scope| {
-        let other_thread = scope.spawn(|| met_by(first_half));
-        let mut met = met_by(second_half);
-        met.extend(other_thread.join().expect("a seed has failed"));
-        met
+    let reports = std::thread::scope(|scope| {
+        let other_thread = scope.spawn(|| check_each(first_half));
+        let mut reports = check_each(second_half);
+        reports.extend(other_thread.join().expect("a seed has failed"));
+        reports
     });
+
+    for way in Way::ALL {
+        assert!(reports.iter().any(|report| report.ways.contains(&way)), "no seed has {way:?}");
+    }
+    assert_groups(&reports, |group| group != Group::Share);
+
+    let met = Vec::from_iter(reports.into_iter().map(|report| report.met));
     assert_eq!(unmet_pairs(&met), []);
 }
 
-/// If a change of timing loses a pair, `cargo sim --from 120000100000` prints the choices of further seeds.
+/// If a change of timing loses a pair, `cargo sim combinations` prints the choices of further seeds.
 #[test]
-fn fixed_combinations_pass_and_meet_every_supported_pair() {
-    assert_all_pairs_meet([
-        7076, 7077, 7176, 7331, 7567, 7591, 7629, 7669, 7711, 7765, 7803, 9038, 9053, 9087, 9141, 9466, 9469,
-        10431, 11537, 11569, 20165, 20193, 20394, 20691, 20714, 20752, 30212, 30691, 32295, 40134, 40330,
-        42007, 42434, 42607, 42718, 42988, 43002, 44150, 47991, 50035, 50069, 50122, 50200, 50201, 50256,
-        50312, 50505, 50677, 52584, 52947, 54817, 58542, 58574, 61667, 63804, 64471, 70148, 79362, 81888,
-        83996, 100003, 100017, 100110, 100127, 100146, 100541, 101095, 101507, 101603, 110031, 120228,
-        120302, 120356, 120407, 120517, 120650, 121028, 121221, 121422,
-    ]);
+fn fixed_combinations_pass_and_meet_every_way_group_and_supported_pair() {
+    let low = [
+        7077, 7176, 7567, 7629, 7765, 7803, 8984, 9038, 9087, 9141, 10431, 11537, 11569, 20165, 20394, 20714,
+        20752, 40134, 40330, 42434, 42988, 47991, 50035, 50122, 50201, 50256, 50505, 52584, 52947, 54817,
+        57195, 58542, 58574, 61667, 63804, 64471, 70148, 83996, 100017, 100127, 100541, 101507, 110031,
+        200773,
+    ];
+    let with_all_choices = [
+        61, 65, 431, 1230, 1240, 1439, 1455, 1568, 1755, 1864, 1871, 1875, 1951, 1984, 2183, 2279, 2328,
+        2343, 2402, 2720, 10018, 10024, 10034, 10046, 10090, 20080, 20359, 20378, 20406, 20544, 20581, 20617,
+        20653, 20728, 20749, 20825, 20880, 20881, 20910, 20930, 20996, 21033,
+    ];
+
+    assert_all_meet(low.into_iter().chain(with_all_choices.map(|number| ALL_CHOICES + number)));
+}
+
+/// These seeds meet no pair that the default run lacks.
+#[test]
+#[ignore = "long run: more seeds"]
+fn further_fixed_combinations_pass() {
+    let seeds = [
+        7076, 7331, 7591, 7669, 7711, 9053, 9466, 9469, 20193, 20691, 30212, 30691, 32295, 42007, 42607,
+        42718, 43002, 44150, 50069, 50200, 50312, 50677, 79362, 81888, 100003, 100110, 100146, 101095,
+        101603, 120228, 120302, 120356, 120407, 120517, 120650, 121028, 121221, 121422,
+    ];
+    for seed in seeds {
+        check(COMBINATION_SEEDS + seed);
+    }
+}
+
+/// An actor with durable state panics before its seals commit, and its successor's first seal is aborted.
+#[test]
+fn an_abort_after_a_panic_does_not_report_a_changelog_as_lost() {
+    for seed in [ALL_CHOICES + 1062, ALL_CHOICES + 1540] {
+        check_story(seed, Story::Drawn(COMBINATION_SEEDS + seed), "the transaction was aborted");
+    }
 }
 
 /// The output of deferred records is rejected at the last flush, or a stopped stream has no records left.
@@ -81,7 +121,6 @@ fn an_operator_discards_a_rejected_total() {
 
 /// Each restart of a failing actor chooses another start offset, or a loop stops pulling several partitions.
 #[test]
-#[ignore = "long run"]
 fn neither_new_start_offsets_nor_the_turns_of_an_idle_stream_hide_a_stall() {
     // with one partition for each member, no other partition makes the member unready
     let line = "v1 seed=1 members=1 inputs= join/at/1000/0 join/at/2000/0";
@@ -101,12 +140,14 @@ fn a_start_offset_after_a_panic_neither_loses_output_nor_restarts_the_retries() 
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_combinations_pass() {
-    let first = troupe_audit::seed(1_000) + 100_000;
+    let first = troupe_audit::seed(1_000) + ALL_CHOICES;
     // these choices are too rare to meet every other one otherwise
     let with = |choice| {
         (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)
     };
-    assert_all_pairs_meet((first..).take(2_000).chain(with(Choice::Reordering)).chain(with(Choice::Replies)));
+    let rare = [Choice::Reordering, Choice::Replies, Choice::DurableState].into_iter().flat_map(with);
+
+    assert_all_meet((first..).take(2_000).chain(rare));
 }

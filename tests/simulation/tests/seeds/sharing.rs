@@ -1,6 +1,7 @@
 //! The seeds of share groups.
 
 use troupe_simulation::SHARE_SEEDS;
+use troupe_ways::Method;
 
 use crate::{assert_occurred, check, sum};
 
@@ -10,9 +11,6 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
     let events = [
         "calm runs",
         "troubled runs",
-        "closures",
-        "actors",
-        "replies",
         "windows",
         "several streams",
         "several subscriptions",
@@ -51,10 +49,27 @@ fn fixed_seeds_of_share_groups_pass_and_cover_every_kind_of_event() {
         "broker restarts",
     ];
     assert_occurred(&counts, &events);
+    assert_occurred(&counts, &Vec::from_iter(Method::ALL.into_iter().filter_map(event_of)));
+}
+
+/// The event that counts the subscriptions which end with this method, if the family has any.
+fn event_of(method: Method) -> Option<&'static str> {
+    use Method::*;
+
+    match method {
+        HandleAsync => Some("closures"),
+        Handle => Some("actors"),
+        PullWithReplies => Some("replies"),
+        // a share group accepts these, but no seed has an existing actor
+        AttachTo | SendTo => None,
+        // a share group refuses these
+        HandleBatchesAsync | HandleGatheredAsync | HandleBatches | HandleGathered | HandlePartitions
+        | HandleState | SendBatchesTo | Pull | PullWithAcks => None,
+    }
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_share_groups_pass() {
     for seed in (troupe_audit::seed(1_000)..).take(200) {
         check(SHARE_SEEDS + seed);

@@ -1,18 +1,23 @@
 //! The seeds of applications with their own store.
 
-use troupe_simulation::{MemberLog, STORE_SEEDS, Story, run_story};
+use troupe_simulation::{MemberLog, STORE_SEEDS, Story, command_for, run_story};
+use troupe_ways::Group;
 
-use crate::{assert_occurred, check, sum};
+use crate::{assert_groups, assert_occurred, check, sum};
 
 /// Each recipe runs in a ZooKeeper group, and with transactions where it allows them. If a change of timing loses an event,
-/// `cargo sim --from 140000000000` prints the counts of further seeds.
+/// `cargo sim stores --from 0` prints the counts of further seeds.
 #[test]
 fn fixed_seeds_of_stores_pass_and_cover_every_recipe_and_fault() {
-    let counts =
-        sum([0, 2, 7, 9, 10, 15, 16, 18, 21, 23, 34, 35, 54, 87, 88].map(|seed| check(STORE_SEEDS + seed)));
+    let reports =
+        [0, 2, 7, 9, 10, 15, 16, 18, 21, 23, 34, 35, 54, 87, 88].map(|seed| check(STORE_SEEDS + seed));
+    assert_groups(&reports, |group| match group {
+        Group::ZooKeeper | Group::Eager | Group::Cooperative | Group::Consumer => true,
+        Group::Static | Group::Bridge | Group::Share | Group::None => false,
+    });
+
+    let counts = sum(reports);
     let events = [
-        "KIP-848 groups",
-        "ZooKeeper groups",
         "aborts",
         "acknowledged pulls",
         "actors",
@@ -23,9 +28,7 @@ fn fixed_seeds_of_stores_pass_and_cover_every_recipe_and_fault() {
         "checkpoints",
         "commits of a record",
         "commits of offsets",
-        "cooperative groups",
         "discards by the operator",
-        "eager groups",
         "failed commits",
         "failed flushes",
         "failures after a receipt",
@@ -62,7 +65,7 @@ fn fixed_seeds_of_stores_pass_and_cover_every_recipe_and_fault() {
 fn check_story(seed: u64, story: Story<'_>, events: &[&str]) {
     let report = run_story(STORE_SEEDS + seed, story, MemberLog::Omitted);
 
-    let command = format!("cargo sim --from {} --story '{}'", report.seed, report.story);
+    let command = format!("{} --story '{}'", command_for(report.seed), report.story);
     assert!(report.wrong.is_none(), "{report}\nfor the full log, run: {command}");
     assert_occurred(&report.counts, events);
 }
@@ -175,7 +178,7 @@ fn a_rejected_total_costs_no_input() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_applications_with_a_store_pass() {
     for seed in (troupe_audit::seed(1_000)..).take(500) {
         check(STORE_SEEDS + seed);

@@ -1,11 +1,12 @@
 //! The seeds that check each delivery and commit of a group.
 
 use troupe_simulation::{BROKER_SEEDS, CHANGE_SEEDS, PIPELINE_SEEDS, SERVICE_SEEDS};
+use troupe_ways::Group;
 
-use crate::{assert_occurred, check, sum};
+use crate::{assert_groups, assert_occurred, check, sum};
 
 /// Short runs that together reach every kind of event. If a change of timing loses one, find a replacement with
-/// `cargo sim --from 1`, which prints the counts of each seed.
+/// `cargo sim zookeeper --from 1`, which prints the counts of each seed.
 const FIXED: [u64; 14] = [2, 3, 4, 5, 6, 7, 9, 10, 11, 12, 13, 17, 19, 20];
 
 #[test]
@@ -72,7 +73,10 @@ fn fixed_seeds_pass_and_cover_every_kind_of_event() {
 
 #[test]
 fn fixed_seeds_of_broker_groups_pass_and_cover_every_protocol_and_coordinator_fault() {
-    let counts = sum([4, 10, 17, 51, 52, 54].map(|seed| check(BROKER_SEEDS + seed)));
+    let reports = [4, 10, 17, 51, 52, 54].map(|seed| check(BROKER_SEEDS + seed));
+    assert_groups(&reports, Group::is_broker_group);
+
+    let counts = sum(reports);
     let events = [
         "eager groups",
         "cooperative groups",
@@ -95,7 +99,6 @@ fn fixed_seeds_of_broker_groups_pass_and_cover_every_protocol_and_coordinator_fa
 }
 
 #[test]
-#[ignore = "long run"]
 fn no_record_is_skipped_silently_when_topics_change_together_with_their_owners() {
     let seeds = [
         // a member that starts after a topic has grown gets the added partition
@@ -171,7 +174,6 @@ fn a_failure_does_not_count_against_the_record_that_replaces_a_truncated_one() {
 
 /// Kafka refuses the offset that a partition's actor has chosen, or its stream panics during that commit.
 #[test]
-#[ignore = "long run"]
 fn an_interrupted_start_offset_does_not_lower_the_committed_offset() {
     check(SERVICE_SEEDS + 43);
     check(SERVICE_SEEDS + 44);
@@ -215,13 +217,12 @@ fn a_withheld_partition_is_reported_on_a_fast_link() {
 
 /// The coordinator panics while a final commit is queued. Its replacement must read the offset after that commit.
 #[test]
-#[ignore = "long run"]
 fn a_restarted_coordinator_waits_for_a_pending_final_commit() {
     check(3041);
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_seeds_pass() {
     for seed in (1..=30).filter(|seed| !FIXED.contains(seed)).chain((troupe_audit::seed(31)..).take(30)) {
         for first in [0, BROKER_SEEDS, CHANGE_SEEDS, CHANGE_SEEDS + BROKER_SEEDS] {

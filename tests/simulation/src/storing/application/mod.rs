@@ -17,10 +17,11 @@ use kafka_troupe_actors::Subscription;
 use kafka_troupe_actors::consumer_system::Builder;
 use kafka_troupe_proto::config::ConsumerConfigBuilder;
 use kafka_troupe_proto::{FailurePolicy, Then};
+use troupe_ways::Group;
 
 use super::input::{DEAD_LETTERS, INPUT, RETRIES};
 use super::operator;
-use super::plan::{Feature, Group, Plan, Recipe};
+use super::plan::{Feature, Plan, Recipe};
 use super::scene::Scene;
 use crate::GROUP;
 use buffer::Buffer;
@@ -100,16 +101,12 @@ fn config(scene: &Scene) -> ConsumerConfigBuilder {
 
     let classic = [("session.timeout.ms", "10000"), ("heartbeat.interval.ms", "2000")];
     match plan.group {
-        Group::ZooKeeper => {}
-        Group::Eager => {
-            properties.extend(classic);
-            properties.push(("partition.assignment.strategy", "range"));
-        }
-        Group::Cooperative => {
+        Group::Eager => properties.extend(classic),
+        Group::Cooperative | Group::Static => {
             properties.extend(classic);
             properties.push(("partition.assignment.strategy", "cooperative-sticky"));
         }
-        Group::Kip848 => properties.push(("group.protocol", "consumer")),
+        Group::Consumer | Group::ZooKeeper | Group::Bridge | Group::Share | Group::None => {}
     }
 
     if !plan.commits_automatically() {

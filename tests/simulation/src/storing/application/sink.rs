@@ -7,10 +7,11 @@ use std::sync::Arc;
 use kafka_troupe_actors::consumer_system::Subscribed;
 use kafka_troupe_actors::{HandlerError, HandlerResult, Record, Subscription};
 use kafka_troupe_proto::{Gather, InFlight, Outgoing, TopicPartition};
+use troupe_ways::Way;
 
 use super::process::Process;
 use crate::storing::input::{Input, OUTPUT};
-use crate::storing::plan::{Commits, Delivery, Feature, Recipe};
+use crate::storing::plan::{Commits, Feature, Recipe};
 use crate::storing::store::{RowKey, Tables};
 
 /// The most records of a batch, and the most calls in flight.
@@ -19,22 +20,21 @@ const WIDTH: usize = 4;
 pub fn subscribe(process: &Arc<Process>, orders: Subscription) -> Subscribed {
     let process = Arc::clone(process);
 
-    match process.scene.plan.delivery {
-        Delivery::OneAtATime => {
-            orders.handle_async(async move |record| handle_record(&process, record).await)
-        }
-        Delivery::ByPartition => orders
+    match process.scene.plan.way {
+        Way::Closure => orders.handle_async(async move |record| handle_record(&process, record).await),
+        Way::ByPartition => orders
             .in_flight(InFlight::by_partition(WIDTH))
             .handle_async(async move |record| handle_record(&process, record).await),
-        Delivery::ByKey => orders
+        Way::ByKey => orders
             .in_flight(InFlight::by_key(WIDTH))
             .handle_async(async move |record| handle_record(&process, record).await),
-        Delivery::Batches => orders.handle_batches_async(WIDTH, async move |batch| {
+        Way::Batches => orders.handle_batches_async(WIDTH, async move |batch| {
             handle_batch(&process, batch.records().collect()).await
         }),
-        Delivery::Gathered => orders.handle_gathered_async(Gather::records(WIDTH), async move |batch| {
+        Way::GatheredClosure => orders.handle_gathered_async(Gather::records(WIDTH), async move |batch| {
             handle_gathered(&process, batch.to_vec()).await
         }),
+        other => unreachable!("no recipe lists {other:?}"),
     }
 }
 

@@ -1,0 +1,135 @@
+//! Draws the application of a seed: its way to consume, its kind of group and its choices.
+//!
+//! Low seeds lack some choices, so that each of them keeps the run for which a test or a report names it.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use kafka_troupe::testkit::internals::{Chance, chooses, hash_of};
+use troupe_ways::{Group, Method, Way};
+
+use super::COMBINATION_SEEDS;
+use super::choices;
+use super::choices::Choice::{self, *};
+
+/// Earlier seeds lack the choices that are drawn apart.
+const CHOICES_APART: u64 = COMBINATION_SEEDS + 5_000;
+/// Earlier seeds lack the choices of operators.
+const CHOICES_OF_OPERATORS: u64 = COMBINATION_SEEDS + 20_000;
+/// Earlier seeds lack the choices of readers.
+const CHOICES_OF_READERS: u64 = COMBINATION_SEEDS + 30_000;
+/// Earlier seeds lack the choices of subscriptions.
+const CHOICES_OF_SUBSCRIPTIONS: u64 = COMBINATION_SEEDS + 40_000;
+/// Earlier seeds lack the choices that are drawn by name.
+pub const CHOICES_BY_NAME: u64 = COMBINATION_SEEDS + 50_000;
+/// Earlier seeds lack the rebalance closures, which change the timing of a whole run.
+const CHOICES_OF_CLOSURES: u64 = COMBINATION_SEEDS + 100_000;
+
+/// The combinations from this number on can have every choice, way to consume and kind of group.
+pub const ALL_CHOICES: u64 = 2_000_000_000;
+
+pub struct Plan {
+    pub choices: BTreeSet<Choice>,
+    /// If this is `None`, each process derives its way from the choices.
+    pub way: Option<Way>,
+    pub group: Group,
+}
+
+impl Plan {
+    pub fn draw(seed: u64, chance: &Chance) -> Self {
+        // the other half favours partition actors, which have the most features
+        if seed >= COMBINATION_SEEDS + ALL_CHOICES && chooses(seed, "WayFirst", 2) {
+            Self::draw_way_first(seed)
+        } else {
+            Self::draw_choices_first(seed, chance)
+        }
+    }
+
+    fn draw_way_first(seed: u64) -> Self {
+        let way = if chooses(seed, "DurableState", 5) { Way::State } else { pick_by_name(seed, Way::ALL) };
+
+        let groups = Group::ALL.into_iter().filter(|group| is_combined(*group) && way.works_in(*group));
+        let group = pick_by_name(seed, groups);
+
+        let mut choices = BTreeSet::from_iter(choices_for(way).iter().copied());
+        if group == Group::None {
+            choices.insert(NoGroup);
+        }
+        choices::complete_by_name(&mut choices, seed, |choice| may_add(choice, way, group));
+
+        Self { choices, way: Some(way), group }
+    }
+
+    fn draw_choices_first(seed: u64, chance: &Chance) -> Self {
+        let apart = (seed >= CHOICES_APART).then(|| Chance::new(seed, 2));
+        let of_operators = (seed >= CHOICES_OF_OPERATORS).then(|| Chance::new(seed, 4));
+        let mut choices = choices::draw(chance, apart.as_ref(), of_operators.as_ref());
+
+        if seed >= CHOICES_OF_READERS {
+            choices::add_readers(&mut choices, &Chance::new(seed, 5));
+        }
+        if seed >= CHOICES_OF_SUBSCRIPTIONS {
+            choices::add_subscriptions(&mut choices, &Chance::new(seed, 6));
+        }
+        if seed >= CHOICES_BY_NAME {
+            choices::add_by_name(&mut choices, seed);
+        }
+        if seed < CHOICES_OF_CLOSURES {
+            choices.remove(&RebalanceClosures);
+        }
+
+        let group = match seed % 3 {
+            _ if choices.contains(&NoGroup) => Group::None,
+            0 => Group::Eager,
+            1 => Group::Cooperative,
+            _ => Group::Consumer,
+        };
+        Self { choices, way: None, group }
+    }
+}
+
+/// Picks the option whose name has the highest hash. A new option then changes only the seeds that pick it.
+fn pick_by_name<T: Debug>(seed: u64, options: impl IntoIterator<Item = T>) -> T {
+    let picked = options.into_iter().max_by_key(|option| hash_of(seed, &format!("pick {option:?}")));
+    picked.expect("there is an option")
+}
+
+/// Whether combinations run in this kind of group. A share group has no offsets, and so has its own family.
+fn is_combined(group: Group) -> bool {
+    group != Group::Share
+}
+
+/// The choices that a way to consume implies.
+fn choices_for(way: Way) -> &'static [Choice] {
+    match way {
+        Way::Closure | Way::OnRuntime => &[Closure],
+        Way::ByPartition => &[Closure, ByPartition],
+        Way::WithTimeout => &[Closure, Timeouts],
+        Way::Replies => &[Closure, Replies],
+        Way::Actor | Way::AtomicActor | Way::Attached | Way::Mailbox => &[StreamActor],
+        Way::ByKey | Way::OnRuntimeByKey | Way::MailboxByKey => &[ByKey],
+        Way::Window | Way::WindowActor => &[Window],
+        Way::Batches | Way::BatchActor | Way::BatchMailbox => &[Batches],
+        Way::GatheredClosure | Way::GatheredActor => &[GatheredBatches],
+        Way::GatheredReordering => &[GatheredBatches, SeveralBatches, Reordering],
+        Way::PartitionActor => &[PartitionActor],
+        Way::State => &[DurableState, Transactions],
+        Way::Pull | Way::PullBatches => &[Pull],
+        Way::PullWithAcks => &[Pull, PullsWithAcks],
+    }
+}
+
+/// Whether a way and a group allow a further choice. `Choice` has the rules between two choices.
+fn may_add(choice: Choice, way: Way, group: Group) -> bool {
+    match choice {
+        // these stand for a way or a group
+        Replies | PullsWithAcks | NoGroup => false,
+        Transactions => group.is_broker_group(),
+        CoPartitioned => group != Group::Bridge,
+        // a timeout cannot cancel an `AtomicResponse`
+        Timeouts if matches!(way, Way::AtomicActor | Way::GatheredActor) => false,
+        Timeouts => !way.runs_in_own_tasks(),
+        ByPartition => way.method() != Method::AttachTo,
+        _ => true,
+    }
+}
