@@ -370,7 +370,22 @@ fn bytes(hex: &str) -> Option<Option<Vec<u8>>> {
     if hex == NULL {
         return Some(None);
     }
-    let digits: Option<Vec<u32>> = hex.chars().map(|digit| digit.to_digit(16)).collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
-    Some(Some(digits.chunks_exact(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect()))
+
+    // a test reads over 100 MB, for which iterators are too slow in a build without optimization
+    let mut bytes = Vec::with_capacity(hex.len() / 2);
+    let mut rest = hex.as_bytes();
+    while let [high, low, after @ ..] = rest {
+        let (Some(high), Some(low)) = (digit(*high), digit(*low)) else { return None };
+        bytes.push(high << 4 | low);
+        rest = after;
+    }
+    rest.is_empty().then_some(Some(bytes))
+}
+
+fn digit(character: u8) -> Option<u8> {
+    match character {
+        b'0'..=b'9' => Some(character - b'0'),
+        b'a'..=b'f' => Some(character - b'a' + 10),
+        _ => None,
+    }
 }
