@@ -151,6 +151,7 @@ mod events;
 mod groups;
 mod peers;
 mod probes;
+mod producers;
 mod state;
 
 fn header<B>(response: &dev::ServiceResponse<B>, name: impl actix_web::http::header::AsHeaderName) -> &str {

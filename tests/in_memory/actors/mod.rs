@@ -1,12 +1,14 @@
 //! What an actix application sees: the reports of its actors' failures, their replacement, and every actor's metrics.
 
+mod mailboxes;
 mod metrics;
 mod replacing;
 mod reports;
+mod restarts;
 
 use kafka_troupe::ActorMetrics;
 
-use crate::*;
+use crate::harness::*;
 
 const HANDLER: &str = "handler/orders-0";
 

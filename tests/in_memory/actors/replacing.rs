@@ -2,8 +2,8 @@
 
 use kafka_troupe::ReplaceError;
 
+use super::mailboxes::End;
 use super::*;
-use crate::handlers::mailboxes::End;
 
 #[derive(Clone, Copy, Debug)]
 enum Way {

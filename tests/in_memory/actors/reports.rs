@@ -5,7 +5,6 @@ use kafka_troupe::{Flush, Gather, Gathered};
 use super::*;
 
 const MESSAGE: &str = "the price of this order is negative";
-const DEAD: &str = "dead";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {

@@ -1,29 +1,27 @@
 //! Avro records with the registry in memory.
 
 pub mod formats;
-mod subjects;
-mod waiting;
 
 use kafka_troupe::Decoder;
 use kafka_troupe::avro::{Avro, AvroError};
 use kafka_troupe::testkit::{MemoryRegistry, TestRecord};
 use serde_json::json;
 
-use super::*;
+use crate::harness::*;
 
 #[derive(Debug, serde::Deserialize, serde::Serialize, PartialEq)]
-struct Order {
-    id: i64,
+pub struct Order {
+    pub id: i64,
 }
 
 /// The schema of an [`Order`], which differs for each `version`.
-fn schema(version: u32) -> String {
+pub fn schema(version: u32) -> String {
     json!({ "type": "record", "name": "Order", "doc": version.to_string(), "fields": [{ "name": "id", "type": "long" }] })
         .to_string()
 }
 
 /// A registry with the ids 1 to `count`.
-fn registry_with(count: u32) -> MemoryRegistry {
+pub fn registry_with(count: u32) -> MemoryRegistry {
     let registry = MemoryRegistry::new();
     (1..=count)
         .for_each(|version| _ = registry.insert("orders-value", &json!({ "schema": schema(version) })));
@@ -31,17 +29,17 @@ fn registry_with(count: u32) -> MemoryRegistry {
 }
 
 /// An order with an id below 64.
-fn framed(schema_id: u32, order: u8) -> Vec<u8> {
+pub fn framed(schema_id: u32, order: u8) -> Vec<u8> {
     [&[0][..], &schema_id.to_be_bytes(), &[order * 2]].concat()
 }
 
 /// Appends one batch with an order for each pair of a schema id and an order id. All have one key, except order 60.
-fn produce_orders(cluster: &TestCluster, partition: i32, all: &[(u32, u8)]) {
+pub fn produce_orders(cluster: &TestCluster, partition: i32, all: &[(u32, u8)]) {
     produce_encoded(cluster, partition, all, framed);
 }
 
 /// Like [`produce_orders`], in the format of `encode`.
-fn produce_encoded(
+pub fn produce_encoded(
     cluster: &TestCluster,
     partition: i32,
     all: &[(u32, u8)],

@@ -14,7 +14,6 @@ use kafka_troupe::state::Changelog;
 use kafka_troupe::status::StateStatus;
 use kafka_troupe::testkit::StoredRecord;
 
-use crate::broker_groups::{Protocol, each_protocol, settled};
 use crate::harness::*;
 use keeper::{Counts, Keeper, Style, Switch};
 

@@ -1,21 +1,27 @@
 //! Delivery and acknowledgement for every kind of handler and decoder.
 
 mod batches;
-mod dead_letters;
+mod co_partitioned;
 mod decoders;
 mod fairness;
 mod functions;
-pub mod mailboxes;
-mod outages;
+mod in_flight;
+mod pausing;
+mod pulling;
+pub mod rebalances;
 mod runtimes;
-mod undecodable_batches;
+mod seeking;
+mod sendable;
+mod several_topics;
+mod shutdown;
+mod ways;
 
-use super::*;
+use crate::harness::*;
 
 /// Defines a handler of records and batches with this result type, which fails once at the value `1`.
 macro_rules! answering {
     ($name:ident, $result:ty, $answer:expr) => {
-        struct $name(Recorder, bool);
+        pub struct $name(pub Recorder, pub bool);
 
         impl $name {
             fn attempt(&mut self, record: &Record) -> HandlerResult {

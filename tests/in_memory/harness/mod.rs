@@ -1,7 +1,9 @@
 //! Shorthands over the public testkit. Unless a test says otherwise, member `a` of group `g` consumes partition 0 of
 //! the topic `orders` from its beginning.
 
+mod groups;
 mod handlers;
+mod health;
 mod listener;
 mod log;
 mod recorder;
@@ -15,6 +17,7 @@ pub use futures_util::StreamExt as _;
 use kafka_troupe::actors::chaos::CrashChild;
 pub use kafka_troupe::actors::testkit::{Fate, RequestSeen};
 pub use kafka_troupe::proto::kafka::frame::ApiKey;
+use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
 pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until};
 pub use kafka_troupe::{
@@ -25,13 +28,18 @@ pub use kafka_troupe::{
 pub use tokio::time::{Instant, sleep, timeout};
 
 pub use self::{
-    handlers::*, listener::Notice, listener::listener, log::Log, log::set_subscriber, recorder::Recorder,
+    groups::*, handlers::*, health::*, listener::Notice, listener::listener, log::Log, log::set_subscriber,
+    recorder::Recorder,
 };
 
 pub type Property<'a> = (&'a str, &'a str);
 
 pub const PATIENCE: Duration = secs(60);
 pub const OFFSET: &str = "/consumers/g/offsets/orders/0";
+pub const DEAD: &str = "dead";
+pub const OUT: &str = "invoices";
+pub const EXACTLY_ONCE: Property = ("troupe.exactly.once", "true");
+pub const QUICK_COMMIT: Property = ("auto.commit.interval.ms", "100");
 pub const LARGEST: Property = ("auto.offset.reset", "largest");
 pub const NO_AUTO_COMMIT: Property = ("auto.commit.enable", "false");
 /// An interval that no test reaches.
@@ -54,14 +62,6 @@ pub fn run(test: impl AsyncFnOnce(&TestCluster)) {
 
 pub fn run_on(cluster: impl FnOnce() -> TestCluster, test: impl AsyncFnOnce(&TestCluster)) {
     kafka_troupe::testkit::run(async { test(&cluster().topic("orders", 1)).await });
-}
-
-/// Runs a test in a ZooKeeper group, among bridges, and under each protocol of the brokers.
-pub fn in_each_group(test: impl AsyncFn(&TestCluster)) {
-    run(async |cluster| test(cluster).await);
-    let bridges = || TestCluster::without_zookeeper(1).property("zookeeper.connect", "zookeeper:2181");
-    run_on(|| bridges().property("troupe.coordination", "bridge"), async |cluster| test(cluster).await);
-    crate::broker_groups::each_protocol(async |cluster, _| test(cluster).await);
 }
 
 /// Waits like the testkit's `until_async`, but checks only every 100 ms after the first second. Most conditions take a
@@ -98,6 +98,18 @@ pub fn produce_to(cluster: &TestCluster, partition: i32, values: &[&str]) {
 /// Appends the values as one batch, which is fetched in one chunk.
 pub fn produce_batch(cluster: &TestCluster, values: &[&str]) {
     cluster.brokers().append(&orders(0), values);
+}
+
+/// Appends a record to an open transaction in partition 0.
+pub fn transact(cluster: &TestCluster, key: &str, value: &str) {
+    let record =
+        NewRecord { key: Some(key.as_bytes()), value: Some(value.as_bytes()), ..NewRecord::default() };
+    cluster.brokers().append_in_transaction(&orders(0), &record);
+}
+
+/// The offsets of the records that have a dead letter.
+pub fn letters(cluster: &TestCluster) -> Vec<i64> {
+    cluster.records(DEAD).iter().map(|letter| letter.dead_letter().unwrap().offset).collect()
 }
 
 pub fn group(cluster: &TestCluster) -> TestGroup {

@@ -4,10 +4,10 @@ use kafka_troupe::{Flush, Gather, PartitionClaim};
 
 use super::*;
 
-pub(super) type Work = Arc<dyn Fn(&Record) -> HandlerResult + Send + Sync>;
+pub type Work = Arc<dyn Fn(&Record) -> HandlerResult + Send + Sync>;
 
 /// A subscription of each kind that calls `work` for every record.
-pub(super) const KINDS: [fn(Subscription, Work) -> Subscribed; 5] = [
+pub const KINDS: [fn(Subscription, Work) -> Subscribed; 5] = [
     |it, work| it.handle_async(async move |record| work(&record)),
     |it, work| it.in_flight(InFlight::by_key(4)).handle_async(async move |record| work(&record)),
     |it, work| it.handle_batches_async(4, async move |batch| batch.records().try_for_each(|it| work(&it))),

@@ -4,7 +4,6 @@ use std::sync::atomic::AtomicU32;
 
 use super::attempts::KINDS;
 use super::*;
-use crate::broker_groups::{each_protocol, settled};
 
 /// Decides the fate of each Produce request from its number.
 fn on_produce(cluster: &TestCluster, fate: impl Fn(u32) -> Fate + Send + Sync + 'static) {

@@ -1,33 +1,22 @@
 //! Records that handlers emit, and the commits that wait for them.
 
-mod attempts;
-mod copied_letters;
-mod early_partitions;
+pub mod attempts;
 mod faults;
-mod letters;
-mod progress;
+mod producer;
+pub mod progress;
 mod refusals;
-mod renamed_group;
-mod retry_topics;
-mod slow_writes;
-mod storms;
-mod transactions;
-mod windows;
 
 use kafka_troupe::testkit::TestRecord;
 use kafka_troupe::{Outgoing, Output, OutputProblem, Partitioner};
 
-use crate::*;
-
-const OUT: &str = "invoices";
-const QUICK_COMMIT: Property = ("auto.commit.interval.ms", "100");
+use crate::harness::*;
 
 /// Runs a test with one partition each of `orders` and `invoices`.
-fn run_pipeline(test: impl AsyncFnOnce(&TestCluster)) {
+pub fn run_pipeline(test: impl AsyncFnOnce(&TestCluster)) {
     run_on(|| TestCluster::new().topic(OUT, 1).property(LONG_POLL.0, LONG_POLL.1), test);
 }
 
-async fn start_with(
+pub async fn start_with(
     cluster: &TestCluster,
     properties: &[Property<'_>],
     subscribe: impl FnOnce(Output) -> Subscribed,
@@ -37,24 +26,24 @@ async fn start_with(
     (builder.subscription(subscribe(out.clone())).start().await.unwrap(), out)
 }
 
-fn copy(out: &Output, record: &Record) -> HandlerResult {
+pub fn copy(out: &Output, record: &Record) -> HandlerResult {
     Ok(out.emit(record, Outgoing::to(OUT).key(record.key()).value(record.value()))?)
 }
 
-fn copying(out: Output) -> Subscribed {
+pub fn copying(out: Output) -> Subscribed {
     topic().handle_async(async move |record| copy(&out, &record))
 }
 
-fn output(cluster: &TestCluster) -> Vec<String> {
+pub fn output(cluster: &TestCluster) -> Vec<String> {
     cluster.records(OUT).iter().map(kafka_troupe::testkit::StoredRecord::text).collect()
 }
 
 /// Begins or ends a transient failure of all writes to `invoices`.
-fn outage(cluster: &TestCluster, lasts: bool) {
+pub fn outage(cluster: &TestCluster, lasts: bool) {
     cluster.brokers().refuse_produce(OUT, lasts.then_some(ErrorCode::NotEnoughReplicas));
 }
 
-async fn problems(handle: &ConsumerHandle) -> String {
+pub async fn problems(handle: &ConsumerHandle) -> String {
     let Health::Failing { why } = handle.health().await else { panic!("the member is not failing") };
     why.join("; ")
 }

@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicUsize;
 use kafka_troupe::{Flush, PartitionClaim, SkipError};
 
 use super::attempts::KINDS;
-use super::transactions::{HOURLY, ON, run_exactly_once};
 use super::*;
+use crate::exactly_once::transactions::{HOURLY, ON, run_exactly_once};
 
 type Work = Arc<dyn Fn(&PartitionClaim, &Record) -> HandlerResult + Send + Sync>;
 
@@ -35,7 +35,7 @@ impl Handler<Flush> for Delegating {
 }
 
 /// Actors that take 300 ms to load, and are flushed after 5 s.
-pub(super) fn actors(
+pub fn actors(
     topic: Subscription,
     start: fn(&PartitionClaim) -> Option<i64>,
     work: impl Fn(&PartitionClaim, &Record) -> HandlerResult + Send + Sync + 'static,
@@ -49,7 +49,7 @@ pub(super) fn actors(
 }
 
 /// Emits the record's offset. The output of the value `large` has 3,000 bytes that no codec compresses.
-pub(super) fn emit(out: &Output, record: &Record) -> HandlerResult {
+pub fn emit(out: &Output, record: &Record) -> HandlerResult {
     let mut key = vec![0; if record.text() == "large" { 3_000 } else { 1 }];
     fastrand::Rng::with_seed(1).fill(&mut key);
     Ok(out.emit(record, Outgoing::to(OUT).key(key).value(record.offset().to_string()))?)
@@ -63,7 +63,7 @@ fn deferring(out: Output, start: fn(&PartitionClaim) -> Option<i64>) -> Subscrib
 }
 
 /// The sorted offsets in the output, once all inputs are committed.
-pub(super) async fn emitted(cluster: &TestCluster) -> Vec<i64> {
+pub async fn emitted(cluster: &TestCluster) -> Vec<i64> {
     group(cluster).until_committed("orders").await;
     let mut offsets = Vec::from_iter(output(cluster).iter().map(|it| it.parse().unwrap()));
     offsets.sort_unstable();

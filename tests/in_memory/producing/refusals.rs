@@ -5,10 +5,10 @@ use kafka_protocol::protocol::Decodable as _;
 use kafka_troupe::LetterFormat;
 
 use super::attempts::KINDS;
-use super::letters::{DEAD, lettering, letters};
 use super::progress::{actors, emit, emitted};
-use super::transactions::{ON, run_exactly_once, transactions};
 use super::*;
+use crate::exactly_once::transactions::{ON, run_exactly_once, transactions};
+use crate::failures::unstored_letters::{lettering, letters};
 
 /// Refuses each Produce request whose first batch `is_refused`, and records those.
 fn refuse(cluster: &TestCluster, code: i16, is_refused: fn(&[u8]) -> bool) -> Recorder<()> {

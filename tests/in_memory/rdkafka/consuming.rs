@@ -240,7 +240,7 @@ fn a_closure_and_a_partitions_actor_flush_before_the_hand_over() {
         assert_successor_completes(cluster, &store).await;
     });
     follow(&[], async |cluster| {
-        let store = partition_actors::counter::Store::default();
+        let store = crate::state::counter::Store::default();
         produce_batch(cluster, &["slow"; ALL]);
         for handled in [50, ALL] {
             let member = start(cluster, &[], store.subscribe(topic())).await;

@@ -4,12 +4,13 @@
 mod administering;
 mod consuming;
 mod producing;
+mod topic_admin;
 
 use std::collections::BTreeSet;
 
 use kafka_troupe::{Outgoing, Output};
 
-use crate::*;
+use crate::harness::*;
 
 const PAGE: &str = include_str!("../../../docs/rdkafka.md");
 /// The number of records in a backlog.

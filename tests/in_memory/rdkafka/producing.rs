@@ -5,8 +5,6 @@ use kafka_troupe::{Delivery, OutputProblem, Producer};
 
 use super::*;
 
-const EXACTLY_ONCE: Property = ("troupe.exactly.once", "true");
-
 fn invoice(value: &str) -> Outgoing<'_> {
     Outgoing::to("invoices").value(value)
 }

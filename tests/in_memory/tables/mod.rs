@@ -2,13 +2,14 @@
 
 mod changes;
 mod failures;
+mod groupless;
+mod jobs;
 mod storms;
 
 use kafka_troupe::testkit::TestRecord;
 use kafka_troupe::{Json, Table, TableBuilder, TableProblem, Utf8};
 
-use crate::groupless::{faults, transact};
-use crate::*;
+use crate::harness::*;
 
 type Texts = Table<String, String>;
 

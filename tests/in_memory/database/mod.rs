@@ -1,0 +1,303 @@
+//! An application that stores offsets itself never passes a letter that a crash can still lose.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use kafka_troupe::actors::consumer_system::actions::Action as Click;
+use kafka_troupe::{Flush, Gather, PartitionClaim};
+
+use crate::harness::*;
+
+const WAIT: Property = ("troupe.dead.letters.wait", "true");
+const NO_WAIT: Property = ("troupe.dead.letters.wait", "false");
+/// Only a request can end a transaction within a test.
+const RARE_TRANSACTIONS: [Property; 3] =
+    [EXACTLY_ONCE, ("troupe.transaction.interval.ms", "3600000"), ("transaction.timeout.ms", "7200000")];
+
+/// Stores each row together with the next offset of its key, and ignores repeats.
+#[derive(Clone, Default)]
+struct Database {
+    rows: Recorder<i64>,
+    next: Arc<Mutex<BTreeMap<Vec<u8>, i64>>>,
+}
+
+impl Database {
+    fn store(&self, record: &Record) -> HandlerResult {
+        let mut positions = self.next.lock().unwrap();
+        let next = positions.entry(record.key().unwrap_or_default().to_vec()).or_default();
+        if record.offset() < *next {
+            return Ok(());
+        }
+        if record.text() == "bad" {
+            return Err(HandlerError::permanent("a bad record"));
+        }
+
+        *next = record.offset() + 1;
+        self.rows.push(record.offset());
+        Ok(())
+    }
+
+    fn subscribe(&self, way: &str) -> Subscribed {
+        self.subscribe_with(way, lettering())
+    }
+
+    fn subscribe_with(&self, way: &str, policy: FailurePolicy) -> Subscribed {
+        let topic = topic().on_failure(policy);
+        let database = self.clone();
+
+        if way == "gathered" {
+            let store = async move |batch: kafka_troupe::Gathered| database.store(&batch[0]);
+            return topic.handle_gathered_async(Gather::records(1), store);
+        }
+        if way == "batches" {
+            return topic
+                .handle_batches_async(4, async move |batch| batch.try_for_each(|it| database.store(it)));
+        }
+
+        let limit = if way == "by key" { InFlight::by_key(4) } else { InFlight::one() };
+        topic.in_flight(limit).handle_async(async move |record| {
+            if record.text() == "slow" {
+                sleep(secs(4)).await;
+            }
+            database.store(&record)
+        })
+    }
+}
+
+fn letters_are_delayed(cluster: &TestCluster, are_delayed: bool) {
+    cluster.brokers().refuse_produce(DEAD, are_delayed.then_some(ErrorCode::NotEnoughReplicas));
+}
+
+/// Record 10 of 30 is bad.
+fn produce_one_bad_record(cluster: &TestCluster) {
+    let mut records = [(Some("k"), "good"); 30];
+    records[10].1 = "bad";
+    cluster.brokers().append_keyed(&orders(0), &records);
+}
+
+async fn assert_crash_loses_no_letter(cluster: &TestCluster, way: &str, properties: &[Property<'_>]) {
+    let database = Database::default();
+    produce_one_bad_record(cluster);
+    letters_are_delayed(cluster, true);
+
+    let first = start(cluster, properties, database.subscribe(way)).await;
+    sleep(secs(5)).await;
+    cluster.kill(&first).await;
+    letters_are_delayed(cluster, false);
+
+    let _second =
+        builder(cluster, "b", properties).subscription(database.subscribe(way)).start().await.unwrap();
+    sleep(secs(60)).await;
+    group(cluster).until_committed("orders").await;
+    assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way}, {properties:?}");
+}
+
+fn lettering() -> FailurePolicy {
+    retry(0).then(Then::DeadLetter(DEAD.into()))
+}
+
+#[test]
+fn a_crash_loses_no_letter_of_a_handler_that_stores_offsets() {
+    for way in ["closure", "by key", "batches", "gathered"] {
+        in_each_group(async |cluster| {
+            cluster.create_topic(DEAD, 1);
+            assert_crash_loses_no_letter(cluster, way, &[LONG_POLL]).await;
+        });
+        on_brokers(async |cluster| assert_crash_loses_no_letter(cluster, way, &[EXACTLY_ONCE, WAIT]).await);
+    }
+}
+
+#[test]
+fn with_transactions_later_records_also_wait_for_the_letter_of_an_operator() {
+    for way in ["closure", "by key", "batches", "gathered"] {
+        on_brokers(async |cluster| {
+            let database = Database::default();
+            let stopping = retry(0).undecodable(Then::DeadLetter(DEAD.into())).then(Then::StopPartition);
+            produce_one_bad_record(cluster);
+            let member = start(cluster, &[EXACTLY_ONCE, WAIT], database.subscribe_with(way, stopping)).await;
+            fault_with(&member, "offset 10").await;
+
+            letters_are_delayed(cluster, true);
+            member.act(orders(0), Click::DeadLetter(10)).await.unwrap();
+            sleep(secs(5)).await;
+            assert_eq!(database.rows.count(), 10, "{way}");
+
+            letters_are_delayed(cluster, false);
+            group(cluster).until_committed("orders").await;
+            assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way}");
+        });
+    }
+}
+
+#[test]
+fn with_transactions_a_partition_asks_for_a_commit_only_if_it_waits() {
+    for (wait, listener_seeks, is_awaited) in
+        [(None, false, false), (None, true, true), (Some(WAIT), false, true), (Some(NO_WAIT), true, false)]
+    {
+        on_brokers(async |cluster| {
+            let database = Database::default();
+            let properties = Vec::from_iter(RARE_TRANSACTIONS.into_iter().chain(wait));
+            let seeking = listener(move |notice| {
+                if let (Notice::Start(start), true) = (notice, listener_seeks) {
+                    start.seek(&orders(0), 0).unwrap();
+                }
+                async {}
+            });
+            let builder = builder(cluster, "a", &properties).rebalance_listener(seeking);
+            let _member = builder.subscription(database.subscribe("closure")).start().await.unwrap();
+            sleep(secs(5)).await;
+
+            produce_one_bad_record(cluster);
+            sleep(secs(2)).await;
+
+            let expected = if is_awaited { (vec![10], Some(11)) } else { (vec![], Some(0)) };
+            assert_eq!(database.rows.count(), 29, "{wait:?}, {listener_seeks}");
+            assert_eq!((letters(cluster), committed(cluster, 0)), expected, "{wait:?}, {listener_seeks}");
+        });
+    }
+}
+
+#[test]
+fn other_keys_and_partitions_continue_while_a_letter_waits() {
+    for properties in [&[][..], &[EXACTLY_ONCE, WAIT]] {
+        on_brokers(async |cluster| {
+            cluster.create_topic("orders", 2);
+            let (database, records) =
+                (Database::default(), [(Some("a"), "bad"), (Some("a"), "x"), (Some("b"), "x")]);
+            let _member = start(cluster, properties, database.subscribe("by key")).await;
+            sleep(secs(5)).await;
+
+            letters_are_delayed(cluster, true);
+            cluster.brokers().append_keyed(&orders(0), &records);
+            assert_eq!(database.rows.next().await, 2);
+            cluster.brokers().append_keyed(&orders(0), &[(Some("c"), "x")]);
+            assert_eq!(database.rows.next().await, 3);
+            cluster.brokers().append_keyed(&orders(1), &[(Some("d"), "x")]);
+            assert_eq!(database.rows.next().await, 0);
+
+            sleep(secs(2)).await;
+            assert_eq!(database.rows.count(), 3);
+            letters_are_delayed(cluster, false);
+            assert_eq!((database.rows.next().await, letters(cluster)), (1, vec![0]));
+        });
+    }
+}
+
+/// With transactions, the letter cannot even be written before the slow record has finished.
+#[test]
+fn a_key_keeps_waiting_for_its_letter_after_a_pause() {
+    for properties in [&[][..], &[EXACTLY_ONCE, WAIT]] {
+        on_brokers(async |cluster| {
+            let database = Database::default();
+            let member = start(cluster, properties, database.subscribe("by key")).await;
+            sleep(secs(5)).await;
+
+            letters_are_delayed(cluster, true);
+            let records = [(Some("s"), "slow"), (Some("s"), "slow"), (Some("a"), "bad"), (Some("a"), "x")];
+            cluster.brokers().append_keyed(&orders(0), &records);
+            sleep(secs(2)).await;
+            member.pause([orders(0)]).await.unwrap();
+            member.resume([orders(0)]).await.unwrap();
+
+            sleep(secs(10)).await;
+            assert!(!database.rows.all().contains(&3), "{properties:?}");
+            letters_are_delayed(cluster, false);
+            group(cluster).until_committed("orders").await;
+            assert_eq!((database.rows.count(), letters(cluster)), (3, vec![2]));
+        });
+    }
+}
+
+/// Defers each good record, and counts its flushes.
+struct Deferring {
+    claim: PartitionClaim,
+    database: Database,
+    flushes: Recorder<()>,
+}
+
+impl Actor for Deferring {
+    type Context = Context<Self>;
+}
+
+impl Handler<Record> for Deferring {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
+        self.claim.defer(&record);
+        self.database.store(&record)
+    }
+}
+
+impl Handler<Flush> for Deferring {
+    type Result = HandlerResult;
+
+    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
+        self.flushes.push(());
+        Ok(())
+    }
+}
+
+fn deferring(database: &Database, flushes: &Recorder<()>) -> Subscribed {
+    let shared = (database.clone(), flushes.clone());
+
+    topic().on_failure(lettering()).handle_partitions(async move |claim| {
+        anyhow::Ok(Deferring { claim, database: shared.0.clone(), flushes: shared.1.clone() })
+    })
+}
+
+#[test]
+fn a_letter_behind_deferred_records_forces_a_flush_so_that_a_crash_cannot_lose_it() {
+    on_brokers(async |cluster| {
+        let (database, flushes) = (Database::default(), Recorder::default());
+        let properties = Vec::from_iter(RARE_TRANSACTIONS.into_iter().chain([WAIT]));
+        let _member = start(cluster, &properties, deferring(&database, &flushes)).await;
+        sleep(secs(5)).await;
+
+        letters_are_delayed(cluster, true);
+        produce_one_bad_record(cluster);
+        sleep(secs(2)).await;
+        assert_eq!((database.rows.count(), flushes.count()), (10, 1));
+
+        letters_are_delayed(cluster, false);
+        sleep(secs(5)).await;
+        assert_eq!((database.rows.count(), flushes.count(), letters(cluster)), (29, 1, vec![10]));
+    });
+}
+
+#[test]
+fn without_the_property_a_letter_neither_closes_a_window_nor_waits_behind_it() {
+    on_brokers(async |cluster| {
+        let (database, flushes) = (Database::default(), Recorder::default());
+        produce_one_bad_record(cluster);
+        let builder = builder(cluster, "a", &[EXACTLY_ONCE]).rebalance_listener(listener(|notice| {
+            if let Notice::Start(start) = notice {
+                start.seek(&orders(0), 0).unwrap();
+            }
+            async {}
+        }));
+        let _member = builder.subscription(deferring(&database, &flushes)).start().await.unwrap();
+
+        sleep(secs(20)).await;
+        assert_eq!((database.rows.count(), flushes.count(), letters(cluster)), (29, 0, vec![]));
+
+        flushes.reaches(1).await;
+        sleep(secs(1)).await;
+        assert_eq!((letters(cluster), committed(cluster, 0)), (vec![10], Some(30)));
+    });
+}
+
+#[test]
+fn a_letter_is_logged_only_when_its_transaction_has_committed() {
+    on_brokers(async |cluster| {
+        let (log, _guard) = Log::begin();
+        let written = || log.lines().filter(|line| line.contains("dead letter written")).count();
+        produce(cluster, &["bad"]);
+        let member = start(cluster, &RARE_TRANSACTIONS, Database::default().subscribe("closure")).await;
+
+        sleep(secs(5)).await;
+        assert_eq!((member.status().await.unwrap().output.unwrap().records, written()), (1, 0));
+
+        member.commit().await.unwrap().all().unwrap();
+        assert_eq!(written(), 1);
+    });
+}

@@ -1,0 +1,6 @@
+//! Members that commit their output and their offsets in one transaction.
+
+mod early_partitions;
+mod slow_writes;
+mod storms;
+pub mod transactions;

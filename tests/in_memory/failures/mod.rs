@@ -1,0 +1,13 @@
+//! Failure policies, retry topics and dead letters.
+
+mod blame;
+mod copied_letters;
+mod dead_letters;
+mod limits;
+mod outages;
+mod policies;
+mod rejected_output;
+mod renamed_group;
+mod retry_topics;
+mod undecodable_batches;
+pub mod unstored_letters;

@@ -1,0 +1,6 @@
+//! What is committed, where a partition starts, and how soon it moves to another member.
+
+mod commits;
+mod deadlines;
+mod new_owners;
+mod recreated_topics;

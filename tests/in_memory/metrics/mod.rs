@@ -1,0 +1,4 @@
+//! The series of handlers and of lag.
+
+mod handlers;
+mod lag;

@@ -1,0 +1,81 @@
+//! A member that starts while no server responds.
+
+use kafka_troupe::actors::zookeeper::{ConnectSpec, EventSink, ZkClient, ZkConnector, ZkError, ZkFuture};
+
+use crate::harness::*;
+
+const OUTAGE: Duration = secs(100);
+
+/// Spawns a member, and calls `recover` after the [`OUTAGE`].
+async fn assert_outlasts(cluster: &TestCluster, member: Builder, recover: impl FnOnce()) {
+    let member = member.pull("orders", 1).spawn().await.unwrap();
+    sleep(OUTAGE).await;
+    let health = member.health().await;
+    assert!(health.is_live() && !health.is_ready(), "{health:?}");
+    recover();
+    assert_delivered(cluster, &mut member.streams("orders").remove(0), "first").await;
+    member.joined().await.unwrap();
+    assert_eq!(member.health().await, Health::Healthy);
+}
+
+#[test]
+fn a_spawned_member_waits_for_the_brokers_unless_its_join_is_awaited() {
+    for property in [
+        ("group.protocol", "classic"),
+        ("group.protocol", "consumer"),
+        ("troupe.exactly.once", "true"),
+        ("troupe.coordination", "none"),
+    ] {
+        run_on(
+            || TestCluster::without_zookeeper(1),
+            async |cluster| {
+                cluster.stop_broker(0);
+                let member = |id| builder(cluster, id, &[property]);
+                let awaited = member("awaited").pull("orders", 1).spawn().await.unwrap();
+                let error = timeout(PATIENCE, awaited.joined()).await.unwrap().unwrap_err();
+                assert_mentions(&error.to_string(), &["bootstrap.servers"]);
+
+                let has_group = property != ("troupe.coordination", "none");
+                let beginning =
+                    if has_group { "could not join the group: " } else { "could not start the member: " };
+                assert!(error.to_string().starts_with(beginning), "{error}");
+                assert!(matches!(error, kafka_troupe::StartError::Group(_)), "{error:?}");
+
+                assert_outlasts(cluster, member("a"), || cluster.start_broker(0)).await;
+            },
+        );
+    }
+}
+
+/// Fails each connect with `why`, until the flag is set.
+struct Unavailable {
+    cluster: TestCluster,
+    why: &'static str,
+    is_back: AtomicBool,
+}
+
+impl ZkConnector for Unavailable {
+    fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
+        if self.is_back.load(SeqCst) {
+            return self.cluster.zookeeper().connector("a").connect(spec, events);
+        }
+        let error = ZkError::Connect { connect: spec.servers.to_string(), why: self.why.to_owned() };
+        Box::pin(async {
+            sleep(secs(6)).await;
+            Err(error)
+        })
+    }
+}
+
+#[test]
+fn a_spawned_member_waits_for_zookeeper_unless_that_refuses_it() {
+    run(async |cluster| {
+        let failing = |why| Arc::new(Unavailable { cluster: cluster.clone(), why, is_back: false.into() });
+        let refused = builder(cluster, "b", &[]).connector(failing("the server requires authentication"));
+        let refused = refused.pull("orders", 1).spawn().await.unwrap();
+        until_async("the member ends", async || !refused.health().await.is_live()).await;
+        let zookeeper = failing("no session within 6s");
+        let member = builder(cluster, "a", &[]).connector(zookeeper.clone());
+        assert_outlasts(cluster, member, || zookeeper.is_back.store(true, SeqCst)).await;
+    });
+}

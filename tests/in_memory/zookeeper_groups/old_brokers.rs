@@ -1,0 +1,189 @@
+//! Single faults of ZooKeeper groups and of brokers before Kafka 0.11.
+
+use kafka_troupe::actors::consumer_system::actions::Action as Operation;
+use kafka_troupe::{ConsumerConfig, StartError};
+
+use crate::harness::*;
+use crate::zookeeper_groups::features::{KINDS, cluster_of};
+
+const SMALL_FETCHES: [Property; 2] =
+    [("fetch.message.max.bytes", "1024"), ("troupe.fetch.message.max.bytes.limit", "2048")];
+
+fn on_0_8_2(test: impl AsyncFnOnce(&TestCluster)) {
+    run_on(|| cluster_of(KINDS[0]), test);
+}
+
+fn with_retry_topic() -> Subscribed {
+    let policy = retry(0).retry_topics([("later", secs(1))]).then(Then::DeadLetter("dead".into()));
+    topic().on_failure(policy).handle(Script::on("bad", Action::Fail).factory())
+}
+
+#[test]
+fn a_member_that_needs_headers_is_refused_before_it_registers() {
+    on_0_8_2(async |cluster| {
+        let (registrations, sink) = Recorder::pair();
+        cluster.zookeeper().observe(move |path, _| sink.push(path.to_owned()));
+
+        let refused = builder(cluster, "a", &[]).subscription(with_retry_topic()).start().await.unwrap_err();
+        assert!(matches!(refused, StartError::Subscription(_)), "{refused:?}");
+        assert_mentions(
+            &refused.to_string(),
+            &["topic orders", "remove the retry topics", "0.11", "broker 0"],
+        );
+        assert!(!registrations.all().iter().any(|path| path.starts_with("/consumers/g/ids/")));
+    });
+}
+
+#[test]
+fn one_old_broker_does_not_refuse_a_member_during_an_upgrade() {
+    run_on(
+        || TestCluster::with_brokers(2),
+        async |cluster| {
+            for (old, new) in [(0, 1), (1, 0)] {
+                cluster.brokers().set_generation(old, Generation::Kafka0_10);
+                cluster.brokers().set_generation(new, Generation::Latest);
+                start(cluster, &[], with_retry_topic()).await.shutdown().await;
+            }
+        },
+    );
+}
+
+#[test]
+fn an_operator_can_dead_letter_a_record_whose_retry_an_old_broker_cannot_store() {
+    on_0_8_2(async |cluster| {
+        cluster.create_topic("later", 1);
+        cluster.create_topic("dead", 1);
+        // the start cannot learn the version of a broker that is down
+        cluster.stop_broker(0);
+        let member = start(cluster, &[], with_retry_topic()).await;
+        cluster.start_broker(0);
+        produce(cluster, &["bad", "good"]);
+        sleep(secs(30)).await;
+
+        member.act(orders(0), Operation::DeadLetter(0)).await.unwrap();
+        group(cluster).until_handled("orders").await;
+        assert_eq!(cluster.records("dead")[0].dead_letter().unwrap().offset, 0);
+    });
+}
+
+#[test]
+fn an_oversized_message_ends_a_job() {
+    on_0_8_2(async |cluster| {
+        produce(cluster, &["first", &"x".repeat(5_000)]);
+        let member = start(cluster, &SMALL_FETCHES, topic().handle(Script::default().factory())).await;
+
+        let error = member.job().within(secs(120)).run().await.unwrap_err();
+        assert_mentions(
+            &error.to_string(),
+            &["orders-0 cannot be finished", "exceeds fetch.message.max.bytes"],
+        );
+        assert_eq!(committed(cluster, 0), Some(1));
+    });
+}
+
+#[test]
+fn an_oversized_message_can_be_skipped_as_its_fault_advises() {
+    // with `is_behind`, an earlier record is still being handled at the skip
+    for (is_behind, by_operator) in [(false, false), (false, true), (true, false)] {
+        on_0_8_2(async |cluster| {
+            produce(cluster, &["first", &"x".repeat(5_000), "last"]);
+            let script = Script::on("first", if is_behind { Action::Block } else { Action::Succeed });
+            let member = start(cluster, &SMALL_FETCHES, topic().handle(script.factory())).await;
+            sleep(secs(30)).await;
+
+            let why = status(&member).await.partitions.remove(0).unfetched;
+            assert_mentions(&why, &["exceeds fetch.message.max.bytes", "call skip(\"orders\", 0, 1)"]);
+            assert_kinds(&member, &[FaultKind::BatchTooLarge]).await;
+            if by_operator {
+                member.act(orders(0), Operation::Skip(1, 2)).await.unwrap();
+            } else {
+                member.skip("orders", 0, 1).await.unwrap();
+            }
+
+            script.unblock();
+            group(cluster).until_handled("orders").await;
+            let mut done = script.done.all();
+            done.dedup();
+            assert_eq!(done, ["first", "last"]);
+            assert_eq!(status(&member).await.streams[0].skipped, 1);
+            assert_eq!(shut_down(cluster, &member).await, Some(3));
+        });
+    }
+}
+
+#[test]
+fn the_end_of_an_operators_pause_is_reported() {
+    let ended_by = |cause: &'static str| {
+        in_each_group(async |cluster| {
+            let (log, _guard) = Log::begin();
+            let subscribed = || topic().handle(recording().1);
+            cluster.create_topic("orders", 2);
+            let member = start(cluster, &[LONG_POLL], subscribed()).await;
+            group(cluster).until_owned("orders").await;
+            sleep(secs(1)).await;
+            for partition in [0, 1] {
+                member.act(orders(partition), Operation::Pause).await.unwrap();
+            }
+
+            if cause == "session" {
+                cluster.expire_session(&member).await;
+            } else {
+                builder(cluster, "b", &[LONG_POLL]).subscription(subscribed()).start().await.unwrap();
+            }
+            sleep(secs(30)).await;
+
+            let now = member.status().await.unwrap();
+            let warnings =
+                log.warnings().iter().filter(|line| line.contains("an operator's pause has ended")).count();
+            assert!(warnings > 0 && warnings + now.halted.len() == 2, "{warnings}, {:?}", now.halted);
+            assert_eq!(now.ended_pauses.len(), warnings);
+            now.ended_pauses
+                .values()
+                .for_each(|warning| assert_mentions(warning, &[cause, "pause it again"]));
+        });
+    };
+
+    ended_by("session");
+    ended_by("rebalance");
+}
+
+#[test]
+fn the_manual_shows_the_assignments_of_range_and_round_robin() {
+    for strategy in ["range", "roundrobin"] {
+        run(async |cluster| {
+            let topics = ["orders", "refunds"];
+            topics.iter().for_each(|topic| cluster.create_topic(topic, 3));
+            for id in ["a", "b"] {
+                let builder = builder(cluster, id, &[("partition.assignment.strategy", strategy)]);
+                builder
+                    .subscription(Subscription::topics(topics).handle(recording().1))
+                    .start()
+                    .await
+                    .unwrap();
+            }
+            sleep(secs(10)).await;
+
+            let read_by = |id: &str| {
+                let all =
+                    topics.into_iter().flat_map(|topic| (0..3).map(move |partition| (topic, partition)));
+                let own =
+                    all.filter(|(topic, number)| group(cluster).owner(topic, *number).unwrap().contains(id));
+                Vec::from_iter(own.map(|(topic, partition)| format!("`{topic}` {partition}"))).join(", ")
+            };
+            let row = format!("| `{strategy}` | {} | {} |", read_by("a"), read_by("b"));
+            assert!(include_str!("../../../docs/zookeeper-groups.md").contains(&row), "{row}");
+        });
+    }
+}
+
+#[test]
+fn addresses_can_be_borrowed_strings() {
+    let (zookeeper, brokers) = ("zookeeper:2181".to_owned(), "broker:9092".to_owned());
+    let config = ConsumerConfig::builder().zookeeper_connect(&zookeeper).bootstrap_servers(&brokers);
+
+    let config = config.group_id(&zookeeper[..3]).build().unwrap();
+    assert_eq!(
+        (config.zookeeper_connect.to_string(), config.bootstrap_servers.to_string()),
+        (zookeeper, brokers)
+    );
+}
