@@ -295,7 +295,12 @@ async fn seek_own(
 
     let Some(claim) = parts.registry.get(&partition) else { return Err(SeekError::NotOwned(partition)) };
 
-    refuse_seek_behind_state(&claim, offset)?;
+    // If the output of record 10 is rejected, 11 and 12 may be handled already. A seek to 11 then skips 10, and
+    // counts nothing twice, because their transaction cannot commit.
+    let is_skip = request.may_skip && claim.blocking_inputs().any(|record| record.offsets.end == offset);
+    if !is_skip {
+        refuse_seek_behind_state(&claim, offset)?;
+    }
 
     let reason = if request.may_skip { Reason::SeekOrSkip(offset) } else { Reason::Seek(offset) };
     match Recovery::new(parts, Arc::clone(&claim), reason).with_taken_back(taken_back).run().await {
