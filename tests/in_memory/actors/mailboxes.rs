@@ -1,5 +1,6 @@
 //! Delivery to an existing actor, through its mailbox or attached to its context.
 
+use super::existing::Existing;
 use crate::harness::*;
 
 impl Supervised for Script {}
@@ -15,10 +16,6 @@ impl Handler<End> for Script {
         ctx.stop();
     }
 }
-
-type Way = fn(Subscription, Addr<Script>) -> Subscribed;
-
-const BOTH_WAYS: [Way; 2] = [|topic, actor| topic.send_to(actor.recipient()), Subscription::attach_to];
 
 fn numbers(count: u32) -> Vec<String> {
     (0..count).map(|number| number.to_string()).collect()
@@ -61,14 +58,14 @@ fn batches_can_be_sent_to_an_actor() {
 #[test]
 fn a_closed_mailbox_stops_the_stream_and_skips_nothing() {
     let policies = |way| [(way, retry(3)), (way, retry(0).then(Then::Skip))];
-    for (way, policy) in BOTH_WAYS.into_iter().flat_map(policies) {
+    for (way, policy) in Existing::all().flat_map(policies) {
         run(async |cluster| {
             cluster.create_topic("orders", 2);
             let script = Script::always(Action::Sleep(millis(1)));
             let (seen, existing) = (script.seen.clone(), script.start());
             produce(cluster, &["0"]);
             let subscription = topic().on_failure(policy);
-            let handle = start(cluster, &[], way(subscription, existing.clone())).await;
+            let handle = start(cluster, &[], way.subscribe(subscription, &existing)).await;
             assert_eq!(seen.next().await, "0");
             sleep(secs(1)).await;
             existing.send(End).await.unwrap();
@@ -89,13 +86,13 @@ fn a_closed_mailbox_stops_the_stream_and_skips_nothing() {
 
 #[test]
 fn a_panic_of_a_supervised_actor_skips_nothing() {
-    for way in BOTH_WAYS {
+    for way in Existing::all().filter(Existing::is_sequential) {
         run(async |cluster| {
             let script = Script::on("panic", Action::Panic);
             let (seen, existing) = (script.seen.clone(), Supervisor::start(move |_| script));
             produce_batch(cluster, &["0", "panic", "2"]);
             let subscription = topic().on_failure(retry(0).then(Then::Skip));
-            let handle = start(cluster, &[], way(subscription, existing)).await;
+            let handle = start(cluster, &[], way.subscribe(subscription, &existing)).await;
             // a panic unwinds the supervisor too, so its mailbox is closed then
             assert_eq!(seen.take(2).await, ["0", "panic"]);
             sleep(secs(20)).await;
@@ -232,7 +229,7 @@ fn an_actor_on_another_thread_that_ends_amid_a_batch_loses_and_repeats_no_output
         let subscribed = topic().in_flight(InFlight::window(256)).send_to(first.clone());
         let member = builder.subscription(subscribed).start().await.unwrap();
 
-        until("the actor has ended", || !first.connected()).await;
+        until_promptly("the actor has ended", || !first.connected()).await;
         member.replace_recipient("orders", copier(None)).await.unwrap();
         member
     });

@@ -23,8 +23,8 @@ async fn events(member: &ConsumerHandle) -> RebalanceEvents {
 
 #[test]
 fn probes_are_not_counted() {
-    in_each_group_and_queue(async |cluster| {
-        let member = start(cluster, &[LONG_POLL], topic().handle(recording().1)).await;
+    in_each(real_groups(), async |cluster| {
+        let member = start(cluster, &[], topic().handle(recording().1)).await;
         sleep(millis(20_300)).await;
         let counts = ["troupe_actor_messages_total", "troupe_actor_received_total"];
         let before = series(&member, &counts).await;
@@ -68,10 +68,10 @@ fn a_hung_handler_is_busy_and_its_records_wait() {
 #[test]
 fn a_handler_is_busy_for_the_time_of_its_calls() {
     for (limit, busy) in [(InFlight::one(), secs(4)), (InFlight::window(4), secs(1))] {
-        in_each_group_and_queue(async |cluster| {
+        in_each(real_groups(), async |cluster| {
             produce_batch(cluster, &["order"; 4]);
             let slow = Script::always(Action::Sleep(secs(1)));
-            let member = start(cluster, &[LONG_POLL], topic().in_flight(limit).handle(slow.factory())).await;
+            let member = start(cluster, &[], topic().in_flight(limit).handle(slow.factory())).await;
             slow.done.reaches(4).await;
             sleep(secs(20)).await;
 
@@ -84,17 +84,20 @@ fn a_handler_is_busy_for_the_time_of_its_calls() {
 
 #[test]
 fn the_records_that_a_share_group_has_acquired_wait_for_its_handlers() {
-    run_on(share_group, async |cluster| {
-        let script = Script::on("hung", Action::Block);
-        let member = start(cluster, &[], topic().handle(script.factory())).await;
-        // a member acquires ahead only once it knows its handlers' pace
-        produce_batch(cluster, &[&["fast"; 2_000][..], &["hung"], &["fast"; 2_000]].concat());
-        sleep(secs(5)).await;
+    run_on(
+        || Group::Share.cluster(1),
+        async |cluster| {
+            let script = Script::on("hung", Action::Block);
+            let member = start(cluster, &[], topic().handle(script.factory())).await;
+            // a member acquires ahead only once it knows its handlers' pace
+            produce_batch(cluster, &[&["fast"; 2_000][..], &["hung"], &["fast"; 2_000]].concat());
+            sleep(secs(5)).await;
 
-        let locked = member.status().await.unwrap().share.unwrap().partitions[&orders(0)].locked;
-        assert!(locked > 1);
-        assert_eq!(figures(&member, HANDLER).waiting, locked - 1);
-    });
+            let locked = member.status().await.unwrap().share.unwrap().partitions[&orders(0)].locked;
+            assert!(locked > 1);
+            assert_eq!(figures(&member, HANDLER).waiting, locked - 1);
+        },
+    );
 }
 
 #[test]
@@ -120,13 +123,12 @@ fn slow_servers_show_at_the_actors_that_wait_for_them() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn no_counter_falls_when_an_actor_panics_and_the_panic_is_reported() {
-    in_each_group_and_queue(async |cluster| {
+    in_each(one_of(real_groups(), Group::Bridge), async |cluster| {
         cluster.create_topic("dead", 1);
         let script = Script::on("bad", Action::Fail);
         let topic = topic().on_failure(retry(0).then(Then::DeadLetter("dead".into())));
-        let properties = [LONG_POLL, ("auto.commit.interval.ms", "1000")];
+        let properties = [("auto.commit.interval.ms", "1000")];
         let member = start(cluster, &properties, topic.handle(script.factory())).await;
         let totals = async || {
             let mut all = series(&member, &["troupe_"]).await;
@@ -161,11 +163,17 @@ fn no_counter_falls_when_an_actor_panics_and_the_panic_is_reported() {
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn no_counter_falls_when_an_actor_panics_and_the_panic_is_reported_in_more_groups() {
+    in_more_groups(no_counter_falls_when_an_actor_panics_and_the_panic_is_reported);
+}
+
+#[test]
 fn the_number_of_series_does_not_grow_with_the_partitions() {
     let count_with = |partitions| {
         kafka_troupe::testkit::run(async {
             let cluster = TestCluster::new().topic("orders", partitions);
-            let actors = topic().handle_partitions(async |_| anyhow::Ok(reports::Picky));
+            let actors = topic().handle_partitions(async |_| anyhow::Ok(reports::picky()));
             let member = start(&cluster, &[], actors).await;
             sleep(secs(5)).await;
             assert_eq!(status(&member).await.partitions.len(), partitions);
@@ -180,15 +188,15 @@ fn the_number_of_series_does_not_grow_with_the_partitions() {
 
 #[test]
 fn the_coordinator_counts_its_events_by_cause() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let subscribed = || topic().handle(recording().1);
         cluster.create_topic("orders", 2);
-        let member = start(cluster, &[LONG_POLL], subscribed()).await;
+        let member = start(cluster, &[], subscribed()).await;
         sleep(secs(20)).await;
         let idle = events(&member).await;
         assert_eq!((idle.session_expired, idle.partitions_changed), (0, 0));
 
-        let _second = builder(cluster, "b", &[LONG_POLL]).subscription(subscribed()).start().await.unwrap();
+        let _second = builder(cluster, "b", &[]).subscription(subscribed()).start().await.unwrap();
         sleep(secs(20)).await;
         let joined = events(&member).await;
         assert!(joined.members_changed > idle.members_changed, "{joined:?}");

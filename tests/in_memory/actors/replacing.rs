@@ -2,38 +2,9 @@
 
 use kafka_troupe::ReplaceError;
 
+use super::existing::Existing;
 use super::mailboxes::End;
 use super::*;
-
-#[derive(Clone, Copy, Debug)]
-enum Way {
-    Attached,
-    Mailbox,
-    ConcurrentMailbox,
-}
-
-const WAYS: [Way; 3] = [Way::Attached, Way::Mailbox, Way::ConcurrentMailbox];
-
-impl Way {
-    fn subscribe(self, topic: Subscription, actor: &Addr<Script>) -> Subscribed {
-        // shown if the test fails
-        eprintln!("{self:?}");
-        match self {
-            Self::Attached => topic.attach_to(actor.clone()),
-            Self::Mailbox => topic.send_to(actor.clone().recipient()),
-            Self::ConcurrentMailbox => {
-                topic.in_flight(InFlight::window(4)).send_to(actor.clone().recipient())
-            }
-        }
-    }
-
-    async fn replace(self, member: &ConsumerHandle, actor: &Addr<Script>) -> Result<(), ReplaceError> {
-        match self {
-            Self::Attached => member.replace_actor("orders", actor.clone()).await,
-            _ => member.replace_recipient("orders", actor.clone().recipient::<Record>()).await,
-        }
-    }
-}
 
 fn sorted(mut values: Vec<String>) -> Vec<String> {
     values.sort();
@@ -42,13 +13,13 @@ fn sorted(mut values: Vec<String>) -> Vec<String> {
 
 #[test]
 fn all_streams_continue_with_the_new_actor_at_their_first_unhandled_record() {
-    for way in WAYS {
-        in_each_group_and_queue(async |cluster| {
+    for existing in Existing::all() {
+        in_each(real_groups().filter(|kind| existing.way.works_in(*kind)), async |cluster| {
             cluster.create_topic("orders", 3);
             let script = Script::default();
             let mut actor = script.clone().start();
             let topic = topic().streams(2).on_failure(retry(0).then(Then::Skip));
-            let member = start(cluster, &[LONG_POLL], way.subscribe(topic, &actor)).await;
+            let member = start(cluster, &[], existing.subscribe(topic, &actor)).await;
 
             // the last replacement comes before any record has found the mailbox closed
             for outage in [secs(30), secs(1), Duration::ZERO] {
@@ -67,7 +38,7 @@ fn all_streams_continue_with_the_new_actor_at_their_first_unhandled_record() {
                 }
 
                 actor = script.clone().start();
-                way.replace(&member, &actor).await.unwrap();
+                existing.replace(&member, &actor).await.unwrap();
                 assert_eq!(sorted(script.done.take(3).await), ["a", "b", "c"]);
 
                 let now = status(&member).await;
@@ -84,12 +55,12 @@ fn all_streams_continue_with_the_new_actor_at_their_first_unhandled_record() {
 
 #[test]
 fn a_call_whose_actor_the_application_has_stopped_is_not_given_up() {
-    for way in WAYS {
+    for existing in Existing::all() {
         run(async |cluster| {
             let hanging = Script::always(Action::Block);
             let actor = Stoppable::start(hanging.clone());
             let topic = topic().on_failure(retry(0).then(Then::Skip));
-            let member = start(cluster, &[], way.subscribe(topic, &actor.address)).await;
+            let member = start(cluster, &[], existing.subscribe(topic, &actor.address)).await;
             produce(cluster, &["0"]);
             hanging.seen.next().await;
 
@@ -100,7 +71,7 @@ fn a_call_whose_actor_the_application_has_stopped_is_not_given_up() {
             produce(cluster, &["1"]);
             sleep(secs(5)).await;
 
-            way.replace(&member, &hanging.clone().start()).await.unwrap();
+            existing.replace(&member, &hanging.clone().start()).await.unwrap();
             assert_eq!(hanging.done.take(2).await, ["0", "1"]);
             assert_eq!(status(&member).await.streams[0].skipped, 0);
         });
@@ -123,16 +94,17 @@ impl Stoppable {
 #[test]
 fn only_the_record_that_ends_each_actor_is_given_up_among_several_in_a_mailbox() {
     run(async |cluster| {
-        let (script, way) = (Script::on("bad", Action::Panic), Way::ConcurrentMailbox);
+        let script = Script::on("bad", Action::Panic);
+        let existing = Existing::WINDOW;
         produce_batch(cluster, &["0", "bad", "2", "3"]);
         let mut actor = script.clone().start();
         let topic = topic().on_failure(retry(0).then(Then::Skip));
-        let member = start(cluster, &[], way.subscribe(topic, &actor)).await;
+        let member = start(cluster, &[], existing.subscribe(topic, &actor)).await;
 
         for _ in 0..2 {
-            until("the actor has ended", || !actor.connected()).await;
+            until_promptly("the actor has ended", || !actor.connected()).await;
             actor = script.clone().start();
-            way.replace(&member, &actor).await.unwrap();
+            existing.replace(&member, &actor).await.unwrap();
         }
         group(cluster).until_handled("orders").await;
 
@@ -145,12 +117,12 @@ fn only_the_record_that_ends_each_actor_is_given_up_among_several_in_a_mailbox()
 
 #[test]
 fn a_replacement_keeps_a_pause_and_a_stop_by_the_policy() {
-    for way in WAYS {
+    for existing in Existing::all() {
         run(async |cluster| {
             cluster.create_topic("orders", 3);
             let script = Script::on("bad", Action::Fail);
             let actor = script.clone().start();
-            let member = start(cluster, &[], way.subscribe(topic().on_failure(retry(0)), &actor)).await;
+            let member = start(cluster, &[], existing.subscribe(topic().on_failure(retry(0)), &actor)).await;
             produce_to(cluster, 1, &["bad"]);
             assert_eq!(script.seen.next().await, "bad");
             member.pause([orders(2)]).await.unwrap();
@@ -160,7 +132,7 @@ fn a_replacement_keeps_a_pause_and_a_stop_by_the_policy() {
             produce(cluster, &["0"]);
             produce_to(cluster, 2, &["paused"]);
             sleep(secs(5)).await;
-            way.replace(&member, &script.clone().start()).await.unwrap();
+            existing.replace(&member, &script.clone().start()).await.unwrap();
 
             assert_eq!(script.seen.settled().await, ["0"]);
             let halted = status(&member).await.halted;
@@ -173,18 +145,18 @@ fn a_replacement_keeps_a_pause_and_a_stop_by_the_policy() {
 
 #[test]
 fn a_replacement_is_not_lost_while_the_stream_restarts() {
-    for way in WAYS {
-        run(async |cluster| {
+    for existing in Existing::all() {
+        run_timed(async |cluster| {
             let script = Script::default();
             let actor = script.clone().start();
-            let member = start(cluster, &[], way.subscribe(topic(), &actor)).await;
+            let member = start(cluster, &[], existing.subscribe(topic(), &actor)).await;
             actor.send(End).await.unwrap();
             produce(cluster, &["0"]);
             sleep(secs(5)).await;
 
             crash(&member, "stream-queue/orders-0");
             sleep(millis(10)).await;
-            way.replace(&member, &script.clone().start()).await.unwrap();
+            existing.replace(&member, &script.clone().start()).await.unwrap();
             assert_eq!(script.done.settled().await, ["0"]);
         });
     }
@@ -192,13 +164,13 @@ fn a_replacement_is_not_lost_while_the_stream_restarts() {
 
 #[test]
 fn the_streams_of_a_retry_topic_get_the_new_actor_too() {
-    for way in WAYS {
+    for existing in Existing::all() {
         run(async |cluster| {
             cluster.create_topic("later", 1);
             let failing = Script::always(Action::Fail);
             let actor = failing.clone().start();
-            let topic = topic().on_failure(retry(0).retry_topics([("later", secs(5))]));
-            let member = start(cluster, &[], way.subscribe(topic, &actor)).await;
+            let topic = topic().on_failure(retry(0).retry_topics([("later", secs(5))]).allow_reordering());
+            let member = start(cluster, &[], existing.subscribe(topic, &actor)).await;
             produce(cluster, &["0"]);
             failing.seen.next().await;
 
@@ -206,7 +178,7 @@ fn the_streams_of_a_retry_topic_get_the_new_actor_too() {
             actor.send(End).await.unwrap();
             sleep(secs(10)).await;
             let successor = Script::default();
-            way.replace(&member, &successor.clone().start()).await.unwrap();
+            existing.replace(&member, &successor.clone().start()).await.unwrap();
             assert_eq!(successor.done.settled().await, ["0"]);
         });
     }
@@ -226,30 +198,36 @@ fn a_wrong_replacement_is_refused_with_advice() {
             &["invoices", "attach_to"],
         );
         assert_mentions(
-            &refusal(Way::Mailbox.replace(&member, &other).await),
+            &refusal(Existing::new(Way::Mailbox).replace(&member, &other).await),
             &["Addr<", "not a", "Recipient<"],
         );
-        assert_mentions(&refusal(Way::Attached.replace(&member, &ended).await), &["has already ended"]);
         assert_mentions(
-            &refusal(Way::Attached.replace(&member, &other).await),
+            &refusal(Existing::new(Way::Attached).replace(&member, &ended).await),
+            &["has already ended"],
+        );
+        assert_mentions(
+            &refusal(Existing::new(Way::Attached).replace(&member, &other).await),
             &["still running; stop it first"],
         );
 
         current.do_send(End);
-        Way::Attached.replace(&member, &other).await.unwrap();
+        Existing::new(Way::Attached).replace(&member, &other).await.unwrap();
         member.shutdown().await;
-        assert_eq!(Way::Attached.replace(&member, &other).await, Err(ReplaceError::NotRunning));
+        assert_eq!(
+            Existing::new(Way::Attached).replace(&member, &other).await,
+            Err(ReplaceError::NotRunning)
+        );
     });
 }
 
 #[test]
 fn an_actor_that_its_supervisor_restarts_keeps_receiving_records() {
-    for way in WAYS {
-        in_each_group_and_queue(async |cluster| {
+    for existing in Existing::all() {
+        in_each(real_groups().filter(|kind| existing.way.works_in(*kind)), async |cluster| {
             let script = Script::default();
             let supervised = script.clone();
             let actor = Supervisor::start(move |_| supervised);
-            let member = start(cluster, &[LONG_POLL], way.subscribe(topic(), &actor)).await;
+            let member = start(cluster, &[], existing.subscribe(topic(), &actor)).await;
 
             for value in ["0", "1", "2"] {
                 produce(cluster, &[value]);

@@ -1,195 +1,70 @@
 //! A table: each report of a panic, for closures and for each kind of actor.
 
-use kafka_troupe::{Flush, Gather, Gathered};
+use kafka_troupe::Gather;
 
+use super::existing::Existing;
 use super::*;
 
 const MESSAGE: &str = "the price of this order is negative";
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Kind {
-    Closure,
-    ConcurrentClosure,
-    BatchClosure,
-    GatheringClosure,
-    StreamActor,
-    /// Panics in a future that actix polls, and not the driver.
-    AtomicActor,
-    ConcurrentActor,
-    BatchActor,
-    GatheringActor,
-    PartitionActor,
-    /// The application replaces the actor whenever it has ended.
-    AttachedActor,
-    MailboxActor,
-    BatchMailboxActor,
+/// Whether Troupe runs or polls the call. It does neither for an actor that it only sends messages to.
+fn sees_panics(way: Way) -> bool {
+    !way.runs_in_own_tasks()
 }
-use Kind::*;
 
-const KINDS: [Kind; 13] = [
-    Closure,
-    ConcurrentClosure,
-    BatchClosure,
-    GatheringClosure,
-    StreamActor,
-    AtomicActor,
-    ConcurrentActor,
-    BatchActor,
-    GatheringActor,
-    PartitionActor,
-    AttachedActor,
-    MailboxActor,
-    BatchMailboxActor,
-];
-
-impl Kind {
-    /// What each report says. Troupe neither runs nor polls an actor that it only sends messages to.
-    fn reason(self) -> String {
-        match self {
-            MailboxActor | BatchMailboxActor => "actors in a row have ended while they handled".to_owned(),
-            _ => format!("the handler panicked: {MESSAGE}"),
-        }
-    }
-
-    fn sees_panics(self) -> bool {
-        !matches!(self, MailboxActor | BatchMailboxActor)
-    }
-
-    fn serves_share_groups(self) -> bool {
-        !matches!(
-            self,
-            BatchClosure
-                | GatheringClosure
-                | BatchActor
-                | GatheringActor
-                | PartitionActor
-                | BatchMailboxActor
-        )
-    }
-
-    async fn start(self, cluster: &TestCluster, policy: FailurePolicy) -> ConsumerHandle {
-        let (topic, window, existing) = (topic().on_failure(policy), InFlight::window(4), Picky.start());
-        let subscribed = match self {
-            Closure => topic.handle_async(async |record| check([record])),
-            ConcurrentClosure => topic.in_flight(window).handle_async(async |record| check([record])),
-            BatchClosure => topic.handle_batches_async(1, async |batch| check(batch.records())),
-            GatheringClosure => {
-                topic.handle_gathered_async(Gather::records(3), async |all| check(all.to_vec()))
-            }
-            StreamActor => topic.handle(|| Picky),
-            AtomicActor => topic.handle(|| Atomic),
-            ConcurrentActor => topic.in_flight(window).handle(|| Picky),
-            BatchActor => topic.handle_batches(1, || Picky),
-            GatheringActor => topic.handle_gathered(Gather::records(3), || Picky),
-            PartitionActor => topic.handle_partitions(async |_| anyhow::Ok(Picky)),
-            AttachedActor => topic.attach_to(existing.clone()),
-            MailboxActor => topic.send_to(existing.clone().recipient()),
-            BatchMailboxActor => topic.send_batches_to(1, existing.clone().recipient()),
-        };
-
-        let member = start(cluster, &[LONG_POLL], subscribed).await;
-        actix::spawn(self.keep_replacing(member.clone(), existing));
-        member
-    }
-
-    async fn keep_replacing(self, member: ConsumerHandle, mut current: Addr<Picky>) {
-        loop {
-            sleep(millis(200)).await;
-            if current.connected() {
-                continue;
-            }
-
-            current = Picky.start();
-            let replaced = match self {
-                AttachedActor => member.replace_actor("orders", current.clone()).await,
-                MailboxActor => {
-                    member.replace_recipient("orders", current.clone().recipient::<Record>()).await
-                }
-                _ => member.replace_recipient("orders", current.clone().recipient::<RecordBatch>()).await,
-            };
-            replaced.unwrap();
-        }
+/// What each report says.
+fn reason(way: Way) -> String {
+    if sees_panics(way) {
+        format!("the handler panicked: {MESSAGE}")
+    } else {
+        "actors in a row have ended while they handled".to_owned()
     }
 }
 
-fn check(records: impl IntoIterator<Item = Record>) -> HandlerResult {
-    assert!(records.into_iter().all(|record| record.text() != "bad"), "{MESSAGE}");
+fn check(record: &Record) -> HandlerResult {
+    assert!(record.text() != "bad", "{MESSAGE}");
     Ok(())
 }
 
-pub(super) struct Picky;
-
-impl Actor for Picky {
-    type Context = Context<Self>;
+/// An actor that panics at the record `bad`.
+pub(super) fn picky() -> SyncWorker {
+    SyncWorker(Arc::new(check))
 }
 
-impl Handler<Record> for Picky {
-    type Result = HandlerResult;
+/// Starts a member whose handler panics at the record `bad`. An existing actor is replaced whenever it ends.
+async fn start_picky(cluster: &TestCluster, way: Way, policy: FailurePolicy) -> ConsumerHandle {
+    let topic = topic().on_failure(policy);
+    if !way.uses_existing_actor() {
+        let handler = SyncWay { batch_size: 1, gather: Gather::records(3), ..SyncWay::new(way) };
+        return start(cluster, &[], handler.subscribe(topic, Arc::new(check))).await;
+    }
 
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        check([record])
+    let existing = Existing::new(way);
+    let actor = picky().start();
+    let member = start(cluster, &[], existing.subscribe(topic, &actor)).await;
+
+    actix::spawn(keep_replacing(existing, member.clone(), actor));
+    member
+}
+
+async fn keep_replacing(existing: Existing, member: ConsumerHandle, mut current: Addr<SyncWorker>) {
+    loop {
+        sleep(millis(200)).await;
+        if !current.connected() {
+            current = picky().start();
+            existing.replace(&member, &current).await.unwrap();
+        }
     }
 }
 
-impl Handler<RecordBatch> for Picky {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
-        check(batch.records())
-    }
-}
-
-impl Handler<Gathered> for Picky {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, batch: Gathered, _: &mut Context<Self>) -> HandlerResult {
-        check(batch.to_vec())
-    }
-}
-
-impl Handler<Flush> for Picky {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
-        Ok(())
-    }
-}
-
-impl Handler<Attach<Self>> for Picky {
-    type Result = ();
-
-    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
-        attach.to(ctx);
-    }
-}
-
-struct Atomic;
-
-impl Actor for Atomic {
-    type Context = Context<Self>;
-}
-
-impl Handler<Record> for Atomic {
-    type Result = AtomicResponse<Self, HandlerResult>;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
-        AtomicResponse::new(Box::pin(async move { check([record]) }.into_actor(self)))
-    }
-}
-
-/// Runs a test for each kind of handler, in a ZooKeeper group and in a share group. The second of three records is bad.
-fn for_each_kind(test: impl AsyncFn(&TestCluster, Kind)) {
-    for kind in KINDS {
-        let clusters: &[fn() -> TestCluster] =
-            if kind.serves_share_groups() { &[TestCluster::new, share_group] } else { &[TestCluster::new] };
-
-        for (number, cluster) in clusters.iter().enumerate() {
-            // shown if the test fails
-            eprintln!("{kind:?} in cluster {number}");
-            run_on(cluster, async |cluster| {
-                cluster.create_topic(DEAD, 1);
+/// Runs a test for each way, in a consumer group and in a share group. The second of three records is bad.
+fn for_each_way(test: impl AsyncFn(&TestCluster, Way)) {
+    // A panic in a loop ends only the application's own task.
+    for way in handler_ways().filter(|way| way.method() != Method::PullWithReplies) {
+        for kind in [group_for(way), Group::Share].into_iter().filter(|kind| way.works_in(*kind)) {
+            run_way_in(kind, way, async |cluster| {
                 produce_batch(cluster, &["good", "bad", "good"]);
-                test(cluster, kind).await;
+                test(cluster, way).await;
             });
         }
     }
@@ -197,9 +72,9 @@ fn for_each_kind(test: impl AsyncFn(&TestCluster, Kind)) {
 
 #[test]
 fn a_dead_letter_its_log_line_and_the_status_have_the_message_of_the_panic() {
-    for_each_kind(async |cluster, kind| {
+    for_each_way(async |cluster, way| {
         let (log, _guard) = Log::begin();
-        let member = kind.start(cluster, retry(1).then(Then::DeadLetter(DEAD.into()))).await;
+        let member = start_picky(cluster, way, retry(1).then(Then::DeadLetter(DEAD.into()))).await;
         group(cluster).until_handled("orders").await;
         sleep(secs(1)).await;
 
@@ -210,44 +85,44 @@ fn a_dead_letter_its_log_line_and_the_status_have_the_message_of_the_panic() {
 
         assert_eq!((letter.offset, last.offset), (1, 1));
         for report in [&letter.reason, &last.why, &logged] {
-            assert_mentions(report, &[&kind.reason()]);
+            assert_mentions(report, &[&reason(way)]);
         }
     });
 }
 
 #[test]
 fn a_skip_has_the_message_of_the_panic() {
-    for_each_kind(async |cluster, kind| {
-        let member = kind.start(cluster, retry(1).then(Then::Skip)).await;
+    for_each_way(async |cluster, way| {
+        let member = start_picky(cluster, way, retry(1).then(Then::Skip)).await;
         group(cluster).until_handled("orders").await;
 
         let stream = status(&member).await.streams.remove(0);
         assert_eq!(stream.skipped, 1);
-        assert_mentions(&stream.last_skipped.unwrap().why, &[&kind.reason()]);
+        assert_mentions(&stream.last_skipped.unwrap().why, &[&reason(way)]);
     });
 }
 
 #[test]
 fn a_stopped_partition_and_health_have_the_message_of_the_panic() {
-    for_each_kind(async |cluster, kind| {
-        let member = kind.start(cluster, retry(1)).await;
+    for_each_way(async |cluster, way| {
+        let member = start_picky(cluster, way, retry(1)).await;
         sleep(secs(20)).await;
 
         let halted = halted(&member).await;
         assert_eq!(halted.offset, 1);
-        assert_mentions(&halted.why, &[&kind.reason()]);
-        assert_mentions(&faults(&member).await, &[&kind.reason()]);
+        assert_mentions(&halted.why, &[&reason(way)]);
+        assert_mentions(&faults(&member).await, &[&reason(way)]);
     });
 }
 
 #[test]
 fn a_retried_record_and_the_metrics_have_the_message_of_the_panic() {
-    for_each_kind(async |cluster, kind| {
-        let member = kind.start(cluster, FailurePolicy::retry(9).backoff(secs(60), secs(60))).await;
+    for_each_way(async |cluster, way| {
+        let member = start_picky(cluster, way, FailurePolicy::retry(9).backoff(secs(60), secs(60))).await;
         sleep(secs(20)).await;
 
         let handler = figures(&member, HANDLER);
-        if !kind.sees_panics() {
+        if !sees_panics(way) {
             // each replacement is an attempt, so the record has used up its retries
             assert_eq!(handler.panics, 0);
             return assert_mentions(&halted(&member).await.why, &["11 actors in a row"]);
@@ -255,21 +130,21 @@ fn a_retried_record_and_the_metrics_have_the_message_of_the_panic() {
 
         let [retried] = status(&member).await.retried.try_into().unwrap();
         assert_eq!((retried.offset, retried.attempts), (1, 1));
-        assert_mentions(&retried.why, &[&kind.reason()]);
+        assert_mentions(&retried.why, &[&reason(way)]);
         assert_eq!(handler.last_panic.unwrap().message, MESSAGE);
         // a gathered batch of three is halved twice before the record fails alone
-        assert_eq!(handler.panics, if matches!(kind, GatheringClosure | GatheringActor) { 3 } else { 1 });
+        assert_eq!(handler.panics, if gathers(way) { 3 } else { 1 });
     });
 }
 
 #[test]
 fn an_actor_that_panics_without_a_record_is_reported_with_its_message() {
-    in_each_group_and_queue(async |cluster| {
+    in_each(real_groups(), async |cluster| {
         let make = on_start(recording().1, |_| panic!("{MESSAGE}"));
-        let member = start(cluster, &[LONG_POLL], topic().handle(make)).await;
+        let member = start(cluster, &[], topic().handle(make)).await;
         sleep(secs(20)).await;
 
-        assert_mentions(&faults(&member).await, &[&StreamActor.reason()]);
+        assert_mentions(&faults(&member).await, &[&reason(Way::Actor)]);
         let handler = figures(&member, HANDLER);
         assert!(handler.restarts > 1 && handler.panics == handler.restarts, "{handler:?}");
     });
@@ -277,9 +152,9 @@ fn an_actor_that_panics_without_a_record_is_reported_with_its_message() {
 
 #[test]
 fn a_stream_whose_attached_actor_has_panicked_says_so() {
-    in_each_group_and_queue(async |cluster| {
+    in_each(real_groups(), async |cluster| {
         produce(cluster, &["bad"]);
-        let member = start(cluster, &[LONG_POLL], topic().attach_to(Picky.start())).await;
+        let member = start(cluster, &[], topic().attach_to(picky().start())).await;
         sleep(secs(30)).await;
 
         let parts = ["its mailbox is closed", "replace_actor", MESSAGE];

@@ -29,7 +29,7 @@ fn a_pending_pull_ends_when_the_system_panics() {
 
 #[test]
 fn an_owner_node_deleted_while_no_session_actor_runs_is_claimed_again() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (handle, _stream) = pull(cluster, &[]).await;
         until("it owns the partition", || owner(cluster, 0).is_some()).await;
         sleep(secs(5)).await;
@@ -66,7 +66,7 @@ fn the_first_stored_position_survives_a_restart_of_the_actor_that_awaited_it() {
     let cases =
         [("fetcher-manager", false), ("stream-queue/orders-0", false), ("stream-queue/orders-0", true)];
     for (child, lags) in cases {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             produce(cluster, &["long ago"]);
             // so that storing is one write
             cluster.zookeeper().put("/consumers/g/offsets/orders", b"");
@@ -97,7 +97,7 @@ fn the_first_stored_position_survives_a_restart_of_the_actor_that_awaited_it() {
 
 #[test]
 fn a_cut_off_member_stops_delivering_and_its_successor_resumes_at_its_commit() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (seen, make) = recording();
         let first = start(cluster, &[], topic().handle(make)).await;
         produce(cluster, &["one"]);

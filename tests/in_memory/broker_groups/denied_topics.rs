@@ -31,7 +31,7 @@ async fn start_and_deny(cluster: &TestCluster, properties: &[Property<'_>]) -> (
 
 #[test]
 fn a_filter_takes_a_new_topic_while_another_is_denied() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let (member, seen) = start_and_deny(cluster, &[]).await;
         cluster.create_topic("audit-us", 1);
         cluster.produce("audit-us", "new");
@@ -45,7 +45,7 @@ fn a_filter_takes_a_new_topic_while_another_is_denied() {
 #[test]
 fn a_member_rejoins_without_a_denied_topic() {
     for is_crash in [false, true] {
-        each_protocol(async |cluster, _| {
+        in_each(protocols(), async |cluster| {
             let (member, seen) = start_and_deny(cluster, &[("metadata.max.age.ms", "10000")]).await;
             cluster.brokers().set_script(|it| match it.api == ApiKey::ListOffsets.code() {
                 true => Fate::RespondLate(secs(2)),
@@ -62,7 +62,7 @@ fn a_member_rejoins_without_a_denied_topic() {
 
 #[test]
 fn a_member_that_names_a_denied_topic_reports_it_and_reads_the_others() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let script = Script::always(Action::Succeed);
         cluster.create_topic("audit-eu", 1);
         cluster.brokers().set_topic_access("audit-eu", TopicAccess::Nothing);

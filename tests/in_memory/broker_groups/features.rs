@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn a_filter_waits_for_a_topic_and_reads_it_from_its_beginning() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let (seen, make) = recording();
         let filter = TopicFilter::white_list("audit-.*").unwrap();
         let member = start(cluster, &[LARGEST], Subscription::matching(filter).streams(2).handle(make)).await;
@@ -27,7 +27,7 @@ fn a_filter_waits_for_a_topic_and_reads_it_from_its_beginning() {
 
 #[test]
 fn a_static_member_can_add_a_subscription() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         cluster.create_topic("refunds", 1);
         let (first, mut orders) = pull(cluster, &[("group.instance.id", "pod-1")]).await;
         let (_added, mut refunds) = pull_from(first.subscribe(), "refunds").await;
@@ -43,7 +43,7 @@ fn a_static_member_can_add_a_subscription() {
 
 #[test]
 fn a_seek_during_a_pause_is_committed_and_a_failed_record_is_dead_lettered() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         cluster.create_topic("dead", 1);
         produce(cluster, &["0", "bad", "2"]);
         let policy = retry(0).then(Then::DeadLetter("dead".into()));
@@ -62,7 +62,7 @@ fn a_seek_during_a_pause_is_committed_and_a_failed_record_is_dead_lettered() {
 
 #[test]
 fn a_pause_lasts_while_the_partition_stays_with_its_member() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         cluster.create_topic("orders", 2);
         let (seen, make) = recording();
         let first = start(cluster, &[], topic().handle(make)).await;
@@ -82,7 +82,7 @@ fn a_pause_lasts_while_the_partition_stays_with_its_member() {
 
 #[test]
 fn a_listener_sees_each_start_loss_and_release() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let ((calls, sink), (seen, make)) = (Recorder::pair(), recording());
         let member = builder(cluster, "a", &[]).rebalance_listener(listener(move |notice| {
             sink.push(match notice {
@@ -111,7 +111,7 @@ fn the_panic_of_any_actor_loses_no_record() {
     for child in
         ["group-session", "rebalance-coordinator", "offset-committer", "topic-metadata", "fetcher-manager"]
     {
-        each_protocol(async |cluster, _| {
+        in_each(protocols(), async |cluster| {
             let script = Script::always(Action::Sleep(millis(20)));
             let values: Vec<_> = (0..50).map(|number| number.to_string()).collect();
             values.iter().for_each(|value| produce(cluster, &[value]));
@@ -132,7 +132,7 @@ fn the_panic_of_any_actor_loses_no_record() {
 
 #[test]
 fn the_start_waits_for_a_bootstrap_server_and_then_names_the_setting() {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         (0..2).for_each(|broker| cluster.stop_broker(broker));
         let start = || builder(cluster, "a", &[]).pull("orders", 1).start();
         let Err(StartError::Group(why)) = start().await else { panic!("the member started") };

@@ -10,7 +10,7 @@ fn leader(cluster: &TestCluster) -> Option<Arc<str>> {
 /// KAFKA-14196.
 #[test]
 fn delivery_stops_before_the_final_commit_of_a_revocation() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let work = Workload::new(cluster);
         let _a = work.join("a", &[DAILY_COMMIT]).await;
         work.flowing(1).await;
@@ -35,27 +35,29 @@ fn delivery_stops_before_the_final_commit_of_a_revocation() {
 /// kafkajs issue 1679.
 #[test]
 fn topics_to_which_the_leader_does_not_subscribe_are_assigned_and_watched() {
-    each_protocol(async |cluster, protocol| {
-        let work = Workload::new(cluster);
-        work.grow("payments", 2, 100);
-        let _a = work.join("a", &[]).await;
-        work.flowing(1).await;
-        let _b = work.subscribe("b", &["payments", "refunds"], &[]).await;
-        group(cluster).until_handled("payments").await;
-        work.grow("payments", 3, 100);
-        group(cluster).until_handled("payments").await;
-        work.grow("refunds", 1, 100);
-        assert_eq!(work.finish().await, 0);
-        assert_eq!(leader(cluster).as_deref(), (protocol != Protocol::Consumer).then_some("g_a"));
-        assert_eq!(work.share("a"), (0..PARTITIONS as i32).map(orders).collect());
-    });
+    for protocol in protocols() {
+        run_in(protocol, async |cluster| {
+            let work = Workload::new(cluster);
+            work.grow("payments", 2, 100);
+            let _a = work.join("a", &[]).await;
+            work.flowing(1).await;
+            let _b = work.subscribe("b", &["payments", "refunds"], &[]).await;
+            group(cluster).until_handled("payments").await;
+            work.grow("payments", 3, 100);
+            group(cluster).until_handled("payments").await;
+            work.grow("refunds", 1, 100);
+            assert_eq!(work.finish().await, 0);
+            assert_eq!(leader(cluster).as_deref(), (protocol != Group::Consumer).then_some("g_a"));
+            assert_eq!(work.share("a"), (0..PARTITIONS as i32).map(orders).collect());
+        });
+    }
 }
 
 /// ruby-kafka issue 941.
 #[test]
 fn a_join_waits_for_a_slow_member_beyond_the_socket_timeout() {
-    for protocol in [Protocol::Eager, Protocol::Cooperative] {
-        protocol.run(async |cluster| {
+    for protocol in [Group::Eager, Group::Cooperative] {
+        run_in(protocol, async |cluster| {
             let work = Workload::new(cluster);
             let _members = (work.join("a", &[]).await, work.join("slow", &[]).await);
             work.flowing(2).await;
@@ -73,7 +75,7 @@ fn a_join_waits_for_a_slow_member_beyond_the_socket_timeout() {
             sleep(secs(44)).await;
             assert_eq!((joins.count(), cluster.brokers().group("g").is_stable), (1, false));
             let pause = work.share("a").iter().map(|it| work.longest_pause(it, began)).max().unwrap();
-            assert_eq!(pause > PER_RECORD, protocol == Protocol::Eager, "paused for {pause:?}");
+            assert_eq!(pause > PER_RECORD, protocol == Group::Eager, "paused for {pause:?}");
             assert_eq!(work.finish().await, 0);
         });
     }
@@ -81,37 +83,44 @@ fn a_join_waits_for_a_slow_member_beyond_the_socket_timeout() {
 
 /// KAFKA-13435. Before Kafka 3.2, the coordinator hides from a restarted static member that it leads.
 #[test]
-#[ignore = "long run"]
 fn partitions_added_around_the_restart_of_a_static_leader_are_assigned() {
     for (generation, grows_while_down) in
         [Generation::Kafka4, Generation::Kafka2_4].into_iter().flat_map(|it| [(it, false), (it, true)])
     {
-        each_protocol(async |cluster, protocol| {
-            if protocol != Protocol::Consumer {
-                cluster.brokers().set_generation(0, generation);
-            }
-            let (work, properties) = (Workload::new(cluster), [("group.instance.id", "a")]);
-            let a = work.join("a", &properties).await;
-            work.flowing(1).await;
-            let _b = work.join("b", &[]).await;
-            work.flowing(2).await;
-            let before = work.generation();
-            a.shutdown().await;
-            work.grow("orders", PARTITIONS + usize::from(grows_while_down), 10);
-            let _a = work.join("a", &properties).await;
-            work.flowing(2).await;
-            assert_eq!(leader(cluster).as_deref(), (protocol != Protocol::Consumer).then_some("g_a"));
-            assert_eq!(work.generation() > before, grows_while_down);
-            work.grow("orders", PARTITIONS + 2, 10);
-            assert_eq!(work.finish().await, 0);
-        });
+        for protocol in one_of(protocols(), Group::Cooperative) {
+            run_in(protocol, async |cluster| {
+                if protocol != Group::Consumer {
+                    cluster.brokers().set_generation(0, generation);
+                }
+                let (work, properties) = (Workload::new(cluster), [("group.instance.id", "a")]);
+                let a = work.join("a", &properties).await;
+                work.flowing(1).await;
+                let _b = work.join("b", &[]).await;
+                work.flowing(2).await;
+                let before = work.generation();
+                a.shutdown().await;
+                work.grow("orders", PARTITIONS + usize::from(grows_while_down), 10);
+                let _a = work.join("a", &properties).await;
+                work.flowing(2).await;
+                assert_eq!(leader(cluster).as_deref(), (protocol != Group::Consumer).then_some("g_a"));
+                assert_eq!(work.generation() > before, grows_while_down);
+                work.grow("orders", PARTITIONS + 2, 10);
+                assert_eq!(work.finish().await, 0);
+            });
+        }
     }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn partitions_added_around_the_restart_of_a_static_leader_are_assigned_in_more_groups() {
+    in_more_groups(partitions_added_around_the_restart_of_a_static_leader_are_assigned);
 }
 
 /// franz-go commit 9b92299f.
 #[test]
 fn an_assigned_topic_id_stays_pending_until_metadata_names_it() {
-    Protocol::Consumer.run(async |cluster| {
+    run_in(Group::Consumer, async |cluster| {
         let work = Workload::new(cluster);
         (0..2).for_each(|broker| cluster.brokers().freeze_metadata(broker));
         work.grow("payments", 2, 100);

@@ -4,11 +4,6 @@ use super::*;
 
 const EAGER_PEER: Property = ("partition.assignment.strategy", "range,roundrobin");
 
-/// Runs a test whose members have no `partition.assignment.strategy`.
-fn with_defaults(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(|| TestCluster::without_zookeeper(2).property(LONG_POLL.0, LONG_POLL.1), test);
-}
-
 fn processes(cluster: &TestCluster) -> Vec<String> {
     cluster.brokers().group("g").members.iter().map(|it| it.process.to_string()).collect()
 }
@@ -29,7 +24,7 @@ async fn spawn(cluster: &TestCluster, properties: &[Property<'_>]) -> ConsumerHa
 
 #[test]
 fn a_spawned_member_is_live_and_becomes_ready_when_it_has_joined() {
-    with_defaults(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         block_joins(cluster).await;
         let member = spawn(cluster, &[]).await;
         let mut stream = member.streams("orders").remove(0);
@@ -44,10 +39,10 @@ fn a_spawned_member_is_live_and_becomes_ready_when_it_has_joined() {
 
 #[test]
 fn a_shutdown_interrupts_the_first_join_and_leaves_the_group() {
-    with_defaults(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         block_joins(cluster).await;
         let member = spawn(cluster, &[]).await;
-        until("the member waits in the group", || processes(cluster).len() == 2).await;
+        until_promptly("the member waits in the group", || processes(cluster).len() == 2).await;
         assert!(timeout(secs(1), member.shutdown()).await.unwrap().is_complete());
         assert_eq!(processes(cluster), ["g_killed"]);
         assert_mentions(&member.joined().await.unwrap_err().to_string(), &["shut down"]);
@@ -56,7 +51,7 @@ fn a_shutdown_interrupts_the_first_join_and_leaves_the_group() {
 
 #[test]
 fn a_spawned_member_that_is_refused_ends_and_says_why() {
-    with_defaults(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         let (log, _logged) = Log::begin();
         let member = spawn(cluster, &[("session.timeout.ms", "1")]).await;
         until_async("the member ends", async || !member.health().await.is_live()).await;
@@ -70,7 +65,7 @@ fn a_spawned_member_that_is_refused_ends_and_says_why() {
 
 #[test]
 fn a_dropped_start_leaves_the_group() {
-    with_defaults(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         block_joins(cluster).await;
         let start = builder(cluster, "a", &[]).pull("orders", 1).start();
         assert!(timeout(secs(5), start).await.is_err());
@@ -83,7 +78,7 @@ fn a_dropped_start_leaves_the_group() {
 #[test]
 fn a_member_without_a_strategy_falls_back_to_the_assignors_of_its_group() {
     for assignor in ["range", "roundrobin"] {
-        with_defaults(async |cluster| {
+        run_in(Group::Cooperative, async |cluster| {
             let (log, _logged) = Log::begin();
             cluster.create_topic("orders", 2);
             let _peer = pull_from(builder(cluster, "peer", &[(EAGER_PEER.0, assignor)]), "orders").await;
@@ -101,7 +96,7 @@ fn a_member_without_a_strategy_falls_back_to_the_assignors_of_its_group() {
 
 #[test]
 fn a_pause_outlasts_the_eager_rebalances_of_a_member_that_fell_back() {
-    with_defaults(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         cluster.create_topic("refunds", 1);
         let (peer, _stream) = pull_from(builder(cluster, "peer", &[EAGER_PEER]), "refunds").await;
         let (seen, make) = recording();
@@ -118,7 +113,7 @@ fn a_pause_outlasts_the_eager_rebalances_of_a_member_that_fell_back() {
 
 #[test]
 fn a_group_becomes_cooperative_once_its_eager_clients_have_left() {
-    with_defaults(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         cluster.create_topic("orders", 2);
         let (peer, _stream) = pull_from(builder(cluster, "peer", &[EAGER_PEER]), "orders").await;
         let _first = pull(cluster, &[]).await;
@@ -131,7 +126,7 @@ fn a_group_becomes_cooperative_once_its_eager_clients_have_left() {
 
 #[test]
 fn a_strategy_that_is_set_has_no_fallback() {
-    with_defaults(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         let _peer = pull_from(builder(cluster, "peer", &[EAGER_PEER]), "orders").await;
         let member = builder(cluster, "a", &[(EAGER_PEER.0, "cooperative-sticky")]).pull("orders", 1);
         let error = member.start().await.unwrap_err().to_string();

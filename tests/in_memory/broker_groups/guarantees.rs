@@ -8,7 +8,7 @@ const STATIC_A: &[Property] = &[("group.instance.id", "a")];
 #[test]
 fn a_member_cut_off_from_the_coordinator_stops_before_its_partitions_move() {
     for properties in [&[][..], &[NO_AUTO_COMMIT]] {
-        each_protocol(async |cluster, _| {
+        in_each(protocols(), async |cluster| {
             let work = Workload::new(cluster);
             let (a, _b) = (work.join("a", properties).await, work.join("b", &[]).await);
             work.flowing(2).await;
@@ -42,7 +42,7 @@ fn a_member_cut_off_from_the_coordinator_stops_before_its_partitions_move() {
 
 #[test]
 fn a_member_that_cannot_finish_a_rebalance_stops_before_the_rebalance_timeout() {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         let (work, properties) = (Workload::new(cluster), [("max.poll.interval.ms", "15000")]);
         let _a = work.join("a", &properties).await;
         work.flowing(1).await;
@@ -63,7 +63,7 @@ fn a_member_that_cannot_finish_a_rebalance_stops_before_the_rebalance_timeout() 
 
 #[test]
 fn joins_and_leaves_repeat_no_record() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let work = Workload::new(cluster);
         cluster.brokers().set_pace(Arc::new(|| millis(30)));
         let mut members = Vec::new();
@@ -83,27 +83,29 @@ fn joins_and_leaves_repeat_no_record() {
 
 #[test]
 fn kept_partitions_flow_during_a_rebalance_unless_the_assignor_is_eager() {
-    each_protocol(async |cluster, protocol| {
-        let work = Workload::new(cluster);
-        cluster.brokers().set_pace(Arc::new(|| millis(50)));
-        let _a = work.join("a", &[]).await;
-        work.flowing(1).await;
-        let began = Instant::now();
-        let b = work.join("b", &[]).await;
-        work.flowing(2).await;
-        let kept = work.share("a");
-        b.shutdown().await;
-        work.flowing(1).await;
-        assert_eq!(kept.len(), 2);
-        for pause in kept.iter().map(|it| work.longest_pause(it, began)) {
-            assert_eq!(pause > PER_RECORD, protocol == Protocol::Eager, "paused for {pause:?}");
-        }
-    });
+    for protocol in protocols() {
+        run_in(protocol, async |cluster| {
+            let work = Workload::new(cluster);
+            cluster.brokers().set_pace(Arc::new(|| millis(50)));
+            let _a = work.join("a", &[]).await;
+            work.flowing(1).await;
+            let began = Instant::now();
+            let b = work.join("b", &[]).await;
+            work.flowing(2).await;
+            let kept = work.share("a");
+            b.shutdown().await;
+            work.flowing(1).await;
+            assert_eq!(kept.len(), 2);
+            for pause in kept.iter().map(|it| work.longest_pause(it, began)) {
+                assert_eq!(pause > PER_RECORD, protocol == Group::Eager, "paused for {pause:?}");
+            }
+        });
+    }
 }
 
 #[test]
 fn a_handler_slower_than_every_timeout_causes_no_eviction() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let (work, properties) = (Workload::new(cluster), [("max.poll.interval.ms", "45000")]);
         let _members = (work.join("a", &properties).await, work.join("b", &properties).await);
         work.flowing(2).await;
@@ -116,23 +118,25 @@ fn a_handler_slower_than_every_timeout_causes_no_eviction() {
 
 #[test]
 fn a_handler_that_outlasts_a_revocation_costs_only_its_record() {
-    each_protocol(async |cluster, protocol| {
-        let (work, properties) = (Workload::new(cluster), [("max.poll.interval.ms", "30000")]);
-        let _a = work.join("a", &properties).await;
-        work.flowing(1).await;
-        work.stall("a", secs(50)).await;
-        let (id, began) = (cluster.brokers().group("g").members.remove(0).id, Instant::now());
-        let _b = work.join("b", &properties).await;
-        until("b delivers", || !work.deliveries(|it| it.member == "b").is_empty()).await;
-        assert!((secs(15)..secs(20)).contains(&began.elapsed()), "{:?}", began.elapsed());
-        assert_eq!(work.finish().await, if protocol == Protocol::Eager { 4 } else { 2 });
-        assert!(cluster.brokers().group("g").members.iter().any(|it| it.id == id));
-    });
+    for protocol in protocols() {
+        run_in(protocol, async |cluster| {
+            let (work, properties) = (Workload::new(cluster), [("max.poll.interval.ms", "30000")]);
+            let _a = work.join("a", &properties).await;
+            work.flowing(1).await;
+            work.stall("a", secs(50)).await;
+            let (id, began) = (cluster.brokers().group("g").members.remove(0).id, Instant::now());
+            let _b = work.join("b", &properties).await;
+            until_promptly("b delivers", || !work.deliveries(|it| it.member == "b").is_empty()).await;
+            assert!((secs(15)..secs(20)).contains(&began.elapsed()), "{:?}", began.elapsed());
+            assert_eq!(work.finish().await, if protocol == Group::Eager { 4 } else { 2 });
+            assert!(cluster.brokers().group("g").members.iter().any(|it| it.id == id));
+        });
+    }
 }
 
 #[test]
 fn a_killed_members_partitions_move_after_its_session_timeout() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let work = Workload::new(cluster);
         let (a, _b) = (work.join("a", &[]).await, work.join("b", &[]).await);
         work.flowing(2).await;
@@ -147,7 +151,7 @@ fn a_killed_members_partitions_move_after_its_session_timeout() {
 
 #[test]
 fn an_evicted_member_rejoins_at_the_committed_offsets() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let work = Workload::new(cluster);
         let a = work.join("a", &[]).await;
         work.flowing(1).await;
@@ -160,7 +164,7 @@ fn an_evicted_member_rejoins_at_the_committed_offsets() {
 
 #[test]
 fn a_new_coordinator_causes_neither_a_rebalance_nor_a_pause() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let work = Workload::new(cluster);
         let _members = (work.join("a", &[]).await, work.join("b", &[]).await);
         work.flowing(2).await;
@@ -174,7 +178,7 @@ fn a_new_coordinator_causes_neither_a_rebalance_nor_a_pause() {
 
 #[test]
 fn a_static_member_restarts_without_a_rebalance() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let work = Workload::new(cluster);
         let (a, _b) = (work.join("a", STATIC_A).await, work.join("b", &[]).await);
         work.flowing(2).await;
@@ -191,7 +195,7 @@ fn a_static_member_restarts_without_a_rebalance() {
 
 #[test]
 fn a_stopped_static_member_keeps_its_partitions_until_its_session_timeout() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let work = Workload::new(cluster);
         let (a, _b) = (work.join("a", STATIC_A).await, work.join("b", &[]).await);
         work.flowing(2).await;
@@ -205,39 +209,43 @@ fn a_stopped_static_member_keeps_its_partitions_until_its_session_timeout() {
 
 #[test]
 fn a_static_member_replaces_its_killed_predecessor() {
-    each_protocol(async |cluster, protocol| {
-        let work = Workload::new(cluster);
-        let a = work.join("a", STATIC_A).await;
-        work.flowing(1).await;
-        cluster.kill(&a).await;
-        let killed = Instant::now();
-        let _a = work.join("restarted", STATIC_A).await;
-        settled(cluster, 1).await;
-        // a KIP-848 coordinator reserves the instance id until its session has expired
-        assert_eq!(killed.elapsed() > SESSION / 2, protocol == Protocol::Consumer);
-        work.finish().await;
-    });
+    for protocol in protocols() {
+        run_in(protocol, async |cluster| {
+            let work = Workload::new(cluster);
+            let a = work.join("a", STATIC_A).await;
+            work.flowing(1).await;
+            cluster.kill(&a).await;
+            let killed = Instant::now();
+            let _a = work.join("restarted", STATIC_A).await;
+            settled(cluster, 1).await;
+            // a KIP-848 coordinator reserves the instance id until its session has expired
+            assert_eq!(killed.elapsed() > SESSION / 2, protocol == Group::Consumer);
+            work.finish().await;
+        });
+    }
 }
 
 #[test]
 fn only_one_of_two_members_with_an_instance_id_delivers_and_the_other_names_the_setting() {
-    each_protocol(async |cluster, protocol| {
-        let (work, (log, _guard)) = (Workload::new(cluster), Log::begin());
-        let _first = work.join("first", STATIC_A).await;
-        work.flowing(1).await;
-        let began = Instant::now();
-        let _second = timeout(SESSION, work.join("second", STATIC_A)).await;
-        sleep(SESSION).await;
-        work.finish().await;
-        let winner = if protocol == Protocol::Consumer { "first" } else { "second" };
-        assert!(work.deliveries(|it| it.member != winner && it.at > began + secs(1)).is_empty());
-        assert!(log.lines().any(|it| it.contains("group.instance.id=a")));
-    });
+    for protocol in protocols() {
+        run_in(protocol, async |cluster| {
+            let (work, (log, _guard)) = (Workload::new(cluster), Log::begin());
+            let _first = work.join("first", STATIC_A).await;
+            work.flowing(1).await;
+            let began = Instant::now();
+            let _second = timeout(SESSION, work.join("second", STATIC_A)).await;
+            sleep(SESSION).await;
+            work.finish().await;
+            let winner = if protocol == Group::Consumer { "first" } else { "second" };
+            assert!(work.deliveries(|it| it.member != winner && it.at > began + secs(1)).is_empty());
+            assert!(log.lines().any(|it| it.contains("group.instance.id=a")));
+        });
+    }
 }
 
 #[test]
 fn the_outcome_of_a_fenced_member_is_an_error_and_that_of_its_successor_is_not() {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         let work = Workload::new(cluster);
         let fenced = work.join("first", STATIC_A).await;
         work.flowing(1).await;

@@ -37,30 +37,29 @@ impl Database {
         Ok(())
     }
 
-    fn subscribe(&self, way: &str) -> Subscribed {
+    fn subscribe(&self, way: Way) -> Subscribed {
         self.subscribe_with(way, lettering())
     }
 
-    fn subscribe_with(&self, way: &str, policy: FailurePolicy) -> Subscribed {
+    fn subscribe_with(&self, way: Way, policy: FailurePolicy) -> Subscribed {
         let topic = topic().on_failure(policy);
         let database = self.clone();
 
-        if way == "gathered" {
-            let store = async move |batch: kafka_troupe::Gathered| database.store(&batch[0]);
-            return topic.handle_gathered_async(Gather::records(1), store);
-        }
-        if way == "batches" {
-            return topic
-                .handle_batches_async(4, async move |batch| batch.try_for_each(|it| database.store(it)));
+        if way.takes_batches() {
+            let handler = SyncWay { gather: Gather::records(1), ..SyncWay::new(way) };
+            return handler.subscribe(topic, Arc::new(move |record| database.store(record)));
         }
 
-        let limit = if way == "by key" { InFlight::by_key(4) } else { InFlight::one() };
-        topic.in_flight(limit).handle_async(async move |record| {
-            if record.text() == "slow" {
-                sleep(secs(4)).await;
-            }
-            database.store(&record)
-        })
+        let store: troupe_ways::Work = Arc::new(move |records| {
+            let database = database.clone();
+            Box::pin(async move {
+                if records[0].text() == "slow" {
+                    sleep(secs(4)).await;
+                }
+                database.store(&records[0])
+            })
+        });
+        Consumer::new(way, store).subscribe(topic)
     }
 }
 
@@ -75,7 +74,7 @@ fn produce_one_bad_record(cluster: &TestCluster) {
     cluster.brokers().append_keyed(&orders(0), &records);
 }
 
-async fn assert_crash_loses_no_letter(cluster: &TestCluster, way: &str, properties: &[Property<'_>]) {
+async fn assert_crash_loses_no_letter(cluster: &TestCluster, way: Way, properties: &[Property<'_>]) {
     let database = Database::default();
     produce_one_bad_record(cluster);
     letters_are_delayed(cluster, true);
@@ -89,7 +88,12 @@ async fn assert_crash_loses_no_letter(cluster: &TestCluster, way: &str, properti
         builder(cluster, "b", properties).subscription(database.subscribe(way)).start().await.unwrap();
     sleep(secs(60)).await;
     group(cluster).until_committed("orders").await;
-    assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way}, {properties:?}");
+    assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way:?}, {properties:?}");
+}
+
+/// The ways that keep the order of a key, without which a handler cannot store offsets.
+fn ordered_ways() -> impl Iterator<Item = Way> {
+    handler_ways().filter(|way| keeps_order(*way))
 }
 
 fn lettering() -> FailurePolicy {
@@ -98,19 +102,24 @@ fn lettering() -> FailurePolicy {
 
 #[test]
 fn a_crash_loses_no_letter_of_a_handler_that_stores_offsets() {
-    for way in ["closure", "by key", "batches", "gathered"] {
-        in_each_group(async |cluster| {
-            cluster.create_topic(DEAD, 1);
-            assert_crash_loses_no_letter(cluster, way, &[LONG_POLL]).await;
+    for way in ordered_ways() {
+        // The wait for a letter is in the driver. One way of each driver runs in every kind of group.
+        let is_everywhere = matches!(way, Way::Closure | Way::ByKey | Way::Batches | Way::GatheredClosure);
+        let kinds = owning_groups().filter(|kind| is_everywhere || *kind == Group::ZooKeeper);
+
+        for kind in kinds.filter(|kind| way.works_in(*kind)) {
+            run_way_in(kind, way, async |cluster| assert_crash_loses_no_letter(cluster, way, &[]).await);
+        }
+        run_way_in(Group::Cooperative, way, async |cluster| {
+            assert_crash_loses_no_letter(cluster, way, &[EXACTLY_ONCE, WAIT]).await;
         });
-        on_brokers(async |cluster| assert_crash_loses_no_letter(cluster, way, &[EXACTLY_ONCE, WAIT]).await);
     }
 }
 
 #[test]
 fn with_transactions_later_records_also_wait_for_the_letter_of_an_operator() {
-    for way in ["closure", "by key", "batches", "gathered"] {
-        on_brokers(async |cluster| {
+    for way in ordered_ways() {
+        run_way_in(Group::Cooperative, way, async |cluster| {
             let database = Database::default();
             let stopping = retry(0).undecodable(Then::DeadLetter(DEAD.into())).then(Then::StopPartition);
             produce_one_bad_record(cluster);
@@ -120,11 +129,11 @@ fn with_transactions_later_records_also_wait_for_the_letter_of_an_operator() {
             letters_are_delayed(cluster, true);
             member.act(orders(0), Click::DeadLetter(10)).await.unwrap();
             sleep(secs(5)).await;
-            assert_eq!(database.rows.count(), 10, "{way}");
+            assert_eq!(database.rows.count(), 10, "{way:?}");
 
             letters_are_delayed(cluster, false);
             group(cluster).until_committed("orders").await;
-            assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way}");
+            assert_eq!((database.rows.count(), letters(cluster)), (29, vec![10]), "{way:?}");
         });
     }
 }
@@ -144,7 +153,7 @@ fn with_transactions_a_partition_asks_for_a_commit_only_if_it_waits() {
                 async {}
             });
             let builder = builder(cluster, "a", &properties).rebalance_listener(seeking);
-            let _member = builder.subscription(database.subscribe("closure")).start().await.unwrap();
+            let _member = builder.subscription(database.subscribe(Way::Closure)).start().await.unwrap();
             sleep(secs(5)).await;
 
             produce_one_bad_record(cluster);
@@ -164,7 +173,7 @@ fn other_keys_and_partitions_continue_while_a_letter_waits() {
             cluster.create_topic("orders", 2);
             let (database, records) =
                 (Database::default(), [(Some("a"), "bad"), (Some("a"), "x"), (Some("b"), "x")]);
-            let _member = start(cluster, properties, database.subscribe("by key")).await;
+            let _member = start(cluster, properties, database.subscribe(Way::ByKey)).await;
             sleep(secs(5)).await;
 
             letters_are_delayed(cluster, true);
@@ -189,7 +198,7 @@ fn a_key_keeps_waiting_for_its_letter_after_a_pause() {
     for properties in [&[][..], &[EXACTLY_ONCE, WAIT]] {
         on_brokers(async |cluster| {
             let database = Database::default();
-            let member = start(cluster, properties, database.subscribe("by key")).await;
+            let member = start(cluster, properties, database.subscribe(Way::ByKey)).await;
             sleep(secs(5)).await;
 
             letters_are_delayed(cluster, true);
@@ -292,7 +301,7 @@ fn a_letter_is_logged_only_when_its_transaction_has_committed() {
         let (log, _guard) = Log::begin();
         let written = || log.lines().filter(|line| line.contains("dead letter written")).count();
         produce(cluster, &["bad"]);
-        let member = start(cluster, &RARE_TRANSACTIONS, Database::default().subscribe("closure")).await;
+        let member = start(cluster, &RARE_TRANSACTIONS, Database::default().subscribe(Way::Closure)).await;
 
         sleep(secs(5)).await;
         assert_eq!((member.status().await.unwrap().output.unwrap().records, written()), (1, 0));

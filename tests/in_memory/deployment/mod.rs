@@ -53,7 +53,7 @@ fn check_that_sleep_ends_the_lease(subscribe: impl AsyncFn(&TestCluster, Sleeper
         assert_eq!(shut_down(cluster, &member).await, Some(5));
     };
     run(test);
-    each_protocol(async |cluster, _| test(cluster).await);
+    in_each(protocols(), async |cluster| test(cluster).await);
 }
 
 #[test]

@@ -66,10 +66,15 @@ fn format_1_is_read_and_written_as_the_manual_specifies() {
 
 #[test]
 fn a_missing_changelog_stops_the_partition_until_it_is_created() {
-    Protocol::Consumer.run(async |cluster| {
+    run_in(Group::Consumer, async |cluster| {
         cluster.create_topic(OUT, 1);
         let (member, why) = stopped(cluster).await;
-        assert_mentions(&why, &["troupe topics create --bootstrap-server broker-0:9092 --topic orders-state --partitions 1 --config cleanup.policy=compact"]);
+        assert_mentions(
+            &why,
+            &[
+                "troupe topics create --bootstrap-server broker-0:9092 --topic orders-state --partitions 1 --config cleanup.policy=compact",
+            ],
+        );
 
         create_topics(cluster, 1);
         commit(cluster, &[]).await;

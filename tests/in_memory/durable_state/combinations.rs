@@ -1,5 +1,6 @@
 //! Durable state together with the member's other features.
 
+use kafka_troupe::SeekError;
 use kafka_troupe::actors::consumer_system::actions::Action;
 use kafka_troupe::testkit::TestRecord;
 
@@ -29,6 +30,27 @@ fn an_input_whose_output_is_rejected_is_given_up_with_its_writes() {
             assert_eq!(cluster.records("letters").len(), usize::from(then != Then::Skip));
         });
     }
+}
+
+#[test]
+fn a_seek_to_just_past_an_input_whose_output_is_rejected_skips_it_and_counts_nothing_twice() {
+    run_with_state(async |cluster| {
+        cluster.brokers().set_max_message_bytes(OUT, 1_000);
+        produce_batch(cluster, &["add a; emit before", "add a; add bad; shout 5000", "add a; emit after"]);
+        let member = start(cluster, &[ON], with_policy(retry(0))).await;
+        fault_with(&member, r#"skip("orders", 0, 1)"#).await;
+
+        member.seek("orders", 0, 2).await.unwrap();
+        commit(cluster, &[]).await;
+
+        assert_eq!(stored(cluster, 0), "a=2");
+        assert_eq!(counts(&member, 0).await, "a=2");
+        assert_eq!(output(cluster), ["before", "after"]);
+
+        // The record holds up nothing any more, so the same seek would now move backwards.
+        let refused = member.seek("orders", 0, 2).await.unwrap_err();
+        assert!(matches!(refused, SeekError::BehindState { .. }), "{refused}");
+    });
 }
 
 #[test]

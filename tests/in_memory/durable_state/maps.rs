@@ -21,7 +21,7 @@ async fn start_as(
 
 #[test]
 fn writes_output_and_offset_commit_together_or_not_at_all() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         create_topics(cluster, 1);
         produce(cluster, &["add a; emit x", "add a; add b", "delete b"]);
 
@@ -169,7 +169,7 @@ fn a_committed_question_is_answered_only_after_the_commit_and_not_after_an_abort
         assert_eq!((ask().await.unwrap(), stored(cluster, 0)), ("a=2".to_owned(), "a=2".to_owned()));
 
         produce(cluster, &["add a"]);
-        let abort = until("a transaction is open", || cluster.brokers().abort_transactions() > 0);
+        let abort = until_promptly("a transaction is open", || cluster.brokers().abort_transactions() > 0);
         let (answer, ()) = tokio::join!(ask(), abort);
         assert!(matches!(answer, Err(AskError::ActorEnded(_))), "{answer:?}");
     });
@@ -322,41 +322,48 @@ fn after_retention_has_deleted_input_the_state_stays_and_a_successor_accepts_it(
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_backlog_counts_once_under_slow_writes_a_join_and_a_kill() {
     for style in Style::ALL {
-        each_protocol(async |cluster, protocol| {
-            create_topics(cluster, 4);
-            for number in 0..2_000 {
-                let input = format!("add k{}; emit {number}", number / 4 % 2);
-                cluster.produce("orders", TestRecord::value(input).partition(number % 4));
-            }
-            let is_slow = |api| [ApiKey::Produce.code(), ApiKey::Fetch.code()].contains(&api);
-            cluster.brokers().set_script(move |request| {
-                if is_slow(request.api) { Fate::RespondLate(millis(400)) } else { Fate::Respond }
+        for protocol in one_of(protocols(), Group::Cooperative) {
+            run_in(protocol, async |cluster| {
+                create_topics(cluster, 4);
+                for number in 0..2_000 {
+                    let input = format!("add k{}; emit {number}", number / 4 % 2);
+                    cluster.produce("orders", TestRecord::value(input).partition(number % 4));
+                }
+                let is_slow = |api| [ApiKey::Produce.code(), ApiKey::Fetch.code()].contains(&api);
+                cluster.brokers().set_script(move |request| {
+                    if is_slow(request.api) { Fate::RespondLate(millis(400)) } else { Fate::Respond }
+                });
+
+                let properties = [ON, ("fetch.message.max.bytes", "1000")];
+                let subscribed = || style.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
+                let first = start(cluster, &properties, subscribed()).await;
+                until_promptly("a first commit", || committed(cluster, 0) > Some(0)).await;
+
+                let _second =
+                    builder(cluster, "b", &properties).subscription(subscribed()).start().await.unwrap();
+                settled(cluster, 2).await;
+                cluster.kill(&first).await;
+                assert!(
+                    output(cluster).len() < 2_000,
+                    "{style:?}, {protocol:?}: the backlog has ended too early"
+                );
+
+                sleep(secs(60)).await;
+                commit(cluster, &[]).await;
+                assert_eq!(
+                    Vec::from_iter((0..4).map(|partition| stored(cluster, partition))),
+                    ["k0=250 k1=250"; 4]
+                );
+                assert_eq!(output(cluster).len(), 2_000);
             });
-
-            let properties = [ON, ("fetch.message.max.bytes", "1000")];
-            let subscribed = || style.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
-            let first = start(cluster, &properties, subscribed()).await;
-            until("a first commit", || committed(cluster, 0) > Some(0)).await;
-
-            let _second =
-                builder(cluster, "b", &properties).subscription(subscribed()).start().await.unwrap();
-            settled(cluster, 2).await;
-            cluster.kill(&first).await;
-            assert!(
-                output(cluster).len() < 2_000,
-                "{style:?}, {protocol:?}: the backlog has ended too early"
-            );
-
-            sleep(secs(60)).await;
-            commit(cluster, &[]).await;
-            assert_eq!(
-                Vec::from_iter((0..4).map(|partition| stored(cluster, partition))),
-                ["k0=250 k1=250"; 4]
-            );
-            assert_eq!(output(cluster).len(), 2_000);
-        });
+        }
     }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn a_backlog_counts_once_under_slow_writes_a_join_and_a_kill_in_more_groups() {
+    in_more_groups(a_backlog_counts_once_under_slow_writes_a_join_and_a_kill);
 }

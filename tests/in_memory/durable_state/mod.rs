@@ -29,7 +29,7 @@ fn create_topics(cluster: &TestCluster, partitions: usize) {
 }
 
 fn run_with_state(test: impl AsyncFnOnce(&TestCluster)) {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         create_topics(cluster, 1);
         test(cluster).await;
     });

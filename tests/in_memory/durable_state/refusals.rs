@@ -9,7 +9,7 @@ async fn refusal(builder: Builder, subscription: Subscription, changelog: Change
 
 #[test]
 fn without_exactly_once_the_start_names_the_alternatives() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let why = refusal(builder(cluster, "a", &[]), topic(), Changelog::topic(CHANGELOG)).await;
         assert_mentions(&why, &["troupe.exactly.once=true", "handle_partitions", "start_at", "bridge"]);
     });

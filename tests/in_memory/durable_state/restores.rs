@@ -30,14 +30,14 @@ async fn while_away(cluster: &TestCluster, inputs: &[&str], then: impl AsyncFnOn
 
 #[test]
 fn after_an_abort_only_the_tail_is_read_and_the_aborted_writes_are_gone() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         create_topics(cluster, 1);
         let member = start(cluster, &[ON, ("troupe.transaction.interval.ms", "2000")], keeping()).await;
         commit(cluster, &["add a"]).await;
         damage_beginning(cluster);
 
         produce(cluster, &["add a; add b"]);
-        until("a transaction is open", || cluster.brokers().abort_transactions() > 0).await;
+        until_promptly("a transaction is open", || cluster.brokers().abort_transactions() > 0).await;
         commit(cluster, &["add a"]).await;
 
         assert_eq!(counts(&member, 0).await, "a=3 b=1");
@@ -46,7 +46,7 @@ fn after_an_abort_only_the_tail_is_read_and_the_aborted_writes_are_gone() {
 
 #[test]
 fn a_partition_that_returns_reads_only_the_tail() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         create_topics(cluster, 1);
         let member = keeper(cluster, "a").await;
         commit(cluster, &["add a; add b"]).await;
@@ -69,7 +69,7 @@ fn a_restore_waits_for_an_open_transaction_shows_that_and_holds_up_no_other_part
         let member = keeper(cluster, "a").await;
         produce(cluster, &["add a"]);
         produce_to(cluster, 1, &["add b"]);
-        until("the other partition commits", || stored(cluster, 1) == "b=1").await;
+        until_promptly("the other partition commits", || stored(cluster, 1) == "b=1").await;
         sleep(secs(3)).await;
 
         let status = state_status(&member, 0).await.unwrap();
@@ -99,7 +99,7 @@ fn an_interrupted_restore_continues_where_it_stopped() {
         earlier.shutdown().await;
 
         let member = keeper(cluster, "a").await;
-        until_async("the restore has begun", async || {
+        until_async_promptly("the restore has begun", async || {
             state_status(&member, 0).await.is_some_and(|status| status.entries == 1)
         })
         .await;

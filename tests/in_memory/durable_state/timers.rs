@@ -6,14 +6,13 @@ use kafka_troupe::error::SkipError;
 use super::*;
 
 #[test]
-#[ignore = "long run"]
 fn a_timer_commits_once_without_input_also_after_a_hand_over_or_a_kill() {
     for style in Style::ALL {
-        each_protocol(async |cluster, _| {
+        in_each(one_of(protocols(), Group::Consumer), async |cluster| {
             create_topics(cluster, 1);
             let member = async |id| {
                 let subscribed = style.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
-                builder(cluster, id, &[ON, LONG_POLL]).subscription(subscribed).start().await.unwrap()
+                builder(cluster, id, &[ON]).subscription(subscribed).start().await.unwrap()
             };
 
             let first = member("a").await;
@@ -25,7 +24,7 @@ fn a_timer_commits_once_without_input_also_after_a_hand_over_or_a_kill() {
             first.shutdown().await;
 
             let second = member("b").await;
-            until("the second timer", || output(cluster).len() == 2).await;
+            until_promptly("the second timer", || output(cluster).len() == 2).await;
             cluster.kill(&second).await;
 
             let _third = member("c").await;
@@ -34,6 +33,12 @@ fn a_timer_commits_once_without_input_also_after_a_hand_over_or_a_kill() {
             assert_eq!(stored(cluster, 0), "rang-first=1 rang-second=1 rang-third=1");
         });
     }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn a_timer_commits_once_without_input_also_after_a_hand_over_or_a_kill_in_more_groups() {
+    in_more_groups(a_timer_commits_once_without_input_also_after_a_hand_over_or_a_kill);
 }
 
 #[test]
@@ -49,7 +54,7 @@ fn a_timer_counts_once_whatever_happens_to_its_commit() {
 
     for (api, fate) in fates {
         run_with_state(async |cluster| {
-            let member = start(cluster, &[ON, LONG_POLL], keeping()).await;
+            let member = start(cluster, &[ON], keeping()).await;
             commit(cluster, &["wake x 5"]).await;
 
             once(cluster, api, fate);
@@ -210,7 +215,7 @@ fn overdue_timers_hold_up_neither_commits_nor_records_nor_a_shutdown() {
 
         let slow = Style::Async.subscribe(topic(), Changelog::topic(CHANGELOG), &Switch::default());
         let member = start(cluster, &[ON], slow).await;
-        until("a first commit of timers", || !output(cluster).is_empty()).await;
+        until_promptly("a first commit of timers", || !output(cluster).is_empty()).await;
 
         commit(cluster, &["add a"]).await;
         assert!(member.shutdown().await.is_complete());
@@ -238,7 +243,7 @@ fn timers_wait_while_the_partition_is_paused_or_its_topic_is_deleted() {
         assert!(output(cluster).is_empty());
 
         member.resume([orders(0)]).await.unwrap();
-        until("the first timer", || output(cluster) == ["paused"]).await;
+        until_promptly("the first timer", || output(cluster) == ["paused"]).await;
 
         cluster.delete_topic("orders");
         sleep(secs(60)).await;

@@ -86,7 +86,7 @@ fn a_backlog_drains_at_the_rate_of_the_brokers_without_an_abort() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more sizes"]
 fn larger_backlogs_drain_at_the_rate_of_the_brokers() {
     for rate in [256 * KIB, 1_000 * KIB, 3_000 * KIB, 10_240 * KIB] {
         for partitions in [1, 8] {
@@ -132,39 +132,31 @@ fn an_input_whose_output_cannot_fit_names_the_timeout_and_holds_up_only_its_part
 
 #[test]
 fn batches_and_windows_shrink_until_their_output_fits() {
-    let ways: [fn(Output) -> Subscribed; 3] = [
-        |out| {
-            topic().handle_batches_async(100, async move |batch| batch.try_for_each(|it| multiply(&out, it)))
-        },
-        |out| {
-            topic().handle_gathered_async(Gather::records(100), async move |all| {
-                all.iter().try_for_each(|it| multiply(&out, it))
-            })
-        },
-        |out| {
-            actors(
-                topic(),
-                |_| None,
-                move |claim, record| {
-                    claim.defer(record);
-                    multiply(&out, record)
-                },
-            )
-        },
-    ];
-    for (way, subscribe) in ways.into_iter().enumerate() {
-        run_exactly_once(async |cluster| {
+    let check = |way, subscribe: &dyn Fn(Output) -> Subscribed| {
+        run_way_in(Group::Cooperative, way, async |cluster| {
             limit(cluster, Limit::Link(128 * KIB));
             produce_batch(cluster, &["1"; 60]);
             let (member, _) = start_with(cluster, &[ON], subscribe).await;
+
             until_committed(cluster, 0, 60).await;
-            assert_eq!(
-                (cluster.records(OUT).len(), transactions(&member).await.aborted),
-                (60, 1),
-                "way {way}"
-            );
+            assert_eq!((cluster.records(OUT).len(), transactions(&member).await.aborted), (60, 1));
         });
+    };
+
+    for way in handler_ways().filter(|way| way.takes_batches() && way.supports_exactly_once()) {
+        let handler = SyncWay { batch_size: 100, gather: Gather::records(100), ..SyncWay::new(way) };
+        check(way, &|out| handler.subscribe(topic(), Arc::new(move |record| multiply(&out, record))));
     }
+    check(Way::PartitionActor, &|out| {
+        actors(
+            topic(),
+            |_| None,
+            move |claim, record| {
+                claim.defer(record);
+                multiply(&out, record)
+            },
+        )
+    });
 }
 
 #[test]

@@ -4,14 +4,14 @@ use kafka_troupe::testkit::TestRecord;
 
 use crate::exactly_once::transactions::ON;
 use crate::harness::*;
-use crate::producing::attempts::KINDS;
 use crate::producing::{copy, output};
 
 /// Members come, go, crash and meet failing requests, while each record is copied, retried or dead-lettered.
-async fn storm(cluster: &TestCluster, seed: u64) {
+async fn storm(cluster: &TestCluster, handler: SyncWay, seed: u64) {
     use ApiKey::*;
     eprintln!("seed {seed}");
-    for (topic, partitions) in [("orders", 3), (OUT, 2), ("retry", 1), ("dead", 1)] {
+    let retries = handler.way.supports_retry_topics();
+    for (topic, partitions) in [(OUT, 2), ("retry", 1), ("dead", 1)] {
         cluster.create_topic(topic, partitions);
     }
     let start = async |number: u32| {
@@ -19,17 +19,14 @@ async fn storm(cluster: &TestCluster, seed: u64) {
         let out = builder.output();
         let work = move |record: &Record| {
             copy(&out, record)?;
-            let fails =
-                record.text().ends_with("13") || (record.text().ends_with('7') && record.topic() == "orders");
+            let fails = record.text().ends_with("13")
+                || (retries && record.text().ends_with('7') && record.topic() == "orders");
             if fails { Err(HandlerError::at(record, "deliberate")) } else { Ok(()) }
         };
-        let policy = retry(0).retry_topics([("retry", secs(1))]).allow_reordering();
+        let policy =
+            if retries { retry(0).retry_topics([("retry", secs(1))]).allow_reordering() } else { retry(0) };
         let subscription = topic().on_failure(policy.then(Then::DeadLetter("dead".into())));
-        builder
-            .subscription(KINDS[seed as usize % KINDS.len()](subscription, Arc::new(work)))
-            .spawn()
-            .await
-            .unwrap()
+        builder.subscription(handler.subscribe(subscription, Arc::new(work))).spawn().await.unwrap()
     };
     let plain_commits = requests(cluster, OffsetCommit);
     let fates = std::sync::Mutex::new(fastrand::Rng::with_seed(seed));
@@ -70,28 +67,47 @@ async fn storm(cluster: &TestCluster, seed: u64) {
         group(cluster).until_committed(topic).await;
     }
     let mut copies = Vec::from_iter(output(cluster).iter().map(|it| it.parse::<u32>().unwrap()));
-    for key in 0..9 {
+    for key in (0..9).filter(|_| keeps_order(handler.way)) {
         assert!(copies.iter().filter(|it| *it % 9 == key && *it % 10 != 7).is_sorted(), "{copies:?}");
     }
     copies.sort_unstable();
     assert_eq!(copies, Vec::from_iter((0..400).filter(|it| it % 100 != 13)));
-    assert_eq!((cluster.records("retry").len(), cluster.records("dead").len()), (44, 4));
+    assert_eq!(
+        (cluster.records("retry").len(), cluster.records("dead").len()),
+        (if retries { 44 } else { 0 }, 4)
+    );
     assert_eq!(plain_commits.count(), 0);
 }
 
+fn handlers() -> Vec<SyncWay> {
+    SyncWay::handlers().filter(|handler| handler.way.supports_exactly_once()).collect()
+}
+
+/// Consecutive seeds take the handlers and the protocols in turn.
 fn storms(seeds: impl Iterator<Item = u64>) {
-    let protocols = [Protocol::Eager, Protocol::Cooperative, Protocol::Consumer];
-    seeds.for_each(|seed| protocols[seed as usize % 3].run(async |cluster| storm(cluster, seed).await));
+    let handlers = handlers();
+    let protocols = Vec::from_iter(protocols());
+
+    for seed in seeds {
+        let handler = handlers[seed as usize % handlers.len()];
+        let protocol = protocols[seed as usize % protocols.len()];
+
+        let cluster = || prepared_for(handler.way, cluster_in(protocol, 2), 3);
+        run_on(cluster, async |cluster| storm(cluster, handler, seed).await);
+    }
 }
 
 #[test]
-#[ignore = "long run"]
 fn every_kind_of_handler_commits_each_result_once_despite_faults() {
-    storms(0..5);
+    // The seeds of one way for each driver. The further seeds below take every way.
+    let ways = [Way::Closure, Way::ByKey, Way::ByPartition, Way::Batches, Way::GatheredClosure, Way::State];
+    let seeds = (0..).zip(handlers()).filter(|(_, handler)| ways.contains(&handler.way));
+
+    storms(seeds.map(|(seed, _)| seed));
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_storms() {
-    storms((troupe_audit::seed(5)..).take(60));
+    storms((troupe_audit::seed(100)..).take(60));
 }

@@ -10,7 +10,7 @@ pub const HOURLY: [Property; 3] =
     [ON, ("troupe.transaction.interval.ms", "3600000"), ("transaction.timeout.ms", "7200000")];
 
 pub fn run_exactly_once(test: impl AsyncFnOnce(&TestCluster)) {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         cluster.create_topic(OUT, 1);
         test(cluster).await;
     });
@@ -29,7 +29,7 @@ pub async fn transactions(handle: &ConsumerHandle) -> TransactionStatus {
 
 #[test]
 fn a_transaction_covers_an_interval_and_a_revocation_ends_it() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         [("orders", 2), (OUT, 1)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
         let (first, out) = owning(cluster, &HOURLY).await;
         let before = transactions(&first).await.committed;
@@ -86,7 +86,7 @@ fn an_interval_begins_when_the_last_transaction_has_ended() {
         let _member = owning(cluster, &[ON, ("troupe.transaction.interval.ms", "2000")]).await;
         once(cluster, ApiKey::EndTxn, Fate::RespondLate(secs(3)));
         produce(cluster, &["0"]);
-        until("the first commit", || output(cluster).len() == 1).await;
+        until_promptly("the first commit", || output(cluster).len() == 1).await;
         produce(cluster, &["1"]);
         sleep(secs(4)).await;
         assert_eq!(output(cluster), ["0"]);
@@ -293,7 +293,7 @@ fn a_delayed_end_cannot_commit_half_of_a_later_transaction() {
 
 #[test]
 fn a_transaction_that_outlasts_a_release_is_aborted() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         [("orders", 2), (OUT, 1)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
         let patient = [ON, ("transaction.timeout.ms", "300000"), ("socket.timeout.ms", "300000")];
         let _first = owning(cluster, &patient).await;
@@ -371,7 +371,7 @@ fn a_rejected_record_stops_only_its_partition_and_a_large_letter_is_compressed()
 
 #[test]
 fn seeks_and_changed_topics_commit_in_transactions() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         cluster.create_topic(OUT, 1);
         let (plain_commits, mut expected) = (requests(cluster, ApiKey::OffsetCommit), String::new());
         let mut adds = async |more: &str| {

@@ -5,26 +5,24 @@ use std::time::UNIX_EPOCH;
 use kafka_troupe::Gather;
 use kafka_troupe::actors::consumer_system::actions::Action as Click;
 
+use crate::actors::existing::Existing;
 use crate::harness::*;
 
 #[test]
 fn no_record_can_be_given_up_for_an_actor_that_has_ended() {
-    for (coordination, is_attached) in [("kafka", true), ("kafka", false), ("share", true), ("share", false)]
-    {
-        let properties = [("troupe.coordination", coordination), LONG_POLL];
-        let cluster = || TestCluster::without_zookeeper(1).topic(DEAD, 1);
+    for existing in Existing::all().filter(Existing::is_sequential) {
+        let kinds =
+            [Group::Cooperative, Group::Share].into_iter().filter(|kind| existing.way.works_in(*kind));
 
-        run_on(cluster, async |cluster| {
+        in_each(kinds, async |cluster| {
+            cluster.create_topic(DEAD, 1);
             let subscribe = |script: &Script| {
-                let (topic, actor) = (
-                    topic().on_failure(retry(3).undecodable(Then::DeadLetter(DEAD.into()))),
-                    script.clone().start(),
-                );
-                if is_attached { topic.attach_to(actor) } else { topic.send_to(actor.recipient()) }
+                let topic = topic().on_failure(retry(3).undecodable(Then::DeadLetter(DEAD.into())));
+                existing.subscribe(topic, &script.clone().start())
             };
             produce_batch(cluster, &["0", "1", "2", "3", "4", "5", "6", "7"]);
             let script = Script::on("5", Action::Panic);
-            let member = start(cluster, &properties, subscribe(&script)).await;
+            let member = start(cluster, &[], subscribe(&script)).await;
 
             let reasons = fault_with(&member, "restart the process").await;
             assert!(!reasons.contains("skip") && !reasons.contains("resume"), "{reasons}");
@@ -36,43 +34,42 @@ fn no_record_can_be_given_up_for_an_actor_that_has_ended() {
 
             member.shutdown().await;
             script.set("5", Action::Succeed);
-            let _restarted = start(cluster, &properties, subscribe(&script)).await;
-            assert_eq!(script.done.settled().await.concat(), "01234567", "{coordination}, {is_attached}");
+            let _restarted = start(cluster, &[], subscribe(&script)).await;
+            assert_eq!(script.done.settled().await.concat(), "01234567");
         });
     }
 }
 
 #[test]
 fn an_outage_that_makes_calls_hang_gives_up_no_record_if_timeouts_are_transient() {
-    for way in ["closure", "by key", "gathered", "share"] {
-        let coordination = if way == "share" { "share" } else { "kafka" };
-        let cluster = || TestCluster::without_zookeeper(1).topic(DEAD, 1);
+    // Troupe can only time out a call that it polls itself, and actix polls an `AtomicResponse`.
+    let is_atomic = |way| matches!(way, Way::AtomicActor | Way::GatheredActor);
+    let ways = Way::ALL.into_iter().filter(|way| !way.runs_in_own_tasks() && !is_atomic(*way));
 
-        run_on(cluster, async |cluster| {
+    for (kind, way) in ways.map(|way| (Group::Cooperative, way)).chain([(Group::Share, Way::Closure)]) {
+        run_way_in(kind, way, async |cluster| {
             produce_batch(cluster, &["x"; 200]);
             let repaired = Instant::now() + secs(70);
             let (rows, sink) = Recorder::pair();
-            let insert = async move |count: usize| {
-                tokio::time::sleep_until(repaired).await;
-                sink.push(count);
-                anyhow::Ok(())
-            };
+            let insert: troupe_ways::Work = Arc::new(move |records| {
+                let sink = sink.clone();
+                Box::pin(async move {
+                    tokio::time::sleep_until(repaired).await;
+                    sink.push(records.len());
+                    Ok(())
+                })
+            });
+            let mut consumer = Consumer::new(way, insert);
+            consumer.in_flight = 16;
 
             let policy = retry(3).then(Then::DeadLetter(DEAD.into())).transient_timeouts();
             let topic = topic().timeout(secs(5)).on_failure(policy);
-            let limit = if way == "by key" { InFlight::by_key(16) } else { InFlight::one() };
-            let subscribed = match way {
-                "gathered" => topic
-                    .handle_gathered_async(Gather::records(4), async move |batch| insert(batch.len()).await),
-                _ => topic.in_flight(limit).handle_async(async move |_| insert(1).await),
-            };
-            let member =
-                start(cluster, &[("troupe.coordination", coordination), LONG_POLL], subscribed).await;
+            let member = start(cluster, &[], consumer.subscribe(topic)).await;
 
             fault_with(&member, "timed out").await;
             sleep(secs(60)).await;
-            assert_eq!((rows.all().iter().sum::<usize>(), letters(cluster)), (200, vec![]), "{way}");
-            assert!(way != "gathered" || rows.all() == [4; 50], "an outage splits no batch");
+            assert_eq!((rows.all().iter().sum::<usize>(), letters(cluster)), (200, vec![]));
+            assert!(!gathers(way) || rows.all() == [4; 50], "an outage splits no batch");
         });
     }
 }

@@ -35,7 +35,7 @@ fn a_record_is_committed_when_its_dead_letter_is_written() {
 
 #[test]
 fn a_dead_letter_survives_a_writer_panic() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic(DEAD, 1);
         let script = Script::on("bad", Action::Fail);
         let (handle, seen) = scripted(cluster, policy(0), &script).await;
@@ -144,7 +144,7 @@ fn a_slow_dead_letter_is_not_reported_as_a_stuck_handler() {
                 );
             }
             cluster.brokers().set_pace(Arc::new(|| Duration::ZERO));
-            until("it is written", || letters(cluster).len() == 1).await;
+            until_promptly("it is written", || letters(cluster).len() == 1).await;
             assert_eq!(shut_down(cluster, &handle).await, Some(2));
         });
     }

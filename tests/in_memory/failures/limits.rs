@@ -14,58 +14,61 @@ fn to_letters() -> Then {
     Then::DeadLetter("dead".into())
 }
 
-fn on_brokers(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(|| TestCluster::without_zookeeper(1).topic("dead", 1).property(LONG_POLL.0, LONG_POLL.1), test);
-}
-
 fn judge(record: &Record) -> HandlerResult {
     if record.text() == "bad" { Err(HandlerError::at(record, "the row is bad")) } else { Ok(()) }
 }
 
+fn assert_stops_at_the_limit(way: Way, subscribe: &dyn Fn(Subscription) -> Subscribed) {
+    // Calls on another task fail together, and any of them can be the one that the stop names.
+    let failing_together = if matches!(way, Way::OnRuntimeByKey | Way::MailboxByKey) { 4 } else { 1 };
+
+    for (once, then) in [("false", Then::Skip), ("false", to_letters()), ("true", to_letters())] {
+        if !allows_exactly_once(way, once == "true") {
+            continue;
+        }
+
+        run_way_in(Group::Cooperative, way, async |cluster| {
+            // three scattered records stay below the limit
+            let values = (0..100).map(|n| if n >= 60 || n % 20 == 0 { "bad" } else { "good" });
+            produce_batch(cluster, &Vec::from_iter(values));
+            let topic = topic().on_failure(retry(0).then(then).give_up_at_most(3, 20));
+            let member = start(cluster, &[("troupe.exactly.once", once)], subscribe(topic)).await;
+            for (offset, given_up) in [(63, 6), (66, 9), (69, 12)] {
+                sleep(secs(10)).await;
+                let (halt, stream) = (halted(&member).await, status(&member).await.streams.remove(0));
+                assert_eq!(stream.skipped + stream.dead_letters, given_up, "exactly once {once}");
+                assert!((offset..offset + failing_together).contains(&halt.offset), "{halt:?}");
+                assert_mentions(&halt.why, &["is bad", "at most 3 of 20 records"]);
+                // the message advises a retry, which an operator or the application can make
+                match offset {
+                    63 => member.act(orders(0), Click::Retry(halt.offset)).await.unwrap(),
+                    66 => member.resume([orders(0)]).await.unwrap(),
+                    _ => {}
+                }
+            }
+        });
+    }
+}
+
 #[test]
 fn a_bad_release_stops_its_partition_at_the_limit_and_a_resume_begins_the_count_again() {
-    for mode in ["closure", "by key", "batches", "gathered", "actors"] {
-        for (once, then) in [("false", Then::Skip), ("false", to_letters()), ("true", to_letters())] {
-            on_brokers(async |cluster| {
-                // three scattered records stay below the limit
-                let values = (0..100).map(|n| if n >= 60 || n % 20 == 0 { "bad" } else { "good" });
-                produce_batch(cluster, &Vec::from_iter(values));
-                let topic = topic().on_failure(retry(0).then(then).give_up_at_most(3, 20));
-                let script = Script::on("bad", Action::Fail);
-                let subscribed = match mode {
-                    "closure" => topic.handle_async(async |it| judge(&it)),
-                    "by key" => topic.in_flight(InFlight::by_key(8)).handle(script.factory()),
-                    "batches" => {
-                        topic.handle_batches_async(7, async |it| it.records().try_for_each(|it| judge(&it)))
-                    }
-                    "gathered" => topic
-                        .handle_gathered_async(Gather::records(7), async |it| it.iter().try_for_each(judge)),
-                    _ => {
-                        let store = Store::default();
-                        store.set("bad", Action::Fail);
-                        store.subscribe(topic.flush_after(secs(1)))
-                    }
-                };
-                let member = start(cluster, &[("troupe.exactly.once", once)], subscribed).await;
-                for (offset, given_up) in [(63, 6), (66, 9), (69, 12)] {
-                    sleep(secs(10)).await;
-                    let (halt, stream) = (halted(&member).await, status(&member).await.streams.remove(0));
-                    assert_eq!(
-                        (halt.offset, stream.skipped + stream.dead_letters),
-                        (offset, given_up),
-                        "{mode} {once}"
-                    );
-                    assert_mentions(&halt.why, &["is bad", "at most 3 of 20 records"]);
-                    // the message advises a retry, which an operator or the application can make
-                    match offset {
-                        63 => member.act(orders(0), Click::Retry(offset)).await.unwrap(),
-                        66 => member.resume([orders(0)]).await.unwrap(),
-                        _ => {}
-                    }
-                }
-            });
-        }
+    for way in handler_ways() {
+        assert_stops_at_the_limit(way, &|topic| {
+            let mut consumer = consumer_of(way, Arc::new(judge));
+            consumer.batch_size = 7;
+            consumer.gather = Gather::records(7);
+            consumer.subscribe(topic)
+        });
     }
+
+    assert_stops_at_the_limit(Way::Actor, &|topic| {
+        topic.in_flight(InFlight::by_key(8)).handle(Script::on("bad", Action::Fail).factory())
+    });
+    assert_stops_at_the_limit(Way::PartitionActor, &|topic| {
+        let deferring = Store::default();
+        deferring.set("bad", Action::Fail);
+        deferring.subscribe(topic.flush_after(secs(1)))
+    });
 }
 
 #[test]

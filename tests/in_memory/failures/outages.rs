@@ -56,7 +56,7 @@ fn transient_errors_show_in_health_and_use_up_no_retries() {
         script.set("panic", Action::Panic);
         produce(cluster, &["a"]);
         let subscribed = topic.on_failure(retry(2).then(Then::Skip)).handle(script.factory());
-        let handle = start(cluster, &[LONG_POLL], subscribed).await;
+        let handle = start(cluster, &[], subscribed).await;
         sleep(secs(20)).await;
         // the handler restarts of another partition change nothing
         produce_to(cluster, 1, &["panic"]);
@@ -175,8 +175,7 @@ fn without_a_policy_a_stopped_partition_is_retried_until_it_recovers() {
         both_drivers(async |cluster, topic| {
             let ((log, _guard), script) = (Log::begin(), Script::on("bad", action));
             produce(cluster, &["0", "bad"]);
-            let handle =
-                start(cluster, &[LONG_POLL], topic.timeout(millis(50)).handle(script.factory())).await;
+            let handle = start(cluster, &[], topic.timeout(millis(50)).handle(script.factory())).await;
             script.seen.take(12).await;
             sleep(millis(500)).await;
             let first = halted(&handle).await;
@@ -203,7 +202,7 @@ fn without_a_policy_resume_and_seek_act_at_once() {
     both_drivers(async |cluster, topic| {
         let script = Script::on("bad", Action::Fail);
         produce(cluster, &["bad"]);
-        let handle = start(cluster, &[LONG_POLL], topic.handle(script.factory())).await;
+        let handle = start(cluster, &[], topic.handle(script.factory())).await;
         script.seen.take(11).await;
         sleep(secs(1)).await;
         handle.resume([orders(0)]).await.unwrap();
@@ -239,7 +238,7 @@ fn a_set_policy_a_permanent_error_and_a_decode_error_leave_the_partition_stopped
             (topic().handle_async(fail(HandlerError::permanent)), 1, 1),
             (topic().decoder(json).handle_async(async |_| anyhow::Ok(())), 1, 0),
         ] {
-            let handle = start(cluster, &[LONG_POLL], subscribed).await;
+            let handle = start(cluster, &[], subscribed).await;
             sleep(secs(70)).await;
             assert_eq!((halted(&handle).await.attempts, calls.unread().len()), (attempts, called));
             handle.shutdown().await;
@@ -263,7 +262,7 @@ fn only_a_policy_that_keeps_retrying_recovers_from_an_outage_that_outlasts_its_r
                 sink.push(record.topic().to_owned());
                 Ok(())
             });
-            let member = start(cluster, &[LONG_POLL], subscribed).await;
+            let member = start(cluster, &[], subscribed).await;
             sleep(secs(119)).await;
             assert!(!member.health().await.is_ready());
             assert_eq!(seen.settled().await, handled);

@@ -134,11 +134,11 @@ fn a_stopped_stream_also_stops_partitions_that_it_claims_later() {
 
 #[test]
 fn an_unreadable_batch_is_retried_after_its_queue_restarts() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce_batch(cluster, &["0"]);
         cluster.brokers().damage(&orders(0), 0);
         let (handle, seen) = scripted(cluster, retry(0), &Script::default()).await;
-        until("it is met", || cluster.brokers().fetches(&orders(0)) > 0).await;
+        until_promptly("it is met", || cluster.brokers().fetches(&orders(0)) > 0).await;
         sleep(millis(500)).await;
         assert_eq!(&*halted(&handle).await.reason, "unreadable");
         cluster.brokers().damage(&orders(0), 0);

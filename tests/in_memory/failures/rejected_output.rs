@@ -29,7 +29,6 @@ impl Problem {
 }
 
 #[test]
-#[ignore = "long run"]
 fn only_a_record_that_its_topic_has_examined_and_refused_costs_its_input() {
     let problems = [
         (Problem::TooLarge, true),
@@ -44,13 +43,13 @@ fn only_a_record_that_its_topic_has_examined_and_refused_costs_its_input() {
 
     for (problem, is_rejection) in problems {
         for (then, given_up) in &policies {
-            for coordination in ["kafka", "share"] {
-                let cluster = || TestCluster::without_zookeeper(1).topic(DEAD, 1).topic(OUT, 1);
+            for kind in [Group::Cooperative, Group::Share] {
+                let cluster = || kind.cluster(1).topic(DEAD, 1).topic(OUT, 1);
                 run_on(cluster, async |cluster| {
                     problem.cause(cluster);
                     produce(cluster, &["x"]);
 
-                    let builder = builder(cluster, "a", &[("troupe.coordination", coordination), LONG_POLL]);
+                    let builder = builder(cluster, "a", &[]);
                     let output = builder.output();
                     let partition = if matches!(problem, Problem::UnknownPartition) { 9 } else { 0 };
                     let topic = topic().on_failure(retry(0).rejected_output(then.clone()));
@@ -60,7 +59,7 @@ fn only_a_record_that_its_topic_has_examined_and_refused_costs_its_input() {
                     let member = builder.subscription(copying).start().await.unwrap();
                     sleep(secs(30)).await;
 
-                    let case = format!("{problem:?}, {then:?}, {coordination}");
+                    let case = format!("{problem:?}, {then:?}, {kind:?}");
                     let expected = if is_rejection { *given_up } else { (0, 0) };
                     let skipped = status(&member).await.streams[0].skipped;
                     assert_eq!((skipped, letters(cluster).len()), expected, "{case}");

@@ -27,7 +27,7 @@ async fn leave_a_retry(cluster: &TestCluster, group: &str) {
 
 #[test]
 fn the_advice_about_a_skipped_retry_lets_a_renamed_group_handle_it() {
-    let cluster = || TestCluster::new().topic(RETRIES, 1).property(LONG_POLL.0, LONG_POLL.1);
+    let cluster = || TestCluster::new().topic(RETRIES, 1);
     run_on(cluster, async |cluster| {
         leave_a_retry(cluster, "shipping").await;
         leave_a_retry(cluster, "billing").await;

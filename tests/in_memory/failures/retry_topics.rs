@@ -3,15 +3,15 @@
 use kafka_troupe::testkit::TestRecord;
 use kafka_troupe::{LetterFormat, Origin, Outgoing, Output};
 
+use crate::exactly_once::transactions::HOURLY;
 use crate::harness::*;
-use crate::producing::attempts::KINDS;
 use crate::producing::{output, start_with};
 
 const SOON: &str = "retry.soon";
 const LATE: &str = "retry.late";
 
 fn run_with_topics(cluster: fn() -> TestCluster, test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(
+    run_timed_on(
         || cluster().topic(SOON, 1).topic(LATE, 1).topic(DEAD, 1).property("fetch.wait.max.ms", "5000"),
         test,
     );
@@ -24,10 +24,16 @@ fn policy(late: Duration) -> FailurePolicy {
         .then(Then::DeadLetter(DEAD.into()))
 }
 
+/// The handlers that can have retry topics. Each is named in the output of a test that fails.
+fn retrying_handlers() -> impl Iterator<Item = SyncWay> {
+    let handlers = SyncWay::handlers().filter(|handler| handler.way.supports_retry_topics());
+    handlers.inspect(|handler| eprintln!("{handler:?}"))
+}
+
 type Call = (Instant, String, Origin);
 
 /// A handler that always fails for `bad`, and permanently for `invalid`.
-fn failing(kind: usize, policy: FailurePolicy, calls: &Recorder<Call>) -> Subscribed {
+fn failing(handler: SyncWay, policy: FailurePolicy, calls: &Recorder<Call>) -> Subscribed {
     let calls = calls.clone();
     let work = move |record: &Record| {
         calls.push((Instant::now(), format!("{} {}", record.topic(), record.text()), record.origin()));
@@ -37,17 +43,18 @@ fn failing(kind: usize, policy: FailurePolicy, calls: &Recorder<Call>) -> Subscr
             _ => Ok(()),
         }
     };
-    KINDS[kind](topic().on_failure(policy), Arc::new(work))
+    handler.subscribe(topic().on_failure(policy), Arc::new(work))
 }
 
 #[test]
 fn a_record_waits_in_each_topic_and_its_letter_names_its_origin() {
-    for (kind, format) in
-        (0..KINDS.len()).zip([LetterFormat::Envelope, LetterFormat::Spring].into_iter().cycle())
+    for (handler, format) in
+        retrying_handlers().zip([LetterFormat::Envelope, LetterFormat::Spring].into_iter().cycle())
     {
         run_with_topics(TestCluster::new, async |cluster| {
             let calls = Recorder::default();
-            let handle = start(cluster, &[], failing(kind, policy(secs(40)).letters(format), &calls)).await;
+            let handle =
+                start(cluster, &[], failing(handler, policy(secs(40)).letters(format), &calls)).await;
             for value in ["invalid", "bad", "good"] {
                 cluster.produce("orders", TestRecord::value(value).key("k").header("h", "1").timestamp(7));
                 sleep(secs(1)).await;
@@ -84,8 +91,14 @@ fn a_wait_of_an_hour_is_healthy_and_delays_neither_rebalance_nor_shutdown() {
     let cluster = || TestCluster::without_zookeeper(1);
     run_with_topics(cluster, async |cluster| {
         let calls = Recorder::default();
-        let member =
-            async |id| start(cluster, &[("consumer.id", id)], failing(0, policy(secs(3_600)), &calls)).await;
+        let member = async |id| {
+            start(
+                cluster,
+                &[("consumer.id", id)],
+                failing(SyncWay::new(Way::Closure), policy(secs(3_600)), &calls),
+            )
+            .await
+        };
         produce(cluster, &["bad"]);
         let a = member("a").await;
         let failed = calls.take(2).await[1].0;
@@ -106,7 +119,7 @@ fn a_wait_of_an_hour_is_healthy_and_delays_neither_rebalance_nor_shutdown() {
 
 #[test]
 fn a_backlog_from_before_the_start_is_delivered_as_each_record_is_due() {
-    for kind in 0..KINDS.len() {
+    for handler in retrying_handlers() {
         run_with_topics(TestCluster::new, async |cluster| {
             // the test clock starts at one second, and the last writer's clock is far ahead
             let (calls, began) = (Recorder::default(), Instant::now());
@@ -114,7 +127,7 @@ fn a_backlog_from_before_the_start_is_delivered_as_each_record_is_due() {
                 cluster.produce(LATE, TestRecord::value("x").timestamp(timestamp));
             }
             sleep(secs(50)).await;
-            let _member = start(cluster, &[LARGEST], failing(kind, policy(secs(40)), &calls)).await;
+            let _member = start(cluster, &[LARGEST], failing(handler, policy(secs(40)), &calls)).await;
             assert_eq!(
                 Vec::from_iter(calls.take(4).await.iter().map(|it| (it.0 - began).as_secs())),
                 [50, 70, 75, 90]
@@ -131,7 +144,8 @@ fn waiting_records_that_fill_the_stream_do_not_hide_one_that_is_due() {
         let (calls, properties) =
             (Recorder::default(), [("troupe.queued.max.bytes", "4000"), ("fetch.message.max.bytes", "4000")]);
         cluster.produce(LATE, TestRecord::value([0; 5_000]).partition(0).timestamp(1_000_000));
-        let _member = start(cluster, &properties, failing(0, policy(secs(900)), &calls)).await;
+        let _member =
+            start(cluster, &properties, failing(SyncWay::new(Way::Closure), policy(secs(900)), &calls)).await;
         sleep(secs(20)).await;
         cluster.produce(LATE, TestRecord::value("due").partition(1).timestamp(1));
         assert_eq!(calls.next().await.1, "retry.late due");
@@ -159,7 +173,9 @@ fn unsuitable_retry_topics_are_refused_or_reported_at_the_start() {
             .iter()
             .for_each(|topic| cluster.brokers().set_topic_config(topic, "retention.ms", "40000"));
         [SOON, DEAD].iter().for_each(|topic| cluster.brokers().set_cleanup_policy(topic, "compact"));
-        let _member = start(cluster, &[], failing(0, policy(secs(40)), &Recorder::default())).await;
+        let _member =
+            start(cluster, &[], failing(SyncWay::new(Way::Closure), policy(secs(40)), &Recorder::default()))
+                .await;
         sleep(secs(5)).await;
         let errors = Vec::from_iter(log.lines().filter(|it| it.contains("ERROR")));
         let has = |topic, text| errors.iter().any(|it| it.contains(topic) && it.contains(text));
@@ -194,7 +210,7 @@ fn the_output_of_a_retried_record_has_its_own_origin() {
 
 #[test]
 fn the_retries_of_another_group_are_reported_and_not_handled() {
-    for kind in 0..KINDS.len() {
+    for handler in retrying_handlers() {
         run_with_topics(TestCluster::new, async |cluster| {
             for group in ["other", "g", "other", "", "other"] {
                 cluster.produce(
@@ -203,7 +219,7 @@ fn the_retries_of_another_group_are_reported_and_not_handled() {
                 );
             }
             let calls = Recorder::default();
-            let member = start(cluster, &[], failing(kind, policy(secs(40)), &calls)).await;
+            let member = start(cluster, &[], failing(handler, policy(secs(40)), &calls)).await;
             group(cluster).until_handled(SOON).await;
             assert_eq!(
                 Vec::from_iter(calls.all().into_iter().map(|it| it.1)),
@@ -222,8 +238,8 @@ fn a_member_without_transactions_handles_no_aborted_retry() {
         async |cluster| {
             let killed = start(
                 cluster,
-                &crate::exactly_once::transactions::HOURLY,
-                failing(0, policy(secs(900)), &Recorder::default()),
+                &HOURLY,
+                failing(SyncWay::new(Way::Closure), policy(secs(900)), &Recorder::default()),
             )
             .await;
             sleep(secs(1)).await;
@@ -232,7 +248,11 @@ fn a_member_without_transactions_handles_no_aborted_retry() {
             cluster.kill(&killed).await;
             assert_eq!(cluster.brokers().abort_transactions(), 1);
             let calls = Recorder::default();
-            let member = builder(cluster, "b", &[]).subscription(failing(0, policy(secs(900)), &calls));
+            let member = builder(cluster, "b", &[]).subscription(failing(
+                SyncWay::new(Way::Closure),
+                policy(secs(900)),
+                &calls,
+            ));
             let _member = member.start().await.unwrap();
             sleep(secs(70)).await;
             assert_eq!(

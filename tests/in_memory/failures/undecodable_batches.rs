@@ -33,7 +33,7 @@ fn stores_the_good_rows<D: Decoder + Copy, E: Into<HandlerError> + 'static>(
     rows: Rows<D::Output, E>,
 ) {
     for bad in [&[60][..], &[0, 1, 50, 52, 99]] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (good, (stored, table)) = (produce_except(cluster, bad), Recorder::pair());
             let subscribed = skipping().decoder(decoder).handle_batches_async(500, async move |batch| {
                 // longer than a turn

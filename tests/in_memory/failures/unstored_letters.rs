@@ -1,7 +1,6 @@
 //! Dead letters as the output of their records.
 
 use crate::harness::*;
-use crate::producing::attempts::{KINDS, Work};
 use crate::producing::progress::actors;
 use crate::producing::{copy, copying, output, run_pipeline, start_with};
 
@@ -40,18 +39,23 @@ async fn recover(cluster: &TestCluster) -> Vec<i64> {
 
 #[test]
 fn without_the_wait_a_partition_continues_while_its_commit_waits_for_the_letters() {
-    for (index, kind) in KINDS.iter().enumerate() {
-        run_in_outage(async |cluster| {
+    // A partition's actor may store offsets, so it always waits.
+    let continues = |handler: &SyncWay| !matches!(handler.way, Way::PartitionActor | Way::State);
+
+    for handler in SyncWay::handlers().filter(continues) {
+        run_way(handler.way, async |cluster| {
+            cluster.brokers().refuse_produce(DEAD, Some(ErrorCode::NotEnoughReplicas));
             let handled = Recorder::default();
             produce_batch(cluster, &["good", "bad", "good", "bad", "good"]);
-            let member = start(cluster, &[QUICK_COMMIT, NO_WAIT], kind(lettering(), judging(&handled))).await;
+            let member =
+                start(cluster, &[QUICK_COMMIT, NO_WAIT], handler.subscribe(lettering(), judging(&handled)))
+                    .await;
             sleep(secs(5)).await;
-            assert!(handled.all().contains(&4) && committed(cluster, 0) <= Some(1), "kind {index}");
-            assert_eq!(status(&member).await.streams[0].dead_letters, 0, "kind {index}");
-            // that batch handler does not name the failed record
-            let failed = if index == 2 { vec![0, 1, 2, 3] } else { vec![1, 3] };
-            assert_eq!(recover(cluster).await, failed, "kind {index}");
-            assert_eq!(status(&member).await.streams[0].dead_letters, failed.len() as u64, "kind {index}");
+            assert!(handled.all().contains(&4) && committed(cluster, 0) <= Some(1));
+            assert_eq!(status(&member).await.streams[0].dead_letters, 0);
+            let failed = if handler.fails_whole_batch { vec![0, 1, 2, 3] } else { vec![1, 3] };
+            assert_eq!(recover(cluster).await, failed);
+            assert_eq!(status(&member).await.streams[0].dead_letters, failed.len() as u64);
         });
     }
 }
@@ -61,7 +65,8 @@ fn unstored_letters_are_bounded_and_survive_the_restart_of_their_stream() {
     run_in_outage(async |cluster| {
         produce_batch(cluster, &[&*"x".repeat(1_000); 50]);
         let properties = [QUICK_COMMIT, NO_WAIT, ("troupe.output.max.bytes", "20000")];
-        let member = start(cluster, &properties, KINDS[0](lettering(), judging(&Recorder::default()))).await;
+        let member =
+            start(cluster, &properties, with_closure(lettering(), judging(&Recorder::default()))).await;
         sleep(secs(3)).await;
         assert!((5..20).contains(&status(&member).await.partitions[0].acked));
         crash(&member, "stream-queue/orders-0");
@@ -80,9 +85,9 @@ fn even_without_the_wait_a_partition_waits_for_each_letter_if_the_application_ma
             let listening = || builder(cluster, "a", &[NO_WAIT]).rebalance_listener(listener(async |_| {}));
             let builder = match case {
                 "partition actor" => usual.subscription(actors(lettering(), |_| None, move |_, it| work(it))),
-                "listener" => listening().subscription(KINDS[0](lettering(), work)),
+                "listener" => listening().subscription(with_closure(lettering(), work)),
                 "no automatic commits" => builder(cluster, "a", &[NO_AUTO_COMMIT, NO_WAIT])
-                    .subscription(KINDS[0](lettering(), work)),
+                    .subscription(with_closure(lettering(), work)),
                 _ => listening().subscription(
                     lettering().handle_gathered_async(kafka_troupe::Gather::records(2), async move |batch| {
                         batch.iter().try_for_each(|it| work(it))
@@ -114,11 +119,12 @@ fn letters_stay_in_their_cluster_when_the_output_is_that_of_another_member() {
 
 #[test]
 fn a_letter_for_an_invalid_topic_stops_its_partition() {
-    for kind in KINDS {
-        run(async |cluster| {
+    for handler in SyncWay::handlers() {
+        run_way(handler.way, async |cluster| {
             produce(cluster, &["bad"]);
             let subscription = topic().on_failure(retry(0).then(Then::DeadLetter("a b".into())));
-            let member = start(cluster, &[], kind(subscription, judging(&Recorder::default()))).await;
+            let member =
+                start(cluster, &[], handler.subscribe(subscription, judging(&Recorder::default()))).await;
             sleep(secs(2)).await;
             assert_mentions(&halted(&member).await.why, &["not good", "a topic's name must"]);
             assert_eq!(shut_down(cluster, &member).await, Some(0));
@@ -131,7 +137,8 @@ fn only_a_seek_past_all_handled_records_gives_up_their_unstored_letters() {
     run(async |cluster| {
         let (log, _guard) = Log::begin();
         produce_batch(cluster, &["bad", "good", "good"]);
-        let member = start(cluster, &[NO_WAIT], KINDS[0](lettering(), judging(&Recorder::default()))).await;
+        let member =
+            start(cluster, &[NO_WAIT], with_closure(lettering(), judging(&Recorder::default()))).await;
         sleep(secs(2)).await;
         assert_mentions(&member.seek("orders", 0, 2).await.unwrap_err().to_string(), &["is not stored"]);
         sleep(secs(2)).await;
@@ -150,7 +157,8 @@ fn a_seek_past_a_rejected_letter_reports_the_letters_that_it_drops() {
         cluster.create_topic(DEAD, 1);
         cluster.brokers().set_max_message_bytes(DEAD, 10);
         produce_batch(cluster, &["bad", "bad", "good"]);
-        let member = start(cluster, &[NO_WAIT], KINDS[0](lettering(), judging(&Recorder::default()))).await;
+        let member =
+            start(cluster, &[NO_WAIT], with_closure(lettering(), judging(&Recorder::default()))).await;
         sleep(secs(2)).await;
         member.seek("orders", 0, 3).await.unwrap();
         assert_mentions(

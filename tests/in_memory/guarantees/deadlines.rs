@@ -19,7 +19,7 @@ fn assert_between(took: Duration, least: Duration, most: Duration) {
 
 #[test]
 fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_timeout() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce(cluster, &["first"]);
         let (begun, script) = (Instant::now(), Script::default());
         let member = builder(cluster, "b", &[DRAIN]).subscription(topic().handle(script.factory()));
@@ -41,7 +41,7 @@ fn a_silent_listener_delays_a_start_by_its_timeout_and_a_release_by_the_drain_ti
 
 #[test]
 fn a_blocked_handler_keeps_its_partition_only_for_the_drain_timeout() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce(cluster, &["held"]);
         let subscription = topic().handle(Script::always(Action::Block).factory());
         let _member = builder(cluster, "b", &[DRAIN]).subscription(subscription).start().await.unwrap();
@@ -52,7 +52,7 @@ fn a_blocked_handler_keeps_its_partition_only_for_the_drain_timeout() {
 
 #[test]
 fn an_unread_stream_releases_its_partition_at_once() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce(cluster, &["queued"]);
         let full = ("queued.max.message.chunks", "1");
         let _unread = pull_from(builder(cluster, "b", &[DRAIN, full]), "orders").await;
@@ -63,7 +63,7 @@ fn an_unread_stream_releases_its_partition_at_once() {
 
 #[test]
 fn a_killed_member_neither_commits_nor_leaves_and_is_replaced_when_its_session_expires() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce(cluster, &["first", "second"]);
         let member = builder(cluster, "b", &[DAILY_COMMIT, ("zookeeper.session.timeout.ms", "6000")]);
         let (member, mut stream) = pull_from(member, "orders").await;

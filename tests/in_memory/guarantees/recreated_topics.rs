@@ -68,15 +68,15 @@ fn named(name: &str, records: i64) -> Vec<String> {
 fn a_restarted_group_reads_a_recreated_topic_from_its_beginning() {
     for (mode, records) in [Mode::ZooKeeper, Mode::Metadata].into_iter().flat_map(|it| [(it, 5), (it, 20)]) {
         in_mode(mode, async |cluster| {
-            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            let (handle, mut stream) = pull(cluster, &[]).await;
             assert_eq!(all(&mut stream).await, named("old", 10));
             assert_eq!(shut_down(cluster, &handle).await, Some(10));
             recreate(cluster, records);
-            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            let (handle, mut stream) = pull(cluster, &[]).await;
             assert_eq!(all(&mut stream).await, named("new", records));
             assert_eq!(shut_down(cluster, &handle).await, Some(records));
             // the new offset is not mistaken for one of the old topic
-            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            let (handle, mut stream) = pull(cluster, &[]).await;
             assert_eq!(all(&mut stream).await, named("", 0));
             handle.shutdown().await;
         });
@@ -110,14 +110,14 @@ fn a_running_member_reads_a_recreated_topic_from_its_beginning() {
 fn a_deleted_topic_is_released_without_a_commit_and_claimed_when_recreated() {
     for mode in [Mode::ZooKeeper, Mode::Metadata] {
         in_mode_with(mode, 8, async |cluster| {
-            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            let (handle, mut stream) = pull(cluster, &[]).await;
             assert_eq!(all(&mut stream).await, named("old", 8));
             handle.commit().await.unwrap().all().unwrap();
             append(cluster, "old", 8..10);
             assert_eq!(all(&mut stream).await, ["old 8", "old 9"]);
             let position = committed(cluster, 0);
             cluster.delete_topic("orders");
-            until("it is released", || owner(cluster, 0).is_none()).await;
+            until_promptly("it is released", || owner(cluster, 0).is_none()).await;
             assert_eq!(committed(cluster, 0), position, "{mode:?}: an offset of nothing");
             sleep(QUIET).await;
             create(cluster, "new", 20);
@@ -264,7 +264,7 @@ fn unusable_broker_nodes_are_ignored_with_a_warning() {
         let usable = cluster.zookeeper().node("/brokers/ids/0").unwrap().data;
         cluster.zookeeper().remove("/brokers/ids/0");
         let (log, _logged) = Log::begin();
-        let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+        let (handle, mut stream) = pull(cluster, &[]).await;
         let is_reported =
             |line: String| line.contains("ERROR") && line.contains("no broker in /brokers/ids can be used");
         until("an error", || log.lines().any(is_reported)).await;
@@ -288,7 +288,7 @@ fn a_topic_recreated_during_a_revocation_gets_no_final_commit() {
     in_mode_with(Mode::ZooKeeper, 1, async |cluster| {
         let first =
             start(cluster, &[], topic().handle(Script::always(Action::Sleep(secs(2))).factory())).await;
-        until("it owns the partition", || owner(cluster, 0).is_some()).await;
+        until_promptly("it owns the partition", || owner(cluster, 0).is_some()).await;
         sleep(millis(300)).await;
         // this member sorts first, so it gets the partition
         let builder = builder(cluster, "0", &[]).pull("orders", 1);
@@ -311,7 +311,7 @@ fn a_lower_leader_epoch_reveals_a_recreated_topic_without_an_id() {
             cluster.brokers().set_generation(0, Generation::Kafka2_4);
             cluster.brokers().set_leader_epoch(&partition, 5);
             append(cluster, "old", 10..20);
-            let (handle, mut stream) = pull(cluster, &[LONG_POLL]).await;
+            let (handle, mut stream) = pull(cluster, &[]).await;
             assert_eq!(all(&mut stream).await, named("old", 20));
             recreate(cluster, 0);
             cluster.brokers().set_leader_epoch(&partition, 0);

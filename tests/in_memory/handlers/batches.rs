@@ -95,7 +95,7 @@ fn an_error_of_a_foreign_record_fails_the_whole_batch_and_is_retried() {
             let (handle, batches) = batching(cluster, retry(1).undecodable(Then::Skip), 2, handler).await;
             until("the first is handled", || batches.all() == ["0"]).await;
             produce_to(cluster, 1, &["1"]);
-            until("the second failed twice", || batches.all() == ["0", "1", "1"]).await;
+            until_promptly("the second failed twice", || batches.all() == ["0", "1", "1"]).await;
             sleep(secs(1)).await;
             let halted = halted(&handle).await;
             assert_eq!((halted.partition, halted.offset, halted.attempts), (1, 0, 2));
@@ -136,7 +136,7 @@ fn records_that_join_a_batch_between_attempts_are_not_skipped_with_it() {
         };
         let policy = FailurePolicy::retry(1).backoff(secs(10), secs(10));
         let (handle, batches) = batching(cluster, policy.then(Then::Skip), 500, handler).await;
-        until("it failed", || batches.all() == ["01"]).await;
+        until_promptly("it failed", || batches.all() == ["01"]).await;
         produce_batch(cluster, &["2", "3"]);
         handle.pause([orders(0)]).await.unwrap();
         handle.resume([orders(0)]).await.unwrap();
@@ -157,7 +157,7 @@ fn a_batch_that_panics_is_retried_before_it_is_acknowledged() {
             Ok(())
         };
         let (handle, batches) = batching(cluster, retry(3), 2, handler).await;
-        until("it panicked", || batches.all().len() == 2).await;
+        until_promptly("it panicked", || batches.all().len() == 2).await;
         tokio::task::yield_now().await;
         assert_eq!(status(&handle).await.partitions[0].acked, 2);
         until("every record is handled", || batches.all() == ["01", "23", "23"]).await;
@@ -216,7 +216,7 @@ fn the_policy_applies_to_a_batch_that_always_panics() {
             Ok(())
         };
         let (handle, batches) = batching(cluster, retry(2).then(Then::Skip), 3, handler).await;
-        until("it is tried", || batches.all() == ["0x"]).await;
+        until_promptly("it is tried", || batches.all() == ["0x"]).await;
         produce_batch(cluster, &["2", "3"]);
         until("the rest is handled", || batches.all().last().is_some_and(|last| last == "23")).await;
         assert_eq!(batches.all(), ["0x", "0x", "0x", "23"]);

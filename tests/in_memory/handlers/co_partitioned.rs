@@ -4,22 +4,24 @@ use crate::harness::*;
 
 const BOTH: [&str; 2] = ["orders", "payments"];
 const STRATEGY: &str = "partition.assignment.strategy";
-const CLASSIC: Property = ("group.protocol", "classic");
 const KIP_848: Property = ("group.protocol", "consumer");
 const ZOOKEEPER: Property = ("zookeeper.connect", "zookeeper:2181");
-const NO_GROUP: Property = ("troupe.coordination", "none");
 
-/// Runs a test once with each property, and with five partitions in both topics.
-fn with_each(properties: &[Property], test: impl AsyncFn(&TestCluster)) {
-    for (key, value) in properties {
-        // shown if the test fails
-        eprintln!("{key}={value}");
-        let cluster =
-            || TestCluster::without_zookeeper(1).property(key, value).property(LONG_POLL.0, LONG_POLL.1);
-        run_on(cluster, async |cluster| {
-            BOTH.iter().for_each(|topic| cluster.create_topic(topic, 5));
-            test(cluster).await;
-        });
+/// The kinds of group that can keep topics together. The start refuses a bridge.
+fn joining_groups() -> impl Iterator<Item = Group> {
+    owning_groups().filter(has_default_assignor).filter(|kind| *kind != Group::Bridge)
+}
+
+/// Runs a test in each of these kinds of group, with five partitions in both topics.
+fn with_both_topics(kinds: impl IntoIterator<Item = Group>, test: impl AsyncFn(&TestCluster)) {
+    for kind in kinds {
+        run_on(
+            || bootstrapped(kind, 1),
+            async |cluster| {
+                BOTH.iter().for_each(|topic| cluster.create_topic(topic, 5));
+                test(cluster).await;
+            },
+        );
     }
 }
 
@@ -39,7 +41,7 @@ async fn health(member: &ConsumerHandle) -> String {
 
 #[test]
 fn partitions_with_the_same_number_share_a_member_and_a_stream() {
-    with_each(&[CLASSIC, KIP_848, ZOOKEEPER, NO_GROUP], async |cluster| {
+    with_both_topics(joining_groups().chain([Group::None]), async |cluster| {
         let mut members = Vec::new();
         for id in ["a", "b", "c"] {
             members.push(joining(cluster, id).await);
@@ -59,7 +61,7 @@ fn partitions_with_the_same_number_share_a_member_and_a_stream() {
 
 #[test]
 fn unequal_partition_counts_are_reported_until_they_are_equal() {
-    with_each(&[CLASSIC, KIP_848, ZOOKEEPER], async |cluster| {
+    with_both_topics(joining_groups(), async |cluster| {
         let (log, _logged) = Log::begin();
         cluster.create_topic("retries", 5);
         let retrying =
@@ -80,7 +82,7 @@ fn unequal_partition_counts_are_reported_until_they_are_equal() {
 
 #[test]
 fn a_peer_that_reads_only_one_topic_is_reported_until_it_reads_both() {
-    with_each(&[CLASSIC, KIP_848, ZOOKEEPER], async |cluster| {
+    with_both_topics(joining_groups(), async |cluster| {
         let member = joining(cluster, "a").await;
         let (peer, _stream) = pull_from(builder(cluster, "b", &[(STRATEGY, "range")]), "orders").await;
         assert_mentions(&health(&member).await, &["reads payments-", "but not orders-", "subscribe to all"]);
@@ -93,7 +95,7 @@ fn a_peer_that_reads_only_one_topic_is_reported_until_it_reads_both() {
 
 #[test]
 fn a_group_with_the_default_assignor_is_reported_until_all_members_offer_range() {
-    with_each(&[CLASSIC], async |cluster| {
+    with_both_topics([Group::Cooperative], async |cluster| {
         let old = reading(cluster, "a", &[]).start().await.unwrap();
         let member = joining(cluster, "b").await;
         assert_mentions(&health(&member).await, &["list range first"]);
@@ -105,7 +107,7 @@ fn a_group_with_the_default_assignor_is_reported_until_all_members_offer_range()
 
 #[test]
 fn the_start_refuses_what_would_separate_the_topics() {
-    with_each(&[CLASSIC], async |cluster| {
+    with_both_topics([Group::Cooperative], async |cluster| {
         let with = |properties| reading(cluster, "a", properties);
         for (member, why) in [
             (with(&[(STRATEGY, "cooperative-sticky,range")]), "list range first"),

@@ -7,32 +7,14 @@ use futures_util::FutureExt as _;
 
 use super::*;
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Way {
-    Records,
-    Batches,
-    Mailbox,
-    Attached,
-    Window,
-    ByKey,
-    Pulled,
-    PulledBatches,
-}
-
-const HANDLERS: [Way; 6] = [Way::Records, Way::Batches, Way::Mailbox, Way::Attached, Way::Window, Way::ByKey];
-
-fn every_way() -> impl Iterator<Item = Way> {
-    HANDLERS.into_iter().chain([Way::Pulled, Way::PulledBatches])
-}
-
 /// Blocks for 20 ms a record. Records whose text is `bad` fail at once, until the work is repaired.
 #[derive(Clone, Default)]
-struct Work {
+struct Load {
     handled: Arc<Mutex<BTreeMap<i32, Vec<i64>>>>,
     is_repaired: Arc<AtomicBool>,
 }
 
-impl Work {
+impl Load {
     fn on(&self, record: &Record) -> HandlerResult {
         if record.text().trim() == "bad" && !self.is_repaired.load(SeqCst) {
             return Err("it is bad".into());
@@ -54,34 +36,21 @@ impl Work {
         policy: FailurePolicy,
         more: &[(&str, &str)],
     ) -> ConsumerHandle {
-        let (one, many, pulled) = (self.clone(), self.clone(), self.clone());
-        let one = sync(move |record: Record, _| one.on(&record));
-        let many = sync(move |batch: RecordBatch, _| batch.try_for_each(|record| many.on(record)));
-        let topic = topic().on_failure(policy);
-        let subscribed = match way {
-            Way::Records => topic.handle(one),
-            Way::Batches => topic.handle_batches(5, many),
-            Way::Mailbox => topic.send_to(one().start().recipient()),
-            Way::Attached => topic.attach_to(one().start()),
-            Way::Window => topic.in_flight(InFlight::window(4)).handle(one),
-            Way::ByKey => topic.in_flight(InFlight::by_key(2)).send_to(one().start().recipient()),
-            Way::Pulled | Way::PulledBatches => topic.pull(),
-        };
+        let this = self.clone();
+        let work: Work = Arc::new(move |record| this.on(record));
+        let in_flight = if way.concurrency() == Concurrency::ByKey { 2 } else { 4 };
+        let handler = SyncWay { batch_size: 5, in_flight, ..SyncWay::new(way) };
+        let subscribed = handler.subscribe(topic().on_failure(policy), Arc::clone(&work));
+
         // the heartbeat shares the blocked thread here
-        let usual = [("zookeeper.session.timeout.ms", "40000")];
+        let session = if group_for(way).is_broker_group() {
+            "session.timeout.ms"
+        } else {
+            "zookeeper.session.timeout.ms"
+        };
+        let usual = [(session, "40000")];
         let handle = start(cluster, &[&usual, more].concat(), subscribed).await;
-        if let Some(mut stream) = handle.streams("orders").pop() {
-            actix::spawn(async move {
-                while way == Way::Pulled
-                    && let Some(record) = stream.next().await
-                {
-                    pulled.on(&record.unwrap()).unwrap();
-                }
-                while let Some(batch) = stream.next_batch(5).await {
-                    batch.unwrap().try_for_each(|record| pulled.on(record)).unwrap();
-                }
-            });
-        }
+        handler.pull_from(&handle, work);
         handle
     }
 }
@@ -98,15 +67,42 @@ fn fill(cluster: &TestCluster, partition: i32, text: &str, batches: usize, recor
 const LITTLE_MEMORY: [(&str, &str); 2] =
     [("fetch.message.max.bytes", "30000"), ("troupe.queued.max.bytes", "60000")];
 
+/// The batches of each partition's backlog, and the memory for them.
+#[derive(Clone, Copy, PartialEq)]
+enum Size {
+    Roomy,
+    LargeFetches,
+    LargeBatches,
+}
+
+impl Size {
+    const ALL: [Self; 3] = [Self::Roomy, Self::LargeFetches, Self::LargeBatches];
+
+    /// The size with which a way runs by default. Similar ways are neighbours, and so get different sizes.
+    fn of(way: Way) -> Self {
+        Self::ALL[way as usize % Self::ALL.len()]
+    }
+
+    fn ways(self) -> Vec<Way> {
+        Way::ALL.into_iter().filter(|way| Self::of(*way) == self).collect()
+    }
+}
+
 /// Eight partitions have 250 records each, which is 5 s of work.
-fn check_that_none_starves(batches: usize, properties: &[(&str, &str)], most_bytes: u64) {
-    for way in every_way() {
-        run(async |cluster| {
-            cluster.create_topic("orders", 8);
+fn check_that_none_starves(size: Size, ways: &[Way]) {
+    let (batches, properties, most_bytes) = match size {
+        Size::Roomy => (25, &[][..], 16 << 20),
+        Size::LargeFetches => (25, &LITTLE_MEMORY[..], 62_000),
+        Size::LargeBatches => (1, &LITTLE_MEMORY[..], 90_000),
+    };
+
+    for &way in ways {
+        let cluster = || prepared_for(way, group_for(way).cluster(1), 8);
+        run_timed_on(cluster, async |cluster| {
             (0..8).for_each(|partition| fill(cluster, partition, "good", batches, 250 / batches));
-            let (work, began) = (Work::default(), Instant::now());
+            let (work, began) = (Load::default(), Instant::now());
             let handle = work.start(cluster, way, retry(0), properties).await;
-            until("every partition starts", || (0..8).all(|it| !work.offsets(it).is_empty())).await;
+            until_promptly("every partition starts", || (0..8).all(|it| !work.offsets(it).is_empty())).await;
             assert!(began.elapsed() < secs(5), "{way:?}: {:?}", began.elapsed());
             while (0..8).any(|it| work.offsets(it).len() < 250) {
                 assert!(status(&handle).await.streams[0].queued_bytes <= most_bytes, "{way:?}");
@@ -120,21 +116,27 @@ fn check_that_none_starves(batches: usize, properties: &[(&str, &str)], most_byt
 }
 
 #[test]
-#[ignore = "long run"]
 fn every_backlogged_partition_starts_within_seconds() {
-    check_that_none_starves(25, &[], 16 << 20);
+    check_that_none_starves(Size::Roomy, &Size::Roomy.ways());
 }
 
 #[test]
-#[ignore = "long run"]
 fn partitions_take_turns_when_their_fetches_exceed_the_memory() {
-    check_that_none_starves(25, &LITTLE_MEMORY, 62_000);
+    check_that_none_starves(Size::LargeFetches, &Size::LargeFetches.ways());
 }
 
 #[test]
-#[ignore = "long run"]
 fn partitions_take_turns_when_one_batch_of_each_exceeds_the_memory() {
-    check_that_none_starves(1, &LITTLE_MEMORY, 90_000);
+    check_that_none_starves(Size::LargeBatches, &Size::LargeBatches.ways());
+}
+
+#[test]
+#[ignore = "long run: more sizes"]
+fn no_partition_starves_in_any_way_at_the_other_sizes() {
+    for size in Size::ALL {
+        let others = Vec::from_iter(Way::ALL.into_iter().filter(|way| Size::of(*way) != size));
+        check_that_none_starves(size, &others);
+    }
 }
 
 #[test]
@@ -143,7 +145,7 @@ fn the_records_that_waited_for_a_slow_call_take_turns_with_other_partitions() {
         cluster.create_topic("orders", 2);
         fill(cluster, 0, "slow", 1, 1);
         fill(cluster, 0, "good", 50, 10);
-        let work = Work::default();
+        let work = Load::default();
         let shared = work.clone();
         let subscribed = topic().in_flight(InFlight::by_key(4)).handle_async(async move |record| {
             if record.text().trim() == "slow" {
@@ -152,22 +154,22 @@ fn the_records_that_waited_for_a_slow_call_take_turns_with_other_partitions() {
             shared.on(&record)
         });
         let _handle = start(cluster, &[("zookeeper.session.timeout.ms", "40000")], subscribed).await;
-        until("the slow call ends", || !work.offsets(0).is_empty()).await;
+        until_promptly("the slow call ends", || !work.offsets(0).is_empty()).await;
         fill(cluster, 1, "good", 1, 1);
-        until("the other partition starts", || !work.offsets(1).is_empty()).await;
+        until_promptly("the other partition starts", || !work.offsets(1).is_empty()).await;
         assert!(work.offsets(0).len() < 75, "{} records came first", work.offsets(0).len());
     });
 }
 
 /// Every record of the first `failing` partitions fails, and the next partition gets records later.
-fn check_that_failures_delay_no_other(ways: &[Way], failing: i32, properties: &[(&str, &str)]) {
+fn check_that_failures_delay_no_other(failing: i32, properties: &[(&str, &str)]) {
     let retries = FailurePolicy::retry(1_000).backoff(secs(5), secs(5));
     for (policy, letters) in [(retries, false), (retry(0).then(Then::DeadLetter("dead".into())), true)] {
-        for &way in ways {
-            run(async |cluster| {
-                cluster.create_topic("orders", failing as usize + 1);
+        for way in handler_ways() {
+            let cluster = || prepared_for(way, group_for(way).cluster(1), failing as usize + 1);
+            run_timed_on(cluster, async |cluster| {
                 (0..failing).for_each(|partition| fill(cluster, partition, "bad", 25, 10));
-                let work = Work::default();
+                let work = Load::default();
                 let handle = work.start(cluster, way, policy.clone(), properties).await;
                 sleep(secs(3)).await;
                 fill(cluster, failing, "good", 10, 10);
@@ -196,13 +198,12 @@ fn check_that_failures_delay_no_other(ways: &[Way], failing: i32, properties: &[
 
 #[test]
 fn a_partition_that_waits_for_a_retry_or_a_dead_letter_delays_no_other() {
-    check_that_failures_delay_no_other(&HANDLERS, 1, &[("fetch.message.max.bytes", "5000")]);
+    check_that_failures_delay_no_other(1, &[("fetch.message.max.bytes", "5000")]);
 }
 
 #[test]
-#[ignore = "long run"]
 fn waiting_partitions_give_their_memory_to_others() {
-    check_that_failures_delay_no_other(&HANDLERS, 4, &LITTLE_MEMORY);
+    check_that_failures_delay_no_other(4, &LITTLE_MEMORY);
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,7 @@ use super::*;
 
 #[test]
 fn a_closure_keeps_its_state_across_a_panic_and_falls_under_the_policy() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce_batch(cluster, &["1", "panic", "x", "2"]);
         let ((seen, sink), sum) = (Recorder::pair(), AtomicU32::new(0));
         let topic = topic().on_failure(retry(1).then(Then::Skip));

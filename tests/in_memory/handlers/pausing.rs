@@ -6,7 +6,7 @@ use crate::harness::*;
 
 #[test]
 fn a_pause_affects_only_its_partition() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 2);
         let (handle, seen) = scripted(cluster, FailurePolicy::default(), &Script::default()).await;
         produce(cluster, &["0"]);
@@ -58,7 +58,7 @@ fn the_record_in_flight_during_a_pause_is_acknowledged_and_not_repeated() {
 
 #[test]
 fn a_pause_ends_the_backoff_of_a_failed_record() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 2);
         let script = Script::on("bad", Action::Fail);
         let policy = FailurePolicy::retry(5).backoff(secs(50), secs(50));
@@ -80,7 +80,7 @@ fn a_pause_ends_the_backoff_of_a_failed_record() {
 #[test]
 fn pauses_at_any_moment_neither_lose_nor_repeat_a_record() {
     for step in 1..12 {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.brokers().set_pace(Arc::new(|| millis(2)));
             let (handle, seen) = scripted(cluster, FailurePolicy::default(), &Script::default()).await;
             until("the partition starts", || committed(cluster, 0).is_some()).await;
@@ -194,7 +194,7 @@ fn a_topic_pause_covers_partitions_claimed_later() {
         assert_eq!(seen.next().await, "0");
         handle.pause_topic("orders").await.unwrap();
         let (second, stream) = pull_from(builder(cluster, "b", &[]), "orders").await;
-        until("the second owns its share", || owner(cluster, 1).as_deref() == Some("g_b-0")).await;
+        until_promptly("the second owns its share", || owner(cluster, 1).as_deref() == Some("g_b-0")).await;
         drop(stream);
         second.shutdown().await;
         until("the first owns it again", || owner(cluster, 1).as_deref() == Some("g_a-0")).await;

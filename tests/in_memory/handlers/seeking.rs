@@ -257,7 +257,10 @@ async fn is_sought_while_one_dies(cluster: &TestCluster, child: &str, delay: u64
         assert_eq!(next(&mut stream).await, *value, "{child} after {delay} ms");
     }
     stream.ack();
-    until_async("a commit succeeds", async || handle.commit().await.is_ok_and(|it| it.all().is_ok())).await;
+    until_async_promptly("a commit succeeds", async || {
+        handle.commit().await.is_ok_and(|it| it.all().is_ok())
+    })
+    .await;
     assert_eq!(committed(cluster, 0), Some(4), "{child} after {delay} ms");
     handle.shutdown().await;
     sought.is_ok()

@@ -2,11 +2,6 @@
 
 use crate::harness::*;
 
-fn without_zookeeper(test: impl AsyncFn(&TestCluster)) {
-    each_protocol(async |cluster, _| test(cluster).await);
-    run_on(|| TestCluster::without_zookeeper(1).property("troupe.coordination", "none"), test);
-}
-
 fn matching(pattern: &str) -> Subscription {
     Subscription::matching(TopicFilter::white_list(pattern).unwrap())
 }
@@ -21,7 +16,7 @@ fn create(cluster: &TestCluster, topics: &[&'static str]) {
 
 #[test]
 fn listed_topics_share_a_stream() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         create(cluster, &["b", "a"]);
         let member = start(cluster, &[], Subscription::topics(["b", "a"]).pull()).await;
         let mut values = take(&mut member.streams("b").remove(0), 2).await;
@@ -33,7 +28,7 @@ fn listed_topics_share_a_stream() {
 
 #[test]
 fn a_filter_leaves_named_topics_to_their_subscriptions() {
-    without_zookeeper(async |cluster| {
+    in_each(protocols().chain([Group::None]), async |cluster| {
         create(cluster, &["orders", "feed-a", "feed-named"]);
         let ((matched, by_filter), (named, by_name)) = (recording(), recording());
         let member = builder(cluster, "a", &[])
@@ -50,7 +45,7 @@ fn a_filter_leaves_named_topics_to_their_subscriptions() {
 
 #[test]
 fn a_filter_has_retry_topics_in_a_brokers_group() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         create(cluster, &["feed-a"]);
         cluster.create_topic("feed-retries", 1);
         let (seen, sink) = Recorder::pair();
@@ -67,7 +62,7 @@ fn a_filter_has_retry_topics_in_a_brokers_group() {
 
 #[test]
 fn the_start_refuses_an_empty_list_a_repeated_topic_and_a_second_filter() {
-    without_zookeeper(async |cluster| {
+    in_each(protocols().chain([Group::None]), async |cluster| {
         for (subscription, why) in [
             (Subscription::topics([""; 0]), "name at least one topic"),
             (Subscription::topics(["a", "b", "a"]), "topic a is subscribed to twice"),
@@ -89,7 +84,7 @@ fn a_filter_lists_a_large_cluster_rarely_and_still_follows_its_matches() {
         (&[("troupe.filter.max.age.ms", "20000")], 3..6),
         (&[("metadata.max.age.ms", "5000")], 11..14),
     ] {
-        Protocol::Cooperative.run(async |cluster| {
+        run_in(Group::Cooperative, async |cluster| {
             cluster.create_topic("unrelated", 4_000);
             let ((seen, make), (listings, sink)) = (recording(), Recorder::pair());
             start(cluster, properties, matching("ord.*").handle(make)).await;

@@ -15,9 +15,8 @@ fn all() -> TopicFilter {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_topic_created_during_a_shutdown_does_not_delay_it() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         for moment in 0..60u64 {
             let slow = Script::always(Action::Sleep(millis(30)));
             let builder = builder(cluster, "a", &[]).handle_matching(all(), 2, slow.factory());
@@ -48,7 +47,7 @@ fn a_topic_created_during_a_shutdown_does_not_delay_it() {
 /// The bound is two rebalance backoffs plus the connection timeout, at any moment of a rebalance.
 #[test]
 fn a_shutdown_without_zookeeper_returns_in_bounded_time() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         for moment in 0..40u64 {
             let name = format!("m{moment}");
             let handle = builder(cluster, &name, &[]).pull("orders", 1).start().await.unwrap();
@@ -114,7 +113,7 @@ fn every_wildcard_stream_ends_exactly_once() {
 
 #[test]
 fn a_record_handled_just_before_the_shutdown_is_committed() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce_batch(cluster, &["x"; 400]);
         let mut before = 0;
         for moment in 0..70u64 {
@@ -134,7 +133,7 @@ fn a_record_handled_just_before_the_shutdown_is_committed() {
 
 #[test]
 fn a_second_shutdown_waits_for_the_first_and_a_third_returns_at_once() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let slow = Script::always(Action::Sleep(secs(2)));
         let handle = start(cluster, &[], topic().handle(slow.factory())).await;
         produce(cluster, &["record"]);
@@ -163,7 +162,7 @@ fn check_cut_off(
     limit: Duration,
     shutdown: impl AsyncFnOnce(ConsumerHandle) -> kafka_troupe::ShutdownOutcome,
 ) {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce(cluster, &["handled", "stuck"]);
         let script = Script::on("stuck", Action::Block);
         let handle = start(cluster, &[DAILY_COMMIT], topic().handle(script.factory())).await;
@@ -204,7 +203,7 @@ fn a_second_shutdown_can_shorten_the_deadline_but_not_extend_it() {
 #[test]
 fn the_default_shutdown_timeout_leaves_handlers_their_whole_drain_timeout() {
     for is_running_already in [false, true] {
-        Protocol::Cooperative.run(async |cluster| {
+        run_in(Group::Cooperative, async |cluster| {
             let slow = Script::always(Action::Sleep(millis(19_900)));
             let handle = start(cluster, &[], topic().handle(slow.factory())).await;
             produce(cluster, &["record"]);

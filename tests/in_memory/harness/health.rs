@@ -13,15 +13,16 @@ pub async fn faults(member: &ConsumerHandle) -> String {
 /// Waits until the member is failing for a reason that contains `text`, and returns all reasons.
 pub async fn fault_with(member: &ConsumerHandle, text: &str) -> String {
     let mut reasons = String::new();
+    let began = Instant::now();
 
-    for _ in 0..1_200 {
+    while began.elapsed() < secs(120) {
         if let Health::Failing { why } = member.health().await {
             reasons = why.join("; ");
         }
         if reasons.contains(text) {
             return reasons;
         }
-        sleep(millis(100)).await;
+        sleep(pause_after(began.elapsed()).max(millis(100))).await;
     }
     panic!("health does not mention {text:?}: {reasons:?}");
 }

@@ -1,12 +1,17 @@
 //! Shorthands over the public testkit. Unless a test says otherwise, member `a` of group `g` consumes partition 0 of
 //! the topic `orders` from its beginning.
 
+mod group_view;
 mod groups;
 mod handlers;
 mod health;
 mod listener;
 mod log;
 mod recorder;
+mod repeats;
+mod running;
+mod waiting;
+mod ways;
 
 pub use std::sync::Arc;
 pub use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -19,17 +24,18 @@ pub use kafka_troupe::actors::testkit::{Fate, RequestSeen};
 pub use kafka_troupe::proto::kafka::frame::ApiKey;
 use kafka_troupe::proto::kafka::records::NewRecord;
 use kafka_troupe::proto::schemas::status::v1::{ActorStatus, HaltedPartition};
-pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup, until};
+pub use kafka_troupe::testkit::{ErrorCode, Generation, TestCluster, TestGroup};
 pub use kafka_troupe::{
     Attach, Builder, CommitError, ConsumerHandle, FailurePolicy, FaultKind, HandlerError, HandlerResult,
     Health, InFlight, KafkaStream, Record, RecordBatch, StatusSnapshot, Subscribed, Subscription, Then,
     TopicFilter, TopicPartition,
 };
 pub use tokio::time::{Instant, sleep, timeout};
+pub use troupe_ways::{Concurrency, Consumer, Group, Method, Way, ZooKeeperSetup};
 
 pub use self::{
-    groups::*, handlers::*, health::*, listener::Notice, listener::listener, log::Log, log::set_subscriber,
-    recorder::Recorder,
+    group_view::group, groups::*, handlers::*, health::*, listener::Notice, listener::listener, log::Log,
+    log::set_subscriber, recorder::Recorder, repeats::*, running::*, waiting::*, ways::*,
 };
 
 pub type Property<'a> = (&'a str, &'a str);
@@ -44,7 +50,7 @@ pub const LARGEST: Property = ("auto.offset.reset", "largest");
 pub const NO_AUTO_COMMIT: Property = ("auto.commit.enable", "false");
 /// An interval that no test reaches.
 pub const DAILY_COMMIT: Property = ("auto.commit.interval.ms", "86400000");
-/// For tests that idle for long, where empty fetches would take most of the CPU time.
+/// The fetch wait of [`run`]. With the default of 100 ms, empty fetches take most of a test's CPU time.
 pub const LONG_POLL: Property = ("fetch.wait.max.ms", "1000");
 
 pub const fn secs(count: u64) -> Duration {
@@ -53,31 +59,6 @@ pub const fn secs(count: u64) -> Duration {
 
 pub const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
-}
-
-/// Runs a test with one broker and one partition.
-pub fn run(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(TestCluster::new, test);
-}
-
-pub fn run_on(cluster: impl FnOnce() -> TestCluster, test: impl AsyncFnOnce(&TestCluster)) {
-    kafka_troupe::testkit::run(async { test(&cluster().topic("orders", 1)).await });
-}
-
-/// Waits like the testkit's `until_async`, but checks only every 100 ms after the first second. Most conditions take a
-/// member's status, which costs more than all that the member does in 10 ms.
-#[track_caller]
-pub fn until_async(what: &str, mut holds: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
-    let began = Instant::now();
-
-    kafka_troupe::testkit::until_async(what, async move || {
-        let does_hold = holds().await;
-        if !does_hold && began.elapsed() > secs(1) {
-            // the testkit adds 10 ms
-            sleep(millis(90)).await;
-        }
-        does_hold
-    })
 }
 
 pub fn orders(partition: i32) -> TopicPartition {
@@ -110,10 +91,6 @@ pub fn transact(cluster: &TestCluster, key: &str, value: &str) {
 /// The offsets of the records that have a dead letter.
 pub fn letters(cluster: &TestCluster) -> Vec<i64> {
     cluster.records(DEAD).iter().map(|letter| letter.dead_letter().unwrap().offset).collect()
-}
-
-pub fn group(cluster: &TestCluster) -> TestGroup {
-    cluster.group("g")
 }
 
 pub fn owner(cluster: &TestCluster, partition: i32) -> Option<String> {

@@ -1,10 +1,8 @@
 //! Schemas and values that would cost too much. Without the limits, most of these overflow the stack or never end.
 
-use kafka_troupe::schema_registry::JsonEncoder;
-use kafka_troupe::schema_registry::RegistryError;
+use kafka_troupe::schema_registry::{JsonEncoder, RegistryError};
 use kafka_troupe::testkit::MemoryRegistry;
-use serde_json::json;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::{insert, violation};
 use crate::harness::*;

@@ -80,7 +80,7 @@ fn synchronous_calls_are_counted_exactly_and_a_slow_one_has_its_own_duration() {
 
 #[test]
 fn calls_that_wait_briefly_are_counted_exactly_and_a_slow_one_has_its_own_duration() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         // 1 to 20 brief calls precede a slow one
         let values =
             Vec::from_iter((1..=20).flat_map(|brief| std::iter::repeat_n("brief", brief).chain(["slow"])));

@@ -24,7 +24,7 @@ fn ignore(cluster: &TestCluster, is_ignored: impl Fn(RequestSeen) -> bool + Send
 fn lag_stays_fresh_for_backlogged_paused_and_stopped_partitions() {
     for generation in [Generation::Kafka0_8_2, Generation::Kafka0_9, Generation::Kafka1_1, Generation::Kafka4]
     {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.brokers().set_generation(0, generation);
             cluster.create_topic("orders", 3);
             (0..50).for_each(|_| produce(cluster, &["backlog"]));
@@ -51,7 +51,7 @@ fn lag_stays_fresh_for_backlogged_paused_and_stopped_partitions() {
 
 #[test]
 fn a_silent_leader_ages_only_its_own_lag_and_a_new_leader_is_found() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.brokers().start(1);
         cluster.create_topic("orders", 2);
         let (handle, _stream) = pull(cluster, &[]).await;
@@ -75,7 +75,7 @@ fn a_silent_leader_ages_only_its_own_lag_and_a_new_leader_is_found() {
 
 #[test]
 fn only_partitions_that_are_not_fetched_cost_requests_and_they_share_them() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 20);
         let (handle, _stream) = pull(cluster, &[]).await;
         sleep(MAX_AGE).await;
@@ -93,7 +93,7 @@ fn only_partitions_that_are_not_fetched_cost_requests_and_they_share_them() {
 
 #[test]
 fn a_partition_whose_fetch_hangs_is_reported_as_stalled_until_records_arrive() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (log, _logging) = Log::begin();
         produce(cluster, &["waiting"]);
         ignore(cluster, |request| request.api == ApiKey::Fetch.code());
@@ -116,7 +116,7 @@ fn a_partition_whose_fetch_hangs_is_reported_as_stalled_until_records_arrive() {
 #[test]
 fn empty_responses_below_the_end_are_a_stall_unless_the_topic_is_compacted() {
     for (policy, is_ready) in [("delete", false), ("compact,delete", true)] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let config = format!(r#"{{"version":1,"config":{{"cleanup.policy":"{policy}"}}}}"#);
             cluster.zookeeper().put("/config/topics/orders", config.as_bytes());
             produce(cluster, &["removed, or unreadable"]);
@@ -138,13 +138,13 @@ fn a_long_fetch_wait_and_an_expired_lease_are_not_stalls() {
     let long_wait = [("fetch.wait.max.ms", "28000"), ("fetch.min.bytes", "100000")];
     let long_session = [("zookeeper.session.timeout.ms", "40000"), ("fetch.min.bytes", "1")];
     for properties in [long_wait, long_session] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (log, _logging) = Log::begin();
             let handle = builder(cluster, "a", &properties).pull("orders", 1).start().await.unwrap();
             sleep(secs(1)).await;
             if properties == long_session {
                 cluster.zookeeper().cut_off(cluster.zookeeper().sessions_of("a")[0]);
-                until("the lease expires", || !cluster.brokers().owned("g")[0].is_leased()).await;
+                until_promptly("the lease expires", || !cluster.brokers().owned("g")[0].is_leased()).await;
             }
             produce(cluster, &["waiting"]);
             sleep(MAX_AGE).await;

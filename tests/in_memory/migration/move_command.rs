@@ -149,7 +149,7 @@ fn a_moved_group_is_read_from_both_systems_and_is_not_deleted_while_it_runs() {
 fn a_bridge_reports_its_membership_both_leases_and_the_members_without_zookeeper() {
     with_a_bridge(async |cluster, admin| {
         cluster.zookeeper().remove("/consumers/g/ids/g_x");
-        let properties = [("zookeeper.connect", "zookeeper"), ("troupe.coordination", "bridge"), LONG_POLL];
+        let properties = [("zookeeper.connect", "zookeeper"), ("troupe.coordination", "bridge")];
         let (bridge, _stream) = pull(cluster, &properties).await;
         let state = async || {
             sleep(secs(10)).await;

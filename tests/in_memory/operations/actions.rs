@@ -3,35 +3,46 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe::actors::consumer_system::actions::{Action as Click, ActionError};
-use kafka_troupe::{Decoder, Gather, SkipError};
+use kafka_troupe::{AckToken, Decoder, SkipError};
 
 use crate::harness::*;
 use crate::state::counter::Store;
 
-const MODES: [&str; 10] = [
-    "actor",
-    "attached",
-    "sent to",
-    "closure",
-    "by key",
-    "batches",
-    "gathered",
-    "start_at",
-    "pulled",
-    "no policy",
-];
+/// A way to consume, or a variation of one.
+#[derive(Clone, Copy, Debug)]
+enum Mode {
+    Plain(Way),
+    ActorByKey,
+    /// A partition's actor that chooses its start offset.
+    StartAt,
+    /// An actor without a failure policy.
+    NoPolicy,
+}
+
+impl Mode {
+    fn all() -> impl Iterator<Item = Self> {
+        // A loop that pulls batches has neither a policy nor a decoder, so no record stops its partition.
+        let ways = Way::ALL.into_iter().filter(|way| *way != Way::PullBatches);
+        ways.map(Self::Plain).chain([Self::ActorByKey, Self::StartAt, Self::NoPolicy])
+    }
+
+    fn way(self) -> Way {
+        match self {
+            Self::Plain(way) => way,
+            Self::ActorByKey | Self::NoPolicy => Way::Actor,
+            Self::StartAt => Way::PartitionActor,
+        }
+    }
+}
+
 const TOPIC: Property = ("troupe.actions.dead.letter.topic", "dead");
 const BAD: i64 = 5;
 const SKIP: Click = Click::Skip(BAD, BAD + 1);
 
-fn on_brokers(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(|| TestCluster::without_zookeeper(1).topic("dead", 1).property(LONG_POLL.0, LONG_POLL.1), test);
-}
-
 /// Eight records, of which one is `bad` until the service is repaired.
 #[derive(Clone, Default)]
 struct Service {
-    script: Script,
+    done: Recorder,
     store: Store,
     is_repaired: Arc<AtomicBool>,
 }
@@ -49,22 +60,21 @@ impl Decoder for Service {
 }
 
 impl Service {
-    async fn start(cluster: &TestCluster, mode: &str, properties: &[Property<'_>]) -> (Self, ConsumerHandle) {
+    async fn start(cluster: &TestCluster, mode: Mode, properties: &[Property<'_>]) -> (Self, ConsumerHandle) {
         produce_batch(cluster, &["0", "1", "2", "3", "4", "bad", "6", "7"]);
-        let this = Self { script: Script::on("bad", Action::Fail), ..Self::default() };
+        let this = Self::default();
         this.store.set("bad", Action::Fail);
-        let (service, script, stopping) = (this.clone(), this.script.clone(), topic().on_failure(retry(1)));
+        let service = this.clone();
+        let mut consumer = consumer_of(mode.way(), Arc::new(move |record| service.call(record)));
+
+        let stopping = topic().on_failure(retry(1));
         let subscribed = match mode {
-            "actor" => stopping.handle(script.factory()),
-            "attached" => stopping.attach_to(script.start()),
-            "sent to" => stopping.send_to(script.start().recipient()),
-            "closure" => stopping.handle_async(async move |it| service.call([it])),
-            "by key" => stopping.in_flight(InFlight::by_key(4)).handle(script.factory()),
-            "batches" => stopping.handle_batches_async(4, async move |it| service.call(it.records())),
-            "gathered" => {
-                stopping.handle_gathered_async(Gather::records(4), async move |it| service.call(it.to_vec()))
-            }
-            "start_at" => {
+            Mode::Plain(Way::Pull) => topic().decoder(this.clone()).pull(),
+            Mode::Plain(Way::PullWithAcks) => topic().decoder(this.clone()).pull_with_acks(),
+            Mode::Plain(_) => consumer.subscribe(stopping),
+            Mode::ActorByKey => consumer.subscribe(stopping.in_flight(InFlight::by_key(4))),
+            Mode::NoPolicy => consumer.subscribe(topic()),
+            Mode::StartAt => {
                 // each actor starts at 0, because no flush stores a later offset
                 let store = Store { defers: false, ..this.store.clone() };
                 stopping.handle_partitions(async move |claim| {
@@ -72,38 +82,37 @@ impl Service {
                     anyhow::Ok(store.counter(claim))
                 })
             }
-            "pulled" => topic().decoder(service).pull(),
-            _ => topic().handle(script.factory()),
         };
         let member = start(cluster, properties, subscribed).await;
         for stream in member.decoded_streams::<()>("orders").unwrap_or_default() {
-            let done = this.script.done.clone();
-            actix::spawn(
-                stream.map(move |it| it.map(|record| done.push(record.text().into_owned()))).count(),
-            );
+            let done = this.done.clone();
+            let finish = move |record: Record| {
+                done.push(record.text().into_owned());
+                record.ack_token().into_iter().for_each(AckToken::ack);
+            };
+            actix::spawn(stream.map(move |record| record.map(&finish)).count());
         }
-        until_async(mode, async || status(&member).await.halted.iter().any(|it| it.offset == BAD)).await;
+        until_async("the partition stops", async || {
+            status(&member).await.halted.iter().any(|it| it.offset == BAD)
+        })
+        .await;
         (this, member)
     }
 
-    fn call(&self, records: impl IntoIterator<Item = Record>) -> HandlerResult {
-        records.into_iter().try_for_each(|record| {
-            self.decode(&record).map_err(|why| HandlerError::at(&record, why.to_string()))?;
-            self.script.done.push(record.text().into_owned());
-            Ok(())
-        })
+    fn call(&self, record: &Record) -> HandlerResult {
+        self.decode(record).map_err(|why| HandlerError::at(record, why.to_string()))?;
+        self.done.push(record.text().into_owned());
+        Ok(())
     }
 
     fn repair(&self) {
         self.is_repaired.store(true, SeqCst);
-        self.script.set("bad", Action::Succeed);
         self.store.set("bad", Action::Succeed);
     }
 
     /// The number of distinct records that were handled.
     fn handled(&self) -> usize {
-        BTreeSet::from_iter(self.script.done.all()).len()
-            + BTreeSet::from_iter(self.store.handled.all()).len()
+        BTreeSet::from_iter(self.done.all()).len() + BTreeSet::from_iter(self.store.handled.all()).len()
     }
 }
 
@@ -113,14 +122,14 @@ fn assert_refused(outcome: Result<(), ActionError>, words: &str) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn each_action_clears_the_record_once_in_every_way_to_consume() {
-    let cases = MODES.into_iter().flat_map(|mode| ["false", "true"].map(|once| (mode, once)));
+    let cases = Mode::all().flat_map(|mode| ["false", "true"].map(|once| (mode, once)));
+    let cases = cases.filter(|(mode, once)| allows_exactly_once(mode.way(), *once == "true"));
     for ((mode, once), click) in
         cases.flat_map(|it| [Click::Retry(BAD), SKIP, Click::DeadLetter(BAD)].map(|click| (it, click)))
     {
-        on_brokers(async |cluster| {
-            let case = format!("{mode}, exactly once {once}, {click:?}");
+        run_way_in(Group::Cooperative, mode.way(), async |cluster| {
+            let case = format!("{mode:?}, exactly once {once}, {click:?}");
             let (service, member) =
                 Service::start(cluster, mode, &[TOPIC, ("troupe.exactly.once", once)]).await;
             let shown = member.blocking_record(orders(0), BAD).await.unwrap();
@@ -165,7 +174,7 @@ fn a_record_of_a_replay_gets_its_letter_although_a_transaction_has_passed_it() {
     on_brokers(async |cluster| {
         group(cluster).commit("orders", 0, 8);
         let (service, member) =
-            Service::start(cluster, "start_at", &[TOPIC, ("troupe.exactly.once", "true")]).await;
+            Service::start(cluster, Mode::StartAt, &[TOPIC, ("troupe.exactly.once", "true")]).await;
         member.act(orders(0), Click::DeadLetter(BAD)).await.unwrap();
         assert_refused(member.act(orders(0), Click::DeadLetter(BAD)).await, "does not hold up");
         sleep(secs(5)).await;
@@ -180,7 +189,7 @@ fn a_record_of_a_replay_gets_its_letter_although_a_transaction_has_passed_it() {
 fn an_action_for_another_offset_or_without_a_topic_changes_nothing() {
     on_brokers(async |cluster| {
         let (log, _logging) = Log::begin();
-        let (service, member) = Service::start(cluster, "actor", &[]).await;
+        let (service, member) = Service::start(cluster, Mode::Plain(Way::Actor), &[]).await;
         for offset in [BAD - 1, BAD + 1] {
             assert_refused(member.act(orders(0), Click::Skip(offset, offset + 1)).await, "does not hold up");
             assert_refused(member.act(orders(0), Click::Retry(offset)).await, "is not stopped at");
@@ -208,7 +217,9 @@ fn an_action_for_another_offset_or_without_a_topic_changes_nothing() {
 fn a_letter_that_is_not_stored_keeps_its_record() {
     for once in ["false", "true"] {
         on_brokers(async |cluster| {
-            let (_, member) = Service::start(cluster, "actor", &[TOPIC, ("troupe.exactly.once", once)]).await;
+            let (_, member) =
+                Service::start(cluster, Mode::Plain(Way::Actor), &[TOPIC, ("troupe.exactly.once", once)])
+                    .await;
             cluster.brokers().refuse_produce("dead", Some(ErrorCode::NotEnoughReplicas));
             let outcome = member.act(orders(0), Click::DeadLetter(BAD)).await;
             assert_eq!(matches!(outcome, Err(ActionError::Failed(_))), once == "false", "{outcome:?}");
@@ -229,7 +240,7 @@ fn a_letter_that_is_not_stored_keeps_its_record() {
 #[test]
 fn a_pause_and_a_stop_are_lifted_apart() {
     on_brokers(async |cluster| {
-        let (service, member) = Service::start(cluster, "actor", &[]).await;
+        let (service, member) = Service::start(cluster, Mode::Plain(Way::Actor), &[]).await;
         let reasons = async || {
             sleep(secs(5)).await;
             status(&member).await.partitions.remove(0).halted

@@ -3,12 +3,12 @@
 use kafka_troupe::{Flush, Outgoing, Output, metrics};
 
 use crate::harness::*;
-use crate::zookeeper_groups::features::{KINDS, cluster_of};
+use crate::zookeeper_groups::features::{cluster_of, columns};
 
 const RULES: &str = include_str!("../../../docs/alerts.yml");
 
-/// One letter for each of [`KINDS`]. `F`: the series show the event. `R`: the start refuses the feature that has the event.
-/// `M`: the member is failing instead, which `TroupeMemberFailing` shows.
+/// One letter for each of the [`columns`]. `F`: the series show the event. `R`: the start refuses the
+/// feature that has the event. `M`: the member is failing instead, which `TroupeMemberFailing` shows.
 /// `-`: the kind of group has no such thing as a session, a lock or a position, so the event shows in no series.
 const TABLE: [(&str, &str); 16] = [
     ("TroupeMemberFailing", "FFFFFFFF"),
@@ -210,13 +210,27 @@ async fn outcome(alert: &str, kind: &str) -> char {
 }
 
 #[test]
-#[ignore = "long run"]
 fn each_alert_shows_its_event_in_each_kind_of_group() {
     let shipped = RULES.split("- alert: ").skip(1).filter_map(|rule| rule.lines().next());
     assert_eq!(Vec::from_iter(shipped), TABLE.map(|(alert, _)| alert));
 
-    let row = |alert| String::from_iter(KINDS.map(|kind| kafka_troupe::testkit::run(outcome(alert, kind))));
-    let wrong = TABLE.map(|(alert, expected)| (alert, expected, row(alert)));
-    let wrong = Vec::from_iter(wrong.iter().filter(|(_, expected, found)| expected != found));
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    let columns = columns();
+    for (row, (alert, letters)) in TABLE.into_iter().enumerate() {
+        assert_eq!(letters.len(), columns.len(), "{alert}");
+        let cells = columns.iter().zip(letters.chars());
+
+        // By default, the alerts take turns among the kinds of group that show their events.
+        let showing = cells.clone().filter(|(_, letter)| *letter == 'F');
+        let chosen = showing.cycle().nth(row).unwrap();
+
+        for (kind, expected) in one_of(cells, chosen) {
+            assert_eq!(kafka_troupe::testkit::run(outcome(alert, kind)), expected, "{alert} with {kind}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn each_alert_shows_its_event_in_each_kind_of_group_in_more_groups() {
+    in_more_groups(each_alert_shows_its_event_in_each_kind_of_group);
 }

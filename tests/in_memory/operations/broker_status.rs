@@ -5,13 +5,11 @@ use kafka_troupe::metrics::{emit, emit_details, emit_status, scrape};
 
 use crate::harness::*;
 
+/// Runs a test on one broker, and passes it the value of `group.protocol`.
 fn under_both_protocols(test: impl AsyncFn(&TestCluster, &str)) {
-    for protocol in ["classic", "consumer"] {
-        let cluster = || TestCluster::without_zookeeper(1).property("group.protocol", protocol);
-        run_on(
-            || cluster().property(LONG_POLL.0, LONG_POLL.1),
-            async |cluster| test(cluster, protocol).await,
-        );
+    for kind in protocols().filter(has_default_assignor) {
+        let protocol = if kind == Group::Consumer { "consumer" } else { "classic" };
+        run_on(|| cluster_in(kind, 1), async |cluster| test(cluster, protocol).await);
     }
 }
 
@@ -176,7 +174,7 @@ fn the_released_status_calls_return_the_parts_of_the_status() {
 #[test]
 fn a_view_that_is_read_during_the_first_join_knows_the_member_as_its_own() {
     for delay in (0..400).step_by(20) {
-        run_on(
+        run_timed_on(
             || TestCluster::without_zookeeper(1),
             async |cluster| {
                 let describe = ApiKey::DescribeGroups.code();

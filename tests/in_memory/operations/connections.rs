@@ -9,19 +9,15 @@ use kafka_troupe::proto::config::ServerAddress;
 
 use crate::harness::*;
 
-/// Runs a test on three brokers, for a ZooKeeper group with offsets in Kafka, a bridge and each group protocol.
-fn each_kind(test: impl AsyncFn(&TestCluster)) {
-    let in_kafka = |count| TestCluster::kraft(count).property("offsets.storage", "kafka");
-    let kinds: [&dyn Fn() -> TestCluster; 4] = [
-        &|| in_kafka(3),
-        &|| in_kafka(3).property("troupe.coordination", "bridge"),
-        &|| TestCluster::without_zookeeper(3),
-        &|| TestCluster::without_zookeeper(3).property("group.protocol", "consumer"),
-    ];
-    for (number, kind) in kinds.into_iter().enumerate() {
-        // shown if the test fails
-        eprintln!("kind of group: {number}");
-        run_on(|| kind().property(LONG_POLL.0, LONG_POLL.1), &test);
+fn kinds() -> Vec<Group> {
+    owning_groups().filter(has_default_assignor).collect()
+}
+
+/// Runs a test on three brokers, in each of these kinds of group, with offsets in Kafka.
+fn on_three_brokers(kinds: Vec<Group>, test: impl AsyncFn(&TestCluster)) {
+    for kind in kinds {
+        let storage: &[Property] = if kind.is_broker_group() { &[] } else { &[("offsets.storage", "kafka")] };
+        run_on(|| with_properties(bootstrapped(kind, 3), storage), &test);
     }
 }
 
@@ -50,7 +46,7 @@ fn requested_topics(cluster: &TestCluster) -> impl Fn() -> Vec<String> + use<> {
 #[test]
 fn the_first_record_arrives_within_five_seconds_behind_any_number_of_silent_seeds() {
     for silent in [1, 4, 200] {
-        each_kind(async |cluster| {
+        on_three_brokers(kinds(), async |cluster| {
             produce(cluster, &["first"]);
             // the in-memory network drops all packets to these hosts
             let seeds = (0..silent).map(|number| format!("silent-{number}:9092,")).collect::<String>()
@@ -66,7 +62,7 @@ fn the_first_record_arrives_within_five_seconds_behind_any_number_of_silent_seed
 
 #[test]
 fn a_tool_waits_for_silent_seeds_only_once() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce(cluster, &["first"]);
         let hosts = (0..200).map(|number| format!("silent-{number}")).chain(["broker-0".to_owned()]);
         let mut options = ConnectOptions::new("tool", secs(30));
@@ -83,11 +79,10 @@ fn a_tool_waits_for_silent_seeds_only_once() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_idle_member_opens_no_connections_and_names_only_its_topic() {
     // with distant brokers, requests sometimes overlap for the first time late, and then need one more connection
     for (latency, allowed) in [(1, 0), (150, 2)] {
-        each_kind(async |cluster| {
+        on_three_brokers(one_of(kinds(), Group::Cooperative), async |cluster| {
             cluster.create_topic("orders", 3);
             cluster.create_topic("unrelated", 100);
             cluster.brokers().set_pace(Arc::new(move || millis(latency)));
@@ -108,26 +103,31 @@ fn an_idle_member_opens_no_connections_and_names_only_its_topic() {
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn an_idle_member_opens_no_connections_and_names_only_its_topic_in_more_groups() {
+    in_more_groups(an_idle_member_opens_no_connections_and_names_only_its_topic);
+}
+
+#[test]
 fn a_zookeeper_member_follows_the_topics_on_which_its_assignment_depends() {
     let cluster = || TestCluster::kraft(1).property("partition.assignment.strategy", "roundrobin");
     run_on(cluster, async |cluster| {
         cluster.create_topic("other", 2);
-        let (handle, _stream) = pull(cluster, &[LONG_POLL]).await;
+        let (handle, _stream) = pull(cluster, &[]).await;
         let followed = async || {
             sleep(secs(10)).await;
             let topics = requested_topics(cluster);
             sleep(secs(10)).await;
             topics()
         };
-        let (peer, _stream) = pull_from(builder(cluster, "b", &[LONG_POLL]), "other").await;
+        let (peer, _stream) = pull_from(builder(cluster, "b", &[]), "other").await;
         group(cluster).until_settled("other", 2).await;
         assert_eq!(followed().await, ["orders", "other"]);
         peer.shutdown().await;
         assert_eq!(followed().await, ["orders"]);
 
         let filter = Subscription::matching(TopicFilter::white_list("o.*").unwrap());
-        let peer =
-            builder(cluster, "c", &[LONG_POLL]).subscription(filter.handle(Script::default().factory()));
+        let peer = builder(cluster, "c", &[]).subscription(filter.handle(Script::default().factory()));
         let peer = peer.start().await.unwrap();
         cluster.create_topic("one-more", 1);
         group(cluster).until_settled("one-more", 2).await;
@@ -145,9 +145,9 @@ fn a_range_member_ignores_the_other_topics_that_match_the_filter_of_a_peer() {
         async |cluster| {
             cluster.create_topic("orders", 2);
             cluster.create_topic("other", 2);
-            let (handle, _stream) = pull(cluster, &[LONG_POLL]).await;
+            let (handle, _stream) = pull(cluster, &[]).await;
             let filter = Subscription::matching(TopicFilter::white_list("o.*").unwrap());
-            let peer = builder(cluster, "z", &[LONG_POLL]);
+            let peer = builder(cluster, "z", &[]);
             let peer = peer.subscription(filter.handle(Script::default().factory())).start().await.unwrap();
             sleep(secs(10)).await;
             let asks_for_all = Arc::new(AtomicBool::new(false));
@@ -171,7 +171,7 @@ fn a_member_rebalances_without_brokers_once_it_needs_no_further_topics() {
     let cluster = || TestCluster::kraft(1).property("partition.assignment.strategy", "roundrobin");
     run_on(cluster, async |cluster| {
         cluster.create_topic("other", 2);
-        let (handle, _stream) = pull(cluster, &[LONG_POLL]).await;
+        let (handle, _stream) = pull(cluster, &[]).await;
         sleep(secs(5)).await;
         cluster.brokers().set_script(|it| {
             match it.api == ApiKey::Metadata.code() && !it.process.ends_with("_b") {
@@ -179,7 +179,7 @@ fn a_member_rebalances_without_brokers_once_it_needs_no_further_topics() {
                 false => Fate::Respond,
             }
         });
-        let (peer, _stream) = pull_from(builder(cluster, "b", &[LONG_POLL]), "other").await;
+        let (peer, _stream) = pull_from(builder(cluster, "b", &[]), "other").await;
         sleep(secs(5)).await;
         peer.shutdown().await;
         sleep(secs(20)).await;
@@ -190,41 +190,34 @@ fn a_member_rebalances_without_brokers_once_it_needs_no_further_topics() {
 
 #[test]
 fn delivery_continues_when_the_coordinator_advertises_another_address() {
-    for protocol in ["classic", "consumer"] {
-        run_on(
-            || TestCluster::without_zookeeper(2),
-            async |cluster| {
-                produce(cluster, &["before"]);
-                let (handle, mut stream) = pull(cluster, &[LONG_POLL, ("group.protocol", protocol)]).await;
-                assert_eq!(next(&mut stream).await, "before");
-                cluster.brokers().advertise(0, "renamed");
-                // either request alone makes its sender look up the coordinator
-                for api in [[ApiKey::Heartbeat, ApiKey::ConsumerGroupHeartbeat], [ApiKey::OffsetCommit; 2]] {
-                    let (once, api) = (AtomicBool::new(true), api.map(ApiKey::code));
-                    cluster.brokers().set_script(move |request| {
-                        match api.contains(&request.api) && once.swap(false, SeqCst) {
-                            true => Fate::Refuse(ErrorCode::NotCoordinator.code()),
-                            false => Fate::Respond,
-                        }
-                    });
-                    sleep(secs(120)).await;
-                    produce(cluster, &["after"]);
-                    assert_eq!(
-                        timeout(secs(2), next(&mut stream)).await.as_deref(),
-                        Ok("after"),
-                        "{protocol}"
-                    );
-                }
-                assert_eq!(status(&handle).await.commits.unwrap().coordinator, "renamed:9092");
-                handle.shutdown().await;
-            },
-        );
+    for protocol in protocols().filter(has_default_assignor) {
+        run_in(protocol, async |cluster| {
+            produce(cluster, &["before"]);
+            let (handle, mut stream) = pull(cluster, &[]).await;
+            assert_eq!(next(&mut stream).await, "before");
+            cluster.brokers().advertise(0, "renamed");
+            // either request alone makes its sender look up the coordinator
+            for api in [[ApiKey::Heartbeat, ApiKey::ConsumerGroupHeartbeat], [ApiKey::OffsetCommit; 2]] {
+                let (once, api) = (AtomicBool::new(true), api.map(ApiKey::code));
+                cluster.brokers().set_script(move |request| {
+                    match api.contains(&request.api) && once.swap(false, SeqCst) {
+                        true => Fate::Refuse(ErrorCode::NotCoordinator.code()),
+                        false => Fate::Respond,
+                    }
+                });
+                sleep(secs(120)).await;
+                produce(cluster, &["after"]);
+                assert_eq!(timeout(secs(2), next(&mut stream)).await.as_deref(), Ok("after"), "{protocol:?}");
+            }
+            assert_eq!(status(&handle).await.commits.unwrap().coordinator, "renamed:9092");
+            handle.shutdown().await;
+        });
     }
 }
 
 #[test]
 fn an_outage_logs_as_many_warnings_for_many_partitions_as_for_few() {
-    each_kind(async |cluster| {
+    on_three_brokers(kinds(), async |cluster| {
         let mut warnings = Vec::new();
         for partitions in [3, 60] {
             cluster.create_topic("orders", partitions);
@@ -250,7 +243,7 @@ fn an_outage_logs_as_many_warnings_for_many_partitions_as_for_few() {
 
 #[test]
 fn spare_bytes_at_the_end_of_every_response_are_ignored() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         cluster.brokers().set_script(|_| Fate::Pad(1));
         let ((member, mut stream), producer) = (pull(cluster, &[]).await, cluster.producer().await);
         for value in ["first", "second"] {

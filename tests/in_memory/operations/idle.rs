@@ -15,7 +15,7 @@ async fn asked_in_a_minute(cluster: &TestCluster) -> (usize, u64) {
 
 #[test]
 fn two_hundred_chunks_at_once_for_one_stream_are_all_handled() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 200);
         (0..200).for_each(|partition| produce_to(cluster, partition, &[&partition.to_string()]));
         let script = Script::always(Action::Block);
@@ -32,7 +32,7 @@ fn two_hundred_chunks_at_once_for_one_stream_are_all_handled() {
 
 #[test]
 fn two_hundred_topics_and_two_hundred_commits_at_once_all_succeed() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let filter = TopicFilter::white_list("burst.*").unwrap();
         let script = Script::default();
         let handle = start(cluster, &[], Subscription::matching(filter).handle(script.factory())).await;
@@ -53,7 +53,7 @@ fn two_hundred_topics_and_two_hundred_commits_at_once_all_succeed() {
 
 #[test]
 fn full_queues_cost_only_lag_requests_and_fetching_resumes_promptly() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 4);
         let large = "x".repeat(10_000);
         let fill = |partition| (0..50).for_each(|_| produce_to(cluster, partition, &[&large]));
@@ -79,7 +79,7 @@ fn full_queues_cost_only_lag_requests_and_fetching_resumes_promptly() {
 
 #[test]
 fn a_full_stream_adds_no_requests_to_those_of_an_idle_one() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 2);
         (0..50).for_each(|_| produce(cluster, &["value"]));
         let script = Script::always(Action::Block);
@@ -101,7 +101,7 @@ fn a_full_stream_adds_no_requests_to_those_of_an_idle_one() {
 #[test]
 fn stopped_brokers_are_dialled_with_a_backoff_and_fetching_resumes_promptly() {
     for bootstrap in [false, true] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.create_topic("orders", 50);
             produce(cluster, &["before"]);
             let (handle, mut stream) = pull(cluster, discovery(bootstrap)).await;

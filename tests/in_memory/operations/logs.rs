@@ -18,7 +18,7 @@ fn wide(cluster: &TestCluster, partitions: i32) -> Subscription {
 fn a_first_start_a_hand_over_and_a_shutdown_log_no_warning() {
     // the time of the load decides which step of the first offset reset it interrupts
     for load in [0, 15, 25, 45] {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             let ((log, _logging), store) = (Log::begin(), Store::default());
             cluster.brokers().set_pace(Arc::new(|| millis(5)));
             store.set("load", Action::Sleep(millis(load)));
@@ -57,7 +57,7 @@ fn an_outage_of_a_minute_logs_its_cause_and_a_count_in_fewer_than_20_lines() {
                 }
                 _ => store.subscribe(topic.flush_after(secs(1))),
             };
-            let _member = start(cluster, &[LONG_POLL], subscribed).await;
+            let _member = start(cluster, &[], subscribed).await;
             sleep(secs(60)).await;
             let lines = log.warnings();
             assert!(lines.len() < 20, "{mode}: {lines:#?}");
@@ -70,7 +70,6 @@ fn an_outage_of_a_minute_logs_its_cause_and_a_count_in_fewer_than_20_lines() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_outage_of_the_brokers_or_of_writes_logs_fewer_than_20_lines_a_minute() {
     for (outage, once) in
         ["brokers", "replicas", "acl", "commits"].into_iter().flat_map(|it| [(it, "false"), (it, "true")])
@@ -79,7 +78,7 @@ fn an_outage_of_the_brokers_or_of_writes_logs_fewer_than_20_lines_a_minute() {
             || TestCluster::without_zookeeper(1).topic("invoices", 4),
             async |cluster| {
                 let (log, _logging) = Log::begin();
-                let builder = builder(cluster, "a", &[LONG_POLL, ("troupe.exactly.once", once)]);
+                let builder = builder(cluster, "a", &[("troupe.exactly.once", once)]);
                 let out = builder.output();
                 let copy = async move |it: Record| {
                     sleep(millis(500)).await;
@@ -117,7 +116,7 @@ fn brokers_without_topic_ids_or_leader_epochs_are_named_once() {
             async |cluster| {
                 let (log, _logging) = Log::begin();
                 cluster.brokers().set_generation(0, generation);
-                let _member = pull(cluster, &[LONG_POLL]).await;
+                let _member = pull(cluster, &[]).await;
                 sleep(secs(70)).await;
                 assert_eq!(
                     log.lines().filter(|it| it.contains("topic ids and leader epochs")).count(),

@@ -39,7 +39,7 @@ fn a_member_logs_the_warnings_that_build_could_not_return() {
 /// The session is connected well before the member is registered.
 #[test]
 fn a_spawned_member_is_not_ready_before_it_is_registered() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.zookeeper().set_pace(Arc::new(|| millis(100)));
         let member = builder(cluster, "a", &[]).pull("orders", 1).spawn().await.unwrap();
         while group(cluster).members().is_empty() {
@@ -61,13 +61,13 @@ async fn failing(handle: &ConsumerHandle) -> String {
 /// Waits until the member starts or stops failing, and returns how long that took.
 async fn wait_for_failing(handle: &ConsumerHandle, fails: bool) -> Duration {
     let began = Instant::now();
-    until_async("the status changes", async || failing(handle).await.is_empty() != fails).await;
+    until_async_promptly("the status changes", async || failing(handle).await.is_empty() != fails).await;
     began.elapsed()
 }
 
 #[test]
 fn a_partition_that_cannot_start_is_reported_once_per_outage() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (log, _logged) = Log::begin();
         let reports = || {
             let lines =
@@ -140,7 +140,7 @@ fn an_added_subscription_is_a_second_member_that_can_be_shut_down_alone() {
 
 #[test]
 fn a_handler_reaches_its_member_and_an_output_that_nobody_asked_for_before_the_start() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         cluster.create_topic("invoices", 1);
         produce(cluster, &["0", "1"]);
         let builder = builder(cluster, "a", &[]);

@@ -1,45 +1,44 @@
 //! Which attempts emit, and which inputs their output holds back, for every kind of handler.
 
-use kafka_troupe::{Flush, Gather, PartitionClaim};
+use kafka_troupe::{Flush, PartitionClaim};
 
 use super::*;
 
-pub type Work = Arc<dyn Fn(&Record) -> HandlerResult + Send + Sync>;
-
-/// A subscription of each kind that calls `work` for every record.
-pub const KINDS: [fn(Subscription, Work) -> Subscribed; 5] = [
-    |it, work| it.handle_async(async move |record| work(&record)),
-    |it, work| it.in_flight(InFlight::by_key(4)).handle_async(async move |record| work(&record)),
-    |it, work| it.handle_batches_async(4, async move |batch| batch.records().try_for_each(|it| work(&it))),
-    |it, work| it.handle_batches_async(4, async move |batch| batch.try_for_each(&*work)),
-    |it, work| {
-        it.handle_gathered_async(Gather::records(4).wait(millis(10)), async move |batch| {
-            batch.iter().try_for_each(&*work)
-        })
-    },
-];
-
 #[test]
 fn a_failed_attempt_emits_nothing() {
-    for (index, kind) in KINDS.into_iter().enumerate() {
-        run_pipeline(async |cluster| {
+    for handler in SyncWay::handlers() {
+        run_way(handler.way, async |cluster| {
             let values = ["0", "error", "2", "3", "4", "panic", "6"];
             cluster.brokers().append_keyed(&orders(0), &values.map(|it| (Some("k"), it)));
+            let survives_panics = !handler.way.uses_existing_actor() && !handler.way.runs_in_own_tasks();
             let (failed, panicked) = (AtomicBool::new(false), AtomicBool::new(false));
             let work = move |out: &Output, record: &Record| {
                 copy(out, record)?;
-                assert!(record.text() != "panic" || panicked.swap(true, SeqCst), "a deliberate panic");
+                let panics = survives_panics && record.text() == "panic" && !panicked.swap(true, SeqCst);
+                assert!(!panics, "a deliberate panic");
                 if record.text() == "error" && !failed.swap(true, SeqCst) {
                     Err("once".into())
                 } else {
                     Ok(())
                 }
             };
-            let (handle, _) =
-                start_with(cluster, &[], |out| kind(topic(), Arc::new(move |it| work(&out, it)))).await;
+            let (handle, _) = start_with(cluster, &[], |out| {
+                handler.subscribe(topic(), Arc::new(move |it| work(&out, it)))
+            })
+            .await;
             group(cluster).until_handled("orders").await;
             assert_eq!(shut_down(cluster, &handle).await, Some(7));
-            assert_eq!(output(cluster), values, "kind {index}");
+
+            let mut output = output(cluster);
+            if !keeps_order(handler.way) {
+                output.sort_by_key(|text| values.iter().position(|value| value == text));
+            }
+            if handler.way == Way::WindowActor {
+                // The panic ends the actor while `error` waits for its retry, so 2 to 4 are delivered again.
+                output
+                    .dedup_by(|next, previous| next == previous && ["2", "3", "4"].contains(&next.as_str()));
+            }
+            assert_eq!(output, values);
         });
     }
 }
@@ -66,15 +65,24 @@ fn a_hung_or_refused_record_emits_nothing_and_delays_no_other() {
 
 #[test]
 fn the_output_of_a_batch_holds_back_the_whole_batch() {
-    for (kind, held) in KINDS.into_iter().zip([6, 6, 4, 4, 4]) {
-        run_pipeline(async |cluster| {
+    for handler in SyncWay::handlers() {
+        run_way(handler.way, async |cluster| {
             outage(cluster, true);
             produce_batch(cluster, &["x"; 9]);
             let work = |out: &Output, it: &Record| if it.offset() == 6 { copy(out, it) } else { Ok(()) };
-            let _member =
-                start_with(cluster, &[QUICK_COMMIT], |out| kind(topic(), Arc::new(move |it| work(&out, it))))
-                    .await;
+            let _member = start_with(cluster, &[QUICK_COMMIT], |out| {
+                handler.subscribe(topic(), Arc::new(move |it| work(&out, it)))
+            })
+            .await;
             sleep(secs(5)).await;
+            // Durable state needs a transaction, which holds back all its records.
+            let held = if handler.way.has_durable_state() {
+                0
+            } else if handler.way.takes_batches() {
+                4
+            } else {
+                6
+            };
             assert_eq!(committed(cluster, 0), Some(held));
             outage(cluster, false);
             group(cluster).until_committed("orders").await;

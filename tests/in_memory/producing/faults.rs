@@ -2,7 +2,6 @@
 
 use std::sync::atomic::AtomicU32;
 
-use super::attempts::KINDS;
 use super::*;
 
 /// Decides the fate of each Produce request from its number.
@@ -15,7 +14,7 @@ fn on_produce(cluster: &TestCluster, fate: impl Fn(u32) -> Fate + Send + Sync + 
 
 #[test]
 fn lost_responses_leader_changes_and_writer_panics_neither_duplicate_nor_reorder() {
-    run_on(
+    run_timed_on(
         || TestCluster::with_brokers(2).topic(OUT, 1),
         async |cluster| {
             let slow = Fate::RespondLate(millis(70));
@@ -40,11 +39,11 @@ fn lost_responses_leader_changes_and_writer_panics_neither_duplicate_nor_reorder
 
 #[test]
 fn a_silent_broker_slows_only_the_partitions_that_write_to_it() {
-    for kind in KINDS {
+    // One transaction has the output of all partitions, so with exactly once they wait together.
+    for handler in SyncWay::handlers().filter(|handler| allows_exactly_once(handler.way, false)) {
         run_on(
-            || TestCluster::with_brokers(2).topic(OUT, 2).property(LONG_POLL.0, LONG_POLL.1),
+            || prepared_for(handler.way, Group::ZooKeeper.cluster(2), 2).topic(OUT, 2),
             async |cluster| {
-                cluster.create_topic("orders", 2);
                 cluster.brokers().set_leader(&orders(1), Some(0));
                 cluster.brokers().set_script(|it| {
                     if (it.broker, it.api) == (1, 0) { Fate::Ignore } else { Fate::Respond }
@@ -54,9 +53,10 @@ fn a_silent_broker_slows_only_the_partitions_that_write_to_it() {
                     Ok(out.emit(it, Outgoing::to(OUT).partition(it.partition()).value([0; 1_000]))?)
                 };
                 let properties = [QUICK_COMMIT, ("troupe.output.max.bytes", "40000")];
-                let (handle, _) =
-                    start_with(cluster, &properties, |out| kind(topic(), Arc::new(move |it| work(&out, it))))
-                        .await;
+                let (handle, _) = start_with(cluster, &properties, |out| {
+                    handler.subscribe(topic(), Arc::new(move |it| work(&out, it)))
+                })
+                .await;
                 sleep(secs(10)).await;
                 let unstored = handle.status().await.unwrap().output.unwrap().unstored_records;
                 assert!((1..30).contains(&unstored) && handle.health().await.is_ready(), "{unstored}");
@@ -129,7 +129,7 @@ fn a_seek_passes_rejected_output_but_no_other() {
 
 #[test]
 fn a_rebalance_and_a_shutdown_wait_for_distant_brokers() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         cluster.create_topic("orders", 2);
         cluster.create_topic(OUT, 1);
         on_produce(cluster, |_| Fate::ApplyLate(millis(300)));

@@ -1,6 +1,6 @@
 //! Records that handlers emit, and the commits that wait for them.
 
-pub mod attempts;
+mod attempts;
 mod faults;
 mod producer;
 pub mod progress;
@@ -13,7 +13,7 @@ use crate::harness::*;
 
 /// Runs a test with one partition each of `orders` and `invoices`.
 pub fn run_pipeline(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(|| TestCluster::new().topic(OUT, 1).property(LONG_POLL.0, LONG_POLL.1), test);
+    run_on(|| TestCluster::new().topic(OUT, 1), test);
 }
 
 pub async fn start_with(

@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicUsize;
 
 use kafka_troupe::{Flush, PartitionClaim, SkipError};
 
-use super::attempts::KINDS;
 use super::*;
 use crate::exactly_once::transactions::{HOURLY, ON, run_exactly_once};
 
@@ -71,14 +70,18 @@ pub async fn emitted(cluster: &TestCluster) -> Vec<i64> {
 }
 
 /// Record 10 of 13 is bad. Skips it or seeks past it, with and without transactions.
-fn assert_loses_one_record(subscribe: impl Fn(Output) -> Subscribed) {
+fn assert_loses_one_record(way: Way, subscribe: &dyn Fn(Output) -> Subscribed) {
     for (properties, seeks) in [(&[ON][..], true), (&[ON], false), (&[], true), (&[], false)] {
-        run_exactly_once(async |cluster| {
+        if !allows_exactly_once(way, !properties.is_empty()) {
+            continue;
+        }
+
+        run_way_in(Group::Cooperative, way, async |cluster| {
             cluster.brokers().set_max_message_bytes(OUT, 2_000);
             let mut records = [(Some("good"), "x"); 13];
             records[10] = (Some("bad"), "large");
             cluster.brokers().append_keyed(&orders(0), &records);
-            let (member, _) = start_with(cluster, properties, &subscribe).await;
+            let (member, _) = start_with(cluster, properties, subscribe).await;
             let is_named = async || format!("{:?}", member.health().await).contains("offset 10");
             until_async("health names the record", is_named).await;
             assert_mentions(&problems(&member).await, &[r#"skip("orders", 0, 10)"#]);
@@ -100,7 +103,7 @@ fn assert_loses_one_record(subscribe: impl Fn(Output) -> Subscribed) {
 
 #[test]
 fn giving_up_a_failed_record_keeps_those_that_wait_for_their_key() {
-    assert_loses_one_record(|out| {
+    assert_loses_one_record(Way::ByKey, &|out| {
         topic().in_flight(InFlight::by_key(16)).handle_async(async move |record| {
             match record.offset() {
                 0 => sleep(millis(500)).await,
@@ -114,15 +117,17 @@ fn giving_up_a_failed_record_keeps_those_that_wait_for_their_key() {
 
 #[test]
 fn giving_up_rejected_output_keeps_the_rest_of_its_batch() {
-    for kind in KINDS.into_iter().rev() {
-        assert_loses_one_record(|out| kind(topic(), Arc::new(move |it| emit(&out, it))));
+    for handler in SyncWay::handlers() {
+        assert_loses_one_record(handler.way, &|out| {
+            handler.subscribe(topic(), Arc::new(move |it| emit(&out, it)))
+        });
     }
 }
 
 #[test]
 fn giving_up_rejected_output_keeps_the_deferred_records() {
-    assert_loses_one_record(|out| deferring(out, |_| None));
-    assert_loses_one_record(|out| deferring(out, |_| Some(0)));
+    assert_loses_one_record(Way::PartitionActor, &|out| deferring(out, |_| None));
+    assert_loses_one_record(Way::PartitionActor, &|out| deferring(out, |_| Some(0)));
 }
 
 #[test]
@@ -149,7 +154,8 @@ fn a_seek_past_an_unreadable_batch_keeps_the_records_that_an_abort_has_rewound()
         (0..3).for_each(|_| produce_batch(cluster, &["x"; 2]));
         cluster.brokers().damage(&orders(0), 2);
         let (member, _) =
-            start_with(cluster, &HOURLY, |out| KINDS[0](topic(), Arc::new(move |it| emit(&out, it)))).await;
+            start_with(cluster, &HOURLY, |out| with_closure(topic(), Arc::new(move |it| emit(&out, it))))
+                .await;
         sleep(secs(2)).await;
         assert_mentions(&problems(&member).await, &[r#"seek("orders", 0, 4)"#]);
         member.pause([orders(0)]).await.unwrap();
@@ -231,7 +237,7 @@ fn after_a_recreation_and_a_panic_the_old_start_offset_skips_nothing() {
                 Ok(())
             },
         );
-        let _member = start(cluster, &[LONG_POLL], subscribed).await;
+        let _member = start(cluster, &[], subscribed).await;
         group(cluster).until_committed("orders").await;
         cluster.delete_topic("orders");
         cluster.create_topic("orders", 1);
@@ -270,8 +276,8 @@ fn the_output_and_the_receipts_of_an_attempt_fall_with_it() {
 
 #[test]
 fn an_attempt_that_has_ended_can_add_nothing_to_its_retry() {
-    for (index, kind) in KINDS.into_iter().enumerate() {
-        run_exactly_once(async |cluster| {
+    for handler in SyncWay::handlers().filter(|handler| handler.way.supports_exactly_once()) {
+        run_way_in(Group::Cooperative, handler.way, async |cluster| {
             produce(cluster, &["x"]);
             let (kept, (late, sink)) = (Mutex::new(None), Recorder::pair());
             let work = move |out: &Output, record: &Record| {
@@ -279,9 +285,11 @@ fn an_attempt_that_has_ended_can_add_nothing_to_its_retry() {
                 sink.push(format!("{:?}", emit(out, &earlier)));
                 emit(out, record)
             };
-            let _member =
-                start_with(cluster, &[ON], |out| kind(topic(), Arc::new(move |it| work(&out, it)))).await;
-            assert_eq!(emitted(cluster).await, [0], "kind {index}");
+            let _member = start_with(cluster, &[ON], |out| {
+                handler.subscribe(topic(), Arc::new(move |it| work(&out, it)))
+            })
+            .await;
+            assert_eq!(emitted(cluster).await, [0]);
             assert_mentions(&late.next().await, &["attempt", "has ended"]);
         });
     }
@@ -397,7 +405,10 @@ fn any_record_of_a_batch_that_has_failed_as_a_whole_can_be_skipped() {
         produce_batch(cluster, &["x", "x", "bad", "x"]);
         let work =
             |out: &Output, it: &Record| if it.text() == "bad" { Err("bad".into()) } else { emit(out, it) };
-        let subscribe = |out| KINDS[2](topic().on_failure(retry(0)), Arc::new(move |it| work(&out, it)));
+        let subscribe = |out| {
+            SyncWay::whole_batches()
+                .subscribe(topic().on_failure(retry(0)), Arc::new(move |it| work(&out, it)))
+        };
         let (member, _) = start_with(cluster, &[QUICK_COMMIT], subscribe).await;
         sleep(secs(1)).await;
         assert_mentions(&problems(&member).await, &["any record of the batch up to offset 3"]);

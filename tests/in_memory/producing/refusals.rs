@@ -4,7 +4,6 @@ use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::protocol::Decodable as _;
 use kafka_troupe::LetterFormat;
 
-use super::attempts::KINDS;
 use super::progress::{actors, emit, emitted};
 use super::*;
 use crate::exactly_once::transactions::{ON, run_exactly_once, transactions};
@@ -38,7 +37,7 @@ fn a_broker_without_compression_gets_uncompressed_letters() {
             cluster.create_topic(DEAD, 1);
             let refusals = refuse(cluster, code, |batch| batch[22] & 7 != 0);
             produce(cluster, &[&"x".repeat(5_000)]);
-            let failing = KINDS[0](lettering(), Arc::new(|_| Err("bad".into())));
+            let failing = with_closure(lettering(), Arc::new(|_| Err("bad".into())));
             let member = start(cluster, &[("compression.type", codec), mode], failing).await;
             group(cluster).until_committed("orders").await;
             assert_eq!(
@@ -91,22 +90,31 @@ fn a_failed_verification_is_no_warning_of_missing_replicas() {
 #[test]
 fn a_policy_settles_the_inputs_of_rejected_output_and_no_others() {
     let modes = [(QUICK_COMMIT, true), (ON, true), (QUICK_COMMIT, false), (ON, false)];
-    for (kind, (mode, has_letters)) in (0..=KINDS.len()).flat_map(|kind| modes.map(|mode| (kind, mode))) {
-        println!("kind {kind}, {mode:?}, letters: {has_letters}");
-        run_exactly_once(async |cluster| {
-            [(DEAD, 1), (OUT, 2)].into_iter().for_each(|(topic, count)| cluster.create_topic(topic, count));
+    // `None` stands for a partition's actor that chooses its start offset.
+    let handlers = SyncWay::handlers().map(Some).chain([None]);
+
+    for (handler, (mode, has_letters)) in handlers.flat_map(|handler| modes.map(|mode| (handler, mode))) {
+        let way = handler.map_or(Way::PartitionActor, |handler| handler.way);
+        if !allows_exactly_once(way, mode == ON) {
+            continue;
+        }
+
+        println!("{mode:?}, letters: {has_letters}");
+        run_way_in(Group::Cooperative, way, async |cluster| {
+            cluster.create_topic(OUT, 2);
             cluster.brokers().set_max_message_bytes(OUT, 2_000);
             produce_batch(cluster, &["x", "large", "x", "large", "large", "x"]);
             let then = if has_letters { Then::DeadLetter(DEAD.into()) } else { Then::Skip };
             let topic = topic().on_failure(retry(0).rejected_output(then));
-            let subscribe = |out| match KINDS.get(kind) {
-                Some(kind) => kind(topic, Arc::new(move |it| emit(&out, it))),
+            let subscribe = |out| match handler {
+                Some(handler) => handler.subscribe(topic, Arc::new(move |it| emit(&out, it))),
                 None => actors(topic, |_| Some(0), move |_, it| emit(&out, it)),
             };
             let (member, _) = start_with(cluster, &[mode], subscribe).await;
             let mut outputs = emitted(cluster).await;
             // without transactions, a handler that may summarise records receives them again
-            outputs.dedup_by(|a, b| a == b && mode != ON && kind > 1);
+            let may_summarise = way.takes_batches() || way == Way::PartitionActor;
+            outputs.dedup_by(|a, b| a == b && mode != ON && may_summarise);
             assert_eq!(outputs, [0, 2, 5]);
             let mut letters = letters(cluster, DEAD);
             letters.sort_unstable();
@@ -138,7 +146,7 @@ fn a_letter_that_is_too_large_is_abridged_and_then_follows_the_policy() {
             }
             let policy = retry(0).then(Then::DeadLetter(DEAD.into())).letters(format);
             let topic = topic().on_failure(policy.rejected_output(Then::DeadLetter("roomy".into())));
-            let failing = KINDS[0](topic, Arc::new(|_| Err(format!("bad {:?}", noise(1_500)).into())));
+            let failing = with_closure(topic, Arc::new(|_| Err(format!("bad {:?}", noise(1_500)).into())));
             let _member = start(cluster, &[mode], failing).await;
             group(cluster).until_committed("orders").await;
             assert_eq!(

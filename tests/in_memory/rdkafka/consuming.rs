@@ -38,7 +38,7 @@ fn a_blocking_loop_that_ends_leaves_its_unfinished_record() {
             let records = stream.blocking().map(Result::unwrap).take_while(|record| record.offset() < 140);
             records.for_each(|record| sink.push(record.text().into_owned()));
         });
-        until("the loop ends", || thread.is_finished()).await;
+        until_promptly("the loop ends", || thread.is_finished()).await;
         thread.join().unwrap();
         member.shutdown().await;
         assert_successor_completes(cluster, &store).await;

@@ -36,8 +36,7 @@ fn every_row_has_a_test() {
 /// A cluster with the properties of the page's program and `more`, and with the topic `invoices`.
 fn configured(more: &[Property]) -> TestCluster {
     let calls = PAGE.lines().filter_map(|line| line.trim().strip_prefix(".property(\"")?.strip_suffix("\")"));
-    let properties =
-        calls.map(|it| it.split_once("\", \"").unwrap()).chain([LONG_POLL]).chain(more.iter().copied());
+    let properties = calls.map(|it| it.split_once("\", \"").unwrap()).chain(more.iter().copied());
     let cluster = TestCluster::without_zookeeper(1).topic("invoices", 1);
     properties.fold(cluster, |cluster, (key, value)| cluster.property(key, value))
 }

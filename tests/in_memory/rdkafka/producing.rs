@@ -48,7 +48,7 @@ async fn copy_through_a_crash(cluster: &TestCluster, properties: &[Property<'_>]
             if is_lost { Fate::Ignore } else { Fate::Respond }
         }
     });
-    until("a part is copied", || invoices(cluster).len() >= 50).await;
+    until_promptly("a part is copied", || invoices(cluster).len() >= 50).await;
     sleep(secs(1)).await;
     cluster.kill(&member).await;
     cluster.brokers().set_script(|_| Fate::Respond);

@@ -9,18 +9,50 @@ use serde_json::json;
 use crate::avro::{Order, framed, produce_encoded, produce_orders, registry_with, schema};
 use crate::harness::*;
 
-const WAYS: [&str; 10] = [
-    "one by one",
-    "by key",
-    "batches",
-    "batches of results",
-    "batches through a closure",
-    "gathered",
-    "partition actors",
-    "pulled",
-    "as a value",
-    "in the handler",
-];
+/// How a record gets from the decoder to the handler.
+#[derive(Clone, Copy, Debug)]
+enum Reading {
+    /// The stream's decoder checks each record, and the handler decodes it again.
+    Checked(Way),
+    OneByOne,
+    ByKey,
+    Batches,
+    BatchesOfResults,
+    BatchesThroughClosure,
+    Gathered,
+    PartitionActors,
+    Pulled,
+    AsValue,
+    InHandler,
+}
+
+impl Reading {
+    /// The readings of a way. Each driver has one whose handler gets the decoded value.
+    fn of(way: Way) -> Vec<Self> {
+        use Way::*;
+
+        match way {
+            Closure => vec![Self::OneByOne, Self::AsValue, Self::InHandler],
+            ByKey => vec![Self::ByKey],
+            Batches => vec![Self::Batches, Self::BatchesOfResults, Self::BatchesThroughClosure],
+            GatheredClosure => vec![Self::Gathered],
+            PartitionActor => vec![Self::PartitionActors],
+            Pull => vec![Self::Pulled],
+            // it has no decoder
+            PullBatches => Vec::new(),
+            ByPartition | Window | WithTimeout | OnRuntime | OnRuntimeByKey | GatheredReordering | Actor
+            | AtomicActor | WindowActor | BatchActor | GatheredActor | State | Attached | Mailbox
+            | MailboxByKey | BatchMailbox | PullWithAcks | Replies => vec![Self::Checked(way)],
+        }
+    }
+
+    fn formats(self) -> &'static [Format] {
+        match self {
+            Self::Checked(_) => &[Format::Avro],
+            _ => &[Format::Avro, Format::Protobuf, Format::Json],
+        }
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 enum Format {
@@ -41,7 +73,8 @@ impl prost::Name for ProtobufOrder {
 }
 
 /// A decoder of any format.
-struct OrderDecoder(Box<dyn Decoder<Output = Order>>);
+#[derive(Clone)]
+struct OrderDecoder(Arc<dyn Decoder<Output = Order>>);
 
 impl Decoder for OrderDecoder {
     type Output = Order;
@@ -55,10 +88,25 @@ impl Decoder for OrderDecoder {
     }
 }
 
+/// Decodes a record, and drops the value.
+struct Checker(OrderDecoder);
+
+impl Decoder for Checker {
+    type Output = ();
+
+    fn decode(&self, record: &Record) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        self.0.decode(record).map(drop)
+    }
+
+    fn may_wait(&self) -> bool {
+        self.0.may_wait()
+    }
+}
+
 /// One way to consume one format.
 struct Scene {
     cluster: TestCluster,
-    way: &'static str,
+    reading: Reading,
     format: Format,
     registry: MemoryRegistry,
 }
@@ -67,11 +115,11 @@ impl Scene {
     fn decoder(&self) -> OrderDecoder {
         let client = self.registry.client();
         OrderDecoder(match self.format {
-            Format::Avro => Box::new(Avro::<Order>::new(&client)),
+            Format::Avro => Arc::new(Avro::<Order>::new(&client)),
             Format::Protobuf => {
-                Box::new(Protobuf::one_of(&client).case(|order: ProtobufOrder| Order { id: order.id }))
+                Arc::new(Protobuf::one_of(&client).case(|order: ProtobufOrder| Order { id: order.id }))
             }
-            Format::Json => Box::new(Json::<Order>::new().checked(&client, "Order")),
+            Format::Json => Arc::new(Json::<Order>::new().checked(&client, "Order")),
         })
     }
 
@@ -98,7 +146,17 @@ impl Scene {
                 Format::Json => [prefix, json!({ "id": order }).to_string().into()].concat(),
             }
         };
-        produce_encoded(&self.cluster, partition, all, encode);
+
+        // In a way without order, a record of a known schema rightly passes one that waits. So none follows it.
+        let mut all = all.to_vec();
+        if matches!(self.reading, Reading::Checked(way) if !keeps_order(way)) {
+            let mut latest = 0;
+            for (schema_id, _) in &mut all {
+                latest = latest.max(*schema_id);
+                *schema_id = latest;
+            }
+        }
+        produce_encoded(&self.cluster, partition, &all, encode);
     }
 }
 
@@ -127,7 +185,7 @@ impl Handler<Flush> for PerPartition {
 
 /// Starts a member whose policy dead-letters a record at its first error. Its async handlers take 50 ms.
 async fn consume(scene: &Scene, id: &str, seen: &Recorder<i64>) -> ConsumerHandle {
-    let Scene { cluster, way, .. } = scene;
+    let Scene { cluster, reading, .. } = scene;
     let letters = Then::DeadLetter("letters".into());
     let topic = topic().on_failure(retry(0).then(letters.clone()).undecodable(letters));
     let (decoder, sink) = (scene.decoder(), seen.clone());
@@ -136,48 +194,65 @@ async fn consume(scene: &Scene, id: &str, seen: &Recorder<i64>) -> ConsumerHandl
         ids.into_iter().for_each(|id| sink.push(id));
         anyhow::Ok(())
     };
-    let subscribed = match *way {
-        "one by one" | "by key" => {
-            let in_flight = if *way == "by key" { InFlight::by_key(8) } else { InFlight::one() };
+    let mut checked = None;
+    let subscribed = match *reading {
+        Reading::Checked(way) => {
+            let checker = Checker(decoder.clone());
+            let work: troupe_ways::Work = Arc::new(move |records| {
+                let ids = records.iter().map(|record| decoder.decode(record).unwrap().id).collect();
+                let handle = handle.clone();
+                Box::pin(async move { Ok(handle(ids).await?) })
+            });
+            checked.insert(Consumer::new(way, work)).subscribe_decoded(topic.decoder(checker))
+        }
+        Reading::OneByOne | Reading::ByKey => {
+            let in_flight =
+                if matches!(reading, Reading::ByKey) { InFlight::by_key(8) } else { InFlight::one() };
             topic
                 .decoder(decoder)
                 .in_flight(in_flight)
                 .handle_async(async move |it| handle(vec![it.decoded().id]).await)
         }
-        "batches" => topic.decoder(decoder).handle_batches_async(10, async move |batch| {
+        Reading::Batches => topic.decoder(decoder).handle_batches_async(10, async move |batch| {
             handle(batch.iter().map(|it| it.unwrap().decoded().id).collect()).await
         }),
-        "batches of results" => {
+        Reading::BatchesOfResults => {
             topic.decoder(decoder.as_value()).handle_batches_async(10, async move |batch| {
                 handle(batch.iter().map(|it| it.unwrap().into_decoded().unwrap().id).collect()).await
             })
         }
         // this handler ignores errors, and the stream does not know that the decoder can wait
-        "batches through a closure" => topic
+        Reading::BatchesThroughClosure => topic
             .decoder(move |it: &Record| decoder.decode(it))
             .handle_batches_async(10, async move |batch| {
                 handle(batch.iter().flatten().map(|it| it.decoded().id).collect()).await
             }),
-        "gathered" => topic.decoder(decoder).handle_gathered_async(Gather::records(10), async move |batch| {
-            handle(batch.iter().map(|it| it.decoded().id).collect()).await
-        }),
-        "partition actors" => {
+        Reading::Gathered => {
+            topic.decoder(decoder).handle_gathered_async(Gather::records(10), async move |batch| {
+                handle(batch.iter().map(|it| it.decoded().id).collect()).await
+            })
+        }
+        Reading::PartitionActors => {
             let seen = seen.clone();
             topic.decoder(decoder).handle_partitions(async move |_| anyhow::Ok(PerPartition(seen.clone())))
         }
-        "pulled" => topic.decoder(decoder).pull(),
-        "as a value" => topic
+        Reading::Pulled => topic.decoder(decoder).pull(),
+        Reading::AsValue => topic
             .decoder(decoder.as_value())
             .handle_async(async move |it| handle(vec![it.into_decoded()?.id]).await),
-        _ => topic.handle_async(async move |it| {
+        Reading::InHandler => topic.handle_async(async move |it| {
             handle(vec![it.decode_with(&decoder).context("no order")?.decoded().id]).await
         }),
     };
-    let member = builder(cluster, id, &[LONG_POLL, ("auto.commit.interval.ms", "5000")])
+    let member = builder(cluster, id, &[("auto.commit.interval.ms", "5000")])
         .subscription(subscribed)
         .start()
         .await
         .unwrap();
+    if let Some(consumer) = checked {
+        consumer.pull_from(&member, "orders");
+        return member;
+    }
     for stream in member.decoded_streams::<Order>("orders").into_iter().flatten() {
         let seen = seen.clone();
         actix::spawn(stream.map(move |it| seen.push(it.unwrap().decoded().id)).count());
@@ -185,37 +260,52 @@ async fn consume(scene: &Scene, id: &str, seen: &Recorder<i64>) -> ConsumerHandl
     member
 }
 
+/// A cluster in which member `b` gets partition 1 within a second of its start.
+fn cluster_for(way: Way) -> TestCluster {
+    let cluster = if way.works_in(Group::ZooKeeper) {
+        Group::ZooKeeper.cluster(1)
+    } else {
+        Group::Eager.cluster(1).property("heartbeat.interval.ms", "500")
+    };
+    prepared_for(way, cluster, 2).topic("letters", 1)
+}
+
 /// Runs a test for every way and format, with two partitions on one stream. The client knows the first of two schemas.
 fn for_every_way(test: impl AsyncFn(&Scene, &ConsumerHandle, &Recorder<i64>)) {
-    let formats = [Format::Avro, Format::Protobuf, Format::Json];
-    for (way, format) in WAYS.into_iter().flat_map(|way| formats.map(|format| (way, format))) {
-        kafka_troupe::testkit::run(async {
-            println!("{way}, {format:?}");
-            let cluster = TestCluster::new().topic("orders", 2).topic("letters", 1);
-            let scene = Scene { cluster, way, format, registry: MemoryRegistry::new() };
-            scene.register(1);
-            scene.register(2);
+    let readings = Way::ALL.into_iter().flat_map(|way| std::iter::repeat(way).zip(Reading::of(way)));
 
-            let (seen, sink) = Recorder::pair();
-            let member = consume(&scene, "a", &sink).await;
-            scene.produce(0, &[(1, 0)]);
-            assert_eq!(seen.take(1).await, [0]);
+    for (way, reading) in readings {
+        for &format in reading.formats() {
+            let cluster = || cluster_for(way);
+            run_on(cluster, async |cluster| {
+                println!("{reading:?}, {format:?}");
+                let cluster = cluster.clone();
+                let scene = Scene { cluster, reading, format, registry: MemoryRegistry::new() };
+                scene.register(1);
+                scene.register(2);
 
-            test(&scene, &member, &seen).await;
+                let (seen, sink) = Recorder::pair();
+                let member = consume(&scene, "a", &sink).await;
+                scene.produce(0, &[(1, 0)]);
+                assert_eq!(seen.take(1).await, [0]);
 
-            let status = member.status().await.unwrap();
-            assert!(
-                status.retried.is_empty() && status.handlers.iter().all(|it| it.errors == 0),
-                "{status:?}"
-            );
-            assert!(scene.cluster.records("letters").is_empty() && status.streams[0].handler_restarts == 0);
-            member.shutdown().await;
-        });
+                test(&scene, &member, &seen).await;
+
+                let status = member.status().await.unwrap();
+                assert!(
+                    status.retried.is_empty() && status.handlers.iter().all(|it| it.errors == 0),
+                    "{status:?}"
+                );
+                assert!(
+                    scene.cluster.records("letters").is_empty() && status.streams[0].handler_restarts == 0
+                );
+                member.shutdown().await;
+            });
+        }
     }
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_outage_holds_back_only_the_partition_that_needs_a_schema() {
     for_every_way(async |scene, member, seen| {
         let Scene { cluster, registry, .. } = scene;
@@ -255,7 +345,7 @@ fn a_waiting_partition_is_handed_over_at_once_and_without_a_gap() {
         assert_eq!(seen.take(1).await, [1]);
         sleep(secs(1)).await;
         let (began, successor) = (Instant::now(), consume(scene, "b", seen).await);
-        until("the hand-over", || owner(cluster, 1).is_some_and(|it| it.contains("_b"))).await;
+        until_promptly("the hand-over", || owner(cluster, 1).is_some_and(|it| it.contains("_b"))).await;
         assert!(began.elapsed() < secs(1) && committed(cluster, 1) == Some(1), "{:?}", began.elapsed());
         sleep(secs(20)).await;
         assert!(member.health().await.is_ready() && !successor.health().await.is_ready());
@@ -266,7 +356,6 @@ fn a_waiting_partition_is_handed_over_at_once_and_without_a_gap() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn an_unknown_id_stops_its_partition_until_it_is_resumed() {
     for_every_way(async |scene, member, seen| {
         let registry = &scene.registry;
@@ -283,6 +372,11 @@ fn an_unknown_id_stops_its_partition_until_it_is_resumed() {
         scene.register(3);
         member.resume([orders(0)]).await.unwrap();
         assert_eq!(seen.take(2).await, [2, 3]);
+
+        // With transactions, the report lasts until the records are committed.
+        if matches!(scene.reading, Reading::Checked(way) if way.has_durable_state()) {
+            group(&scene.cluster).until_committed("orders").await;
+        }
     });
 }
 
@@ -335,7 +429,7 @@ fn unknown_ids_meet_the_policy_on_request_but_an_outage_does_not() {
         let topic = topic().decoder(avro).on_failure(retry(0).undecodable(Then::Skip));
         let member = start(
             cluster,
-            &[LONG_POLL],
+            &[],
             topic.handle(sync(move |it: Record<Order>, _| {
                 sink.push(it.offset());
                 Ok(())

@@ -43,7 +43,7 @@ fn three_members_cross_gaps_and_still_divide_the_slow_jobs_behind_them() {
         cluster.brokers().append_compacted(&orders(0), 1_500, &[0], "kept");
         produce_batch(cluster, &["slow"; 45]);
 
-        until("all jobs", || slow_jobs_of(&scripts).iter().sum::<usize>() == 45).await;
+        until_promptly("all jobs", || slow_jobs_of(&scripts).iter().sum::<usize>() == 45).await;
         assert!(began.elapsed() < secs(25), "{:?} after {:?}", slow_jobs_of(&scripts), began.elapsed());
     });
 }

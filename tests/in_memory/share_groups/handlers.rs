@@ -10,38 +10,33 @@ fn judge(record: &Record) -> HandlerResult {
     if record.text() == "bad" { Err("bad".into()) } else { Ok(()) }
 }
 
+fn assert_needs_one_delivery(subscribe: &dyn Fn(Subscription) -> Subscribed) {
+    run(async |cluster| {
+        produce_batch(cluster, &["a", "bad", "c"]);
+        let handle = start(cluster, &[], subscribe(topic().on_failure(to_dead(7)))).await;
+        assert_eq!(settled(cluster).await, vec![(Accepted, 1); 3]);
+        assert_eq!(letters(cluster), [1]);
+        let status = handle.status().await.unwrap();
+        assert_eq!((status.records, status.handlers.iter().map(|it| it.retries).sum()), (3, 7_u64));
+        assert_eq!(handle.health().await, Health::Healthy);
+        assert_eq!(handle.shutdown().await.cut_off, [""; 0]);
+        assert_eq!(group(cluster).members(), [""; 0]);
+    });
+}
+
 #[test]
 fn each_kind_of_handler_accepts_retries_and_dead_letters_within_one_delivery() {
-    let ways: [fn(Subscription) -> Subscribed; 7] = [
-        |it| it.handle_async(async |record| judge(&record)),
-        |it| it.streams(2).in_flight(InFlight::window(4)).handle_async(async |record| judge(&record)),
-        |it| it.handle(sync(|record, _| judge(&record))),
-        |it| it.handle(Script::on("bad", Action::Fail).factory()),
-        |it| it.attach_to(Script::on("bad", Action::Fail).start()),
-        |it| it.send_to(Script::on("bad", Action::Fail).start().recipient()),
-        |it| {
-            let (subscribed, replies) = it.pull_with_replies();
-            actix::spawn(replies.for_each(async |(record, reply)| reply.send(judge(&record))));
-            subscribed
-        },
-    ];
-    for (number, way) in ways.into_iter().enumerate() {
-        run(async |cluster| {
-            produce_batch(cluster, &["a", "bad", "c"]);
-            let handle = start(cluster, &[], way(topic().on_failure(to_dead(7)))).await;
-            assert_eq!(settled(cluster).await, vec![(Accepted, 1); 3], "way {number}");
-            assert_eq!(letters(cluster), [1], "way {number}");
-            let status = handle.status().await.unwrap();
-            assert_eq!(
-                (status.records, status.handlers.iter().map(|it| it.retries).sum()),
-                (3, 7_u64),
-                "way {number}"
-            );
-            assert_eq!(handle.health().await, Health::Healthy, "way {number}");
-            assert_eq!(handle.shutdown().await.cut_off, [""; 0], "way {number}");
-            assert_eq!(group(cluster).members(), [""; 0], "way {number}");
+    for way in Way::ALL.into_iter().filter(|way| way.works_in(Group::Share)) {
+        // shown if the test fails
+        eprintln!("way: {way:?}");
+
+        let streams = if way.concurrency() == Concurrency::One { 1 } else { 2 };
+        assert_needs_one_delivery(&|topic| {
+            consumer_of(way, Arc::new(judge)).subscribe(topic.streams(streams))
         });
     }
+
+    assert_needs_one_delivery(&|topic| SyncWay::new(Way::Actor).subscribe(topic, Arc::new(judge)));
 }
 
 #[test]

@@ -16,8 +16,7 @@ use crate::harness::*;
 
 /// Runs a test with two brokers, and one partition of each topic.
 fn run(test: impl AsyncFnOnce(&TestCluster)) {
-    let cluster = || TestCluster::without_zookeeper(2).topic(DEAD, 1).topic(OUT, 1);
-    run_on(|| cluster().property("troupe.coordination", "share").property(LONG_POLL.0, LONG_POLL.1), test);
+    run_on(|| Group::Share.cluster(2).topic(DEAD, 1).topic(OUT, 1), test);
 }
 
 /// The state and the delivery count of each offset of the first partition.

@@ -86,7 +86,7 @@ fn a_busy_subscription_does_not_slow_down_another() {
         let builder = builder(cluster, "a", &[]).subscription(topic().handle(taking(secs(1_000)).factory()));
         let handle = builder.handle(OUT, 1, Script::default().factory()).start().await.unwrap();
         group(cluster).until_handled(OUT).await;
-        until("the slow handler has one record", || locked(cluster) == 1).await;
+        until_promptly("the slow handler has one record", || locked(cluster) == 1).await;
         assert!(handle.group().await.unwrap().members.iter().map(|it| it.is_own).eq([true, true]));
     });
 }

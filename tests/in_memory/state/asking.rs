@@ -11,7 +11,7 @@ fn ask(member: &ConsumerHandle, partition: i32) -> Ask<Counter> {
 
 #[test]
 fn only_the_owner_of_a_key_answers_and_the_others_name_it() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let store = Store::default();
         cluster.create_topic("orders", 4);
         let a = counting(cluster, &store).await;
@@ -37,7 +37,7 @@ fn only_the_owner_of_a_key_answers_and_the_others_name_it() {
 
 #[test]
 fn a_member_that_is_cut_off_stops_answering_before_its_successor_starts() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         let store = Store::default();
         produce_batch(cluster, &["x"; 3]);
         let a = counting(cluster, &store).await;
@@ -157,7 +157,7 @@ fn a_key_is_mapped_by_the_partitioner_of_the_configuration() {
 
 #[test]
 fn an_answer_that_has_caught_up_with_the_leader_covers_every_acknowledged_write() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let member = counting(cluster, &Store::default()).await;
         let late = Fate::RespondLate(millis(300));
         cluster

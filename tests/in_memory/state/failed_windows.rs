@@ -203,7 +203,7 @@ fn such_a_call_is_not_followed_by_a_final_flush() {
         sleep(secs(5)).await;
 
         produce_batch(cluster, &["x"; 11]);
-        until("the call is running", || setup.failures.load(SeqCst) == 0).await;
+        until_promptly("the call is running", || setup.failures.load(SeqCst) == 0).await;
         assert_eq!((shut_down(cluster, &member).await, setup.flushes.count()), (Some(0), 0));
     });
 }
@@ -220,7 +220,6 @@ fn blaming() -> FailurePolicy {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_rejected_total_costs_no_input_and_is_stored_when_its_topic_accepts_it() {
     for recipe in RECIPES {
         in_both_modes(async |cluster, mode| {

@@ -22,7 +22,7 @@ async fn counting(cluster: &TestCluster, store: &Store) -> ConsumerHandle {
 
 #[test]
 fn state_moves_with_its_partition_and_counts_each_record_once() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let store = Store::default();
         cluster.create_topic("counted", 4);
         let join = async |id| {
@@ -97,7 +97,7 @@ fn a_final_flush_that_fails_panics_or_hangs_commits_nothing() {
     for (fault, defers) in
         [(Action::Fail, true), (Action::Fail, false), (Action::Panic, true), (Action::Block, false)]
     {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             let store = Store { defers, ..Store::default() };
             group(cluster).commit("orders", 0, 0);
             produce_batch(cluster, &["x"; 5]);
@@ -136,7 +136,7 @@ fn an_actor_that_fails_to_flush_is_reported_and_gets_its_records_again() {
 
 #[test]
 fn a_flush_that_is_due_waits_for_an_expired_lease() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let store = Store::default();
         produce_batch(cluster, &["x"; 5]);
         let _member = start(cluster, &[], store.subscribe(topic().flush_after(secs(5)))).await;
@@ -153,7 +153,7 @@ fn a_flush_that_is_due_waits_for_an_expired_lease() {
 
 #[test]
 fn a_lost_partition_is_neither_flushed_nor_committed() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let store = Store::default();
         produce_batch(cluster, &["x"; 5]);
         let member = counting(cluster, &store).await;
@@ -168,7 +168,7 @@ fn a_lost_partition_is_neither_flushed_nor_committed() {
 #[test]
 fn the_actor_chooses_its_start_before_or_after_the_committed_offset() {
     for (stored, start_at) in [(Some(2), 7), (Some(7), 2), (None, 3)] {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             let store = Store::default();
             produce_batch(cluster, &["x"; 10]);
             stored.inspect(|offset| group(cluster).commit("orders", 0, *offset));
@@ -270,8 +270,7 @@ fn partitions_that_hang_or_load_behind_a_backlog_leave_memory_for_the_others() {
             let store = Store::default();
             cluster.create_topic("orders", 12);
             store.set(step, Action::Block);
-            let properties =
-                [("fetch.message.max.bytes", "2000"), ("troupe.queued.max.bytes", "16000"), LONG_POLL];
+            let properties = [("fetch.message.max.bytes", "2000"), ("troupe.queued.max.bytes", "16000")];
             let member = start(cluster, &properties, store.subscribe(topic())).await;
             sleep(secs(5)).await;
             (1..12).for_each(|partition| produce_to(cluster, partition, &["hangs"; 100]));
@@ -329,10 +328,9 @@ fn an_outage_that_also_fails_the_flush_skips_no_record() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn actors_survive_a_restart_of_their_stream_or_of_the_coordinator() {
     for child in ["stream-queue/orders-0", "rebalance-coordinator"] {
-        each_protocol(async |cluster, _| {
+        in_each(one_of(protocols(), Group::Cooperative), async |cluster| {
             let store = Store::default();
             produce_batch(cluster, &["slow"; 50]);
             let member = counting(cluster, &store).await;
@@ -343,6 +341,12 @@ fn actors_survive_a_restart_of_their_stream_or_of_the_coordinator() {
             assert_eq!((store.saved(0), store.count("load 0")), (Some((50, 50)), 2));
         });
     }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn actors_survive_a_restart_of_their_stream_or_of_the_coordinator_in_more_groups() {
+    in_more_groups(actors_survive_a_restart_of_their_stream_or_of_the_coordinator);
 }
 
 #[test]

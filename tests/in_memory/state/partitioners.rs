@@ -30,8 +30,7 @@ fn produce_as_java(cluster: &TestCluster) {
 }
 
 async fn join(cluster: &TestCluster, properties: &[Property<'_>]) -> ConsumerHandle {
-    let properties = [properties, &[LONG_POLL]].concat();
-    let member = start(cluster, &properties, Store::default().subscribe(topic())).await;
+    let member = start(cluster, properties, Store::default().subscribe(topic())).await;
     group(cluster).until_owned("orders").await;
     member
 }

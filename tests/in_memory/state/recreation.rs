@@ -24,15 +24,14 @@ async fn assert_reads_the_new_log(store: &Store) {
 }
 
 async fn join(cluster: &TestCluster, id: &str, subscribed: Subscribed) -> ConsumerHandle {
-    builder(cluster, id, &[LONG_POLL]).subscription(subscribed).start().await.unwrap()
+    builder(cluster, id, &[]).subscription(subscribed).start().await.unwrap()
 }
 
 #[test]
-#[ignore = "long run"]
 fn the_start_offset_is_ignored_until_the_new_log_has_a_commit() {
     let matching = || Subscription::matching(TopicFilter::white_list("ord.*").unwrap());
     for (gap, subscription) in [(GAPS[0], topic as fn() -> _), (GAPS[1], topic), (GAPS[1], matching)] {
-        in_each_group(async |cluster| {
+        in_each(one_of(owning_groups(), Group::ZooKeeper), async |cluster| {
             let store = Store::default();
             produce_batch(cluster, &["x"; 5]);
             let member = join(cluster, "a", store.subscribe(subscription())).await;
@@ -48,12 +47,17 @@ fn the_start_offset_is_ignored_until_the_new_log_has_a_commit() {
     }
 }
 
+#[test]
+#[ignore = "long run: more groups"]
+fn the_start_offset_is_ignored_until_the_new_log_has_a_commit_in_more_groups() {
+    in_more_groups(the_start_offset_is_ignored_until_the_new_log_has_a_commit);
+}
+
 /// The first owner of the new log commits offset 0, and leaves without a flush.
 #[test]
-#[ignore = "long run"]
 fn a_member_that_only_watched_the_recreation_ignores_the_start_offset_too() {
     for gap in GAPS {
-        in_each_group(async |cluster| {
+        in_each(one_of(owning_groups(), Group::Cooperative), async |cluster| {
             let store = Store::default();
             produce_batch(cluster, &["x"; 5]);
             store.save(0, (5, 5));
@@ -71,8 +75,14 @@ fn a_member_that_only_watched_the_recreation_ignores_the_start_offset_too() {
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn a_member_that_only_watched_the_recreation_ignores_the_start_offset_too_in_more_groups() {
+    in_more_groups(a_member_that_only_watched_the_recreation_ignores_the_start_offset_too);
+}
+
+#[test]
 fn a_start_offset_that_waits_for_a_commit_does_not_outlast_a_recreation() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let store = Store::default();
         produce_batch(cluster, &["x"; 5]);
         store.save(0, (5, 5));

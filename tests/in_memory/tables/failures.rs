@@ -63,7 +63,7 @@ fn an_undecodable_record_blocks_the_table_until_it_is_skipped() {
         assert_eq!(running.get("a").unwrap_err().problem(), TableProblem::Blocked);
         assert_mentions(&faults(running.member()).await, &[r#"skip("orders", 0, 1)"#]);
         running.member().skip("orders", 0, 1).await.unwrap();
-        until("the table answers", || running.get("b").is_ok()).await;
+        until_promptly("the table answers", || running.get("b").is_ok()).await;
         assert_eq!((&*current(&running).await, running.status().loads), ("a=1 b=2", 1));
 
         assert_eq!(table(cluster).start().await.unwrap_err().problem(), TableProblem::Blocked);
@@ -107,7 +107,7 @@ fn a_table_whose_topic_is_deleted_is_blocked_even_if_missing_topics_are_allowed(
 
             cluster.create_topic("orders", 1);
             write(cluster, "b=2");
-            until("the table answers", || table.get("b").is_ok()).await;
+            until_promptly("the table answers", || table.get("b").is_ok()).await;
             assert_eq!(rows(&table), "b=2");
         });
     }
@@ -207,7 +207,7 @@ fn loads_that_outlast_the_tombstones_fail_until_the_retention_is_raised() {
         let error = timeout(PATIENCE, table.caught_up()).await.unwrap().unwrap_err();
         assert_mentions(&error.to_string(), &["raise the topic's delete.retention.ms"]);
         cluster.brokers().set_topic_config("orders", "delete.retention.ms", "86400000");
-        until("the table answers", || table.get("b").is_ok()).await;
+        until_promptly("the table answers", || table.get("b").is_ok()).await;
         assert_eq!(rows(&table), "a=1 b=3");
     });
 }

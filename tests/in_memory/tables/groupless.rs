@@ -20,7 +20,7 @@ async fn record_all(builder: Builder) -> (ConsumerHandle, Recorder) {
 #[test]
 fn every_member_gets_every_record_and_sends_no_request_of_a_group() {
     for generation in [Generation::Kafka0_8_2, Generation::Latest, Generation::Kafka4] {
-        without_group(async |cluster| {
+        run_in(Group::None, async |cluster| {
             cluster.brokers().set_generation(0, generation);
             let (apis, sink) = Recorder::pair();
             cluster.brokers().set_watch(Arc::new(move |request| sink.push(request.api)));
@@ -74,7 +74,7 @@ fn the_configuration_needs_only_brokers_and_reports_what_it_ignores() {
 #[test]
 fn a_member_starts_at_the_beginning_the_end_or_a_time() {
     for (reset, expected) in [("earliest", &["a", "b"][..]), ("latest", &[]), ("to_time:150", &["b"])] {
-        without_group(async |cluster| {
+        run_in(Group::None, async |cluster| {
             cluster.produce("orders", TestRecord::value("a").timestamp(100));
             cluster.produce("orders", TestRecord::value("b").timestamp(200));
             let (member, seen) = record_all(builder(cluster, "a", &[("auto.offset.reset", reset)])).await;
@@ -87,7 +87,7 @@ fn a_member_starts_at_the_beginning_the_end_or_a_time() {
 
 #[test]
 fn start_offsets_apply_once_and_a_skip_in_another_partition_is_reported() {
-    without_group(async |cluster| {
+    run_in(Group::None, async |cluster| {
         cluster.create_topic("orders", 2);
         produce(cluster, &["a", "b", "c"]);
         produce_to(cluster, 1, &["x"]);
@@ -102,7 +102,7 @@ fn start_offsets_apply_once_and_a_skip_in_another_partition_is_reported() {
 
 #[test]
 fn only_the_listed_partitions_are_read_and_a_missing_one_is_reported() {
-    without_group(async |cluster| {
+    run_in(Group::None, async |cluster| {
         cluster.create_topic("orders", 2);
         let (member, seen) = record_all(builder(cluster, "a", &[LARGEST]).partitions("orders", [1, 2])).await;
         assert_mentions(
@@ -121,7 +121,7 @@ fn only_the_listed_partitions_are_read_and_a_missing_one_is_reported() {
 
 #[test]
 fn the_start_refuses_what_cannot_work() {
-    without_group(async |cluster| {
+    run_in(Group::None, async |cluster| {
         let member = || builder(cluster, "a", &[]);
         let in_group = || builder(cluster, "a", &[("troupe.coordination", "kafka")]);
         let retrying = Subscription::topic("other").on_failure(retry(0).retry_topics([("later", secs(1))]));
@@ -149,7 +149,7 @@ fn a_restarted_actor_skips_and_repeats_nothing_while_the_topic_grows() {
         "topic-metadata",
         "stream-queue/orders-0",
     ] {
-        without_group(async |cluster| {
+        run_in(Group::None, async |cluster| {
             let (member, seen) = record_all(builder(cluster, "a", &[LARGEST, NO_AUTO_COMMIT])).await;
             caught_up(&member, &seen).await;
             produce(cluster, &["a"]);
@@ -174,7 +174,7 @@ fn a_recreated_topic_is_read_from_its_beginning() {
     for (generation, absence) in
         [(Generation::Kafka4, 0), (Generation::Kafka4, 40), (Generation::Kafka0_8_2, 100)]
     {
-        without_group(async |cluster| {
+        run_in(Group::None, async |cluster| {
             cluster.brokers().set_generation(0, generation);
             cluster.create_topic("other", 1);
             produce(cluster, &["old"]);
@@ -191,7 +191,7 @@ fn a_recreated_topic_is_read_from_its_beginning() {
 
 #[test]
 fn a_truncation_is_found_across_a_restart_of_the_coordinator() {
-    without_group(async |cluster| {
+    run_in(Group::None, async |cluster| {
         cluster.brokers().set_leader_epoch(&orders(0), 1);
         produce(cluster, &["a", "b"]);
         let (member, seen) = record_all(builder(cluster, "a", &[])).await;
@@ -208,7 +208,7 @@ fn a_truncation_is_found_across_a_restart_of_the_coordinator() {
 
 #[test]
 fn a_filter_a_decoder_output_and_dead_letters_work_as_in_a_group() {
-    without_group(async |cluster| {
+    run_in(Group::None, async |cluster| {
         ["out", "dead"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));
         let builder = builder(cluster, "a", &[LARGEST]);
         let output = builder.output();

@@ -17,9 +17,7 @@ type Texts = Table<String, String>;
 const RETENTION: Duration = secs(120);
 
 fn with_topic(test: impl AsyncFnOnce(&TestCluster)) {
-    let cluster = || {
-        TestCluster::without_zookeeper(1).property(LARGEST.0, LARGEST.1).property(LONG_POLL.0, LONG_POLL.1)
-    };
+    let cluster = || TestCluster::without_zookeeper(1).property(LARGEST.0, LARGEST.1);
     run_on(cluster, async |cluster| {
         cluster.brokers().set_generation(0, Generation::Kafka4);
         cluster.brokers().set_cleanup_policy("orders", "compact");

@@ -186,14 +186,14 @@ fn storm(seed: u64) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_table_equals_its_topic_after_any_faults() {
     // in the last seed, an outage begins just after a recreation, and the cleaner empties a partition
-    (0..20).chain([309_108_712]).for_each(storm);
+    (0..5).chain([309_108_712]).for_each(storm);
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn a_table_equals_its_topic_in_many_more_storms() {
+    (5..20).for_each(storm);
     (troupe_audit::seed(20)..).take(500).for_each(storm);
 }

@@ -1,54 +1,24 @@
 //! The spans of consumed records under `troupe.opentelemetry.conventions`.
 
 use kafka_troupe::decoder::Utf8;
-use kafka_troupe::{Flush, Gather, Gathered, Outgoing, Output, on_runtime_cloned};
+use kafka_troupe::{Gather, Outgoing, Output, on_runtime_cloned};
 use tracing::Instrument as _;
 
 use super::exported::*;
 use super::*;
 
-/// Copies each record. It enters the record's span, as an actor must that gets its records through its mailbox.
-struct Copier(Output);
-
-impl Actor for Copier {
-    type Context = Context<Self>;
+/// Copies each record. Where Troupe does not poll the call, the application must enter the record's span.
+fn copying_in(way: Way, out: Output) -> Work {
+    Arc::new(move |record| {
+        if way.runs_in_own_tasks() || way == Way::AtomicActor {
+            record.process_span().in_scope(|| copy(&out, record))
+        } else {
+            copy(&out, record)
+        }
+    })
 }
 
-impl Handler<Record> for Copier {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> HandlerResult {
-        record.process_span().in_scope(|| copy(&self.0, &record))
-    }
-}
-
-impl Handler<RecordBatch> for Copier {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> HandlerResult {
-        batch.process_span().in_scope(|| batch.try_for_each(|record| copy(&self.0, record)))
-    }
-}
-
-impl Handler<Attach<Self>> for Copier {
-    type Result = ();
-
-    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
-        attach.to(ctx);
-    }
-}
-
-impl Handler<Flush> for Copier {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
-        Ok(())
-    }
-}
-
-type Way = fn(Output) -> Subscribed;
-
-fn by_key(out: Output) -> Subscribed {
+fn overtaking(out: Output) -> Subscribed {
     topic().in_flight(InFlight::by_key(4)).handle_async(async move |record: Record| {
         // The second record overtakes the first.
         sleep(millis(20 - 10 * record.offset() as u64)).await;
@@ -56,35 +26,17 @@ fn by_key(out: Output) -> Subscribed {
     })
 }
 
-fn on_another_task(out: Output) -> Subscribed {
+fn cloned_on_another_task(out: Output) -> Subscribed {
     let runtime = tokio::runtime::Handle::current();
     topic().handle_async(on_runtime_cloned(runtime, async move |record: Record| copy(&out, &record)))
 }
 
-fn with_replies(out: Output) -> Subscribed {
-    let (subscribed, mut records) = topic().pull_with_replies();
-    actix::spawn(async move {
-        while let Some((record, reply)) = records.next().await {
-            reply.send(record.process_span().in_scope(|| copy(&out, &record)));
-        }
-    });
-    subscribed
-}
-
-fn own_actor(out: Output) -> Subscribed {
-    topic().handle(sync(move |record: Record, _| copy(&out, &record)))
-}
-
-fn mailbox(out: Output) -> Subscribed {
-    topic().send_to(Copier(out).start().recipient())
-}
-
 /// Asserts that each of two records has one unbroken trace: producer, `process`, `send` and the output's header.
-async fn assert_traces(cluster: &TestCluster, exported: &Exported, way: Way) {
+async fn assert_traces(cluster: &TestCluster, exported: &Exported, subscribe: &dyn Fn(Output) -> Subscribed) {
     for number in 0..2 {
         cluster.produce("orders", traced(number).key(number.to_string()));
     }
-    let member = start_with_output(cluster, &[], way).await;
+    let member = start_with_output(cluster, &[], subscribe).await;
 
     let processed: [_; 2] = exported.ended("process orders").await;
     let sent: [_; 2] = exported.ended("send invoices").await;
@@ -107,32 +59,38 @@ async fn assert_traces(cluster: &TestCluster, exported: &Exported, way: Way) {
     }
 }
 
-#[test]
-fn each_way_to_consume_continues_the_trace_to_its_output() {
-    let ways: [Way; 8] = [
-        copying,
-        own_actor,
-        by_key,
-        on_another_task,
-        with_replies,
-        mailbox,
-        |out| topic().attach_to(Copier(out).start()),
-        |out| topic().handle_partitions(async move |_| anyhow::Ok(Copier(out.clone()))),
-    ];
-
-    for (index, way) in ways.into_iter().enumerate() {
-        for cluster in [TestCluster::new, broker_group] {
-            eprintln!("way {index}");
-            run_traced_on(cluster, async |cluster, exported| assert_traces(cluster, exported, way).await);
+/// Checks the traces of each handler of single records that works in this kind of group.
+fn assert_traces_in(kind: Group) {
+    let check = |way: Way, subscribe: &dyn Fn(Output) -> Subscribed| {
+        if way.works_in(kind) {
+            let cluster = || prepared_for(way, cluster_in(kind, 1), 1);
+            run_traced_on(cluster, async |cluster, exported| {
+                assert_traces(cluster, exported, subscribe).await
+            });
         }
+    };
+
+    for way in handler_ways().filter(|way| !way.takes_batches()) {
+        check(way, &|out| SyncWay::new(way).subscribe(topic(), copying_in(way, out)));
+    }
+    check(Way::ByKey, &overtaking);
+    check(Way::OnRuntime, &cloned_on_another_task);
+
+    // An actor may also enter the span of a call that Troupe runs.
+    for way in [Way::Attached, Way::PartitionActor] {
+        check(way, &|out| SyncWay::new(way).subscribe(topic(), copying_in(Way::Mailbox, out)));
     }
 }
 
 #[test]
+fn each_way_to_consume_continues_the_trace_to_its_output() {
+    assert_traces_in(Group::ZooKeeper);
+    assert_traces_in(Group::Cooperative);
+}
+
+#[test]
 fn a_share_group_continues_the_trace_to_its_output() {
-    for way in [copying, own_actor, on_another_task, with_replies, mailbox] {
-        run_traced_on(share_group, async |cluster, exported| assert_traces(cluster, exported, way).await);
-    }
+    assert_traces_in(Group::Share);
 }
 
 /// The link's attributes, as `topic-partition@offset`.
@@ -144,27 +102,35 @@ fn linked_records(span: &SpanData) -> Vec<String> {
     span.links.iter().map(position).collect()
 }
 
-const BATCH_WAYS: [Way; 3] = [
-    |out| {
-        topic().handle_batches_async(500, async move |batch| batch.try_for_each(|record| copy(&out, record)))
-    },
-    |out| topic().send_batches_to(500, Copier(out).start().recipient()),
-    |out| {
-        let gather = Gather::records(500).wait(secs(1));
-        topic().handle_gathered_async(gather, async move |batch: Gathered| {
-            batch.iter().try_for_each(|record| copy(&out, record))
-        })
-    },
-];
+fn batch_ways() -> impl Iterator<Item = Way> {
+    handler_ways().filter(|way| way.takes_batches())
+}
+
+/// Copies batches of up to 500 records. An actor that gets them through its mailbox enters their span.
+fn copying_batches(way: Way, out: Output) -> Subscribed {
+    // shown if the test fails
+    eprintln!("way: {way:?}");
+
+    if way == Way::BatchMailbox {
+        let make = sync(move |batch: RecordBatch, _| {
+            batch.process_span().in_scope(|| batch.try_for_each(|record| copy(&out, record)))
+        });
+        return topic().send_batches_to(500, make().start().recipient());
+    }
+
+    let handler =
+        SyncWay { batch_size: 500, gather: Gather::records(500).wait(secs(1)), ..SyncWay::new(way) };
+    handler.subscribe(topic(), copying_in(way, out))
+}
 
 #[test]
 fn a_batch_links_to_each_record_that_has_a_context() {
-    for way in BATCH_WAYS {
+    for way in batch_ways() {
         run_traced(async |cluster, exported| {
             for record in [traced(0), "without a context".into(), traced(2)] {
                 cluster.produce("orders", record);
             }
-            let _member = start_with_output(cluster, &[], way).await;
+            let _member = start_with_output(cluster, &[], |out| copying_batches(way, out)).await;
 
             let [batch] = exported.ended("process orders").await;
             assert!(is_root(&batch));
@@ -182,13 +148,13 @@ fn a_batch_links_to_each_record_that_has_a_context() {
 
 #[test]
 fn a_batch_has_at_most_128_links() {
-    for way in BATCH_WAYS {
+    for way in batch_ways() {
         run_traced(async |cluster, exported| {
             cluster.produce("orders", "without a context");
             for number in 0..130 {
                 cluster.produce("orders", traced(number));
             }
-            let _member = start_with_output(cluster, &[], way).await;
+            let _member = start_with_output(cluster, &[], |out| copying_batches(way, out)).await;
 
             let [batch] = exported.ended("process orders").await;
             assert_eq!(attribute(&batch, "messaging.batch.message_count").unwrap(), "131");
@@ -236,7 +202,7 @@ fn a_record_of_a_batch_can_be_processed_in_its_own_trace() {
 
 #[test]
 fn each_pull_has_a_receive_span_and_its_loop_works_in_the_trace_of_the_record() {
-    for subscribe in [Subscription::pull, Subscription::pull_with_acks] {
+    for way in Way::ALL.into_iter().filter(|way| !way.has_failure_policy() && !way.takes_batches()) {
         run_traced(async |cluster, exported| {
             // One batch, so that the later records take the fast path, and the blocking pull does not wait.
             let parents = [0, 1, 2].map(traceparent);
@@ -247,7 +213,9 @@ fn each_pull_has_a_receive_span_and_its_loop_works_in_the_trace_of_the_record() 
             }
             producer.flush().await.unwrap();
 
-            let member = start(cluster, &[], subscribe(topic())).await;
+            let subscribed =
+                SyncWay::new(way).subscribe(topic(), Arc::new(|_| unreachable!("the test pulls")));
+            let member = start(cluster, &[], subscribed).await;
             let mut stream = member.streams("orders").remove(0);
             for _ in 0..2 {
                 let record = next_record(&mut stream).await;
@@ -331,7 +299,7 @@ fn without_the_property_there_are_no_further_spans_links_or_names() {
 
     run_traced(async |cluster, exported| {
         cluster.produce("orders", traced(0));
-        let member = start_with_output(cluster, &off, BATCH_WAYS[0]).await;
+        let member = start_with_output(cluster, &off, |out| copying_batches(Way::Batches, out)).await;
         group(cluster).until_handled("orders").await;
         member.shutdown().await;
 

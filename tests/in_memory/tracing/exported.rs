@@ -72,18 +72,17 @@ pub(super) fn run_traced_on(
     test: impl AsyncFnOnce(&TestCluster, &Exported),
 ) {
     let (key, value) = conventions();
-    let cluster =
-        || cluster().topic(OUT, 1).topic(DEAD, 1).property(key, value).property(LONG_POLL.0, LONG_POLL.1);
+    let cluster = || cluster().topic(OUT, 1).topic(DEAD, 1).property(key, value);
 
     run_on(cluster, async |cluster| test(cluster, &Exported::begin()).await);
 }
 
 pub(super) fn broker_group() -> TestCluster {
-    TestCluster::without_zookeeper(1)
+    Group::Cooperative.cluster(1)
 }
 
 pub(super) fn share_group() -> TestCluster {
-    broker_group().property("troupe.coordination", "share")
+    Group::Share.cluster(1)
 }
 
 pub(super) async fn start_with_output(

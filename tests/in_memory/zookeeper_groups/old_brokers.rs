@@ -4,13 +4,13 @@ use kafka_troupe::actors::consumer_system::actions::Action as Operation;
 use kafka_troupe::{ConsumerConfig, StartError};
 
 use crate::harness::*;
-use crate::zookeeper_groups::features::{KINDS, cluster_of};
+use crate::zookeeper_groups::features::{KAFKA_0_8_2, cluster_of};
 
 const SMALL_FETCHES: [Property; 2] =
     [("fetch.message.max.bytes", "1024"), ("troupe.fetch.message.max.bytes.limit", "2048")];
 
 fn on_0_8_2(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(|| cluster_of(KINDS[0]), test);
+    run_on(|| cluster_of(KAFKA_0_8_2), test);
 }
 
 fn with_retry_topic() -> Subscribed {
@@ -114,11 +114,11 @@ fn an_oversized_message_can_be_skipped_as_its_fault_advises() {
 #[test]
 fn the_end_of_an_operators_pause_is_reported() {
     let ended_by = |cause: &'static str| {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             let (log, _guard) = Log::begin();
             let subscribed = || topic().handle(recording().1);
             cluster.create_topic("orders", 2);
-            let member = start(cluster, &[LONG_POLL], subscribed()).await;
+            let member = start(cluster, &[], subscribed()).await;
             group(cluster).until_owned("orders").await;
             sleep(secs(1)).await;
             for partition in [0, 1] {
@@ -128,7 +128,7 @@ fn the_end_of_an_operators_pause_is_reported() {
             if cause == "session" {
                 cluster.expire_session(&member).await;
             } else {
-                builder(cluster, "b", &[LONG_POLL]).subscription(subscribed()).start().await.unwrap();
+                builder(cluster, "b", &[]).subscription(subscribed()).start().await.unwrap();
             }
             sleep(secs(30)).await;
 

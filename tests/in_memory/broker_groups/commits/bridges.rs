@@ -5,14 +5,11 @@ use kafka_troupe::proto::group::bridge::{MARKER, MARKER_DATA, TAG};
 use super::*;
 
 fn bridged(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(
-        || TestCluster::kraft(1).property("troupe.coordination", "bridge"),
-        async |cluster| {
-            produce(cluster, &["a", "b", "c"]);
-            cluster.zookeeper().put(OFFSET, b"2");
-            test(cluster).await;
-        },
-    );
+    run_in(Group::Bridge, async |cluster| {
+        produce(cluster, &["a", "b", "c"]);
+        cluster.zookeeper().put(OFFSET, b"2");
+        test(cluster).await;
+    });
 }
 
 fn in_zookeeper(cluster: &TestCluster) -> i64 {

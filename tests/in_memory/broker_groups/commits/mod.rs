@@ -13,10 +13,9 @@ const SESSION: Duration = secs(6);
 const NO_RETRIES: Property = ("offsets.commit.max.retries", "0");
 const LONG_BACKOFF: Property = ("offsets.channel.backoff.ms", "30000");
 
-fn under(protocol: &str, test: impl AsyncFnOnce(&TestCluster)) {
-    println!("group.protocol={protocol}");
+fn under(protocol: Group, test: impl AsyncFnOnce(&TestCluster)) {
     let cluster = || {
-        let cluster = TestCluster::without_zookeeper(2).property("group.protocol", protocol);
+        let cluster = cluster_in(protocol, 2);
         cluster.brokers().set_consumer_session(SESSION, secs(1));
         cluster.property("session.timeout.ms", "6000").property(DAILY_COMMIT.0, DAILY_COMMIT.1)
     };
@@ -24,7 +23,7 @@ fn under(protocol: &str, test: impl AsyncFnOnce(&TestCluster)) {
 }
 
 fn under_both(test: impl AsyncFn(&TestCluster)) {
-    ["classic", "consumer"].into_iter().for_each(|protocol| under(protocol, &test));
+    protocols().filter(has_default_assignor).for_each(|protocol| under(protocol, &test));
 }
 
 async fn join(cluster: &TestCluster, id: &str, properties: &[Property<'_>]) -> (ConsumerHandle, Recorder) {
@@ -71,7 +70,7 @@ fn a_commit_that_a_rebalance_overtakes_is_retried_without_a_backoff_or_a_loss() 
 
 #[test]
 fn a_final_commit_does_not_wait_forever_for_the_rejoin_that_waits_for_it() {
-    under("classic", async |cluster| {
+    under(Group::Cooperative, async |cluster| {
         let eager = [
             ("partition.assignment.strategy", "range"),
             ("troupe.drain.timeout.ms", "2000"),
@@ -83,7 +82,7 @@ fn a_final_commit_does_not_wait_forever_for_the_rejoin_that_waits_for_it() {
         script(cluster, ApiKey::OffsetCommit, &[Fate::Refuse(27); 100]);
         let (before, began) = (cluster.brokers().group("g").generation, Instant::now());
         let _b = join(cluster, "b", &eager).await;
-        until("the next generation", || cluster.brokers().group("g").generation > before).await;
+        until_promptly("the next generation", || cluster.brokers().group("g").generation > before).await;
         assert!(began.elapsed() < secs(7), "{:?}", began.elapsed());
     });
 }
@@ -166,7 +165,7 @@ fn offsets_are_not_read_from_an_isolated_former_coordinator() {
 
 #[test]
 fn a_large_commit_is_split_to_fit_the_offsets_topic() {
-    under("classic", async |cluster| {
+    under(Group::Cooperative, async |cluster| {
         // each record of the offsets topic repeats the name, so these are as large as 10,000 ordinary ones
         let name = "g".repeat(5000);
         cluster.create_topic("orders", 250);

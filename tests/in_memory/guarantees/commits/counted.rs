@@ -32,7 +32,7 @@ async fn check_commit(cluster: &TestCluster, after: u32, subscribed: Subscribed,
 /// The slow first record holds back the acknowledgement of the others.
 #[test]
 fn records_in_flight_count_once_they_are_acknowledged() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         fill(cluster, "orders", 1, 40);
         fill_with(cluster, "orders", 1, &["x"; 5]);
         let subscribed = topic().in_flight(InFlight::window(20)).handle_async(async |record| {
@@ -84,7 +84,7 @@ fn the_count_spans_all_partitions_and_streams() {
 
 #[test]
 fn pulled_records_are_committed_at_each_multiple_of_the_count() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let written = observe_writes(cluster);
         fill(cluster, "orders", 1, 40);
         let (handle, mut stream) =
@@ -157,7 +157,7 @@ fn an_added_member_inherits_the_count_and_commits_at_each_multiple() {
 #[test]
 fn a_commit_by_count_survives_a_committer_panic() {
     for delay in (0..30).step_by(3) {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
             fill(cluster, "orders", 1, 20);
             let (handle, handled) = counting(cluster, DAILY_COMMIT, 10, 1).await;
@@ -176,7 +176,7 @@ fn redelivery_after_a_crash_stays_within_the_documented_bound() {
     const RECORDS: u32 = 25;
     let mut most = 0;
     for moment in (30..400).step_by(7) {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.zookeeper().put("/consumers/g/offsets/orders", b"");
             // a commit takes as long as 8 records
             cluster.zookeeper().set_pace(Arc::new(|| millis(4)));

@@ -47,7 +47,7 @@ fn stored(outcome: Result<CommittedOffset, CommitError>) -> (i64, bool) {
 
 #[test]
 fn automatic_commits_never_undo_a_commit_of_the_record_in_flight() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let written = observe_writes(cluster);
         produce_batch(cluster, &["0", "1", "2", "3"]);
         let builder = builder(cluster, "a", &[("auto.commit.interval.ms", "10")]);

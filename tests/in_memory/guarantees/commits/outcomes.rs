@@ -76,11 +76,12 @@ fn a_commit_covers_the_partitions_of_added_members() {
 #[test]
 fn a_member_that_is_shutting_down_does_not_fail_the_commits_of_others() {
     for delay in (0..80).step_by(2) {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (handle, _stream) = having_read_three_of_each(cluster, 1).await;
             cluster.create_topic("more", 1);
             let added = handle.subscribe().pull("more", 1).start().await.unwrap();
-            until("the added one owns its partition", || group(cluster).owner("more", 0).is_some()).await;
+            until_promptly("the added one owns its partition", || group(cluster).owner("more", 0).is_some())
+                .await;
             cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
             let ending = actix::spawn(async move { added.shutdown().await });
             sleep(millis(delay)).await;
@@ -94,7 +95,7 @@ fn a_member_that_is_shutting_down_does_not_fail_the_commits_of_others() {
 
 #[test]
 fn a_dead_committer_fails_only_the_partitions_of_its_member() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (handle, _stream) = having_read_three_of_each(cluster, 1).await;
         fill_with(cluster, "more", 1, &["0", "1"]);
         let (added, mut its) = pull_from(handle.subscribe(), "more").await;

@@ -36,7 +36,7 @@ async fn moved_after(
     sleep(millis(delay)).await;
     // this member sorts first, so it gets the partition
     let (second, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
-    until("the second owns it", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
+    until_promptly("the second owns it", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
     produce(cluster, &["1"]);
     let (outcome, begins) = (outcomes.next().await, next(&mut stream).await);
     second.shutdown().await;
@@ -66,7 +66,7 @@ fn a_commit_after_the_drain_timeout_fails_as_not_owned() {
 
 #[test]
 fn a_shutdown_waits_for_a_handler_that_waits_for_its_commit() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
         produce(cluster, &["0"]);
         let (handle, outcomes) = committing(cluster, "a", secs(1), &[]).await;
@@ -83,7 +83,7 @@ fn a_shutdown_waits_for_a_handler_that_waits_for_its_commit() {
 fn a_commit_that_is_too_late_for_the_shutdown_fails_promptly() {
     let mut gone = 0;
     for takes in (100..400).step_by(5) {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
             produce(cluster, &["0"]);
             let limit = [("troupe.drain.timeout.ms", "300")];
@@ -104,7 +104,7 @@ fn a_commit_that_is_too_late_for_the_shutdown_fails_promptly() {
 
 #[test]
 fn a_seek_waits_for_a_handler_that_waits_for_its_commit() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
         produce_batch(cluster, &["0", "1", "2", "3"]);
         let (handle, outcomes) = committing(cluster, "a", secs(1), &[("auto.commit.enable", "true")]).await;
@@ -139,7 +139,7 @@ fn a_record_from_before_a_seek_cannot_commit_past_the_new_position() {
 #[test]
 fn a_commit_survives_a_committer_panic() {
     for delay in (0..40).step_by(2) {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.zookeeper().set_pace(Arc::new(|| millis(4)));
             produce_batch(cluster, &["0", "1"]);
             let (handle, outcomes) = committing(cluster, "a", millis(500), &[]).await;
@@ -155,7 +155,7 @@ fn a_commit_survives_a_committer_panic() {
 
 #[test]
 fn a_commit_times_out_while_the_committer_is_down() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce(cluster, &["0"]);
         let (handle, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
         assert_eq!(next(&mut stream).await, "0");

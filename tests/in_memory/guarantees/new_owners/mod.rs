@@ -3,56 +3,47 @@
 mod stores;
 mod topics;
 
+use troupe_ways::ZooKeeperSetup::{Bootstrap, BootstrapInKafka, Dual, InKafka, Plain};
+
+use self::Setup::{Other, ZooKeeper};
 use crate::harness::*;
 
-/// A coordination with its offset stores.
+/// A kind of group with its offset stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Setup {
-    ZooKeeper,
-    /// Like `ZooKeeper`, with `bootstrap.servers`.
-    Bootstrap,
-    Dual,
-    /// A ZooKeeper group that stores offsets only in Kafka.
-    InKafka,
-    /// Like `InKafka`, with `bootstrap.servers`.
-    BootstrapInKafka,
-    Bridge,
-    Eager,
-    Cooperative,
-    Consumer,
+    ZooKeeper(ZooKeeperSetup),
+    Other(Group),
 }
-
-const IN_KAFKA: Property = ("offsets.storage", "kafka");
-const NO_DUAL: Property = ("dual.commit.enabled", "false");
-const BROKER_GROUPS: [Setup; 3] = [Setup::Eager, Setup::Cooperative, Setup::Consumer];
 
 impl Setup {
     fn all() -> impl Iterator<Item = Self> {
-        [Self::ZooKeeper, Self::Bootstrap, Self::Bridge].into_iter().chain(Self::stamping())
+        let others = owning_groups().filter(|kind| *kind != Group::ZooKeeper).map(Other);
+        ZooKeeperSetup::ALL.into_iter().map(ZooKeeper).chain(others)
     }
 
     /// Those whose commits to Kafka carry a stamp.
     fn stamping() -> impl Iterator<Item = Self> {
-        [Self::Dual, Self::InKafka, Self::BootstrapInKafka].into_iter().chain(BROKER_GROUPS)
+        Self::all().filter(|setup| match setup {
+            ZooKeeper(Plain | Bootstrap) => false,
+            ZooKeeper(Dual | InKafka | BootstrapInKafka) => true,
+            Other(kind) => kind.is_broker_group(),
+        })
     }
 
     /// Runs a test with one broker and one partition. Members start at the end, as they do by default.
     fn run(self, test: impl AsyncFnOnce(&TestCluster)) {
-        let (cluster, properties): (fn(i32) -> TestCluster, &[Property]) = match self {
-            Self::ZooKeeper => (TestCluster::with_brokers, &[]),
-            Self::Bootstrap => (TestCluster::kraft, &[]),
-            Self::Dual => (TestCluster::with_brokers, &[IN_KAFKA]),
-            Self::InKafka => (TestCluster::with_brokers, &[IN_KAFKA, NO_DUAL]),
-            Self::BootstrapInKafka => (TestCluster::kraft, &[IN_KAFKA, NO_DUAL]),
-            Self::Bridge => (TestCluster::kraft, &[("troupe.coordination", "bridge")]),
-            Self::Eager => (TestCluster::without_zookeeper, &[("partition.assignment.strategy", "range")]),
-            Self::Cooperative => (TestCluster::without_zookeeper, &[]),
-            Self::Consumer => (TestCluster::without_zookeeper, &[("group.protocol", "consumer")]),
-        };
+        run_on(|| self.cluster(), test);
+    }
+
+    fn cluster(self) -> TestCluster {
         // shown if the test fails
         eprintln!("setup: {self:?}");
-        let properties = properties.iter().chain(&[LARGEST, LONG_POLL, ("auto.commit.interval.ms", "5000")]);
-        run_on(|| properties.fold(cluster(1), |cluster, (key, value)| cluster.property(key, value)), test);
+
+        let cluster = match self {
+            ZooKeeper(setup) => setup.cluster(1),
+            Other(kind) => kind.cluster(1),
+        };
+        with_properties(cluster, &[LARGEST, ("auto.commit.interval.ms", "5000")])
     }
 }
 

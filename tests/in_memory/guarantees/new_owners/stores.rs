@@ -10,7 +10,7 @@ fn in_kafka(cluster: &TestCluster) -> Option<i64> {
 
 #[test]
 fn a_member_that_stores_only_in_kafka_uses_an_offset_that_only_zookeeper_has() {
-    for setup in [Setup::InKafka, Setup::BootstrapInKafka] {
+    for setup in [ZooKeeper(InKafka), ZooKeeper(BootstrapInKafka)] {
         setup.run(async |cluster| {
             let ((log, _logged), seen) = (Log::begin(), Recorder::default());
             let values = write(cluster, 0, "x", 10);
@@ -27,7 +27,7 @@ fn a_member_that_stores_only_in_kafka_uses_an_offset_that_only_zookeeper_has() {
 
 #[test]
 fn an_old_offset_in_zookeeper_does_not_replace_a_later_commit_that_kafka_has_lost() {
-    Setup::InKafka.run(async |cluster| {
+    ZooKeeper(InKafka).run(async |cluster| {
         let seen = Recorder::default();
         let values = write(cluster, 0, "x", 10);
         cluster.zookeeper().put(OFFSET, b"4");
@@ -45,11 +45,11 @@ fn an_old_offset_in_zookeeper_does_not_replace_a_later_commit_that_kafka_has_los
 
 #[test]
 fn dual_commit_copies_the_offset_of_a_quiet_partition_without_automatic_commits() {
-    Setup::Dual.run(async |cluster| {
+    ZooKeeper(Dual).run(async |cluster| {
         write(cluster, 0, "x", 10);
         cluster.zookeeper().put(OFFSET, b"4");
         let handle = member(cluster, "a", &[NO_AUTO_COMMIT], &Recorder::default()).await;
-        until("Kafka has an offset", || in_kafka(cluster).is_some()).await;
+        until_promptly("Kafka has an offset", || in_kafka(cluster).is_some()).await;
         assert_eq!(in_kafka(cluster), Some(4));
         handle.shutdown().await;
     });
@@ -57,7 +57,7 @@ fn dual_commit_copies_the_offset_of_a_quiet_partition_without_automatic_commits(
 
 #[test]
 fn a_zookeeper_group_whose_offsets_are_all_in_kafka_is_told_both_ways_out() {
-    for setup in [Setup::ZooKeeper, Setup::Bootstrap] {
+    for setup in [ZooKeeper(Plain), ZooKeeper(Bootstrap)] {
         setup.run(async |cluster| {
             let ((log, _logged), seen) = (Log::begin(), Recorder::default());
             cluster.create_topic("__consumer_offsets", 1);
@@ -75,7 +75,7 @@ fn a_zookeeper_group_whose_offsets_are_all_in_kafka_is_told_both_ways_out() {
 #[test]
 fn a_broker_group_without_automatic_commits_writes_offsets_only_where_they_would_expire() {
     for (generation, is_refreshed) in [(Generation::Latest, false), (Generation::Kafka1_1, true)] {
-        Setup::Cooperative.run(async |cluster| {
+        Other(Group::Cooperative).run(async |cluster| {
             let seen = Recorder::default();
             cluster.brokers().set_generation(0, generation);
             having_read_ten(cluster, &seen).await.shutdown().await;
@@ -93,11 +93,11 @@ fn a_broker_group_without_automatic_commits_writes_offsets_only_where_they_would
 
 #[test]
 fn a_refresh_keeps_the_metadata_of_another_client() {
-    Setup::InKafka.run(async |cluster| {
+    ZooKeeper(InKafka).run(async |cluster| {
         write(cluster, 0, "x", 10);
         let bridge = [("troupe.coordination", "bridge"), ("bootstrap.servers", "broker-0:9092")];
         let other = member(cluster, "a", &bridge, &Recorder::default()).await;
-        until("Kafka has an offset", || in_kafka(cluster).is_some()).await;
+        until_promptly("Kafka has an offset", || in_kafka(cluster).is_some()).await;
         other.shutdown().await;
         let handle = member(cluster, "b", &[NO_AUTO_COMMIT], &Recorder::default()).await;
         let (writes, sink) = Recorder::pair();
@@ -109,7 +109,7 @@ fn a_refresh_keeps_the_metadata_of_another_client() {
 
 #[test]
 fn a_broker_that_allows_no_metadata_gets_commits_without_a_stamp() {
-    Setup::Cooperative.run(async |cluster| {
+    Other(Group::Cooperative).run(async |cluster| {
         let ((log, _logged), seen) = (Log::begin(), Recorder::default());
         let too_large = ErrorCode::OffsetMetadataTooLarge.code();
         cluster.brokers().spoil_offsets(OffsetsFault::CommitRefused(orders(0), too_large));
@@ -122,7 +122,7 @@ fn a_broker_that_allows_no_metadata_gets_commits_without_a_stamp() {
 
 #[test]
 fn failing_commits_do_not_keep_a_new_partition_from_starting() {
-    Setup::InKafka.run(async |cluster| {
+    ZooKeeper(InKafka).run(async |cluster| {
         let seen = Recorder::default();
         let handle = member(cluster, "a", &[("auto.commit.interval.ms", "100")], &seen).await;
         sleep(secs(5)).await;
@@ -144,7 +144,7 @@ fn failing_commits_do_not_keep_a_new_partition_from_starting() {
 /// The broker stores the reset, and the member stops before it learns of that.
 #[test]
 fn a_reset_whose_response_is_lost_is_reported_all_the_same() {
-    Setup::InKafka.run(async |cluster| {
+    ZooKeeper(InKafka).run(async |cluster| {
         let ((log, _logged), seen) = (Log::begin(), Recorder::default());
         write(cluster, 0, "x", 10);
         cluster.brokers().store_offset("g", &orders(0), 2);

@@ -31,7 +31,7 @@ fn a_member_that_starts_after_a_partition_was_added_reads_it_from_its_beginning(
 /// The only evidence of the added partition is the offset of the other one, which the first member keeps.
 #[test]
 fn an_offset_that_is_listed_with_an_error_does_not_count_as_missing() {
-    for setup in [Setup::Cooperative, Setup::Consumer] {
+    for setup in [Other(Group::Cooperative), Other(Group::Consumer)] {
         setup.run(async |cluster| {
             let seen = Recorder::default();
             let first = having_read_ten(cluster, &seen).await;
@@ -152,9 +152,10 @@ fn a_topic_that_is_recreated_while_the_listener_prepares_is_read_from_its_beginn
 
 /// Each request takes 10 ms, so the recreation falls before, between and after the reads of the group and the offset.
 #[test]
-#[ignore = "long run"]
 fn a_topic_that_is_recreated_during_a_start_is_read_from_its_beginning() {
-    for setup in [Setup::ZooKeeper, Setup::Dual, Setup::InKafka, Setup::Consumer] {
+    let setups = [ZooKeeper(Plain), ZooKeeper(Dual), ZooKeeper(InKafka), Other(Group::Consumer)];
+
+    for setup in one_of(setups, ZooKeeper(Dual)) {
         for delay in (5..400).step_by(20).map(millis) {
             setup.run(async |cluster| {
                 let seen = Recorder::default();
@@ -178,10 +179,16 @@ fn a_topic_that_is_recreated_during_a_start_is_read_from_its_beginning() {
     }
 }
 
+#[test]
+#[ignore = "long run: more groups"]
+fn a_topic_that_is_recreated_during_a_start_is_read_from_its_beginning_in_more_groups() {
+    in_more_groups(a_topic_that_is_recreated_during_a_start_is_read_from_its_beginning);
+}
+
 /// Other clients cannot tell such an offset from a valid one.
 #[test]
 fn a_final_commit_for_a_deleted_topic_is_not_retried_until_its_successor_accepts_it() {
-    for setup in BROKER_GROUPS {
+    for setup in protocols().map(Other) {
         setup.run(async |cluster| {
             let first = having_read_ten(cluster, &Recorder::default()).await;
             cluster.delete_topic("orders");
@@ -197,7 +204,7 @@ fn a_final_commit_for_a_deleted_topic_is_not_retried_until_its_successor_accepts
 #[test]
 fn a_recreation_is_noticed_while_the_removal_of_another_topic_is_unconfirmed() {
     // a KIP-848 member also waits for its next heartbeat
-    for setup in [Setup::Eager, Setup::Cooperative] {
+    for setup in [Other(Group::Eager), Other(Group::Cooperative)] {
         setup.run(async |cluster| {
             let seen = Recorder::default();
             cluster.create_topic("other", 1);
@@ -215,7 +222,9 @@ fn a_recreation_is_noticed_while_the_removal_of_another_topic_is_unconfirmed() {
 /// The broker has deleted the offsets, and the first member has not stored a position in the new topic.
 #[test]
 fn a_member_that_has_noticed_a_recreation_leaves_evidence_for_its_successor() {
-    for setup in [Setup::InKafka, Setup::BootstrapInKafka, Setup::Eager, Setup::Cooperative] {
+    for setup in
+        [ZooKeeper(InKafka), ZooKeeper(BootstrapInKafka), Other(Group::Eager), Other(Group::Cooperative)]
+    {
         setup.run(async |cluster| {
             let seen = Recorder::default();
             let first = having_read_ten(cluster, &seen).await;
@@ -242,7 +251,10 @@ fn records_of_a_recreated_topic_are_read_or_reported_after_the_broker_has_delete
             let new = write(cluster, 0, "new", 20);
             let second = member(cluster, "b", &[], &seen).await;
             sleep(secs(60)).await;
-            if matches!(setup, Setup::ZooKeeper | Setup::Bootstrap | Setup::Dual | Setup::Bridge) {
+            if matches!(
+                setup,
+                ZooKeeper(Plain) | ZooKeeper(Bootstrap) | ZooKeeper(Dual) | Other(Group::Bridge)
+            ) {
                 assert_eq!(seen.settled().await, new);
             } else {
                 assert_eq!(skipped_by_reset(&second).await, 20);
@@ -261,7 +273,8 @@ fn truncate(cluster: &TestCluster) -> Vec<String> {
 
 #[test]
 fn a_new_claim_resumes_where_the_log_was_truncated() {
-    for (setup, has_read) in Setup::stamping().chain([Setup::Bridge]).flat_map(|it| [(it, true), (it, false)])
+    for (setup, has_read) in
+        Setup::stamping().chain([Other(Group::Bridge)]).flat_map(|it| [(it, true), (it, false)])
     {
         setup.run(async |cluster| {
             let ((log, _logged), seen) = (Log::begin(), Recorder::default());
@@ -286,7 +299,7 @@ fn a_new_claim_resumes_where_the_log_was_truncated() {
 #[test]
 fn a_truncation_is_detected_although_zookeeper_is_ahead_of_the_offset_with_the_epoch() {
     for is_truncated in [true, false] {
-        Setup::Dual.run(async |cluster| {
+        ZooKeeper(Dual).run(async |cluster| {
             let seen = Recorder::default();
             cluster.brokers().set_leader_epoch(&orders(0), 0);
             having_read_ten(cluster, &seen).await.shutdown().await;
@@ -304,7 +317,7 @@ fn a_truncation_is_detected_although_zookeeper_is_ahead_of_the_offset_with_the_e
 /// One chunk holds the records of both leaders.
 #[test]
 fn a_commit_names_the_epoch_of_its_last_record() {
-    Setup::Cooperative.run(async |cluster| {
+    Other(Group::Cooperative).run(async |cluster| {
         for epoch in [3, 4] {
             cluster.brokers().set_leader_epoch(&orders(0), epoch);
             write(cluster, 0, "x", 2);
@@ -324,7 +337,7 @@ fn a_commit_names_the_epoch_of_its_last_record() {
 
 #[test]
 fn an_offset_without_an_epoch_gets_one_from_the_leader_that_accepts_it() {
-    for setup in [Setup::ZooKeeper, Setup::Cooperative] {
+    for setup in [ZooKeeper(Plain), Other(Group::Cooperative)] {
         setup.run(async |cluster| {
             let seen = Recorder::default();
             cluster.brokers().set_leader_epoch(&orders(0), 0);
@@ -333,11 +346,11 @@ fn an_offset_without_an_epoch_gets_one_from_the_leader_that_accepts_it() {
             let mut handle = member(cluster, "a", &[], &seen).await;
             assert_eq!(seen.settled().await, [""; 0]);
             // only Kafka can pass the epoch on
-            if setup == Setup::Cooperative {
+            if setup == Other(Group::Cooperative) {
                 handle.shutdown().await;
             }
             let new = truncate(cluster);
-            if setup == Setup::Cooperative {
+            if setup == Other(Group::Cooperative) {
                 handle = member(cluster, "b", &[], &seen).await;
             }
             assert_eq!(seen.settled().await, new);
@@ -348,7 +361,7 @@ fn an_offset_without_an_epoch_gets_one_from_the_leader_that_accepts_it() {
 
 #[test]
 fn an_offset_without_an_epoch_gets_one_although_its_record_keeps_failing() {
-    for setup in [Setup::Dual, Setup::Cooperative] {
+    for setup in [ZooKeeper(Dual), Other(Group::Cooperative)] {
         setup.run(async |cluster| {
             let seen = Recorder::default();
             cluster.brokers().set_leader_epoch(&orders(0), 0);
@@ -370,7 +383,7 @@ fn an_offset_without_an_epoch_gets_one_although_its_record_keeps_failing() {
 /// The group coordinator may already have assigned the new topic to another member.
 #[test]
 fn a_kip_848_claim_does_not_extend_to_a_recreated_topic() {
-    Setup::Consumer.run(async |cluster| {
+    Other(Group::Consumer).run(async |cluster| {
         let seen = Recorder::default();
         let handle = having_read_ten(cluster, &seen).await;
         let until = Instant::now() + secs(8);
@@ -393,7 +406,7 @@ fn a_kip_848_claim_does_not_extend_to_a_recreated_topic() {
 #[test]
 fn a_failure_in_a_deleted_topic_does_not_count_against_the_same_offset_of_its_successor() {
     for in_flight in [InFlight::one(), InFlight::by_key(4)] {
-        Setup::Cooperative.run(async |cluster| {
+        Other(Group::Cooperative).run(async |cluster| {
             let ((seen, sink), servers) = (Recorder::pair(), cluster.clone());
             let handler = sync(move |record: Record, _| {
                 if record.text() == "old 10" {
@@ -419,7 +432,7 @@ fn a_failure_in_a_deleted_topic_does_not_count_against_the_same_offset_of_its_su
 #[test]
 fn the_policy_for_new_partitions_applies_to_an_added_partition_and_to_a_recreated_topic() {
     for (partition, reason) in [(1, "troupe.new.partitions.reset=largest"), (0, "old=10")] {
-        Setup::ZooKeeper.run(async |cluster| {
+        ZooKeeper(Plain).run(async |cluster| {
             let ((log, _logged), seen) = (Log::begin(), Recorder::default());
             having_read_ten(cluster, &seen).await.shutdown().await;
             assert!(log.lines().any(|line| line.contains("no offset: auto.offset.reset=largest")));

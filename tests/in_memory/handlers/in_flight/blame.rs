@@ -50,7 +50,7 @@ fn the_policy_applies_when_a_handler_returns_an_error_and_stops() {
 #[test]
 fn a_pause_ends_the_backoff_of_records_in_flight() {
     for limit in limits(4) {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.create_topic("orders", 2);
             produce_keyed(cluster, 0, 20, 20);
             let well = Arc::<AtomicBool>::default();
@@ -61,7 +61,7 @@ fn a_pause_ends_the_backoff_of_records_in_flight() {
             };
             let policy = FailurePolicy::retry(5).backoff(secs(60), secs(60));
             let (handle, journal) = working_under(cluster, policy, limit, plan, &[]).await;
-            until("it failed", || (0..4).all(|offset| journal.begun(0, offset) == 1)).await;
+            until_promptly("it failed", || (0..4).all(|offset| journal.begun(0, offset) == 1)).await;
             produce_keyed(cluster, 1, 20, 20);
             sleep(secs(5)).await;
             assert_eq!(journal.handled(1), 20, "the other partition has its own window");
@@ -69,7 +69,7 @@ fn a_pause_ends_the_backoff_of_records_in_flight() {
             handle.pause([orders(0)]).await.unwrap();
             well.store(true, SeqCst);
             handle.resume([orders(0)]).await.unwrap();
-            until("they are retried", || journal.handled(0) == 20).await;
+            until_promptly("they are retried", || journal.handled(0) == 20).await;
             assert!(paused.elapsed() < secs(2), "after {:?}", paused.elapsed());
             until("every record is committed", || committed(cluster, 0) == Some(20)).await;
             handle.shutdown().await;
@@ -80,7 +80,7 @@ fn a_pause_ends_the_backoff_of_records_in_flight() {
 #[test]
 fn nothing_begins_once_a_policy_has_stopped_the_stream() {
     for limit in limits(4).into_iter().chain([InFlight::by_partition(4)]) {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.create_topic("orders", 2);
             produce_keyed(cluster, 0, 1, 1);
             produce_keyed(cluster, 1, 100, 100);

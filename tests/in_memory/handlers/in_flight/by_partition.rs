@@ -10,7 +10,7 @@ fn produce_to_each(cluster: &TestCluster, partitions: i32, count: usize) {
 
 #[test]
 fn sixty_four_partitions_with_backlogs_beyond_the_memory_limit_all_stay_busy() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 64);
         let value = "x".repeat(1_000);
         let batch = vec![(None, value.as_str()); 16];
@@ -20,7 +20,7 @@ fn sixty_four_partitions_with_backlogs_beyond_the_memory_limit_all_stay_busy() {
 
         let (handle, journal) =
             working(cluster, InFlight::by_partition(64), |_, _, _| Step::After(10), &[]).await;
-        until("the first record is done", || !journal.order().is_empty()).await;
+        until_promptly("the first record is done", || !journal.order().is_empty()).await;
         sleep(secs(2)).await;
 
         let (done, ideal) = (journal.order().len(), 64 * 200);
@@ -39,14 +39,15 @@ fn sixty_four_partitions_with_backlogs_beyond_the_memory_limit_all_stay_busy() {
 
 #[test]
 fn more_partitions_than_places_take_turns() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_to_each(cluster, 5, 1_000);
         let (limit, journal) = (InFlight::by_partition(2), Journal::default());
         let worker = worker("a", limit, &journal, |_, _, _| Step::After(10));
         let handle = start(cluster, &[], topic().in_flight(limit).handle_async(worker)).await;
 
         let handled = || [0, 1, 2, 3, 4].map(|partition| journal.handled(partition));
-        until("each partition has had a turn", || handled().iter().all(|&records| records > 0)).await;
+        until_promptly("each partition has had a turn", || handled().iter().all(|&records| records > 0))
+            .await;
         let before = handled();
         sleep(secs(2)).await;
 
@@ -86,11 +87,12 @@ fn a_hung_call_holds_up_only_its_partition_also_under_its_next_claim() {
             _ => Step::After(1),
         };
         let (handle, journal) = working(cluster, InFlight::by_partition(2), plan, &SMALL).await;
-        until("the others are done", || journal.handled(1) == 100 && journal.handled(2) == 100).await;
+        until_promptly("the others are done", || journal.handled(1) == 100 && journal.handled(2) == 100)
+            .await;
 
         cluster.zookeeper().expire(cluster.zookeeper().sessions_of("a")[0]);
         produce_keyed(cluster, 1, 10, 7);
-        until("the member reads again", || journal.handled(1) == 110).await;
+        until_promptly("the member reads again", || journal.handled(1) == 110).await;
         assert_eq!(journal.begun(0, 5), 1, "the call of the lost claim is still running");
 
         until("the partition continues", || journal.handled(0) == 100).await;
@@ -142,7 +144,7 @@ fn the_panic_of_a_decoder_cancels_no_call_of_another_partition() {
 
 #[test]
 fn a_hand_over_repeats_no_record() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_to_each(cluster, 4, 300);
         let (limit, journal) = (InFlight::by_partition(4), Journal::default());
         let start = async |name| {
@@ -152,7 +154,7 @@ fn a_hand_over_repeats_no_record() {
         };
 
         let first = start("a").await;
-        until("the first member works", || journal.order().len() > 20).await;
+        until_promptly("the first member works", || journal.order().len() > 20).await;
         let second = start("b").await;
         sleep(secs(8)).await;
         first.shutdown().await;

@@ -61,7 +61,7 @@ fn distinct(number: usize) -> String {
 #[test]
 fn a_backlog_keeps_every_window_at_least_90_percent_busy() {
     for (most, size) in [(16, 100), (256, 100), (2_048, 1_000), (10_000, 200)] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             fill(cluster, 0, most * 4, &" ".repeat(size), distinct);
             let (_handle, calls) = Calls::start(cluster, InFlight::by_key(most), &[]).await;
             until("every record starts", || calls.of(0) == most * 4).await;
@@ -102,7 +102,7 @@ fn new_calls_alternate_with_the_answers_that_arrive_together() {
 /// Every twentieth record has the key `special`, if there is one.
 fn longest_wait_beside(special: Option<&str>) -> Duration {
     let mut longest = Duration::ZERO;
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 4);
         let (_handle, calls) = Calls::start(cluster, InFlight::by_key(256), &[]).await;
         let began = Instant::now();
@@ -121,7 +121,6 @@ fn longest_wait_beside(special: Option<&str>) -> Duration {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_hot_or_hung_key_delays_no_other_key() {
     let usual = longest_wait_beside(None);
     for special in ["hot", "hung"] {
@@ -136,7 +135,7 @@ const SMALL_FETCHES: Property = ("fetch.message.max.bytes", "20000");
 #[test]
 fn keys_that_use_up_the_memory_stop_only_their_own_partitions() {
     for key in ["hot", "hung"] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.create_topic("orders", 13);
             let (handle, calls) =
                 Calls::start(cluster, InFlight::by_key(112), &[ONE_MIB, SMALL_FETCHES]).await;
@@ -158,7 +157,7 @@ fn keys_that_use_up_the_memory_stop_only_their_own_partitions() {
 
 #[test]
 fn a_hung_key_leaves_room_for_another_partitions_runs_of_one_key() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 100);
         fill(cluster, 0, 2_000, "", |_| "hung".to_owned());
         let (_handle, calls) = Calls::start(cluster, InFlight::by_key(33), &[ONE_MIB, SMALL_FETCHES]).await;
@@ -171,7 +170,7 @@ fn a_hung_key_leaves_room_for_another_partitions_runs_of_one_key() {
 
 #[test]
 fn records_with_the_handler_are_bounded_by_bytes_and_leave_other_partitions_their_share() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 2);
         fill(cluster, 0, 500, &" ".repeat(10_000), |_| "hung".to_owned());
         let (handle, calls) = Calls::start(cluster, InFlight::window(500), &[ONE_MIB]).await;
@@ -199,7 +198,7 @@ fn a_seek_frees_the_memory_of_the_records_behind_a_hung_call() {
 
 #[test]
 fn the_queued_keys_of_one_partition_leave_half_of_the_window_to_others() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 2);
         fill(cluster, 0, 6_000, "", |number| distinct(number % 15));
         let (_handle, calls) = Calls::start(cluster, InFlight::by_key(16), &[]).await;

@@ -100,7 +100,7 @@ fn observe_commits(cluster: &TestCluster, journal: &Journal) {
 
 #[test]
 fn fifty_records_of_100_ms_each_take_100_ms_across_chunks_and_partitions() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 5);
         (0..5).for_each(|partition| produce_keyed(cluster, partition, 10, 100));
         let limit = InFlight::window(50);
@@ -122,9 +122,9 @@ fn the_status_counts_the_records_in_flight() {
             produce_keyed(cluster, 0, 20, 3);
             let (handle, journal) = working(cluster, limit, |_, _, _| Step::After(500), &[]).await;
             let in_flight = async || status(&handle).await.streams[0].in_flight;
-            until("it is busy", || journal.most() == most).await;
+            until_promptly("it is busy", || journal.most() == most).await;
             assert_eq!(in_flight().await as usize, most, "{limit:?}");
-            until("every record is handled", || journal.handled(0) == 20).await;
+            until_promptly("every record is handled", || journal.handled(0) == 20).await;
             assert_eq!(in_flight().await, 0, "{limit:?}");
             handle.shutdown().await;
         });
@@ -175,7 +175,7 @@ fn a_retry_delays_only_the_records_that_must_stay_ordered_behind_it() {
 
 #[test]
 fn records_that_await_a_retry_count_towards_the_limit() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce_keyed(cluster, 0, 100, 100);
         let plan = |_, _, count| if count < 4 { Step::Fail } else { Step::After(1) };
         let (handle, journal) = working(cluster, InFlight::window(5), plan, &[]).await;
@@ -189,14 +189,14 @@ fn records_that_await_a_retry_count_towards_the_limit() {
 
 #[test]
 fn a_release_waits_for_running_records_but_not_for_retries() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce_keyed(cluster, 0, 10, 100);
         let plan = |_, offset: i64, _| match offset {
             3 => Step::Fail,
             _ => Step::After(1_000),
         };
         let (handle, journal) = working(cluster, InFlight::window(10), plan, &[]).await;
-        until("the third has failed and waits", || journal.begun(0, 3) == 1).await;
+        until_promptly("the third has failed and waits", || journal.begun(0, 3) == 1).await;
         sleep(millis(50)).await;
         let began = Instant::now();
         handle.shutdown().await;
@@ -218,11 +218,11 @@ fn a_result_that_arrives_after_the_partition_was_lost_is_ignored() {
             _ => Step::Fail,
         };
         let (handle, journal) = working(cluster, InFlight::by_key(20), plan, &[]).await;
-        until("all but the first are done", || journal.order().len() == 9).await;
+        until_promptly("all but the first are done", || journal.order().len() == 9).await;
         cluster.zookeeper().expire(cluster.zookeeper().sessions_of("a")[0]);
-        until("they come again", || journal.begun(0, 9) == 2).await;
+        until_promptly("they come again", || journal.begun(0, 9) == 2).await;
         assert_eq!(journal.begun(0, 0), 1, "its key is taken by the one that was cut off");
-        until("the first is done", || journal.handled(0) == 10).await;
+        until_promptly("the first is done", || journal.handled(0) == 10).await;
         sleep(secs(5)).await;
         assert_eq!(journal.begun(0, 0), 2, "it has begun again");
         assert_eq!(committed(cluster, 0), Some(0), "the late answer is of another claim");
@@ -264,7 +264,7 @@ fn drawn(of: impl Hash) -> u64 {
 /// Random ends, failures and panics, while a second member comes and goes and sessions expire.
 fn check_random_faults(seed: u64, limit: InFlight) {
     const RECORDS: usize = 1_000;
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 3);
         (0..3).for_each(|partition| produce_keyed(cluster, partition, RECORDS, 40));
         let journal = Journal::default();
@@ -311,7 +311,7 @@ fn check_random_faults(seed: u64, limit: InFlight) {
             }
         }
         let began = Instant::now();
-        until("every record is handled", is_done).await;
+        until_promptly("every record is handled", is_done).await;
         assert!(began.elapsed() < PATIENCE);
         // after an expiry, the owner may still be repeating records that are already handled
         let is_committed = || (0..3).all(|partition| committed(cluster, partition) == Some(RECORDS as i64));
@@ -330,7 +330,7 @@ fn random_faults_lose_no_record_and_commit_none_early() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn random_faults_with_more_seeds() {
     for seed in (troupe_audit::seed(1)..).take(2) {
         limits(16).into_iter().for_each(|limit| check_random_faults(seed, limit));

@@ -125,7 +125,7 @@ fn a_dead_letter_is_written_before_later_records_are_committed() {
             // by key, 40 and 47 wait for the letter
             assert_eq!(journal.order().len(), if limit.is_by_key() { 57 } else { 59 });
             cluster.create_topic("orders.dead", 1);
-            until("every record is committed", || committed(cluster, 0) == Some(60)).await;
+            until_promptly("every record is committed", || committed(cluster, 0) == Some(60)).await;
             let dead = TopicPartition::new("orders.dead", 0);
             assert_eq!(cluster.brokers().range(&dead), Some((0, 1)));
             let stream = status(&handle).await.streams.remove(0);
@@ -144,7 +144,7 @@ fn records_in_flight_during_a_pause_are_acknowledged() {
             produce_keyed(cluster, 0, 100, 7);
             let plan = |_, offset, _| Step::After(if offset == 40 { 5_000 } else { 10 });
             let (handle, journal) = working(cluster, limit, plan, &SMALL).await;
-            until("the one that takes long is in flight", || journal.begun(0, 40) == 1).await;
+            until_promptly("the one that takes long is in flight", || journal.begun(0, 40) == 1).await;
             handle.pause([orders(0)]).await.unwrap();
             if resumed_early {
                 handle.resume([orders(0)]).await.unwrap();
@@ -178,7 +178,7 @@ fn a_pause_cancels_the_pending_retry_so_that_it_does_not_run_twice() {
             };
             let policy = FailurePolicy::retry(5).backoff(secs(10), secs(10));
             let (handle, journal) = working_under(cluster, policy, limit, plan, &SMALL).await;
-            until("all others are done", || journal.order().len() == 19).await;
+            until_promptly("all others are done", || journal.order().len() == 19).await;
             handle.pause([orders(0)]).await.unwrap();
             handle.resume([orders(0)]).await.unwrap();
             until("every record is committed", || committed(cluster, 0) == Some(20)).await;
@@ -198,8 +198,8 @@ fn records_in_flight_during_a_seek_do_not_move_the_offset() {
             _ => Step::After(5),
         };
         let (handle, journal) = working(cluster, InFlight::window(8), plan, &SMALL).await;
-        until("they take long", || journal.begun(0, 57) == 1).await;
-        until("what is before them is stored", || committed(cluster, 0) == Some(50)).await;
+        until_promptly("they take long", || journal.begun(0, 57) == 1).await;
+        until_promptly("what is before them is stored", || committed(cluster, 0) == Some(50)).await;
         handle.seek("orders", 0, 10).await.unwrap();
         assert_eq!(committed(cluster, 0), Some(10));
         until("every record is handled", || committed(cluster, 0) == Some(100)).await;
@@ -228,7 +228,7 @@ impl<F: AsyncFn(Record) -> HandlerResult + 'static> Handler<Record> for AsActor<
 
 #[test]
 fn a_dead_letter_that_is_unanswered_when_its_actor_panics_is_written_once() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("dead", 1);
         cluster.brokers().set_script(|it| match it.api == ApiKey::Produce.code() {
             true => Fate::RespondLate(secs(1)),

@@ -19,7 +19,7 @@ async fn next_token(stream: &mut KafkaStream) -> AckToken {
 
 #[test]
 fn a_loop_that_stores_in_batches_commits_only_what_it_has_stored() {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         produce_batch(cluster, &["x"; 150]);
         let (member, mut stream) = pull(cluster, &[EXPLICIT]).await;
         take(&mut stream, 100).await;
@@ -53,7 +53,7 @@ fn commits_stop_at_the_first_open_record_and_a_shutdown_waits_for_its_token() {
 fn a_pull_waits_at_the_limit_and_health_says_why() {
     run(async |cluster| {
         produce_batch(cluster, &["x"; 50]);
-        let (member, mut stream) = pull(cluster, &[EXPLICIT, TWENTY, LONG_POLL]).await;
+        let (member, mut stream) = pull(cluster, &[EXPLICIT, TWENTY]).await;
         stream.ack();
         let batch = stream.next_batch(500).await.unwrap().unwrap();
         assert!(batch.len() == 20 && timeout(secs(40), stream.next()).await.is_err());
@@ -69,7 +69,7 @@ fn a_pull_waits_at_the_limit_and_health_says_why() {
 fn a_dropped_token_is_reported_and_a_token_from_before_a_skip_acknowledges_nothing() {
     run(async |cluster| {
         produce_batch(cluster, &["x"; 2]);
-        let (member, mut stream) = pull(cluster, &[EXPLICIT, OFTEN, LONG_POLL]).await;
+        let (member, mut stream) = pull(cluster, &[EXPLICIT, OFTEN]).await;
         drop(next_token(&mut stream).await);
         let stale = next_token(&mut stream).await;
         sleep(secs(31)).await;
@@ -86,7 +86,7 @@ fn a_dropped_token_is_reported_and_a_token_from_before_a_skip_acknowledges_nothi
 
 #[test]
 fn a_program_that_never_acknowledges_is_warned_and_keeps_working() {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         let (log, _guard) = Log::begin();
         produce(cluster, &["x"]);
         let (member, mut stream) = pull(cluster, &[EXPLICIT, OFTEN, TWENTY]).await;

@@ -76,10 +76,10 @@ fn a_shutdown_reports_the_records_of_a_loop_that_has_never_acknowledged() {
 
 #[test]
 fn a_loop_that_pulls_on_demand_stays_ready_and_is_reported() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let (log, _guard) = Log::begin();
         produce(cluster, &["order"]);
-        let (member, mut stream) = pull(cluster, &[LONG_POLL]).await;
+        let (member, mut stream) = pull(cluster, &[]).await;
         sleep(secs(5)).await;
 
         // a failure that has passed is no reason to refuse requests either

@@ -34,7 +34,7 @@ async fn poll_at_most(stream: &mut KafkaStream, polls: u32) -> Option<String> {
 /// The future is dropped at each point where it can be pending.
 #[test]
 fn cancelling_next_loses_nothing_and_acknowledges_nothing_early() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
         let (mut produced, mut given, mut dropped) = (0, 0, 0);
         for round in 0u32..6_000 {
@@ -76,7 +76,7 @@ fn cancelling_next_loses_nothing_and_acknowledges_nothing_early() {
 
 #[test]
 fn dropping_a_stream_does_not_acknowledge_its_last_record() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[]).await;
         produce(cluster, &["0", "1"]);
         assert_eq!(next(&mut stream).await, "0");

@@ -7,7 +7,7 @@ use crate::harness::*;
 
 #[test]
 fn a_loop_gets_retries_and_dead_letters_and_ends_with_the_member() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         ["retries", "dead"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));
         cluster.produce("orders", TestRecord::value([0xff]));
         produce(cluster, &["bad", "good"]);

@@ -11,7 +11,7 @@ const VALUES: [&str; 5] = ["0", "1", "2", "3", "4"];
 #[test]
 fn a_seek_back_to_the_held_record_waits_for_nothing_and_commits_nothing_of_it() {
     for properties in [&[QUICK_COMMIT][..], &[QUICK_COMMIT, MANUAL_STORE]] {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             produce_batch(cluster, &VALUES);
             let (_member, mut stream) = pull(cluster, properties).await;
             take(&mut stream, 2).await;
@@ -34,7 +34,7 @@ fn a_seek_back_to_the_held_record_waits_for_nothing_and_commits_nothing_of_it() 
 #[test]
 fn a_seek_that_fails_or_is_dropped_delivers_the_held_record_again() {
     for properties in [&[QUICK_COMMIT][..], &[QUICK_COMMIT, MANUAL_STORE]] {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             produce_batch(cluster, &VALUES);
             let (_member, mut stream) = pull(cluster, properties).await;
             next(&mut stream).await;
@@ -55,7 +55,7 @@ fn a_seek_that_fails_or_is_dropped_delivers_the_held_record_again() {
 
 #[test]
 fn a_seek_during_a_revocation_leaves_the_failed_record_to_the_next_owner() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &VALUES);
         let (member, mut stream) = pull(cluster, &[]).await;
         take(&mut stream, 3).await;
@@ -93,9 +93,9 @@ fn a_seek_in_another_partition_keeps_the_held_record_as_it_is() {
 
 #[test]
 fn a_seek_never_passes_an_earlier_record_whose_token_is_open() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &VALUES);
-        let (_member, mut stream) = pull(cluster, &[QUICK_COMMIT, MANUAL_STORE, LONG_POLL]).await;
+        let (_member, mut stream) = pull(cluster, &[QUICK_COMMIT, MANUAL_STORE]).await;
         let _unfinished = next_record(&mut stream).await.ack_token().unwrap();
         next(&mut stream).await;
 
@@ -136,7 +136,7 @@ fn a_batch_and_a_decoded_record_are_retried_like_a_record() {
 
 #[test]
 fn nothing_waits_for_a_held_record_that_is_committed() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &VALUES);
         let (member, mut stream) = pull(cluster, &[NO_AUTO_COMMIT]).await;
 

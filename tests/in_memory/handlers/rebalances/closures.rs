@@ -48,7 +48,7 @@ impl Database {
     fn builder(&self, cluster: &TestCluster, id: &str, properties: &[Property]) -> Builder {
         let [loading, revoking, losing] = [self.clone(), self.clone(), self.clone()];
 
-        builder(cluster, id, &[properties, &[LONG_POLL]].concat())
+        builder(cluster, id, properties)
             .on_assigned(async move |assigned| loading.load(assigned).await)
             .on_revoked(async move |revoked| {
                 revoking.note("revoked", revoked.partitions.keys());
@@ -71,10 +71,9 @@ impl Database {
 }
 
 #[test]
-#[ignore = "long run"]
 fn partitions_wait_through_an_outage_and_start_at_the_stored_offset() {
     for properties in [&[LARGEST][..], &[LARGEST, NO_AUTO_COMMIT]] {
-        in_each_group(async |cluster| {
+        in_each(one_of(owning_groups(), Group::Cooperative), async |cluster| {
             produce_batch(cluster, &["x"; 400]);
             let database = Database::with_offset(200);
             database.is_down.store(true, SeqCst);
@@ -102,6 +101,12 @@ fn partitions_wait_through_an_outage_and_start_at_the_stored_offset() {
             assert_eq!(database.calls.all(), ["assigned orders-0", "revoked orders-0"]);
         });
     }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn partitions_wait_through_an_outage_and_start_at_the_stored_offset_in_more_groups() {
+    in_more_groups(partitions_wait_through_an_outage_and_start_at_the_stored_offset);
 }
 
 #[test]
@@ -135,7 +140,7 @@ fn a_start_offset_serves_a_member_without_a_group_and_one_that_refuses_resets() 
 
 #[test]
 fn without_a_start_offset_no_record_that_arrives_during_the_wait_is_skipped() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &["before the start"; 5]);
         let database = Database::default();
         database.is_down.store(true, SeqCst);
@@ -152,9 +157,9 @@ fn without_a_start_offset_no_record_that_arrives_during_the_wait_is_skipped() {
 
 #[test]
 fn other_partitions_continue_while_a_new_one_waits() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let database = Database::default();
-        let builder = builder(cluster, "a", &[LONG_POLL, ("metadata.max.age.ms", "1000")]);
+        let builder = builder(cluster, "a", &[("metadata.max.age.ms", "1000")]);
         let builder = builder.on_assigned(async |assigned| {
             ensure!(!assigned.partitions.contains_key(&orders(1)), "no row for partition 1");
             Ok(())
@@ -178,9 +183,8 @@ fn other_partitions_continue_while_a_new_one_waits() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_hung_call_is_dropped_when_a_partition_moves_and_delays_no_other_member() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         cluster.create_topic("orders", 2);
         produce_to(cluster, 0, &["0"]);
         produce_to(cluster, 1, &["0"]);
@@ -213,7 +217,7 @@ fn a_hung_call_is_dropped_when_a_partition_moves_and_delays_no_other_member() {
 
 #[test]
 fn a_shutdown_does_not_wait_for_a_hung_call_and_drops_it() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let (calls, sink) = Recorder::pair();
         let hanging = builder(cluster, "a", &[]).on_assigned(async move |_| {
             sink.push(());
@@ -252,7 +256,7 @@ fn a_panic_and_a_negative_offset_are_errors_that_are_retried() {
 
 #[test]
 fn a_lost_partition_is_assigned_again_only_after_on_lost_has_ended() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let database = Database::default();
         let (given, sink) = Recorder::pair();
         let [loading, losing] = [database.clone(), database.clone()];
@@ -283,7 +287,7 @@ fn a_lost_partition_is_assigned_again_only_after_on_lost_has_ended() {
 #[test]
 fn no_panic_of_the_members_actors_starts_a_partition_that_waits() {
     for child in ["rebalance-coordinator", "offset-committer", "broker-fetchers", "stream-queue/orders-0"] {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             produce_batch(cluster, &["x"; 10]);
             let database = Database::with_offset(7);
             database.is_down.store(true, SeqCst);
@@ -303,7 +307,7 @@ fn no_panic_of_the_members_actors_starts_a_partition_that_waits() {
 #[test]
 fn a_seek_during_the_wait_applies_unless_the_closure_has_an_offset() {
     for (stored, first) in [(Some(7), 7), (None, 5)] {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             produce_batch(cluster, &["x"; 10]);
             let database = stored.map(Database::with_offset).unwrap_or_default();
             database.is_down.store(true, SeqCst);
@@ -321,7 +325,7 @@ fn a_seek_during_the_wait_applies_unless_the_closure_has_an_offset() {
 
 #[test]
 fn the_offset_of_a_topic_that_is_recreated_during_the_wait_skips_no_new_record() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &["old"; 10]);
         let database = Database::with_offset(7);
         database.is_down.store(true, SeqCst);
@@ -341,10 +345,10 @@ fn the_offset_of_a_topic_that_is_recreated_during_the_wait_skips_no_new_record()
 #[test]
 fn the_final_commit_follows_only_an_on_revoked_that_succeeds() {
     for ending in ["success", "error", "panic", "hang"] {
-        in_each_group(async |cluster| {
+        in_each(owning_groups(), async |cluster| {
             produce_batch(cluster, &["x"; 3]);
             let database = Database::default();
-            let builder = builder(cluster, "a", &[DAILY_COMMIT, LONG_POLL]).on_revoked(async move |_| {
+            let builder = builder(cluster, "a", &[DAILY_COMMIT]).on_revoked(async move |_| {
                 sleep(secs(if ending == "hang" { 3_600 } else { 1 })).await;
                 assert_ne!(ending, "panic");
                 ensure!(ending != "error", "the flush has failed");
@@ -386,7 +390,7 @@ impl Handler<Flush> for PartitionActor {
 
 #[test]
 fn the_actor_of_a_partition_is_created_once_after_on_assigned() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &["x"; 10]);
         let database = Database::with_offset(7);
         database.is_down.store(true, SeqCst);
@@ -407,7 +411,7 @@ fn the_actor_of_a_partition_is_created_once_after_on_assigned() {
 
 #[test]
 fn a_job_waits_for_the_start_offset_and_a_pulling_loop_begins_there() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_batch(cluster, &["x"; 10]);
         let database = Database::with_offset(9);
         database.is_down.store(true, SeqCst);

@@ -36,18 +36,16 @@ async fn listening(
         sink.push(record.offset());
         Ok(())
     });
-    let properties = [properties, &[LONG_POLL]].concat();
-    let builder = builder(cluster, "a", &properties).rebalance_listener(slow);
+    let builder = builder(cluster, "a", properties).rebalance_listener(slow);
     (builder.subscription(topic().handle(store)).start().await.unwrap(), rows)
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_reset_waits_for_a_late_listener_and_its_seek_is_accepted() {
     let earliest_by_hand = [NO_AUTO_COMMIT];
 
     for properties in [&[LARGEST, NO_AUTO_COMMIT][..], &[LARGEST], &earliest_by_hand] {
-        in_each_group(async |cluster| {
+        in_each(one_of(owning_groups(), Group::ZooKeeper), async |cluster| {
             let (member, rows) = listening(cluster, properties, OUTAGE, Answer::Seek(200)).await;
 
             assert_mentions(&fault_with(&member, "rebalance listener").await, &["Listener", "orders-0"]);
@@ -58,6 +56,12 @@ fn a_reset_waits_for_a_late_listener_and_its_seek_is_accepted() {
             recovers(&member).await;
         });
     }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn a_reset_waits_for_a_late_listener_and_its_seek_is_accepted_in_more_groups() {
+    in_more_groups(a_reset_waits_for_a_late_listener_and_its_seek_is_accepted);
 }
 
 #[test]
@@ -123,10 +127,9 @@ fn a_late_seek_in_a_running_partition_recovers_records_and_repeats_none_for_noth
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek() {
     for (delay, restarts) in [(secs(0), true), (OUTAGE, true), (secs(0), false)] {
-        in_each_group(async |cluster| {
+        in_each(one_of(owning_groups(), Group::Consumer), async |cluster| {
             let (member, rows) = listening(cluster, &[LARGEST], delay, Answer::Panic).await;
 
             let reasons = fault_with(&member, "restart the process, or seek").await;
@@ -143,4 +146,10 @@ fn a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek(
             }
         });
     }
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek_in_more_groups() {
+    in_more_groups(a_listener_that_panics_keeps_the_partition_waiting_until_a_restart_or_a_seek);
 }

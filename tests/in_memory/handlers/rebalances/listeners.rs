@@ -29,31 +29,26 @@ pub async fn listening(
 }
 
 /// Runs a test in each kind of group. `orders-0` holds the records `0` to `4`, and no timer commits.
-fn each_group(test: impl AsyncFn(&TestCluster)) {
-    let zookeeper = ("zookeeper.connect", "zookeeper:2181");
-    for properties in [
-        &[zookeeper][..],
-        &[zookeeper, ("offsets.storage", "kafka")],
-        &[zookeeper, ("troupe.coordination", "bridge")],
-        &[("partition.assignment.strategy", "range")],
-        &[("partition.assignment.strategy", "cooperative-sticky")],
-        &[("group.protocol", "consumer")],
-    ] {
-        eprintln!("group: {properties:?}");
-        let all = properties.iter().chain(&[LARGEST, DAILY_COMMIT, LONG_POLL]);
+fn with_five_records(test: impl AsyncFn(&TestCluster)) {
+    let check = |cluster: &dyn Fn() -> TestCluster| {
         run_on(
-            || all.fold(TestCluster::without_zookeeper(1), |it, (key, value)| it.property(key, value)),
+            || with_properties(cluster(), &[LARGEST, DAILY_COMMIT]),
             async |cluster| {
                 produce(cluster, &["0", "1", "2", "3", "4"]);
                 test(cluster).await;
             },
         );
+    };
+
+    for kind in owning_groups() {
+        check(&|| bootstrapped(kind, 1));
     }
+    check(&|| bootstrapped(Group::ZooKeeper, 1).property("offsets.storage", "kafka"));
 }
 
 #[test]
 fn a_seek_while_the_listener_is_asked_sets_the_first_record_and_is_committed() {
-    each_group(async |cluster| {
+    with_five_records(async |cluster| {
         // without a stored offset, then backwards, then forwards
         for (stored, target) in [(None, 2), (Some(2), 1), (Some(1), 3)] {
             let (handle, mut stream, mut starts) = listening(builder(cluster, "a", &[]), |_| {}).await;
@@ -89,7 +84,7 @@ fn a_seek_to_an_offset_of_a_deleted_topic_skips_nothing_of_its_successor() {
 #[test]
 fn a_member_that_saw_a_recreation_ignores_seeks_until_it_has_progressed_in_the_new_log() {
     for properties in [&[][..], &[NO_AUTO_COMMIT]] {
-        each_group(async |cluster| {
+        with_five_records(async |cluster| {
             let (handle, mut stream, mut starts) = listening(builder(cluster, "a", properties), |_| {}).await;
             starts().await.0.seek(&orders(0), 5).unwrap();
             sleep(secs(1)).await;
@@ -113,7 +108,7 @@ fn a_member_that_saw_a_recreation_ignores_seeks_until_it_has_progressed_in_the_n
 
 #[test]
 fn a_seek_reaches_the_listener_of_an_added_member() {
-    each_group(async |cluster| {
+    with_five_records(async |cluster| {
         cluster.create_topic("more", 1);
         let (first, _stream) = pull_from(builder(cluster, "a", &[]), "more").await;
         let (_added, mut stream, mut starts) = listening(first.subscribe(), |_| {}).await;
@@ -128,7 +123,7 @@ fn a_seek_reaches_the_listener_of_an_added_member() {
 
 #[test]
 fn the_message_seeks_without_a_handle_until_the_partition_has_started() {
-    each_group(async |cluster| {
+    with_five_records(async |cluster| {
         let (handle, mut stream, mut starts) =
             listening(builder(cluster, "a", &[NO_AUTO_COMMIT]), |_| {}).await;
         let (starting, reply) = starts().await;
@@ -146,7 +141,7 @@ fn the_message_seeks_without_a_handle_until_the_partition_has_started() {
 
 #[test]
 fn a_cancelled_start_discards_its_seek_and_refuses_later_ones() {
-    each_group(async |cluster| {
+    with_five_records(async |cluster| {
         for is_lost in [true, false] {
             let (handle, mut stream, mut starts) = listening(builder(cluster, "a", &[]), |_| {}).await;
             let (cancelled, reply) = starts().await;
@@ -175,7 +170,7 @@ fn a_failed_flush_commits_nothing_for_its_partitions() {
     let all: fn(&BeforeReleasingPartitions) = |it| it.fail("the disk is full");
     let one: fn(&BeforeReleasingPartitions) = |it| it.fail_partition(&orders(0), "the disk is full");
     for (flush, other) in [(all, 0), (one, 1)] {
-        each_group(async |cluster| {
+        with_five_records(async |cluster| {
             cluster.create_topic("orders", 2);
             produce_to(cluster, 1, &["other"]);
             let builder = builder(cluster, "a", &[("auto.offset.reset", "smallest")]);
@@ -197,7 +192,7 @@ fn a_failed_flush_commits_nothing_for_its_partitions() {
 
 #[test]
 fn a_listener_that_panics_delays_nothing() {
-    each_group(async |cluster| {
+    with_five_records(async |cluster| {
         let builder = builder(cluster, "a", &[("auto.offset.reset", "smallest")]);
         let (handle, mut stream, _) = listening(builder, |_| panic!("told to panic")).await;
         take(&mut stream, 5).await;

@@ -6,19 +6,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures_util::StreamExt as _;
-use kafka_troupe::state::{Changelog, Timer};
 use kafka_troupe::{
-    Attach, Builder, ConsumerHandle, FailurePolicy, Flush, Gather, Gathered, HandlerResult, InFlight, Record,
-    RecordBatch, StartError, Subscribed, Subscription, Then,
+    Builder, ConsumerHandle, FailurePolicy, Gather, Gathered, HandlerResult, InFlight, Record, StartError,
+    Subscription, Then,
 };
+use troupe_ways::{Concurrency, Consumer, Group, Way, Work};
 
 /// The topic that each cell reads. Its only partition must have [`RECORDS`] records.
 pub const INPUT: &str = "modes";
 pub const RECORDS: usize = 10;
 
 pub struct Cell {
-    mode: &'static str,
+    way: Way,
     feature: &'static str,
     verdict: &'static str,
     /// The name of the cell's group and of its retry topic.
@@ -35,14 +34,47 @@ pub fn cells() -> Vec<Cell> {
     let mut cells = Vec::new();
     for row in &rows[2..] {
         for mode in row[1].split(", ") {
+            let way = Way::ALL.into_iter().find(|way| name_in_manual(*way) == mode).expect(mode);
+
             // the features follow the job, the modes and the cost
             for (&feature, &verdict) in rows[0].iter().zip(row).skip(3) {
-                let worker = Worker { hangs: feature == "`timeout`", ..Worker::default() };
-                cells.push(Cell { mode, feature, verdict, name: format!("modes-{}", cells.len()), worker });
+                let worker =
+                    Worker { hangs: feature == "`timeout`" && verdict == "Yes", ..Worker::default() };
+                cells.push(Cell { way, feature, verdict, name: format!("modes-{}", cells.len()), worker });
             }
         }
     }
+
+    for way in Way::ALL {
+        assert_is_described(way, &cells);
+    }
     cells
+}
+
+/// A way's name in the table. Options that have a column are no part of it.
+fn name_in_manual(way: Way) -> String {
+    let suffix = if way.concurrency() == Concurrency::Reordering { " with reordering" } else { "" };
+    format!("`{}`{suffix}", way.method().name())
+}
+
+/// Asserts that the table has a row for a way, which agrees with the properties by which tests select ways.
+fn assert_is_described(way: Way, cells: &[Cell]) {
+    let name = name_in_manual(way);
+    let row = Vec::from_iter(cells.iter().filter(|cell| name_in_manual(cell.way) == name));
+    assert!(!row.is_empty(), "the manual's table lacks {name}");
+
+    for cell in row {
+        let is_supported = match (cell.feature, way.concurrency()) {
+            ("Failure policy", _) => way.has_failure_policy(),
+            ("Retry topics", _) => way.supports_retry_topics(),
+            ("Exactly once", _) => way.supports_exactly_once(),
+            ("Share group", _) => cell.way.works_in(Group::Share),
+            ("`by_partition`", Concurrency::ByPartition) => true,
+            ("`by_key`, `window`", Concurrency::ByKey | Concurrency::Window) => true,
+            _ => continue,
+        };
+        assert_eq!(cell.verdict == "Yes", is_supported, "{way:?}: {cell}");
+    }
 }
 
 impl Cell {
@@ -52,7 +84,7 @@ impl Cell {
 
     /// The compacted topic with one partition that the cell needs.
     pub fn changelog(&self) -> Option<String> {
-        (self.mode == "`handle_state`").then(|| format!("{}.state", self.name))
+        self.way.has_durable_state().then(|| format!("{}.state", self.name))
     }
 
     pub fn has_retry_topic(&self) -> bool {
@@ -65,20 +97,21 @@ impl Cell {
 
     /// Starts a member, unless the table says that the start refuses it.
     pub async fn start(&self, builder: Builder) -> Option<ConsumerHandle> {
-        let member = match (builder.subscription(self.subscribed()).start().await, self.verdict) {
+        let mut consumer = self.consumer();
+        let subscribed = if self.way == Way::GatheredActor {
+            // That way's actor returns an `AtomicResponse`, which allows no timeout.
+            let worker = self.worker.clone();
+            self.subscription().handle_gathered(consumer.gather, move || worker.clone())
+        } else {
+            consumer.subscribe(self.subscription())
+        };
+
+        let member = match (builder.subscription(subscribed).start().await, self.verdict) {
             (Err(StartError::Subscription(_)), "No") => return None,
             (Ok(member), "Yes" | "Ignored") => member,
             (other, _) => panic!("{self}: {other:?}"),
         };
-        if ["`pull`", "`pull_with_acks`"].contains(&self.mode) {
-            let (handled, stream) = (Arc::clone(&self.worker.handled), member.streams(INPUT).remove(0));
-            let handle = move |record: Record| {
-                handled.lock().unwrap().insert(record.offset());
-                // the next pull acknowledges a record without a token
-                record.ack_token().into_iter().for_each(kafka_troupe::AckToken::ack);
-            };
-            actix::spawn(stream.map(Result::unwrap).map(handle).count());
-        }
+        consumer.pull_from(&member, INPUT);
         Some(member)
     }
 
@@ -88,9 +121,9 @@ impl Cell {
         self.worker.handled.lock().unwrap().len() == RECORDS - skipped
     }
 
-    fn subscribed(&self) -> Subscribed {
+    fn subscription(&self) -> Subscription {
         let (topic, soon) = (Subscription::topic(INPUT), Duration::from_millis(200));
-        let topic = match self.feature {
+        match self.feature {
             "`by_key`, `window`" => topic.in_flight(InFlight::by_key(4)),
             "`by_partition`" => topic.in_flight(InFlight::by_partition(4)),
             "`timeout`" => topic.timeout(soon),
@@ -99,49 +132,28 @@ impl Cell {
             "Failure policy" => topic.on_failure(FailurePolicy::retry(0).then(Then::Skip)),
             "Exactly once" | "Share group" => topic,
             other => panic!("the manual has the unknown feature {other}"),
-        };
-        let (worker, gather) = (self.worker.clone(), Gather::records(2).in_flight(2));
-        match self.mode {
-            "`handle`" => topic.handle(move || worker.clone()),
-            "`handle_async`" => topic.handle_async(async move |record| worker.call(vec![record]).await),
-            "`handle_batches`" => topic.handle_batches(2, move || worker.clone()),
-            "`handle_batches_async`" => {
-                topic.handle_batches_async(2, async move |it| worker.call(it.records().collect()).await)
-            }
-            "`handle_gathered`" => topic.handle_gathered(gather, move || worker.clone()),
-            "`handle_gathered_async`" => {
-                topic.handle_gathered_async(gather, async move |it| worker.call(it.to_vec()).await)
-            }
-            "`handle_gathered_async` with reordering" => topic
-                .handle_gathered_async(gather.allow_reordering(), async move |it| {
-                    worker.call(it.to_vec()).await
-                }),
-            "`handle_partitions`" => topic.handle_partitions(async move |_| anyhow::Ok(worker.clone())),
-            "`handle_state`" => topic
-                .handle_state(Changelog::topic(self.changelog().unwrap()), async move |_| {
-                    anyhow::Ok(worker.clone())
-                }),
-            "`attach_to`" => topic.attach_to(worker.start()),
-            "`send_to`" => topic.send_to(worker.start().recipient()),
-            "`send_batches_to`" => topic.send_batches_to(2, worker.start().recipient()),
-            "`pull`" => topic.pull(),
-            "`pull_with_acks`" => topic.pull_with_acks(),
-            "`pull_with_replies`" => {
-                let (subscribed, stream) = topic.pull_with_replies();
-                actix::spawn(stream.for_each(move |(record, reply)| {
-                    let worker = worker.clone();
-                    async move { reply.send(worker.call(vec![record]).await) }
-                }));
-                subscribed
-            }
-            other => panic!("the manual has the unknown mode {other}"),
         }
+    }
+
+    fn consumer(&self) -> Consumer {
+        let worker = self.worker.clone();
+        let work: Work = Arc::new(move |records| {
+            let worker = worker.clone();
+            Box::pin(async move { worker.call(records).await })
+        });
+
+        let mut consumer = Consumer::new(self.way, work);
+        consumer.batch_size = 2;
+        consumer.in_flight = 2;
+        consumer.gather = Gather::records(2).in_flight(2);
+        consumer.changelog = self.changelog().unwrap_or_default();
+        consumer
     }
 }
 
 impl std::fmt::Display for Cell {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} with {} ({})", self.mode, self.feature, self.verdict)
+        write!(f, "{} with {} ({})", name_in_manual(self.way), self.feature, self.verdict)
     }
 }
 
@@ -171,53 +183,11 @@ impl Actor for Worker {
     type Context = Context<Self>;
 }
 
-impl Handler<Record> for Worker {
-    type Result = ResponseFuture<HandlerResult>;
-
-    fn handle(&mut self, record: Record, _: &mut Context<Self>) -> Self::Result {
-        let worker = self.clone();
-        Box::pin(async move { worker.call(vec![record]).await })
-    }
-}
-
-impl Handler<RecordBatch> for Worker {
-    type Result = ResponseFuture<HandlerResult>;
-
-    fn handle(&mut self, batch: RecordBatch, _: &mut Context<Self>) -> Self::Result {
-        let worker = self.clone();
-        Box::pin(async move { worker.call(batch.records().collect()).await })
-    }
-}
-
 impl Handler<Gathered> for Worker {
     type Result = ResponseFuture<HandlerResult>;
 
     fn handle(&mut self, batch: Gathered, _: &mut Context<Self>) -> Self::Result {
         let worker = self.clone();
         Box::pin(async move { worker.call(batch.to_vec()).await })
-    }
-}
-
-impl Handler<Timer> for Worker {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, timer: Timer, _: &mut Context<Self>) -> HandlerResult {
-        panic!("nothing has set {timer}")
-    }
-}
-
-impl Handler<Flush> for Worker {
-    type Result = HandlerResult;
-
-    fn handle(&mut self, _: Flush, _: &mut Context<Self>) -> HandlerResult {
-        Ok(())
-    }
-}
-
-impl Handler<Attach<Self>> for Worker {
-    type Result = ();
-
-    fn handle(&mut self, attach: Attach<Self>, ctx: &mut Context<Self>) {
-        attach.to(ctx);
     }
 }

@@ -159,7 +159,6 @@ fn an_outsider_that_joins_before_the_move_is_reported() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_move_survives_a_restart_of_each_actor_at_each_stage() {
     let children =
         ["rebalance-coordinator", "group-session", "zk-session", "offset-committer", "fetcher-manager"];
@@ -212,8 +211,10 @@ fn a_claim_is_not_committed_in_a_later_broker_session() {
         let brokers = it.cluster.brokers();
         assert!(brokers.evict("g", "g_a"));
         brokers.store_offset("g", &orders(0), 2500);
-        until("it has joined again", || brokers.group("g").members.iter().any(|it| !it.assigned.is_empty()))
-            .await;
+        until_promptly("it has joined again", || {
+            brokers.group("g").members.iter().any(|it| !it.assigned.is_empty())
+        })
+        .await;
         sleep(secs(1)).await;
         script.unblock();
         sleep(secs(5)).await;

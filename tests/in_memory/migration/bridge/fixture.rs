@@ -88,7 +88,7 @@ impl Moving {
 
     pub async fn until_tagged(&self) {
         let is_tagged = |it| self.cluster.brokers().stored_metadata("g", &orders(it)).as_deref() == Some(TAG);
-        until("all offsets are tagged", || (0..PARTITIONS).all(is_tagged)).await;
+        until_promptly("all offsets are tagged", || (0..PARTITIONS).all(is_tagged)).await;
     }
 
     pub fn mark(&self) {
@@ -102,13 +102,17 @@ impl Moving {
     pub async fn to_kafka(&self, bridges: &[&str]) {
         self.mark();
         let marker = self.cluster.zookeeper().node(MARKER).map(|node| Marker(node.stat.czxid));
-        until("the bridges acknowledge", || bridges.iter().all(|id| self.acknowledged(id) == marker)).await;
+        until_promptly("the bridges acknowledge", || {
+            bridges.iter().all(|id| self.acknowledged(id) == marker)
+        })
+        .await;
     }
 
     pub async fn to_zookeeper(&self) {
         self.until_tagged().await;
         self.cluster.zookeeper().remove(MARKER);
-        until("the broker group is empty", || self.cluster.brokers().group("g").members.is_empty()).await;
+        until_promptly("the broker group is empty", || self.cluster.brokers().group("g").members.is_empty())
+            .await;
     }
 
     /// Waits for a period in which every partition flows, with one reader each, and exactly `members` read.

@@ -140,7 +140,7 @@ fn an_outsiders_lower_offset_overrules_zookeeper() {
     moving(async |it| {
         let a = it.start("a", "bridge").await;
         it.to_kafka(&["a"]).await;
-        until("progress is committed", || committed(&it.cluster, 0) > Some(50)).await;
+        until_promptly("progress is committed", || committed(&it.cluster, 0) > Some(50)).await;
         a.shutdown().await;
         it.cluster.brokers().store_offset("g", &orders(0), 5);
         let since = Instant::now();

@@ -62,7 +62,7 @@ async fn fetched(handle: &ConsumerHandle) -> (u64, u64) {
 fn a_backlog_takes_few_round_trips_unless_the_sizes_are_fixed() {
     for (partitions, fixed) in [(1, 400), (8, 50), (50, 50)] {
         for (more, expected) in [(&[GROWING][..], 8..20), (&[], fixed..fixed * 3 / 2)] {
-            run(async |cluster| {
+            run_timed(async |cluster| {
                 fill(cluster, partitions);
                 let (handle, seen) = read(cluster, 1, more, |_, _| Duration::ZERO).await;
                 assert_each_once_in_order(&seen.take(RECORDS).await, partitions);
@@ -81,7 +81,7 @@ fn a_backlog_takes_few_round_trips_unless_the_sizes_are_fixed() {
 #[test]
 fn a_handler_that_stops_during_a_large_response_holds_no_more_memory_and_loses_nothing() {
     for (partitions, connections) in [(1, 1), (50, 2)] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             fill(cluster, partitions);
             let stops = |_, count| if count == 2_000 { secs(20) } else { Duration::ZERO };
             let (handle, seen) = read(cluster, 1, &[GROWING], stops).await;
@@ -102,7 +102,7 @@ fn a_handler_that_stops_during_a_large_response_holds_no_more_memory_and_loses_n
 
 #[test]
 fn a_slow_stream_neither_delays_a_fast_one_nor_is_fetched_twice() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         fill(cluster, 40);
         let time = |partition, _| if partition < 20 { millis(20) } else { Duration::ZERO };
         let (handle, seen) = read(cluster, 2, &[GROWING], time).await;
@@ -118,7 +118,7 @@ fn a_slow_stream_neither_delays_a_fast_one_nor_is_fetched_twice() {
 
 #[test]
 fn connections_that_are_cut_during_large_responses_lose_and_repeat_nothing() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         fill(cluster, 2);
         // these pauses make responses wait for room
         let time = |_, count| if count % 700 == 699 { millis(60) } else { Duration::ZERO };
@@ -139,7 +139,7 @@ fn connections_that_are_cut_during_large_responses_lose_and_repeat_nothing() {
 fn a_second_connection_reads_half_of_a_backlog_and_then_closes() {
     let read_with = |more: &[Property]| {
         let took = Recorder::default();
-        run(async |cluster| {
+        run_timed(async |cluster| {
             fill(cluster, 8);
             let more = [&[("troupe.fetch.adaptive.max.bytes", "150000")], more].concat();
             let (handle, seen) = read(cluster, 1, &more, |_, _| Duration::ZERO).await;
@@ -166,7 +166,7 @@ fn a_second_connection_also_fills_the_gaps_on_a_limited_link() {
     let [two, one] =
         [&[GROWING][..], &[GROWING, ("troupe.fetch.adaptive.connection", "false")]].map(|more| {
             let took = Recorder::default();
-            run(async |cluster| {
+            run_timed(async |cluster| {
                 fill(cluster, 8);
                 cluster.brokers().set_script(|request| match request.api == ApiKey::Fetch.code() {
                     true => Fate::RespondSlowly(500),
@@ -193,7 +193,7 @@ fn a_handler_of_any_speed_fetches_little_twice() {
         |_, count| millis(if count % 500 == 499 { 50 } else { 0 }),
     ];
     for (at, time) in paces.into_iter().enumerate() {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             fill(cluster, 8);
             let (handle, seen) = read(cluster, 1, &[GROWING], time).await;
             assert_each_once_in_order(&seen.take(RECORDS).await, 8);
@@ -206,7 +206,7 @@ fn a_handler_of_any_speed_fetches_little_twice() {
 
 #[test]
 fn partitions_on_the_second_connection_can_be_paused_and_sought() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         fill(cluster, 2);
         let more = [("troupe.fetch.adaptive.max.bytes", "100000")];
         let (handle, seen) = read(cluster, 1, &more, |_, _| Duration::ZERO).await;
@@ -230,7 +230,7 @@ fn partitions_on_the_second_connection_can_be_paused_and_sought() {
 #[test]
 fn on_a_slow_link_only_a_partition_that_the_broker_passes_over_is_stalled() {
     for more in [&[GROWING, ("num.consumer.fetchers", "1")][..], &[]] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (log, _logging) = Log::begin();
             fill(cluster, 25);
             let (handle, seen) = read(cluster, 1, more, |_, _| Duration::ZERO).await;

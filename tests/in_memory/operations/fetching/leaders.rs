@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_partition_recovers_from_every_broker_error_after_a_backoff() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (handle, mut stream) = committed_at_5(cluster, false, &[]).await;
         for error in ErrorCode::ALL.iter().rev().filter(|it| !it.is_ok()).chain(&[ErrorCode::Unknown(999)]) {
             let began = Instant::now();
@@ -19,7 +19,7 @@ fn a_partition_recovers_from_every_broker_error_after_a_backoff() {
 
 #[test]
 fn a_missing_acl_is_reported_once_per_outage_and_retried_every_few_seconds() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (log, _logged) = Log::begin();
         let (handle, mut stream) = committed_at_5(cluster, false, &[]).await;
         for outage in 1..=2 {
@@ -40,7 +40,7 @@ fn on_three_brokers(test: impl AsyncFn(&TestCluster, bool)) {
     for generation in [Generation::Kafka1_1, Generation::Kafka2_4] {
         for bootstrap in [false, true] {
             println!("{generation:?}, bootstrap.servers: {bootstrap}");
-            run(async |cluster| {
+            run_timed(async |cluster| {
                 for broker in 0..3 {
                     cluster.brokers().start(broker);
                     cluster.brokers().set_generation(broker, generation);
@@ -105,7 +105,7 @@ fn a_leader_that_deregisters_is_left_soon_after_the_election() {
 
 #[test]
 fn a_partition_whose_leader_deregisters_without_a_successor_is_reported() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.brokers().start(1);
         let (handle, mut stream) = committed_at_5(cluster, false, &[]).await;
         depose(cluster).await;

@@ -9,7 +9,7 @@ use crate::harness::*;
 
 /// Runs a test with one broker of this generation.
 fn run_with(generation: Generation, partitions: usize, test: impl AsyncFnOnce(&TestCluster)) {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.brokers().set_generation(0, generation);
         cluster.create_topic("orders", partitions);
         test(cluster).await;

@@ -6,7 +6,7 @@ use super::*;
 async fn wipe(cluster: &TestCluster, meanwhile: impl FnOnce()) {
     let session = cluster.zookeeper().sessions_of("a")[0];
     cluster.zookeeper().suspend(session);
-    until("the session expires", || owner(cluster, 0).is_none()).await;
+    until_promptly("the session expires", || owner(cluster, 0).is_none()).await;
     remove_tree(cluster, "/consumers");
     meanwhile();
     cluster.zookeeper().reconnect(session);
@@ -30,7 +30,7 @@ fn has_warned(log: &Log, text: &str) -> bool {
 #[test]
 fn a_valid_offset_survives_a_false_out_of_range_error() {
     for policy in ["largest", "smallest", "none"] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (handle, mut stream) = committed_at_5(cluster, false, &[("auto.offset.reset", policy)]).await;
             cluster.brokers().refuse_fetches(&orders(0), ErrorCode::OffsetOutOfRange, 2);
             produce_range(cluster, 5..9);
@@ -60,7 +60,7 @@ fn a_member_resumes_at_its_committed_offset_when_the_stored_one_vanishes() {
         [(false, Generation::Kafka1_1), (true, Generation::Kafka1_1), (true, Generation::Latest)]
     {
         for policy in ["largest", "smallest", "none"] {
-            run(async |cluster| {
+            run_timed(async |cluster| {
                 let (log, _logged) = Log::begin();
                 cluster.brokers().set_generation(0, generation);
                 let (handle, mut stream) =
@@ -78,7 +78,7 @@ fn a_member_resumes_at_its_committed_offset_when_the_stored_one_vanishes() {
 
 #[test]
 fn without_automatic_commits_a_vanished_offset_is_resumed_but_not_stored() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (handle, mut stream) = committed_at_5(cluster, false, &[NO_AUTO_COMMIT]).await;
         produce_range(cluster, 5..9);
         for _ in 0..2 {
@@ -94,7 +94,7 @@ fn without_automatic_commits_a_vanished_offset_is_resumed_but_not_stored() {
 #[test]
 fn a_stored_offset_takes_precedence_over_the_remembered_one() {
     for (stored, first) in [("2", "2"), ("7", "7"), ("-1", "9")] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (handle, mut stream) = committed_at_5(cluster, false, &[]).await;
             let meanwhile = || {
                 produce_range(cluster, 5..9);
@@ -118,7 +118,7 @@ fn a_remembered_offset_is_not_resumed_in_a_recreated_topic() {
         (true, Generation::Latest, &[]),
         (true, Generation::Kafka1_1, &in_kafka),
     ] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             cluster.brokers().set_generation(0, generation);
             let (handle, mut stream) = committed_at_5(cluster, bootstrap, properties).await;
             let recreate = || {
@@ -136,7 +136,7 @@ fn a_remembered_offset_is_not_resumed_in_a_recreated_topic() {
 #[test]
 fn a_remembered_offset_lost_to_retention_is_reset_and_reported() {
     for (policy, stored, skipped) in [("largest", 9, 4), ("smallest", 7, 2)] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (log, _logged) = Log::begin();
             let (handle, _stream) = committed_at_5(cluster, false, &[("auto.offset.reset", policy)]).await;
             let meanwhile = || {
@@ -156,7 +156,7 @@ fn a_remembered_offset_lost_to_retention_is_reset_and_reported() {
 #[test]
 fn the_first_member_to_rejoin_a_wiped_group_lets_others_restore_their_offsets() {
     for returns in [true, false] {
-        run(async |cluster| {
+        run_timed(async |cluster| {
             let (log, _logged) = Log::begin();
             cluster.create_topic("orders", 2);
             let (first, _stream) = committed_at_5(cluster, false, &[]).await;
@@ -167,14 +167,14 @@ fn the_first_member_to_rejoin_a_wiped_group_lets_others_restore_their_offsets() 
             remove_tree(cluster, "/consumers");
             produce_range(cluster, 5..9);
             cluster.zookeeper().expire(sessions[1]);
-            until("the second owns all", || owner(cluster, 0).as_deref() == Some("g_b-0")).await;
+            until_promptly("the second owns all", || owner(cluster, 0).as_deref() == Some("g_b-0")).await;
             sleep(secs(2)).await;
             if returns {
                 cluster.zookeeper().expire(sessions[0]);
             } else {
                 first.shutdown().await;
             }
-            until("an offset is stored", || committed(cluster, 0).is_some()).await;
+            until_promptly("an offset is stored", || committed(cluster, 0).is_some()).await;
             assert_eq!(committed(cluster, 0), Some(if returns { 5 } else { 9 }));
             until("a warning", || has_warned(&log, if returns { "new=5" } else { "skipped=9" })).await;
             first.shutdown().await;

@@ -10,7 +10,7 @@ const RARE_POLLS: Property = ("metadata.max.age.ms", "3600000");
 const EARLIEST: Property = ("auto.offset.reset", "earliest");
 
 fn with_one_broker(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(|| TestCluster::without_zookeeper(1), test);
+    run_timed_on(|| TestCluster::without_zookeeper(1), test);
 }
 
 /// The version of the last fetch in the next five seconds.
@@ -38,11 +38,11 @@ async fn a_recreated_topic_is_read_only_from_its_start(cluster: &TestCluster) {
 
 #[test]
 fn an_offset_of_a_deleted_topic_reads_nothing_of_the_new_one() {
-    each_protocol(async |cluster, _| a_recreated_topic_is_read_only_from_its_start(cluster).await);
-    without_group(a_recreated_topic_is_read_only_from_its_start);
+    in_each(protocols(), async |cluster| a_recreated_topic_is_read_only_from_its_start(cluster).await);
+    run_in(Group::None, a_recreated_topic_is_read_only_from_its_start);
 
     // A ZooKeeper group has topic ids if it uses `bootstrap.servers`.
-    run_on(|| TestCluster::kraft(1), a_recreated_topic_is_read_only_from_its_start);
+    run_timed_on(|| TestCluster::kraft(1), a_recreated_topic_is_read_only_from_its_start);
 }
 
 /// The member's polls show the old id, then none, then the new one. Its fetch session keeps the old id meanwhile.
@@ -66,14 +66,14 @@ async fn a_topic_is_recreated_while_polls_show_no_id(cluster: &TestCluster) {
 
 #[test]
 fn a_recreation_that_no_poll_shows_is_found_by_the_failing_fetch() {
-    run_on(|| TestCluster::kraft(1), a_topic_is_recreated_while_polls_show_no_id);
-    without_group(a_topic_is_recreated_while_polls_show_no_id);
-    each_protocol(async |cluster, _| a_topic_is_recreated_while_polls_show_no_id(cluster).await);
+    run_timed_on(|| TestCluster::kraft(1), a_topic_is_recreated_while_polls_show_no_id);
+    run_in(Group::None, a_topic_is_recreated_while_polls_show_no_id);
+    in_each(protocols(), async |cluster| a_topic_is_recreated_while_polls_show_no_id(cluster).await);
 }
 
 #[test]
 fn a_running_claim_fetches_by_the_id_that_a_later_group_read_finds() {
-    without_group(async |cluster| {
+    run_in(Group::None, async |cluster| {
         cluster.brokers().hide_topic_ids(true);
         let (handle, mut stream) = pull(cluster, &[EARLIEST]).await;
         assert_delivered(cluster, &mut stream, "a").await;
@@ -92,7 +92,7 @@ fn a_running_claim_fetches_by_the_id_that_a_later_group_read_finds() {
 
 #[test]
 fn an_id_that_returns_after_a_group_read_without_ids_is_no_recreation() {
-    without_group(async |cluster| {
+    run_in(Group::None, async |cluster| {
         let (handle, mut stream) = pull(cluster, &[EARLIEST]).await;
         assert_delivered(cluster, &mut stream, "a").await;
 

@@ -16,7 +16,7 @@ async fn gauge(member: &ConsumerHandle, kind: &str) -> String {
 
 #[test]
 fn a_stopped_record_is_a_fault_whose_fields_lead_to_the_skip_that_it_advises() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce(cluster, &["good", "bad", "good"]);
         let (member, _) = scripted(cluster, retry(1), &Script::on("bad", Action::Fail)).await;
         sleep(secs(10)).await;
@@ -130,10 +130,8 @@ fn a_factory_or_a_flush_that_hangs_is_not_said_to_handle_a_record() {
 
 #[test]
 fn a_record_cannot_reverse_the_advice_in_health_or_in_the_log() {
-    for coordination in ["kafka", "share"] {
-        let cluster = move || TestCluster::without_zookeeper(1).property("troupe.coordination", coordination);
-
-        run_on(cluster, async |cluster| {
+    for kind in [Group::Cooperative, Group::Share] {
+        run_in(kind, async |cluster| {
             let (log, _logging) = Log::begin();
             let (member, _) = scripted(cluster, retry(0), &Script::always(Action::Fail)).await;
             sleep(secs(10)).await;

@@ -10,7 +10,8 @@ use crate::handlers::rebalances::listeners::listening;
 use crate::harness::*;
 
 async fn becomes(handle: &ConsumerHandle, expected: &Health) {
-    until_async(&format!("the member is {expected:?}"), async || handle.health().await == *expected).await;
+    until_async_promptly(&format!("the member is {expected:?}"), async || handle.health().await == *expected)
+        .await;
 }
 
 /// Waits until the member is failing, and returns the only reason.
@@ -22,7 +23,7 @@ async fn fails(handle: &ConsumerHandle) -> String {
         }
         !reasons.is_empty()
     };
-    until_async("the member is failing", is_failing).await;
+    until_async_promptly("the member is failing", is_failing).await;
     assert_eq!(reasons.len(), 1, "{reasons:?}");
     reasons.remove(0)
 }
@@ -48,7 +49,7 @@ fn a_partition_that_is_stopped_by_its_policy_fails_until_it_is_resumed() {
 
 #[test]
 fn a_lost_broker_fails_health_after_the_grace_period_until_it_returns() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         // this broker keeps the cluster reachable, but is not elected
         cluster.brokers().start(1);
         let (handle, _stream) = pull(cluster, &[]).await;
@@ -78,7 +79,7 @@ fn check_broken_handler(broken: Factory<Record>, reason: &str) {
     run(async |cluster| {
         let ((repair, repairs), (_, working)) = (Recorder::pair(), recording());
         let make = move || if repairs.count() == 0 { broken() } else { working() };
-        let handle = start(cluster, &[LONG_POLL], topic().handle(make)).await;
+        let handle = start(cluster, &[], topic().handle(make)).await;
         produce(cluster, &["one"]);
         sleep(secs(5)).await;
         assert_eq!(handle.health().await, Health::Healthy, "it may pass");
@@ -103,7 +104,7 @@ fn a_handler_that_stops_on_start_fails_health_until_it_keeps_running() {
 
 #[test]
 fn a_member_that_is_shutting_down_is_leaving_and_not_ready() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         let (handle, mut stream) = pull(cluster, &[("troupe.drain.timeout.ms", "300")]).await;
         assert_delivered(cluster, &mut stream, "one").await;
         let leaving = handle.clone();
@@ -196,9 +197,9 @@ fn an_actor_that_is_being_restarted_is_named() {
 #[test]
 fn a_subscribed_topic_that_stays_missing_makes_the_member_unready_unless_that_is_allowed() {
     for is_allowed in [false, true] {
-        in_each_group(async |cluster| {
-            let properties = [LONG_POLL, ("troupe.allow.missing.topics", "true")];
-            let properties = &properties[..if is_allowed { 2 } else { 1 }];
+        in_each(owning_groups(), async |cluster| {
+            let properties = [("troupe.allow.missing.topics", "true")];
+            let properties = &properties[..usize::from(is_allowed)];
             let (member, _stream) = pull_from(builder(cluster, "a", properties), "odrers").await;
             // first mistyped, and then deleted
             for _ in 0..2 {
@@ -232,7 +233,7 @@ fn a_missing_or_hidden_retry_topic_is_reported_once_while_the_other_topic_flows(
                     cluster.brokers().set_topic_access("later", TopicAccess::Nothing);
                 }
                 let ((seen, make), policy) = (recording(), retry(0).retry_topics([("later", secs(1))]));
-                let properties = [LONG_POLL, ("troupe.exactly.once", exactly_once)];
+                let properties = [("troupe.exactly.once", exactly_once)];
                 let member = start(cluster, &properties, topic().on_failure(policy).handle(make)).await;
                 sleep(secs(20)).await;
                 let why = status(&member).await.failing;
@@ -252,7 +253,7 @@ fn a_missing_or_hidden_retry_topic_is_reported_once_while_the_other_topic_flows(
 
 #[test]
 fn a_dead_letter_topic_is_checked_at_the_start_and_watched_afterwards() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let (log, _logging) = Log::begin();
         let (member, _) =
             scripted(cluster, retry(0).then(Then::DeadLetter("daed".into())), &Script::default()).await;

@@ -7,10 +7,6 @@ use crate::state::counter::{Count, Counter, Store};
 
 const ONCE: Property = ("troupe.exactly.once", "true");
 
-fn on_brokers(test: impl AsyncFnOnce(&TestCluster)) {
-    run_on(|| TestCluster::without_zookeeper(1).property(LONG_POLL.0, LONG_POLL.1), test);
-}
-
 /// Asserts that the member is failing in each of the next 40 s, and returns its last reasons.
 async fn keeps_failing(member: &ConsumerHandle) -> Vec<String> {
     let mut reasons = Vec::new();
@@ -40,7 +36,7 @@ async fn copying(cluster: &TestCluster) -> ConsumerHandle {
 
 #[test]
 fn transactions_that_keep_timing_out_are_reported_with_their_cause() {
-    each_protocol(async |cluster, _| {
+    in_each(protocols(), async |cluster| {
         cluster.create_topic("invoices", 1);
         let member = copying(cluster).await;
         let is_write = |api| api == ApiKey::Produce.code();
@@ -59,7 +55,7 @@ fn transactions_that_keep_timing_out_are_reported_with_their_cause() {
 
 #[test]
 fn each_partition_of_a_blocked_transaction_names_the_topic_that_blocks_it() {
-    on_brokers(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         for (topic, partitions) in [("orders", 2), ("good", 1), ("short", 1)] {
             cluster.create_topic(topic, partitions);
         }
@@ -80,9 +76,9 @@ fn each_partition_of_a_blocked_transaction_names_the_topic_that_blocks_it() {
 
 #[test]
 fn restarts_of_the_stream_and_new_claims_clear_neither_the_report_nor_its_cause() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         let script = Script::always(Action::FailTransiently);
-        let member = start(cluster, &[LONG_POLL], topic().handle(script.factory())).await;
+        let member = start(cluster, &[], topic().handle(script.factory())).await;
         produce(cluster, &["order"]);
         for round in 0..8 {
             sleep(secs(10)).await;
@@ -101,7 +97,7 @@ fn restarts_of_the_stream_and_new_claims_clear_neither_the_report_nor_its_cause(
 
 #[test]
 fn a_partition_behind_the_retried_batch_of_another_names_its_cause() {
-    on_brokers(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         cluster.create_topic("orders", 2);
         let insert = async |_| HandlerResult::Err(HandlerError::transient("the database is down"));
         let member = start(cluster, &[], topic().handle_gathered_async(Gather::records(2), insert)).await;
@@ -119,7 +115,7 @@ fn a_partition_behind_the_retried_batch_of_another_names_its_cause() {
 fn a_stream_that_nobody_pulls_is_reported() {
     run(async |cluster| {
         let (log, _logging) = Log::begin();
-        let (member, mut stream) = pull(cluster, &[LONG_POLL]).await;
+        let (member, mut stream) = pull(cluster, &[]).await;
         stays_ready(&member, 60).await;
         produce(cluster, &["order"]);
         stays_ready(&member, 44).await;
@@ -141,7 +137,7 @@ fn an_actor_that_keeps_losing_its_deferred_records_is_reported() {
     run(async |cluster| {
         let store = Store::default();
         store.set("ask", Action::Panic);
-        let member = start(cluster, &[LONG_POLL], store.subscribe(topic())).await;
+        let member = start(cluster, &[], store.subscribe(topic())).await;
         let (asking, cluster) = (member.clone(), cluster.clone());
         actix::spawn(async move {
             loop {
@@ -159,7 +155,6 @@ fn an_actor_that_keeps_losing_its_deferred_records_is_reported() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_pause_a_deferral_a_gathering_batch_and_a_retry_that_is_not_due_are_no_stall() {
     for wait in ["pause", "deferral", "gathering", "retry", "call"] {
         run(async |cluster| {
@@ -177,7 +172,7 @@ fn a_pause_a_deferral_a_gathering_batch_and_a_retry_that_is_not_due_are_no_stall
                 _ => topic().handle(Script::default().factory()),
             };
             let stuck = ("troupe.handler.stuck.ms", if wait == "call" { "0" } else { "30000" });
-            let member = start(cluster, &[LONG_POLL, stuck], subscribed).await;
+            let member = start(cluster, &[stuck], subscribed).await;
             group(cluster).until_owned("orders").await;
             if wait == "pause" {
                 member.pause([orders(0)]).await.unwrap();
@@ -189,7 +184,6 @@ fn a_pause_a_deferral_a_gathering_batch_and_a_retry_that_is_not_due_are_no_stall
 }
 
 #[test]
-#[ignore = "long run"]
 fn partitions_that_wait_for_the_turns_of_a_slow_handler_are_no_stall() {
     for width in [1, 2] {
         run(async |cluster| {
@@ -197,7 +191,7 @@ fn partitions_that_wait_for_the_turns_of_a_slow_handler_are_no_stall() {
             (0..12).for_each(|partition| produce_to(cluster, partition, &["slow"; 4]));
             let script = Script::always(Action::Sleep(secs(20)));
             let subscribed = topic().in_flight(InFlight::by_key(width)).handle(script.factory());
-            stays_ready(&start(cluster, &[LONG_POLL], subscribed).await, 400).await;
+            stays_ready(&start(cluster, &[], subscribed).await, 400).await;
             assert!(script.done.count() >= 19);
         });
     }
@@ -206,7 +200,7 @@ fn partitions_that_wait_for_the_turns_of_a_slow_handler_are_no_stall() {
 #[test]
 fn a_long_replay_and_a_seek_backwards_are_no_stall() {
     for once in ["false", "true"] {
-        on_brokers(async |cluster| {
+        run_in(Group::Cooperative, async |cluster| {
             let store = Store { defers: false, ..Store::default() };
             store.set("slow", Action::Sleep(secs(2)));
             produce_batch(cluster, &["slow"; 60]);

@@ -117,7 +117,7 @@ fn a_record_retried_for_long_fails_health_until_it_succeeds() {
 
 #[test]
 fn a_slow_handler_throttles_only_its_own_fetches() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("other", 1);
         let script = Script::on("slow", Action::Block);
         let properties = [("queued.max.message.chunks", "3"), ("fetch.message.max.bytes", "1000")];

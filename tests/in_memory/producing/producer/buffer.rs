@@ -28,7 +28,7 @@ fn waiters_are_admitted_in_order_and_within_the_bound() {
         }
         on_produce(cluster, Fate::RespondLate(millis(50)));
         cluster.start_broker(0);
-        until("all records are stored", || {
+        until_promptly("all records are stored", || {
             assert!(producer.status().buffered_bytes <= 10_000);
             producer.status().output.records == 21
         })

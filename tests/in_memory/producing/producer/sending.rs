@@ -83,7 +83,7 @@ fn a_handler_commits_only_what_a_second_cluster_has_stored() {
         let target = TestCluster::without_zookeeper(1).topic("orders", 1);
         let producer = producer(&target, &[SHORT_TIMEOUT]).await;
         let mirror = topic().handle_async(async move |it| producer.send(order(&it.text())).await.map(drop));
-        let _member = start(source, &[LONG_POLL, ("auto.commit.interval.ms", "1000")], mirror).await;
+        let _member = start(source, &[("auto.commit.interval.ms", "1000")], mirror).await;
         produce(source, &["a"]);
         group(source).until_committed("orders").await;
         target.stop_broker(0);

@@ -111,7 +111,7 @@ fn confirmed_records_are_stored_once_and_in_order_and_unstored_ones_never() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more seeds"]
 fn many_more_storms() {
     storms((troupe_audit::seed(4)..).take(200));
 }

@@ -24,7 +24,7 @@ async fn process(cluster: &TestCluster, id: &str, recipe: Recipe, stored: &Store
         Recipe::ExactlyOnce => ("troupe.exactly.once", "true"),
         _ => ("auto.commit.interval.ms", "2000"),
     };
-    let builder = builder(cluster, id, &[property, LONG_POLL]);
+    let builder = builder(cluster, id, &[property]);
 
     let stored = stored.clone();
     let store = async move |record: Record| {
@@ -81,20 +81,31 @@ async fn crash_and_run_again(cluster: &TestCluster, recipe: Recipe) {
 }
 
 #[test]
-#[ignore = "long run"]
 fn no_recipe_succeeds_before_the_work_of_a_dead_process_is_done() {
     for recipe in [Recipe::Handler, Recipe::Pulled, Recipe::PulledWithAcks] {
-        everywhere(async |cluster| crash_and_run_again(cluster, recipe).await);
+        in_each(one_of(job_groups(), Group::Cooperative), async |cluster| {
+            crash_and_run_again(cluster, recipe).await
+        });
     }
     for recipe in [Recipe::ManualCommits, Recipe::RetryTopics] {
-        in_each_group(async |cluster| crash_and_run_again(cluster, recipe).await);
+        in_each(one_of(owning_groups(), Group::ZooKeeper), async |cluster| {
+            crash_and_run_again(cluster, recipe).await
+        });
     }
-    each_protocol(async |cluster, _| crash_and_run_again(cluster, Recipe::ExactlyOnce).await);
+    in_each(one_of(protocols(), Group::Consumer), async |cluster| {
+        crash_and_run_again(cluster, Recipe::ExactlyOnce).await
+    });
+}
+
+#[test]
+#[ignore = "long run: more groups"]
+fn no_recipe_succeeds_before_the_work_of_a_dead_process_is_done_in_more_groups() {
+    in_more_groups(no_recipe_succeeds_before_the_work_of_a_dead_process_is_done);
 }
 
 #[test]
 fn a_job_with_deferred_records_takes_over_from_a_dead_process() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         cluster.create_topic("orders", 2);
         (0..2).for_each(|partition| produce_to(cluster, partition, &["a"]));
 

@@ -7,14 +7,14 @@ use kafka_troupe::{CatchUpError, Flush, Outgoing, ShutdownOutcome};
 
 use crate::harness::*;
 
-fn everywhere(test: impl AsyncFn(&TestCluster)) {
-    in_each_group(&test);
-    without_group(&test);
+/// The kinds of group in which a job can run.
+fn job_groups() -> impl Iterator<Item = Group> {
+    groups().filter(|kind| *kind != Group::Share)
 }
 
 async fn spawn(cluster: &TestCluster, id: &str, script: &Script) -> ConsumerHandle {
     let subscribed = topic().on_failure(retry(0)).handle(script.factory());
-    builder(cluster, id, &[DAILY_COMMIT, LONG_POLL]).subscription(subscribed).spawn().await.unwrap()
+    builder(cluster, id, &[DAILY_COMMIT]).subscription(subscribed).spawn().await.unwrap()
 }
 
 async fn run_job(member: &ConsumerHandle) -> Result<ShutdownOutcome, CatchUpError> {
@@ -42,7 +42,7 @@ fn backlog(cluster: &TestCluster, records: usize) {
 
 #[test]
 fn a_job_ends_although_records_arrive_faster_than_it_handles_them() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         backlog(cluster, 10);
         let script = Script::always(Action::Sleep(secs(1)));
         let (member, writer) = (spawn(cluster, "a", &script).await, cluster.clone());
@@ -61,7 +61,7 @@ fn a_job_ends_although_records_arrive_faster_than_it_handles_them() {
 
 #[test]
 fn a_job_waits_for_the_partitions_of_a_dead_member() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         cluster.create_topic("orders", 3);
         let script = Script::default();
         let (dead, member) = (spawn(cluster, "a", &script).await, spawn(cluster, "b", &script).await);
@@ -74,9 +74,8 @@ fn a_job_waits_for_the_partitions_of_a_dead_member() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn two_jobs_share_the_work_and_neither_ends_before_all_is_committed() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         cluster.create_topic("orders", 2);
         (0..2).for_each(|partition| produce_to(cluster, partition, &["a"; 60]));
         let job = async |id, call| {
@@ -92,7 +91,7 @@ fn two_jobs_share_the_work_and_neither_ends_before_all_is_committed() {
 
 #[test]
 fn a_job_beside_a_service_ends_once_the_service_has_committed() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         cluster.create_topic("orders", 2);
         let (_service, _) = scripted(cluster, retry(0), &Script::default()).await;
         let member = spawn(cluster, "b", &Script::default()).await;
@@ -111,7 +110,7 @@ fn a_job_beside_a_service_ends_once_the_service_has_committed() {
 
 #[test]
 fn an_offset_beyond_the_log_does_not_end_a_job() {
-    Protocol::Cooperative.run(async |cluster| {
+    run_in(Group::Cooperative, async |cluster| {
         produce(cluster, &["a", "b"]);
         group(cluster).commit("orders", 0, 100);
         cluster.fail_fetches("orders", 0, ErrorCode::NotLeaderOrFollower, 10);
@@ -123,7 +122,7 @@ fn an_offset_beyond_the_log_does_not_end_a_job() {
 
 #[test]
 fn a_job_waits_for_an_open_transaction_and_names_it() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["old"]);
         transact(cluster, "k", "aborted");
         produce(cluster, &["new"]);
@@ -152,13 +151,13 @@ fn a_job_ends_in_a_log_that_ends_in_a_marker_or_a_gap() {
         assert!(run_job(&spawn(cluster, "a", &script).await).await.unwrap().is_complete());
         assert_eq!(script.done.count(), 5);
     };
-    Protocol::Consumer.run(test);
-    without_group(test);
+    run_in(Group::Consumer, test);
+    run_in(Group::None, test);
 }
 
 #[test]
 fn a_job_ends_in_a_log_that_is_truncated_below_its_goal() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["a", "b", "c"]);
         let script = Script::default();
         let member = spawn(cluster, "a", &script).await;
@@ -175,7 +174,7 @@ fn a_job_ends_in_a_log_that_is_truncated_below_its_goal() {
 
 #[test]
 fn a_stopped_partition_fails_the_job_once_the_others_are_finished() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["bad"]);
         backlog(cluster, 5);
         let script = Script::always(Action::Sleep(secs(1)));
@@ -189,7 +188,7 @@ fn a_stopped_partition_fails_the_job_once_the_others_are_finished() {
 
 #[test]
 fn a_missing_topic_or_a_shutdown_is_no_success() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         let member = start(cluster, &[], Subscription::topic("order").handle(recording().1)).await;
         assert_eq!(run_job(&member).await, Err(CatchUpError::Missing("topic order".to_owned())));
         let member =
@@ -207,7 +206,7 @@ fn a_missing_topic_or_a_shutdown_is_no_success() {
 
 #[test]
 fn with_manual_commits_the_advice_of_the_refusal_works() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce(cluster, &["a", "b"]);
         let member = start(cluster, &[NO_AUTO_COMMIT], topic().handle(recording().1)).await;
         assert_mentions(&run_job(&member).await.unwrap_err().to_string(), &["member.job().commit_with"]);
@@ -218,10 +217,9 @@ fn with_manual_commits_the_advice_of_the_refusal_works() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_job_waits_for_its_retries_and_its_slow_output() {
     for once in ["false", "true"] {
-        each_protocol(async |cluster, _| {
+        in_each(one_of(protocols(), Group::Consumer), async |cluster| {
             ["out", "soon", "later"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));
             produce(cluster, &["a", "b"]);
             cluster.brokers().set_script(|it| {
@@ -241,8 +239,14 @@ fn a_job_waits_for_its_retries_and_its_slow_output() {
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn a_job_waits_for_its_retries_and_its_slow_output_in_more_groups() {
+    in_more_groups(a_job_waits_for_its_retries_and_its_slow_output);
+}
+
+#[test]
 fn a_job_outlasts_failing_commits() {
-    Protocol::Consumer.run(async |cluster| {
+    run_in(Group::Consumer, async |cluster| {
         let member = spawn(cluster, "a", &Script::default()).await;
         settled(cluster, 1).await;
         cluster.brokers().refuse_offsets(ErrorCode::CoordinatorLoadInProgress.code(), secs(100));
@@ -254,7 +258,7 @@ fn a_job_outlasts_failing_commits() {
 
 #[test]
 fn a_job_ends_its_pulled_stream_and_includes_added_members() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         cluster.create_topic("other", 1);
         (0..9).for_each(|_| _ = cluster.produce("other", "x"));
         produce(cluster, &["a", "b"]);
@@ -302,13 +306,12 @@ async fn deferring(cluster: &TestCluster, id: &str, can_flush: bool) -> Consumer
     let actors = topic()
         .flush_after(secs(86_400))
         .handle_partitions(async move |claim| anyhow::Ok(Deferring { claim, can_flush }));
-    builder(cluster, id, &[LONG_POLL]).subscription(actors).spawn().await.unwrap()
+    builder(cluster, id, &[]).subscription(actors).spawn().await.unwrap()
 }
 
 #[test]
-#[ignore = "long run"]
 fn jobs_with_deferred_records_flush_them_and_do_not_wait_for_each_other_for_ever() {
-    in_each_group(async |cluster| {
+    in_each(one_of(owning_groups(), Group::Cooperative), async |cluster| {
         cluster.create_topic("orders", 2);
         let members = [deferring(cluster, "a", true).await, deferring(cluster, "b", true).await];
         settled(cluster, 2).await;
@@ -319,8 +322,14 @@ fn jobs_with_deferred_records_flush_them_and_do_not_wait_for_each_other_for_ever
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn jobs_with_deferred_records_flush_them_and_do_not_wait_for_each_other_for_ever_in_more_groups() {
+    in_more_groups(jobs_with_deferred_records_flush_them_and_do_not_wait_for_each_other_for_ever);
+}
+
+#[test]
 fn a_failed_last_flush_fails_the_job() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["a"]);
         let outcome = run_job(&deferring(cluster, "a", false).await).await;
         assert!(matches!(outcome, Err(CatchUpError::NotCommitted(_))), "{outcome:?}");
@@ -329,7 +338,7 @@ fn a_failed_last_flush_fails_the_job() {
 
 #[test]
 fn one_partition_catches_up_before_another() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         backlog(cluster, 2);
         produce(cluster, &["waits"]);
         let script = Script::on("waits", Action::FailTransiently);

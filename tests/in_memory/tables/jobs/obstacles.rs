@@ -13,7 +13,7 @@ fn produce_needy(cluster: &TestCluster) {
 
 /// Starts a member that writes the dead letter, or else the output, of the record `needy` to the topic `needed`.
 async fn writing(cluster: &TestCluster, is_letter: bool, properties: &[Property<'_>]) -> ConsumerHandle {
-    let builder = builder(cluster, "a", &[properties, &[LONG_POLL]].concat());
+    let builder = builder(cluster, "a", properties);
     let output = builder.output();
 
     let policy = retry(0).then(Then::DeadLetter("needed".into()));
@@ -35,7 +35,6 @@ fn assert_blocked(outcome: Result<ShutdownOutcome, CatchUpError>, causes: &[&str
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_missing_topic_for_letters_or_output_ends_the_job_once_its_other_partitions_are_committed() {
     let test = async |cluster: &TestCluster, is_letter, once| {
         produce_needy(cluster);
@@ -49,24 +48,40 @@ fn a_missing_topic_for_letters_or_output_ends_the_job_once_its_other_partitions_
     };
 
     for is_letter in [true, false] {
-        everywhere(async |cluster| test(cluster, is_letter, "false").await);
-        each_protocol(async |cluster, _| test(cluster, is_letter, "true").await);
+        in_each(one_of(job_groups(), Group::ZooKeeper), async |cluster| {
+            test(cluster, is_letter, "false").await
+        });
+        in_each(one_of(protocols(), Group::Cooperative), async |cluster| {
+            test(cluster, is_letter, "true").await
+        });
     }
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn a_missing_topic_for_letters_or_output_ends_the_job_once_its_other_partitions_are_committed_in_more_groups()
+{
+    in_more_groups(
+        a_missing_topic_for_letters_or_output_ends_the_job_once_its_other_partitions_are_committed,
+    );
+}
+
+#[test]
 fn a_job_succeeds_if_the_missing_topic_is_not_needed_or_appears_in_time() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["fine"]);
         run_job(&writing(cluster, true, &[]).await).await.unwrap();
     });
 
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["needy"]);
         let member = writing(cluster, true, &[]).await;
 
         let operator = async {
-            until_async("the fault", async || matches!(member.health().await, Health::Failing { .. })).await;
+            until_async_promptly("the fault", async || {
+                matches!(member.health().await, Health::Failing { .. })
+            })
+            .await;
             sleep(secs(8)).await;
             cluster.create_topic("needed", 1);
         };
@@ -76,10 +91,9 @@ fn a_job_succeeds_if_the_missing_topic_is_not_needed_or_appears_in_time() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_write_ends_the_job_only_if_it_needs_an_operator() {
     for error in [ErrorCode::TopicAuthorizationFailed, ErrorCode::MessageTooLarge] {
-        everywhere(async |cluster| {
+        in_each(one_of(job_groups(), Group::Cooperative), async |cluster| {
             produce_needy(cluster);
             cluster.create_topic("needed", 1);
             cluster.brokers().refuse_produce("needed", Some(error));
@@ -88,7 +102,7 @@ fn a_write_ends_the_job_only_if_it_needs_an_operator() {
         });
     }
 
-    everywhere(async |cluster| {
+    in_each(one_of(job_groups(), Group::None), async |cluster| {
         produce_needy(cluster);
         cluster.create_topic("needed", 1);
         cluster.brokers().refuse_produce("needed", Some(ErrorCode::NotEnoughReplicas));
@@ -103,8 +117,14 @@ fn a_write_ends_the_job_only_if_it_needs_an_operator() {
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn a_write_ends_the_job_only_if_it_needs_an_operator_in_more_groups() {
+    in_more_groups(a_write_ends_the_job_only_if_it_needs_an_operator);
+}
+
+#[test]
 fn a_denied_topic_or_a_forbidden_reset_ends_the_job() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["a"]);
         cluster.brokers().set_topic_access("orders", TopicAccess::Describe);
 
@@ -114,7 +134,7 @@ fn a_denied_topic_or_a_forbidden_reset_ends_the_job() {
         );
     });
 
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["a"]);
         let member = start(cluster, &[("auto.offset.reset", "none")], topic().handle(recording().1)).await;
 
@@ -124,7 +144,7 @@ fn a_denied_topic_or_a_forbidden_reset_ends_the_job() {
 
 #[test]
 fn a_topic_that_an_acl_hides_meanwhile_ends_the_job() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         let member = spawn(cluster, "a", &Script::default()).await;
         member.caught_up().await.unwrap();
         cluster.brokers().set_topic_access("orders", TopicAccess::Nothing);
@@ -157,10 +177,9 @@ fn refused_offsets_end_the_job() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn a_dead_listener_ends_the_job_and_a_late_one_does_not() {
     for is_dead in [true, false] {
-        in_each_group(async |cluster| {
+        in_each(one_of(owning_groups(), Group::ZooKeeper), async |cluster| {
             produce(cluster, &["a"]);
             let slow = listener(move |notice| async move {
                 let Notice::Start(start) = notice else { return };
@@ -169,7 +188,7 @@ fn a_dead_listener_ends_the_job_and_a_late_one_does_not() {
                 start.seek(&orders(0), 0).unwrap();
             });
 
-            let builder = builder(cluster, "a", &[LARGEST, LONG_POLL]).rebalance_listener(slow);
+            let builder = builder(cluster, "a", &[LARGEST]).rebalance_listener(slow);
             let member = builder.subscription(topic().handle(recording().1)).spawn().await.unwrap();
             let outcome = run_job(&member).await;
 
@@ -183,10 +202,15 @@ fn a_dead_listener_ends_the_job_and_a_late_one_does_not() {
 }
 
 #[test]
-#[ignore = "long run"]
+#[ignore = "long run: more groups"]
+fn a_dead_listener_ends_the_job_and_a_late_one_does_not_in_more_groups() {
+    in_more_groups(a_dead_listener_ends_the_job_and_a_late_one_does_not);
+}
+
+#[test]
 fn a_job_outlasts_an_outage_a_stuck_call_and_transient_failures() {
     for action in [Action::Succeed, Action::Sleep(secs(100)), Action::FailTransiently] {
-        everywhere(async |cluster| {
+        in_each(one_of(job_groups(), Group::Consumer), async |cluster| {
             let script = Script::on("a", action);
             let member = spawn(cluster, "a", &script).await;
             member.caught_up().await.unwrap();
@@ -208,8 +232,14 @@ fn a_job_outlasts_an_outage_a_stuck_call_and_transient_failures() {
 }
 
 #[test]
+#[ignore = "long run: more groups"]
+fn a_job_outlasts_an_outage_a_stuck_call_and_transient_failures_in_more_groups() {
+    in_more_groups(a_job_outlasts_an_outage_a_stuck_call_and_transient_failures);
+}
+
+#[test]
 fn a_deadline_ends_a_job_that_waits_and_names_the_cause() {
-    everywhere(async |cluster| {
+    in_each(job_groups(), async |cluster| {
         produce(cluster, &["fine", "waits"]);
         let member = spawn(cluster, "a", &Script::on("waits", Action::FailTransiently)).await;
 
@@ -225,7 +255,7 @@ fn a_deadline_ends_a_job_that_waits_and_names_the_cause() {
 
 #[test]
 fn a_failed_manual_commit_fails_the_job_and_a_stopped_partition_does_not_prevent_one() {
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce(cluster, &["a"]);
         let member = start(cluster, &[NO_AUTO_COMMIT], topic().handle(recording().1)).await;
 
@@ -233,7 +263,7 @@ fn a_failed_manual_commit_fails_the_job_and_a_stopped_partition_does_not_prevent
         assert_eq!(outcome, Err(CatchUpError::NotCommitted("the disk is full".to_owned())));
     });
 
-    in_each_group(async |cluster| {
+    in_each(owning_groups(), async |cluster| {
         produce_needy(cluster);
         let subscribed = topic().on_failure(retry(0)).handle(Script::on("needy", Action::Fail).factory());
         let member = start(cluster, &[NO_AUTO_COMMIT], subscribed).await;

@@ -2,6 +2,8 @@
 
 mod table;
 
+use std::collections::BTreeSet;
+
 use kafka_troupe::testkit::TestRecord;
 use kafka_troupe::{
     ConsumerConfig, ConsumerConfigBuilder, Producer, ProducerConfig, StartError, TableBuilder,
@@ -9,40 +11,46 @@ use kafka_troupe::{
 
 use crate::harness::*;
 
-/// The columns of the manual's table.
-pub const KINDS: [&str; 8] = [
-    "ZooKeeper, Kafka 0.8.2",
-    "ZooKeeper, Kafka 0.10",
-    "ZooKeeper, from Kafka 0.11",
-    "Bridge",
-    "Classic",
-    "KIP-848",
-    "Share",
-    "No group",
-];
+pub const KAFKA_0_8_2: &str = "ZooKeeper, Kafka 0.8.2";
+const KAFKA_0_10: &str = "ZooKeeper, Kafka 0.10";
 
-pub fn cluster_of(kind: &str) -> TestCluster {
+/// The column of the manual's table that describes a kind of group on current brokers.
+fn column_of(kind: Group) -> &'static str {
+    match kind {
+        Group::ZooKeeper => "ZooKeeper, from Kafka 0.11",
+        Group::Bridge => "Bridge",
+        Group::Eager | Group::Cooperative | Group::Static => "Classic",
+        Group::Consumer => "KIP-848",
+        Group::Share => "Share",
+        Group::None => "No group",
+    }
+}
+
+/// The columns of the manual's table.
+pub fn columns() -> Vec<&'static str> {
+    let cells = table::cells();
+    let first = cells[0].kind;
+    let others = cells[1..].iter().map(|cell| cell.kind).take_while(|kind| *kind != first);
+
+    std::iter::once(first).chain(others).collect()
+}
+
+/// Creates a cluster for one of the [`columns`].
+pub fn cluster_of(column: &str) -> TestCluster {
     let old = |generation| {
-        let cluster = TestCluster::new();
+        let cluster = Group::ZooKeeper.cluster(1);
         cluster.brokers().set_generation(0, generation);
         cluster
     };
-    let coordinated = |key, value| TestCluster::without_zookeeper(1).property(key, value);
 
-    let cluster = match kind {
-        "ZooKeeper, Kafka 0.8.2" => old(Generation::Kafka0_8_2),
-        "ZooKeeper, Kafka 0.10" => old(Generation::Kafka0_10),
-        "ZooKeeper, from Kafka 0.11" => TestCluster::new(),
-        "Bridge" => {
-            coordinated("troupe.coordination", "bridge").property("zookeeper.connect", "zookeeper:2181")
+    with_long_poll(match column {
+        KAFKA_0_8_2 => old(Generation::Kafka0_8_2),
+        KAFKA_0_10 => old(Generation::Kafka0_10),
+        _ => {
+            let kind = groups().filter(has_default_assignor).find(|kind| column_of(*kind) == column);
+            kind.expect(column).cluster(1)
         }
-        "Classic" => coordinated("group.protocol", "classic"),
-        "KIP-848" => coordinated("group.protocol", "consumer"),
-        "Share" => coordinated("troupe.coordination", "share"),
-        "No group" => coordinated("troupe.coordination", "none"),
-        other => panic!("the manual has the unknown kind of group {other}"),
-    };
-    cluster.property(LONG_POLL.0, LONG_POLL.1)
+    })
 }
 
 impl table::Servers for TestCluster {
@@ -77,10 +85,10 @@ impl table::Servers for TestCluster {
 
 #[test]
 fn each_kind_of_group_has_the_features_that_the_manual_lists() {
-    let cells = table::cells();
-    assert_eq!(Vec::from_iter(cells.iter().take(KINDS.len()).map(|cell| cell.kind)), KINDS);
+    let expected = Group::ALL.into_iter().map(column_of).chain([KAFKA_0_8_2, KAFKA_0_10]);
+    assert_eq!(BTreeSet::from_iter(columns()), BTreeSet::from_iter(expected));
 
-    for cell in cells {
+    for cell in table::cells() {
         kafka_troupe::testkit::run(async { cell.check(&cluster_of(cell.kind)).await });
     }
 }

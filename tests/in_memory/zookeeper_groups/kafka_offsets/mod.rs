@@ -153,7 +153,7 @@ fn a_release_waits_for_a_pending_explicit_commit() {
         cluster.brokers().spoil_offsets(OffsetsFault::CommitLate(secs(2)));
         let (commit, next_owner) = tokio::join!(commit(&first), async {
             let member = member(cluster, "a", false, &manual).await;
-            until("it has moved", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
+            until_promptly("it has moved", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
             (member, in_kafka(cluster, 0))
         });
         let ((second, _stream), in_kafka) = next_owner;
@@ -180,7 +180,7 @@ fn a_restarted_rebalance_coordinator_waits_for_the_pending_final_commit() {
         };
         let next_owner = async {
             let member = member(cluster, "a", false, &seldom).await;
-            until("it has moved", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
+            until_promptly("it has moved", || owner(cluster, 0).as_deref() == Some("g_a-0")).await;
             (member, in_kafka(cluster, 0))
         };
         let ((), ((second, _stream), in_kafka)) = tokio::join!(crashed, next_owner);

@@ -10,7 +10,7 @@ fn offsets_are_rewritten_unchanged_when_automatic_commits_are_off_or_rare() {
     for property in [NO_AUTO_COMMIT, DAILY_COMMIT] {
         run_with(Generation::default(), 1, async |cluster| {
             cluster.brokers().store_offset("g", &orders(0), 40);
-            let (handle, mut stream) = member(cluster, "a", false, &[property, LONG_POLL]).await;
+            let (handle, mut stream) = member(cluster, "a", false, &[property]).await;
             for _ in 0..3 {
                 next(&mut stream).await;
                 let writes = observe_writes(cluster);

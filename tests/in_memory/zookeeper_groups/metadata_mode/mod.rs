@@ -93,18 +93,18 @@ fn members_that_see_new_partitions_at_different_times_settle_without_errors() {
     for later in [0, 500, 2000, 3500, 4500] {
         run_on_kraft(async |cluster| {
             cluster.create_topic("orders", 4);
-            let (first, _stream) = pull(cluster, &[LONG_POLL]).await;
-            let (second, _stream) = pull_from(builder(cluster, "b", &[LONG_POLL]), "orders").await;
+            let (first, _stream) = pull(cluster, &[]).await;
+            let (second, _stream) = pull_from(builder(cluster, "b", &[]), "orders").await;
             let owners = || (0..8).map(|partition| owner(cluster, partition)).collect::<Vec<_>>();
             let halves =
                 |n| (0..n).map(move |it| Some(if it < n / 2 { "g_a-0" } else { "g_b-0" }.to_owned()));
-            until("both own a half", || owners()[..4].iter().cloned().eq(halves(4))).await;
+            until_promptly("both own a half", || owners()[..4].iter().cloned().eq(halves(4))).await;
             sleep(millis(later)).await;
             crash(&second, "topic-metadata");
             sleep(secs(27)).await;
             let seen = Instant::now();
             cluster.create_topic("orders", 8);
-            until("both own their halves of eight", || owners().into_iter().eq(halves(8))).await;
+            until_promptly("both own their halves of eight", || owners().into_iter().eq(halves(8))).await;
             assert!(seen.elapsed() < secs(6), "{:?}", seen.elapsed());
             sleep(secs(30)).await;
             for member in [&first, &second] {

@@ -106,7 +106,6 @@ fn a_wrong_owner_at_the_end_of_any_share_or_anywhere_in_our_own_is_reported() {
 }
 
 #[test]
-#[ignore = "long run"]
 fn one_member_reads_and_commits_the_offsets_of_10_000_partitions_in_kafka() {
     const COUNT: i32 = 10_000;
     run(async |cluster| {

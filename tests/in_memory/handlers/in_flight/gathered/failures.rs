@@ -68,7 +68,7 @@ fn a_batch_is_split_although_its_actor_stops_after_each_error() {
                 Ok(())
             });
             let subscribed = topic().on_failure(retry(1).then(then)).handle_gathered(GATHER, make);
-            let _handle = start(cluster, &[LONG_POLL], subscribed).await;
+            let _handle = start(cluster, &[], subscribed).await;
             group(cluster).until_handled("orders").await;
             assert_eq!(stored.count(), 59);
         });
@@ -90,7 +90,7 @@ fn the_retries_of_hung_records_leave_turns_for_batches() {
             }
         });
         (0..3).for_each(|partition| produce_to(cluster, partition, &["hangs"]));
-        let _handle = start(cluster, &[LONG_POLL], subscribed).await;
+        let _handle = start(cluster, &[], subscribed).await;
         sleep(secs(30)).await;
         produce_to(cluster, 3, &["fine"]);
         sleep(secs(5)).await;
@@ -117,7 +117,7 @@ fn a_partition_that_is_evicted_during_a_retry_repeats_and_loses_nothing() {
         .await;
         sleep(secs(5)).await;
         produce_keyed(cluster, 0, 20, 1);
-        until("the other partition is stored", || sink.stored(0) == upto(20)).await;
+        until_promptly("the other partition is stored", || sink.stored(0) == upto(20)).await;
         repaired.store(true, SeqCst);
         group(cluster).until_handled("orders").await;
         assert_eq!(sink.stored(1), upto(2_000));

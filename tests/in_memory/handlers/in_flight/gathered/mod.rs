@@ -65,12 +65,12 @@ fn upto(end: i64) -> Vec<i64> {
 
 async fn until_delivered(handle: &ConsumerHandle, records: i64) {
     let delivered = async || status(handle).await.partitions.iter().map(|it| it.delivered).sum::<i64>();
-    until_async("the records are gathered", async || delivered().await == records).await;
+    until_async_promptly("the records are gathered", async || delivered().await == records).await;
 }
 
 #[test]
 fn a_trickle_over_many_partitions_fills_batches_until_their_deadline() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 24);
         let sink = Sink::default();
         let handle = start(cluster, &[], sink.accepting(Gather::records(500).wait(millis(200)))).await;
@@ -134,7 +134,7 @@ fn waiting_to_fill_is_healthy_and_a_shutdown_delivers_at_once() {
             Ok(())
         });
         let subscribed = topic().handle_gathered(Gather::records(500).wait(Duration::MAX), actor);
-        let handle = start(cluster, &[LONG_POLL], subscribed).await;
+        let handle = start(cluster, &[], subscribed).await;
         sleep(secs(120)).await;
         assert_eq!((handle.health().await, sizes.count()), (Health::Healthy, 0));
         let began = Instant::now();
@@ -160,7 +160,7 @@ async fn check_that_a_revocation_repeats_nothing(cluster: &TestCluster) {
 #[test]
 fn a_revocation_delivers_the_batch_before_the_final_commit_in_every_kind_of_group() {
     run(check_that_a_revocation_repeats_nothing);
-    each_protocol(async |cluster, _| check_that_a_revocation_repeats_nothing(cluster).await);
+    in_each(protocols(), async |cluster| check_that_a_revocation_repeats_nothing(cluster).await);
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn the_records_of_a_lost_or_paused_partition_leave_the_batch() {
 
 #[test]
 fn a_batch_that_is_due_waits_for_an_expired_lease() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce_keyed(cluster, 0, 10, 1);
         let sink = Sink::default();
         let handle = start(cluster, &[], sink.accepting(Gather::records(500).wait(secs(5)))).await;

@@ -45,7 +45,7 @@ fn four_batches_give_four_times_the_rate_and_share_a_partition_only_on_request()
 /// The first batches have records of every partition, and so run one at a time.
 #[test]
 fn a_member_keeps_up_with_live_traffic_that_one_batch_at_a_time_could_not_store() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         cluster.create_topic("orders", 12);
         let sink = Sink::default();
         let _member = start(cluster, &[], sink.accepting(FOUR)).await;
@@ -126,7 +126,7 @@ fn a_shutdown_delivers_what_has_gathered_behind_a_batch_in_flight() {
 
 #[test]
 fn a_batch_in_flight_does_not_let_another_of_its_partition_pass_an_expired_lease() {
-    run(async |cluster| {
+    run_timed(async |cluster| {
         produce_keyed(cluster, 0, 15, 1);
         let (sizes, sink) = Recorder::pair();
         let gather = FOUR.allow_reordering().wait(secs(5));
