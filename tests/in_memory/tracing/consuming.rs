@@ -65,7 +65,7 @@ fn assert_traces_in(kind: Group) {
         if way.works_in(kind) {
             let cluster = || prepared_for(way, cluster_in(kind, 1), 1);
             run_traced_on(cluster, async |cluster, exported| {
-                assert_traces(cluster, exported, subscribe).await
+                assert_traces(cluster, exported, subscribe).await;
             });
         }
     };

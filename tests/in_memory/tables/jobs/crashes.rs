@@ -84,16 +84,16 @@ async fn crash_and_run_again(cluster: &TestCluster, recipe: Recipe) {
 fn no_recipe_succeeds_before_the_work_of_a_dead_process_is_done() {
     for recipe in [Recipe::Handler, Recipe::Pulled, Recipe::PulledWithAcks] {
         in_each(one_of(job_groups(), Group::Cooperative), async |cluster| {
-            crash_and_run_again(cluster, recipe).await
+            crash_and_run_again(cluster, recipe).await;
         });
     }
     for recipe in [Recipe::ManualCommits, Recipe::RetryTopics] {
         in_each(one_of(owning_groups(), Group::ZooKeeper), async |cluster| {
-            crash_and_run_again(cluster, recipe).await
+            crash_and_run_again(cluster, recipe).await;
         });
     }
     in_each(one_of(protocols(), Group::Consumer), async |cluster| {
-        crash_and_run_again(cluster, Recipe::ExactlyOnce).await
+        crash_and_run_again(cluster, Recipe::ExactlyOnce).await;
     });
 }
 

@@ -49,10 +49,10 @@ fn a_missing_topic_for_letters_or_output_ends_the_job_once_its_other_partitions_
 
     for is_letter in [true, false] {
         in_each(one_of(job_groups(), Group::ZooKeeper), async |cluster| {
-            test(cluster, is_letter, "false").await
+            test(cluster, is_letter, "false").await;
         });
         in_each(one_of(protocols(), Group::Cooperative), async |cluster| {
-            test(cluster, is_letter, "true").await
+            test(cluster, is_letter, "true").await;
         });
     }
 }
