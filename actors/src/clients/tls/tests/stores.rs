@@ -1,4 +1,4 @@
-//! Stores as OpenSSL, keytool and editors write them.
+//! Stores as OpenSSL and editors write them. Those of Java's keytool are in tests/integration/security.
 
 use std::fs;
 
@@ -67,25 +67,31 @@ async fn pkcs12_stores_supply_intermediate_certificates() {
     }
 }
 
-#[tokio::test]
-async fn jks_stores_may_have_several_keys_and_a_separate_key_password() {
-    let keys = Keys::shared();
-    keys.issue("unrelated", "other-ca", 999, Keys::LOOPBACK);
-    for name in ["client", "unrelated"] {
-        keys.keytool(&format!(
-            "-importkeystore -srckeystore {name}.p12 -srcstorepass {PASSWORD} -alias {name} -destkeystore all.jks \
-             -deststoretype JKS -deststorepass pässwört -destkeypass {PASSWORD}"
-        ));
+#[test]
+fn a_truncated_jks_store_is_refused() {
+    let created = &[0; 8];
+    let certificate = b"\0\x05X.509\0\0\0\x03DER";
+    let parts: [&[u8]; 9] = [
+        // the magic number, the version and the number of entries
+        b"\xfe\xed\xfe\xed\0\0\0\x02\0\0\0\x02",
+        // a key with a chain of one certificate
+        b"\0\0\0\x01\0\x06client",
+        created,
+        b"\0\0\0\x03key\0\0\0\x01",
+        certificate,
+        // a trusted certificate
+        b"\0\0\0\x02\0\x02ca",
+        created,
+        certificate,
+        // the digest, which is not checked without a password
+        &[0; 20],
+    ];
+    let store = parts.concat();
+
+    for end in 0..=store.len() {
+        let parsed = super::super::jks::parse(&store[..end], None, None);
+        assert_eq!(parsed.is_ok(), end == store.len(), "{end} bytes");
     }
-    keys.keytool("-importcert -file ca.pem -keystore all.jks -storepass pässwört");
-    let settings = |password| trusting("all.jks").keystore(file("all.jks").password(password));
-    expect(settings("pässwört").key_password(PASSWORD), "connected").await;
-    expect(settings("pässwört"), "ssl.key.password is wrong").await;
-    expect(settings("wrong"), "ssl.keystore.password is wrong").await;
-    expect(TlsConfig::default().truststore(file("all.jks").password("wrong")), "ssl.truststore.password")
-        .await;
-    let bytes = fs::read(keys.path("all.jks")).unwrap();
-    assert!((0..bytes.len()).all(|end| super::super::jks::parse(&bytes[..end], None, None).is_err()));
 }
 
 #[tokio::test]
