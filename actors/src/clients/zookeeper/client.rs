@@ -34,6 +34,20 @@ pub(super) const IMPOSSIBLE_VERSION: i32 = i32::MIN;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ZooKeeperAsync;
 
+#[cfg(feature = "chaos")]
+impl ZooKeeperAsync {
+    /// Opens a session whose host names `resolver` looks up, so that a test can move or hang them.
+    #[doc(hidden)]
+    pub fn connect_with_resolver(
+        spec: ConnectSpec,
+        events: EventSink,
+        resolver: super::servers::Resolver,
+    ) -> ZkFuture<Arc<dyn ZkClient>> {
+        let servers = Servers::with_resolver(spec.servers.hosts(), resolver);
+        Box::pin(super::establish::establish(spec, servers, events))
+    }
+}
+
 impl ZkConnector for ZooKeeperAsync {
     fn connect(&self, spec: ConnectSpec, events: EventSink) -> ZkFuture<Arc<dyn ZkClient>> {
         let servers = Servers::new(spec.servers.hosts());

@@ -27,7 +27,7 @@ const GRACE: Duration = Duration::from_millis(200);
 const RESOLVE_PAUSE: Duration = Duration::from_millis(500);
 
 type Resolved = io::Result<Vec<SocketAddr>>;
-type Resolver = Box<dyn Fn(ServerAddress) -> BoxFuture<'static, Resolved> + Send>;
+pub(super) type Resolver = Box<dyn Fn(ServerAddress) -> BoxFuture<'static, Resolved> + Send>;
 
 /// A server that has just granted a throw-away session.
 #[derive(Clone, Copy)]
@@ -64,7 +64,7 @@ impl Servers {
         Self::with_resolver(hosts, Box::new(|name| resolve(name).boxed()))
     }
 
-    fn with_resolver(hosts: &[ServerAddress], resolver: Resolver) -> Self {
+    pub(super) fn with_resolver(hosts: &[ServerAddress], resolver: Resolver) -> Self {
         let name = |host| Name { host, addresses: Vec::new(), is_resolving: false };
         Self {
             names: hosts.iter().cloned().map(name).collect(),
@@ -168,117 +168,5 @@ impl Servers {
             }
         }
         found
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::{pending, ready};
-    use std::sync::{Arc, Mutex};
-
-    use bytes::Buf;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::{TcpListener, TcpStream};
-    use troupe_cluster::Proxy;
-
-    use super::super::SessionConfig;
-    use super::super::establish::establish;
-    use super::super::port::{ConnectSpec, NodeMode};
-    use super::*;
-    use crate::data::lease::SessionEpoch;
-
-    /// Has four bytes, because the server replies in whole words.
-    const NODE: &str = "/ids";
-
-    /// Starts a ZooKeeper server with one ephemeral node, which exists only for the session that created it.
-    async fn start_server() -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let owner = Arc::default();
-
-        tokio::spawn(async move {
-            for new_session in 1.. {
-                let (socket, _) = listener.accept().await.unwrap();
-                tokio::spawn(serve(socket, new_session, Arc::clone(&owner)));
-            }
-        });
-        address
-    }
-
-    async fn serve(
-        mut socket: TcpStream,
-        new_session: i32,
-        owner: Arc<Mutex<Option<i32>>>,
-    ) -> io::Result<()> {
-        const CREATE: i32 = 1;
-        const EXISTS: i32 = 3;
-        const NO_NODE: i32 = -101;
-        const STAT: [i32; 17] = [0; 17];
-
-        let [_, _, _, timeout_ms, _, resumed] = read_words(&mut socket).await?;
-        let session = if resumed == 0 { new_session } else { resumed };
-        // the reply ends with a password of 16 bytes
-        write_words(&mut socket, &[0, timeout_ms, 0, session, 16, 1, 2, 3, 4]).await?;
-
-        loop {
-            let [xid, operation] = read_words(&mut socket).await?;
-            let header = |error| vec![xid, 0, 0, error];
-
-            let reply = match operation {
-                CREATE => {
-                    *owner.lock().unwrap() = Some(session);
-                    let path = vec![4, NODE.as_bytes().get_i32()];
-                    [header(0), path].concat()
-                }
-                EXISTS if *owner.lock().unwrap() == Some(session) => [header(0), STAT.to_vec()].concat(),
-                EXISTS => header(NO_NODE),
-                _ => header(0),
-            };
-            write_words(&mut socket, &reply).await?;
-        }
-    }
-
-    /// Reads a frame, and returns its first 32-bit words.
-    async fn read_words<const N: usize>(socket: &mut TcpStream) -> io::Result<[i32; N]> {
-        let mut frame = vec![0; socket.read_u32().await? as usize];
-        socket.read_exact(&mut frame).await?;
-
-        let mut rest = &frame[..];
-        Ok(std::array::from_fn(|_| rest.get_i32()))
-    }
-
-    async fn write_words(socket: &mut TcpStream, words: &[i32]) -> io::Result<()> {
-        let frame = Vec::from_iter(words.iter().flat_map(|word| word.to_be_bytes()));
-        socket.write_u32(frame.len() as u32).await?;
-        socket.write_all(&frame).await
-    }
-
-    #[tokio::test]
-    async fn a_session_follows_names_to_new_addresses_while_another_name_hangs() {
-        let server = start_server().await;
-        let proxy = || Proxy::start(server.to_string()).unwrap();
-        let mut config = SessionConfig::new("hangs:1,first:1,late:1".parse().unwrap());
-        let patience = Duration::from_secs(20);
-        (config.session_timeout, config.connection_timeout) = (patience, patience);
-        // the only name that resolves, and where it leads
-        let record = Arc::new(Mutex::new(("first", proxy())));
-        let dns = Arc::clone(&record);
-        let resolver: Resolver = Box::new(move |name| match &*dns.lock().unwrap() {
-            _ if name.host == "hangs" => pending().boxed(),
-            (host, proxy) if name.host == *host => ready(Ok(vec![proxy.address().parse().unwrap()])).boxed(),
-            _ => ready(Err(io::ErrorKind::NotFound.into())).boxed(),
-        });
-        let servers = Servers::with_resolver(config.servers.hosts(), resolver);
-        let spec = ConnectSpec::new(SessionEpoch(1), &config);
-        let client = establish(spec, servers, Arc::new(|_| {})).await.unwrap();
-        client.create(NODE, Vec::new(), NodeMode::Ephemeral).await.unwrap();
-        for host in ["first", "late"] {
-            let (_, old) = std::mem::replace(&mut *record.lock().unwrap(), (host, proxy()));
-            old.cut();
-            let until = Instant::now() + patience;
-            while !matches!(client.exists(NODE, false).await, Ok(Some(_))) {
-                assert!(Instant::now() < until, "the session did not reach the new address of {host}");
-            }
-        }
     }
 }

@@ -4,6 +4,7 @@ mod ensemble;
 mod faults;
 mod limits;
 mod loss;
+mod names;
 mod security;
 #[cfg(feature = "zookeeper-secure")]
 mod tls;
