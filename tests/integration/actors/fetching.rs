@@ -7,10 +7,10 @@ use kafka_troupe_proto::kafka::metadata::MetadataRequest;
 use super::*;
 
 on_versions!(api_versions_are_negotiated: V0_8_2_2 V0_9_0_1 V0_10_2_2 V3_9_1; V0_11_0_3 V2_8_2 V4_1_1);
-on_versions!(rare kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected: V0_10_2_2 V1_1_1);
+on_versions!(kafka_0_9_gets_api_versions_once_and_its_upgrade_is_detected: V0_10_2_2; V1_1_1);
 on_versions!(a_leader_lookup_creates_no_topic: V3_9_1; V0_11_0_3 V2_8_2);
 on_versions!(a_deleted_topic_is_awaited_and_not_recreated: V0_8_2_2 V3_9_1; V0_10_2_2);
-on_versions!(rare fetching_survives_in_place_upgrades_from_0_8: V1_1_1 V3_9_1);
+on_versions!(fetching_survives_in_place_upgrades_from_0_8: V1_1_1; V3_9_1);
 
 /// Kafka 0.8 closes the connection on ApiVersions, and 0.9 ignores it. The second connection uses the first one's result.
 async fn api_versions_are_negotiated(version: KafkaVersion) {

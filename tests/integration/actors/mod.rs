@@ -1,22 +1,15 @@
 //! Single actors on real servers. A test starts servers of its own only to stop or reconfigure them.
 
-/// Runs `$test` once per server version. The long run has the versions after the semicolon, and all versions of
-/// a `rare` set-up.
+/// Runs `$test` once per server version. The versions after the semicolon belong to the long run.
 macro_rules! on_versions {
-    (rare $test:ident: $($version:ident)+) => {
-        on_versions!(@ $test [] #[ignore = "long run: rare set-up"] [$($version)+]);
-    };
     ($test:ident: $($version:ident)+; $($long:ident)*) => {
-        on_versions!(@ $test [$($version)+] #[ignore = "long run: more versions"] [$($long)*]);
-    };
-    (@ $test:ident [$($version:ident)*] #[$ignore:meta] [$($long:ident)*]) => {
         #[allow(non_snake_case, unused_imports, reason = "tests are named after either kind of version")]
         mod $test {
             mod version {
                 pub use troupe_cluster::{KafkaVersion::*, ZooKeeperVersion::*};
             }
             $(#[actix::test] pub async fn $version() { super::$test(version::$version).await })*
-            $(#[actix::test] #[$ignore] pub async fn $long() { super::$test(version::$long).await })*
+            $(#[actix::test] #[ignore = "long run: more versions"] pub async fn $long() { super::$test(version::$long).await })*
         }
     };
 }
@@ -28,7 +21,7 @@ macro_rules! also_secured {
         mod secured {
             use crate::actors::support::secured;
             $(#[test] fn $test() { secured(super::$test $(::$version)?) })*
-            $(#[test] #[ignore = "long run: rare set-up"] fn $long() { secured(super::$long $(::$long_version)?) })*
+            $(#[test] #[ignore = "long run: more versions"] fn $long() { secured(super::$long $(::$long_version)?) })*
         }
     };
 }

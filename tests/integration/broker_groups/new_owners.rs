@@ -8,8 +8,8 @@ use super::*;
 on_versions!([V3_9_1, V4_1_1], long [V1_1_1]: a_new_member_reads_added_partitions_from_their_beginning);
 on_versions!([V3_9_1], long [V4_1_1]:
     a_successor_distrusts_the_offset_of_a_deleted_topic,
+    troupe_and_java_resume_where_the_log_was_truncated,
 );
-on_versions!(rare [V3_9_1, V4_1_1]: troupe_and_java_resume_where_the_log_was_truncated);
 
 const LATEST: &str = "auto.offset.reset=latest";
 

@@ -4,7 +4,7 @@ use crate::support::*;
 
 on_versions!([V0_8_2_2], long [V0_10_2_2, V0_11_0_3, V0_9_0_1, V1_1_1, V2_8_2, V3_9_1, V4_1_1, V4_2_0, V4_4_0]: the_main_job);
 const _: () = assert!(KafkaVersion::ALL.len() == 10, "list the new version above");
-on_versions!(rare [V1_1_1, V4_1_1]: brokers_are_upgraded_under_a_running_group);
+on_versions!([V1_1_1], long [V4_1_1]: brokers_are_upgraded_under_a_running_group);
 
 /// Consumes through a broker crash and added partitions. The brokers create topics on request, but no request of a
 /// member may revive the deleted topic.
