@@ -21,7 +21,7 @@
 
 pub use kafka_troupe_actors::consumer_system::{
     ActorMetrics, ActorPanic, GroupMembership, HandlerStatus, RebalanceEvents, SharePartitionStatus,
-    ShareStatus, StateStatus, Status, TableStatus,
+    ShareStatus, SharedActorMetrics, StateStatus, Status, TableStatus,
 };
 pub use kafka_troupe_actors::{OutputStatus, ProducerStatus, TransactionStatus};
 pub use kafka_troupe_proto::health::{Fault, FaultKind, Health};

@@ -44,6 +44,21 @@ pub struct ActorMetrics {
     pub panics: u64,
     /// The most recent of those panics.
     pub last_panic: Option<ActorPanic>,
+    /// Set for a stream's handler if that is an actor of the application, which other streams may share.
+    pub shared: Option<SharedActorMetrics>,
+}
+
+/// The figures of an actor that the application has started, over all streams that deliver records to it. They include the
+/// actors that it has replaced.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SharedActorMetrics {
+    /// The actor's name, which is the same for all its streams: `actor/orders` if its first subscription reads `orders`.
+    pub name: String,
+    /// The time for which the actor has had a call of any stream in progress.
+    pub busy_time: Duration,
+    /// The messages of `send_to` or `send_batches_to` that the actor has dropped without a reply, after a panic or a stop.
+    pub unanswered: u64,
 }
 
 /// A panic of an actor or a handler.
@@ -218,6 +233,7 @@ impl ActorMeter {
             restarts: self.restarts(),
             panics: self.0.panics.get(),
             last_panic: lock(&self.0.last_panic).clone(),
+            shared: None,
         }
     }
 

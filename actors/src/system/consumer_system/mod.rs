@@ -60,7 +60,7 @@ use kafka_troupe_proto::zk::registration::Subscription;
 pub use crate::actors::coordinator::RebalanceEvents;
 pub use crate::actors::offset_committer::SeekError;
 pub use crate::actors::stream_queue::HandlerStatus;
-pub use crate::base::actor_meter::{ActorMetrics, ActorPanic};
+pub use crate::base::actor_meter::{ActorMetrics, ActorPanic, SharedActorMetrics};
 pub use crate::data::share_status::{SharePartitionStatus, ShareStatus};
 pub use crate::system::subscription::Subscribed;
 pub use catching_up::{CatchUpError, Job};
