@@ -106,8 +106,8 @@ fn a_share_group_uses_neither_claims_nor_their_actors() {
 fn no_driver_has_a_type_parameter() {
     let drivers = [
         ("stream_queue/delivery/sequential", "struct Driver {"),
-        ("stream_queue/delivery/sequential", "struct PartitionDriver {"),
-        ("stream_queue/delivery/sequential", "struct StateDriver {"),
+        ("stream_queue/delivery/partition_actors", "struct PartitionDriver {"),
+        ("stream_queue/delivery/partition_actors", "struct StateDriver {"),
         ("stream_queue/delivery/concurrent", "struct ConcurrentDriver {"),
         ("stream_queue/delivery/gathering", "struct GatheringDriver {"),
         ("share/stream", "struct Driver {"),
@@ -136,7 +136,7 @@ fn only_a_recovery_a_committed_seek_and_a_start_offset_replace_a_claim() {
 
     assert_eq!(renewals("system/consumer_system/recovery/mod"), 1);
     assert_eq!(renewals("actors/offset_committer/seeking"), 1);
-    assert_eq!(renewals("actors/stream_queue/delivery/partition_actors"), 1);
+    assert_eq!(renewals("actors/stream_queue/queue/partition_actors"), 1);
     assert_eq!(renewals(""), 3);
 }
 
@@ -155,4 +155,213 @@ fn each_part_of_a_partition_is_used_only_by_the_actors_that_need_it() {
         assert_eq!(users_of(update), "stream_queue");
     }
     assert_eq!(users_of(".commits.set_in_"), "offset_committer");
+}
+
+/// The direction of imports inside `actors::stream_queue`.
+mod stream_queue {
+    use std::fs;
+    use std::path::{Path, PathBuf};
+
+    const FOLDER: &str = "src/actors/stream_queue";
+    const ROOT: &str = "crate::actors::stream_queue";
+
+    /// The parts, from the bottom. A part may import only those before it. `delivery` alone stands for its
+    /// `mod.rs`. What `stream_queue/mod.rs` declares belongs to `queue`, which implements that file's actor.
+    const ORDER: &str = "
+        errors shared_actor telemetry mode handling turns failure
+        delivery delivery::cancelling delivery::outbound delivery::commit_after delivery::handler
+        delivery::reader delivery::parts delivery::in_flight delivery::sequential delivery::concurrent
+        delivery::gathering delivery::partition_actors delivery::pull delivery::factory
+        queue";
+
+    /// The only exception to the order. Consumers send messages to their stream, and actix types an address
+    /// by its actor. So any part may name the actor, but only as the parameter of one of [`ADDRESSES`].
+    const ACTOR: &str = "StreamQueue";
+    const ADDRESSES: [&str; 3] = ["Address", "WeakAddress", "Slot"];
+
+    /// The production code of one file, without its comment lines.
+    struct Source {
+        /// The module's path, from `crate`.
+        module: String,
+        /// Words, `::`, and single punctuation marks.
+        tokens: Vec<String>,
+    }
+
+    impl Source {
+        fn new(module: &str, text: &str) -> Self {
+            let lines = text.lines().map(str::trim).take_while(|line| *line != "mod tests {");
+
+            let mut spaced = String::new();
+            for line in lines.filter(|line| !line.starts_with("//")) {
+                for character in line.chars() {
+                    if character.is_alphanumeric() || character == '_' {
+                        spaced.push(character);
+                    } else {
+                        spaced.extend([' ', character, ' ']);
+                    }
+                }
+                spaced.push(' ');
+            }
+
+            let tokens = spaced.replace(":  :", "::").split_whitespace().map(str::to_owned).collect();
+            Self { module: module.to_owned(), tokens }
+        }
+
+        fn read(file: &Path) -> Self {
+            let relative = file.strip_prefix(FOLDER).unwrap().with_extension("");
+            let names = relative.iter().map(|name| name.to_str().unwrap()).filter(|name| *name != "mod");
+            let module = Vec::from_iter([ROOT].into_iter().chain(names)).join("::");
+
+            Self::new(&module, &fs::read_to_string(file).unwrap())
+        }
+
+        /// The absolute paths of all imports, and of each `crate::` or `super::` elsewhere in the code.
+        fn paths(&self) -> Vec<String> {
+            let mut paths = Vec::new();
+            let mut rest = &self.tokens[..];
+
+            while let [first, second, ..] = rest {
+                rest = match [first.as_str(), second.as_str()] {
+                    ["use", _] => read_tree(&rest[1..], &self.module, &mut paths),
+                    // A visibility such as `pub(in crate::actors)` imports nothing.
+                    ["(", "in"] => read_tree(&rest[2..], &self.module, &mut Vec::new()),
+                    ["crate" | "super", "::"] => read_tree(rest, &self.module, &mut paths),
+                    _ => &rest[1..],
+                };
+            }
+            paths
+        }
+
+        /// The paths that lead to a higher part, also through a re-export of `stream_queue/mod.rs`.
+        fn upward_paths(&self) -> Vec<String> {
+            let exports = Self::read(&Path::new(FOLDER).join("mod.rs")).paths();
+            let is_upward = |path: &String| {
+                let Some(inner) = path.strip_prefix(ROOT) else { return false };
+                let name = inner.split("::").nth(1);
+                let export = exports.iter().find(|export| export.rsplit("::").next() == name);
+
+                // These would bring every driver into scope.
+                let is_whole_delivery = ["::delivery", "::delivery::*"].contains(&inner);
+                let is_higher = rank(export.unwrap_or(path)) > rank(&self.module);
+                is_whole_delivery || (is_higher && inner != format!("::{ACTOR}"))
+            };
+
+            self.paths().into_iter().filter(is_upward).collect()
+        }
+
+        /// Whether the code names the actor other than in an import or an address, as an `impl` does.
+        fn uses_actor(&self) -> bool {
+            let mut is_in_import = false;
+
+            for window in self.tokens.windows(3) {
+                if window[0] == "use" && window[1] != "<" {
+                    is_in_import = true;
+                } else if window[1] == ";" {
+                    is_in_import = false;
+                }
+
+                let is_address = ADDRESSES.contains(&window[0].as_str()) && window[1] == "<";
+                if window[2] == ACTOR && !is_in_import && !is_address {
+                    return true;
+                }
+            }
+            false
+        }
+    }
+
+    /// Adds the paths of a tree such as `super::{a, b::C}`, relative to `base`. Returns the tokens after it.
+    /// Another crate's path ends up below `base`, where it is always allowed.
+    fn read_tree<'a>(tokens: &'a [String], base: &str, paths: &mut Vec<String>) -> &'a [String] {
+        let mut rest = &tokens[1..];
+
+        let path = match tokens[0].as_str() {
+            "{" => {
+                while rest[0] != "}" {
+                    rest = match rest[0].as_str() {
+                        "," => &rest[1..],
+                        "as" => &rest[2..],
+                        _ => read_tree(rest, base, paths),
+                    };
+                }
+                return &rest[1..];
+            }
+            "crate" => "crate".to_owned(),
+            "self" => base.to_owned(),
+            "super" => base.rsplit_once("::").unwrap().0.to_owned(),
+            name => format!("{base}::{name}"),
+        };
+
+        if rest[0] == "::" {
+            return read_tree(&rest[1..], &path, paths);
+        }
+        paths.push(path);
+        rest
+    }
+
+    /// The place in [`ORDER`] of the part that contains `path`. `None` outside `stream_queue`.
+    fn rank(path: &str) -> Option<usize> {
+        let inner = format!("{}::", path.strip_prefix(ROOT)?);
+        let parts = Vec::from_iter(ORDER.split_whitespace());
+
+        let listed = parts.iter().rposition(|part| inner.starts_with(&format!("::{part}::")));
+        Some(listed.unwrap_or(parts.len() - 1))
+    }
+
+    fn files(path: PathBuf) -> Vec<PathBuf> {
+        match fs::read_dir(&path) {
+            Ok(entries) => entries.flat_map(|entry| files(entry.unwrap().path())).collect(),
+            Err(_) => vec![path],
+        }
+    }
+
+    fn sources() -> impl Iterator<Item = Source> {
+        let is_production = |file: &PathBuf| {
+            file.extension().is_some_and(|extension| extension == "rs") && !file.ends_with("tests.rs")
+        };
+        files(FOLDER.into()).into_iter().filter(is_production).map(|file| Source::read(&file))
+    }
+
+    #[test]
+    fn every_part_has_a_rank() {
+        for source in sources() {
+            let Some(inner) = source.module.strip_prefix(&format!("{ROOT}::")) else { continue };
+            let depth = if inner.starts_with("delivery::") { 2 } else { 1 };
+            let part = Vec::from_iter(inner.split("::").take(depth)).join("::");
+
+            assert!(ORDER.split_whitespace().any(|listed| listed == part), "add {part} to ORDER");
+        }
+    }
+
+    #[test]
+    fn parts_import_only_downwards() {
+        for source in sources() {
+            let upward = source.upward_paths();
+            assert!(upward.is_empty(), "{} must not import {upward:?}", source.module);
+        }
+    }
+
+    #[test]
+    fn only_the_queue_knows_more_of_the_actor_than_its_address() {
+        for source in sources().filter(|source| rank(&source.module) < rank(ROOT)) {
+            assert!(!source.uses_actor(), "{} may name {ACTOR} only in an address", source.module);
+        }
+    }
+
+    #[test]
+    fn an_upward_import_is_found_in_each_spelling() {
+        let in_reader = |code| Source::new(&format!("{ROOT}::delivery::reader"), code);
+
+        for code in [
+            "use super::factory::HandlerFactory;",
+            "use super::{handler::{Call as _, Callee}, pull::KafkaStream};",
+            "use super::*;",
+            "use super::super::*;",
+            "use super::super::StreamParts;",
+            "use crate::actors::stream_queue::{Credit, Handling, HandlerFactory, StreamQueue};",
+            "let queues: crate::actors::stream_queue::queue::queues::Queues;",
+        ] {
+            assert_eq!(in_reader(code).upward_paths().len(), 1, "{code}");
+        }
+        assert!(in_reader("use super::super::StreamQueue; impl StreamQueue {}").uses_actor());
+    }
 }

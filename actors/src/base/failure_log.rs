@@ -14,11 +14,14 @@ const MOST_CAUSES: usize = 3;
 
 /// Logs a failure with the error text `why` at a level, or at `debug` if the [`FailureLog`] finds it repeated.
 macro_rules! log_failure {
-    ($log:expr, $level:ident, $message:expr, $why:expr, $($fields:tt)+) => {
+    (target: $target:expr, $log:expr, $level:ident, $message:expr, $why:expr, $($fields:tt)+) => {
         match $log.admit($message, $why) {
-            Some(line) => tracing::$level!($($fields)+, repeats = line.repeats, "{}", $message),
-            None => tracing::debug!($($fields)+, "{}", $message),
+            Some(line) => tracing::$level!(target: $target, $($fields)+, repeats = line.repeats, "{}", $message),
+            None => tracing::debug!(target: $target, $($fields)+, "{}", $message),
         }
+    };
+    ($log:expr, $($rest:tt)+) => {
+        log_failure!(target: module_path!(), $log, $($rest)+)
     };
 }
 pub(crate) use log_failure;

@@ -9,6 +9,20 @@ pub(crate) const AVRO_QUERY: &str = "kafka_troupe_actors::services::avro::query"
 pub(crate) const AVRO_REGISTRY: &str = "kafka_troupe_actors::services::avro::registry";
 pub(crate) const WRITER_BUFFER: &str = "kafka_troupe_actors::services::writer::buffer";
 
+pub(crate) const ENDED_ACTOR: &str = "kafka_troupe_actors::actors::stream_queue::failure::ended_actor";
+pub(crate) const FAILING: &str = "kafka_troupe_actors::actors::stream_queue::failure::failing";
+pub(crate) const HOSTED: &str = "kafka_troupe_actors::actors::stream_queue::delivery::sequential::hosted";
+pub(crate) const PARTITION_ACTORS: &str =
+    "kafka_troupe_actors::actors::stream_queue::delivery::partition_actors";
+pub(crate) const SEQUENTIAL_FAILED: &str =
+    "kafka_troupe_actors::actors::stream_queue::delivery::sequential::failed";
+#[cfg(feature = "state")]
+pub(crate) const STATEFUL: &str = "kafka_troupe_actors::actors::stream_queue::delivery::sequential::stateful";
+#[cfg(feature = "state")]
+pub(crate) const STATEFUL_TIMERS: &str =
+    "kafka_troupe_actors::actors::stream_queue::delivery::sequential::stateful::timers";
+pub(crate) const UNREADABLE: &str = "kafka_troupe_actors::actors::stream_queue::failure::unreadable";
+
 pub(crate) const ACTIONS: &str = "kafka_troupe_actors::system::consumer_system::actions";
 pub(crate) const BUILDER: &str = "kafka_troupe_actors::system::consumer_system::builder";
 pub(crate) const FIRST_JOIN: &str = "kafka_troupe_actors::system::consumer_system::first_join";

@@ -7,9 +7,9 @@ use kafka_troupe_proto::config::GroupIds;
 use kafka_troupe_proto::group::FailurePolicy;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
-use super::delivery::answer::TimedOut;
-use super::delivery::mode::Mode;
-use super::delivery::target::AnyTarget;
+use super::errors::cause::TimedOut;
+use super::mode::Mode;
+use super::shared_actor::target::AnyTarget;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
 use crate::data::record::{ErrorKind, HandlerError, Record};

@@ -5,7 +5,7 @@
 //! (`delivery`). An actor runs that driver in its context, and a closure in a plain task. An existing actor does so on
 //! its own thread ([`Attach`]), and is neither stopped nor recreated by the stream. With one actor per partition
 //! (`partition_actors`), each of them is a consumer of its own queue. One with durable state starts after its restore, and
-//! fires its timers between records (`sequential::stateful`). With `InFlight::by_partition`, the consumer has turns of several
+//! fires its timers between records (`stateful`). With `InFlight::by_partition`, the consumer has turns of several
 //! partitions at once.
 //!
 //! - *Mailbox*: requests [`NextChunk`], `NextTurn`, [`Clear`], [`Describe`], [`Stop`]; events [`FetchedChunk`],
@@ -38,10 +38,14 @@
 //!   partitions that have turns at the same time always keep to their shares.
 
 mod delivery;
+mod errors;
 mod failure;
 mod handling;
+mod mode;
 mod queue;
+mod shared_actor;
 mod telemetry;
+mod turns;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -57,12 +61,10 @@ pub(crate) use delivery::cancelling::leave_to_driver;
 pub use delivery::commit_after::CommitAfter;
 pub(crate) use delivery::commit_after::{CommitDue, Tally};
 pub use delivery::factory::HandlerFactory;
-pub(crate) use delivery::handler::{Actors, Host, RecordHost, SharedClosure};
-pub(crate) use delivery::mode::Mode;
+pub(crate) use delivery::handler::{Actors, Host, SharedClosure};
 pub(crate) use delivery::outbound;
-pub(crate) use delivery::partition_actors::Claimed;
-use delivery::partition_actors::PartitionActorEntry;
 pub use delivery::partition_actors::{Flush, PartitionClaim, Receipt};
+use delivery::parts::{DriverParts, SharedDecompressor};
 pub use delivery::pull::KafkaStream;
 pub(crate) use delivery::pull::acknowledging::OpenRecords;
 pub use delivery::pull::acknowledging::{AckToken, AckTokenError};
@@ -70,30 +72,36 @@ pub use delivery::pull::blocking::{BlockingStream, PullError};
 pub use delivery::pull::decoded::DecodedStream;
 pub(crate) use delivery::pull::seeking::{SeekTarget, StreamSeek, TakenBack};
 pub use delivery::sequential::Attach;
+pub(crate) use delivery::sequential::records::RecordHost;
 pub(crate) use delivery::sequential::{Addressed, ExistingActor};
-pub(crate) use delivery::target::{AnyTarget, Current, Mailbox, Target};
-pub(crate) use failure::ended_actor::ActorReplaced;
-pub use failure::ending::HandlerEnding;
-pub use failure::failing::{
-    DeadLettered, Failure, HaltsChanged, PartitionFailed, PassedOver, Skipped, StreamFailed,
-};
+pub use errors::failed_record::{Failure, PassedOver};
+pub(crate) use errors::panicking::{Ending, panic_error};
 use failure::known_failures::{FailedWith, KnownFailures};
-pub(crate) use failure::panicking::{Ending, panic_error};
-pub use failure::unreadable::Unreadable;
+pub(crate) use failure::lost_actor::ActorReplaced;
+pub use failure::messages::{
+    ChunkFailed, DeadLettered, HaltsChanged, HandlerGone, PartitionFailed, Skipped, StreamFailed,
+};
 pub(crate) use handling::Handling;
+pub(crate) use mode::Mode;
+pub(crate) use queue::partition_actors::Claimed;
+use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;
 pub use queue::streams::{StreamHandle, Streams};
+pub(crate) use shared_actor::target::{AnyTarget, Current, Mailbox, Target};
 pub use telemetry::meter::HandlerStatus;
 pub(crate) use telemetry::report::StreamReport;
 pub use telemetry::report::StreamStatus;
+pub use telemetry::restart_loop::HandlerEnding;
+pub use telemetry::unreadable::Unreadable;
+pub use turns::messages::NextChunk;
 #[cfg(feature = "share")]
 pub(crate) use {
-    delivery::handler::{RecordCallee, RecordDriver},
     delivery::in_flight::{Blame, Cancelled, Pending, PendingOutcome},
+    delivery::sequential::records::{RecordCallee, RecordDriver},
+    errors::{advice::Advice, cause::Cause},
     failure::{
-        advice::Advice,
-        ended_actor::why_stopped,
-        policy::{Cause, Marks, PARTITION_STOPPED},
+        lost_actor::why_stopped,
+        policy::{Marks, PARTITION_STOPPED},
     },
 };
 
@@ -109,11 +117,6 @@ use crate::data::registry::{Halt, HaltReason, Joint, OwnedPartition, TopicRegist
 use crate::services::dead_letters::DeadLetters;
 pub(crate) use failure::letters::{Destination, Letter};
 
-/// Requests the next chunk. The reply waits until a chunk is ready, and is `None` at the end of the stream.
-#[derive(Message)]
-#[rtype(result = "Option<FetchedChunk>")]
-pub struct NextChunk;
-
 /// Drops the queued chunks of partitions whose claims were closed.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -128,38 +131,6 @@ pub struct Describe;
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Stop;
-
-/// The rest of a chunk is unreadable. The partition is refetched after a backoff, and no later record is delivered.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct ChunkFailed {
-    /// The claim under which the chunk was fetched.
-    pub partition: Arc<OwnedPartition>,
-    /// The offset and cause of the failure.
-    pub error: ConsumeError,
-}
-
-/// The handler has ended: it panicked or stopped itself.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct HandlerGone {
-    instance: u64,
-    /// The record or batch that ended the handler, and any other unresolved failures.
-    failed: Vec<FailedWith>,
-    ending: Ending,
-}
-
-impl HandlerGone {
-    /// The end of the handler with this number, whose driver is being dropped.
-    fn new(instance: u64, mut failed: Vec<FailedWith>) -> Self {
-        let ending = Ending::current();
-        for failure in failed.iter_mut().filter(|failure| failure.is_unexplained()) {
-            failure.ending = ending.clone();
-        }
-
-        Self { instance, failed, ending }
-    }
-}
 
 /// The settings and dependencies of a [`StreamQueue`].
 pub struct StreamParts {
@@ -183,6 +154,33 @@ pub struct StreamParts {
     pub guard: ExitGuard,
 }
 
+impl StreamParts {
+    /// The inputs of a driver for the whole stream. For a partition's actor, the caller then sets `claim` and
+    /// `decompressor`.
+    fn for_driver(
+        &self,
+        queue: Address<StreamQueue>,
+        factory: &HandlerFactory,
+        instance: u64,
+        known_failures: KnownFailures,
+    ) -> DriverParts {
+        DriverParts {
+            queue,
+            options: self.options,
+            commit_tally: Tally::new(self.commit_after.clone()),
+            instance,
+            known_failures,
+            dead_letters: self.letters.clone(),
+            handling: factory.shared_handling(),
+            running: Arc::default(),
+            credit: Arc::clone(&self.credit),
+            registry: Arc::clone(&self.registry),
+            claim: None,
+            decompressor: Arc::default(),
+        }
+    }
+}
+
 /// The actor that queues one stream's chunks and supervises its handler. See the [module documentation](self).
 pub struct StreamQueue {
     parts: StreamParts,
@@ -196,10 +194,10 @@ pub struct StreamQueue {
     /// The shares of the stream's bytes will be computed again once the mailbox is read.
     will_divide_bytes: bool,
     /// The consumer's requests, while no chunk is ready. Only a consumer of several partitions at once has more than one.
-    waiting: VecDeque<queue::scheduling::Request>,
+    waiting: VecDeque<turns::messages::Request>,
     /// The consumers, if each partition has its own actor.
     partition_actors: OrderedMap<TopicPartition, PartitionActorEntry>,
-    decompressor: delivery::sequential::SharedDecompressor,
+    decompressor: SharedDecompressor,
     committer: Slot<OffsetCommitter>,
     /// The partitions to refetch after a handler restart.
     partitions: OrderedMap<TopicPartition, Arc<OwnedPartition>>,
@@ -264,7 +262,7 @@ impl StreamQueue {
 
         self.known.clean();
         let delivered = self.delivered();
-        let parts = factory.parts(Address::of(ctx), &self.parts, self.instance, self.known.clone());
+        let parts = self.parts.for_driver(Address::of(ctx), factory, self.instance, self.known.clone());
         self.report.lock().running = Arc::clone(&parts.running);
 
         let panic = panic_of(|| factory.launch(parts));
@@ -439,7 +437,7 @@ impl Handler<ChunkFailed> for StreamQueue {
         // The queued chunks lie past the error, so delivering them would skip the unreadable records.
         self.drop_stale();
 
-        ctx.run_later(failure::unreadable::pause_after(attempts), move |this, ctx| {
+        ctx.run_later(telemetry::unreadable::pause_after(attempts), move |this, ctx| {
             claim.gate.retry_unreadable();
             this.proceed(&claim, ctx);
         });

@@ -40,8 +40,8 @@ pub(crate) use history::{Recalled, Resume};
 pub(crate) use partition::state::FailingTimer;
 pub(crate) use partition::{
     ActorStep, Binding, BlockingInput, DecoderWait, Delayed, DeliveryGate, GiveUpCounts, GiveUpLimit,
-    KnownEnd, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch, Rejection, Retried,
-    TakenOutput, Unanswered,
+    HaltCause, KnownEnd, LetterNote, ListenerAnswer, ListenerStart, Outbox, OutputReport, ReadEpoch,
+    Rejection, Retried, TakenOutput, Unanswered,
 };
 pub use partition::{
     Gate, Halt, HaltReason, Joint, NO_EPOCH, NO_OFFSET, NO_VERSION, OwnedPartition, Round, UnwrittenLetter,

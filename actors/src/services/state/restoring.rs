@@ -243,8 +243,7 @@ impl Restoring<'_> {
     /// Stops the partition, and waits until another attempt is worthwhile.
     async fn stop(&mut self, problem: &Problem, halts_changed: &dyn Fn()) {
         let why = self.explain(problem);
-        let is_reported =
-            self.claim.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.why.ends_with(&why));
+        let is_reported = self.claim.is_stopped_for_state_with(&why);
         if !is_reported {
             let partition = &self.claim.topic_partition;
             log_failure!(self.log, error, "the partition is stopped, because its state cannot be used", &why, %partition, why);

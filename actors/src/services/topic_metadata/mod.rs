@@ -368,6 +368,8 @@ pub(crate) async fn read(actor: &Slot<TopicMetadata>, scope: Scope) -> Result<Ar
 }
 
 /// Whether an error of [`read`] means that no broker has responded.
+///
+/// Only the text can tell, because the error reaches the join as the `String` of the public `WaitRegistered`.
 pub(crate) fn is_outage(why: &str) -> bool {
     why.starts_with(NO_METADATA) || why == NO_ANSWER
 }

@@ -6,7 +6,6 @@
 use std::any::TypeId;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 
 use actix::prelude::*;
 use futures_util::FutureExt as _;
@@ -15,29 +14,25 @@ use kafka_troupe_proto::group::Gather;
 
 use super::concurrent::ConcurrentDriver;
 use super::gathering::{Gathering, GatheringDriver};
-use super::handler::{Host, RecordHost, is_cancellable};
-use super::mode::Mode;
+use super::handler::{Host, is_cancellable};
+use super::partition_actors::flushing::starter;
+#[cfg(feature = "state")]
+use super::partition_actors::stateful;
 use super::partition_actors::{SharedLoad, load_and_run};
+use super::parts::DriverParts;
 use super::sequential::Driver;
 use super::sequential::attach::{ExistingActor, attach};
 use super::sequential::by_partition::ByPartitionDriver;
 use super::sequential::callee::{BatchDecoder, InBatches, Unit};
-use super::sequential::hosted::{SharedDecompressor, starter};
-#[cfg(feature = "state")]
-use super::sequential::stateful;
-use crate::actors::stream_queue::failure::policy::Executor;
+use super::sequential::records::RecordHost;
+use crate::actors::stream_queue::mode::Mode;
 use crate::actors::stream_queue::telemetry::meter::Meter;
-use crate::actors::stream_queue::{
-    Flush, Handling, KnownFailures, PartitionClaim, StreamParts, StreamQueue, Tally,
-};
-use crate::base::mailbox::Address;
+use crate::actors::stream_queue::{Flush, Handling, PartitionClaim};
 use crate::base::tasks;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::Decoder;
-use crate::data::record::{Gathered, HandlerError, HandlerResult, ReadOptions, Record};
-use crate::data::registry::{Credit, OwnedPartition, TopicRegistry};
+use crate::data::record::{Gathered, HandlerError, HandlerResult, Record};
 use crate::data::traces::Conventions;
-use crate::services::dead_letters::DeadLetters;
 #[cfg(feature = "state")]
 use crate::services::state::{State, StateSetup, Timer};
 
@@ -51,54 +46,6 @@ pub struct HandlerFactory {
 
 /// Starts one instance of the handler with a driver that is made of these parts.
 type Launch = dyn Fn(DriverParts) + Send + Sync;
-
-/// The inputs of the driver for one handler instance.
-pub(crate) struct DriverParts {
-    pub(crate) queue: Address<StreamQueue>,
-    pub(crate) options: ReadOptions,
-    /// Counts acknowledged records towards the commit that `commit_after` triggers.
-    pub(crate) commit_tally: Tally,
-    /// The number of the handler's instance, by which the queue ignores messages of earlier ones.
-    pub(crate) instance: u64,
-    /// Failures inherited from earlier instances of the handler.
-    pub(crate) known_failures: KnownFailures,
-    /// Set if a subscription names a dead-letter topic.
-    pub(super) dead_letters: Option<DeadLetters>,
-    pub(crate) handling: Arc<Handling>,
-    /// The number of records being handled. The sequential driver leaves it at zero.
-    pub(crate) running: Arc<AtomicU32>,
-    pub(crate) credit: Arc<Credit>,
-    pub(crate) registry: Arc<TopicRegistry>,
-    /// The only partition of a handler that has one actor per partition.
-    pub(crate) claim: Option<Arc<OwnedPartition>>,
-    /// The buffers that the stream's partition actors share. Other drivers have their own.
-    pub(crate) decompressor: SharedDecompressor,
-}
-
-impl DriverParts {
-    /// The parts of another driver of the same handler instance. It inherits no failures, and has no tally of its own.
-    pub(super) fn for_sibling(&self) -> Self {
-        Self {
-            queue: self.queue.clone(),
-            options: self.options,
-            commit_tally: Tally::default(),
-            instance: self.instance,
-            known_failures: KnownFailures::default(),
-            dead_letters: self.dead_letters.clone(),
-            handling: Arc::clone(&self.handling),
-            running: Arc::clone(&self.running),
-            credit: Arc::clone(&self.credit),
-            registry: Arc::clone(&self.registry),
-            claim: None,
-            decompressor: Arc::clone(&self.decompressor),
-        }
-    }
-
-    /// Creates the executor of the subscription's failure policy.
-    pub(super) fn executor(&self) -> Executor {
-        Executor::new(Arc::clone(&self.handling), self.queue.clone(), self.dead_letters.clone())
-    }
-}
 
 impl fmt::Debug for HandlerFactory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -252,29 +199,8 @@ impl HandlerFactory {
         &self.handling
     }
 
-    /// The inputs of a driver for the whole stream. For a partition's actor, the caller then sets `claim` and
-    /// `decompressor`.
-    pub(crate) fn parts(
-        &self,
-        queue: Address<StreamQueue>,
-        stream: &StreamParts,
-        instance: u64,
-        known_failures: KnownFailures,
-    ) -> DriverParts {
-        DriverParts {
-            queue,
-            options: stream.options,
-            commit_tally: Tally::new(stream.commit_after.clone()),
-            instance,
-            known_failures,
-            dead_letters: stream.letters.clone(),
-            handling: Arc::clone(&self.handling),
-            running: Arc::default(),
-            credit: Arc::clone(&stream.credit),
-            registry: Arc::clone(&stream.registry),
-            claim: None,
-            decompressor: Arc::default(),
-        }
+    pub(crate) fn shared_handling(&self) -> Arc<Handling> {
+        Arc::clone(&self.handling)
     }
 
     /// Starts one instance of the handler with its driver.

@@ -1,11 +1,12 @@
-//! Passes records to the application. Each [`Mode`](mode::Mode) has a driver, which runs on its handler's thread
+//! Passes records to the application. Each [`Mode`](super::Mode) has a driver, which runs on its handler's thread
 //! and reaches the handler through [`handler`].
 //!
 //! | Driver | Serves | Reads with |
 //! |---|---|---|
-//! | `sequential` | Single records, batches of one partition, and the actors of `partition_actors` | `reader`, in place |
+//! | `sequential` | Single records, and batches of one partition | `reader`, in place |
 //! | `sequential::by_partition` | One record in flight in each of several partitions | `reader`, in place |
-//! | `sequential::stateful` | Actors with durable state, and their timers | `reader`, in place |
+//! | `partition_actors::flushing` | One actor per partition, and its flushes | A sequential driver |
+//! | `partition_actors::stateful` | Actors with durable state, and their timers | A sequential driver |
 //! | `pull` | A pulled stream | `reader`, in place |
 //! | `concurrent` | Several records in flight | `in_flight`, as copies |
 //! | `gathering` | Gathered batches | `in_flight`, as copies |
@@ -13,22 +14,19 @@
 //! In these modules, a *letter* is the copy of a failed record that goes to a dead-letter or retry topic. A driver *rests*
 //! at the end of a poll, when it leaves the gates of the partitions that have no record with the handler.
 
-pub(super) mod answer;
 pub(super) mod cancelling;
 pub(super) mod commit_after;
 mod concurrent;
 pub(super) mod factory;
-pub(super) mod gate_guard;
 mod gathering;
 pub(super) mod handler;
 pub(super) mod in_flight;
-pub(super) mod mode;
 pub(crate) mod outbound;
 pub(super) mod partition_actors;
+pub(super) mod parts;
 pub(super) mod pull;
 pub(super) mod reader;
 pub(super) mod sequential;
-pub(super) mod target;
 
 use std::ops::Range;
 

@@ -9,8 +9,8 @@ use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::health::times;
 use tokio::time::Instant;
 
-use super::panicking::Ending;
 use super::policy::Marks;
+use crate::actors::stream_queue::errors::panicking::Ending;
 use crate::data::registry::OwnedPartition;
 
 /// The failure history of a record or batch.

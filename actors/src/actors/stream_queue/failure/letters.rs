@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 use kafka_troupe_proto::letters::shortened;
 use kafka_troupe_proto::{LetterFormat, OutputProblem};
 
-use super::failing::GivenUp;
-use crate::actors::stream_queue::delivery::gate_guard::GateGuard;
-use crate::actors::stream_queue::queue::turn::Wait;
+use super::messages::GivenUp;
+use crate::actors::stream_queue::turns::gate_guard::GateGuard;
+use crate::actors::stream_queue::turns::turn::Wait;
 use crate::actors::stream_queue::{DeadLettered, Failure, Handling, StreamQueue};
 use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};

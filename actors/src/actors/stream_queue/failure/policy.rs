@@ -7,8 +7,9 @@ use actix::System;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::group::Decision;
 
-use super::ended_actor::ActorEnded;
 use super::letters::Destination;
+use super::lost_actor::ActorEnded;
+use crate::actors::stream_queue::errors::cause::Cause;
 use crate::actors::stream_queue::{Failure, Handling, PartitionFailed, Skipped, StreamFailed, StreamQueue};
 use crate::base::failure_log::log_failure;
 use crate::base::mailbox::Address;
@@ -55,31 +56,6 @@ impl MarkedDecision {
     /// A decision that reports no stop.
     fn plain(decision: Decision) -> Self {
         Self { decision, reports_stop: false }
-    }
-}
-
-/// Why the policy is asked about a record.
-#[derive(Clone, Copy)]
-pub(crate) enum Cause<'a> {
-    /// The handler or the decoder has returned this error.
-    Error(&'a HandlerError),
-    /// The attempt has ended the handler.
-    HandlerEnded,
-    /// The policy has already seen the attempt, in an earlier instance of the handler.
-    Inherited,
-}
-
-impl<'a> Cause<'a> {
-    /// The cause of a new failure, which has ended the handler unless it has an error.
-    pub(crate) fn of(error: Option<&'a HandlerError>) -> Self {
-        error.map_or(Self::HandlerEnded, Self::Error)
-    }
-
-    pub(crate) fn error(self) -> Option<&'a HandlerError> {
-        match self {
-            Self::Error(error) => Some(error),
-            Self::HandlerEnded | Self::Inherited => None,
-        }
     }
 }
 

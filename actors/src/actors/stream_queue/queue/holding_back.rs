@@ -9,34 +9,19 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use kafka_troupe_proto::kafka::records::first_later;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
-use super::turn::{TURN, Wait};
+use crate::actors::stream_queue::failure::not_ready::{AwaitDecoder, until_ready};
+use crate::actors::stream_queue::turns::output_room::room_for_output;
+use crate::actors::stream_queue::turns::turn::Wait;
 use crate::actors::stream_queue::{FetchedChunk, HandlerFactory, StreamQueue};
 use crate::base::clock;
 use crate::base::mailbox::Address;
 use crate::base::tasks;
-use crate::data::registry::{Delayed, KnownEnd, OwnedPartition};
+use crate::data::registry::{Delayed, KnownEnd};
 
-/// An offset past the first unfinished record, so that [`lacks_room`] makes no exception for it.
+/// An offset past the first unfinished record, so that [`room_for_output`] makes no exception for it.
 const ANY_LATER_RECORD: i64 = i64::MAX;
-
-/// Whether the record at `offset` must wait because its partition has too much output.
-///
-/// Staged output may itself wait for the first unfinished record, so only released output delays that one. Otherwise the
-/// record and the output would wait for each other forever.
-#[inline]
-pub(crate) fn lacks_room(claim: &OwnedPartition, offset: i64) -> bool {
-    claim.positions.is_full() && (claim.positions.acked() < offset || claim.has_unstored_output())
-}
-
-/// Waits until the record at `offset` no longer [lacks room](lacks_room).
-pub(crate) async fn room_for_output(claim: Arc<OwnedPartition>, offset: i64) {
-    // Other partitions make room without waking this one, so it also looks again on a timer.
-    while timeout(TURN, claim.positions.until(|_| !lacks_room(&claim, offset))).await.is_err() {
-        claim.positions.refresh();
-    }
-}
 
 impl StreamQueue {
     /// Returns the part of `chunk` that may be delivered now, and puts the rest back.
@@ -128,5 +113,17 @@ impl StreamQueue {
             }
             drop(wait);
         });
+    }
+}
+
+impl Handler<AwaitDecoder> for StreamQueue {
+    type Result = ();
+
+    fn handle(&mut self, AwaitDecoder { chunk, offset, not_ready }: AwaitDecoder, ctx: &mut Self::Context) {
+        if chunk.is_current() {
+            let ready = until_ready(not_ready, &chunk.partition, chunk.round(), offset, Address::of(ctx));
+            self.hold_back(&chunk, ready, ctx);
+            self.make_room(ctx);
+        }
     }
 }

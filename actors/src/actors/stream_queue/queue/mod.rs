@@ -1,9 +1,11 @@
-//! The stream's side of delivery: which chunk gets the next turn, and which partitions wait.
+//! The stream's side of delivery: which chunk gets the next turn, which partitions wait or stop, and when a
+//! handler is recreated.
 
+mod actor_replacement;
 mod foreign_retries;
-pub(super) mod holding_back;
-pub(super) mod not_ready;
+mod holding_back;
+pub(super) mod partition_actors;
 pub(super) mod queues;
-pub(super) mod scheduling;
+mod scheduling;
+mod stops_and_restarts;
 pub(super) mod streams;
-pub(super) mod turn;

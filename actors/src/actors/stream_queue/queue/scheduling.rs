@@ -11,11 +11,11 @@ use kafka_troupe_proto::TopicPartition;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::turn::TURN;
+use crate::actors::stream_queue::turns::messages::{Consumer, NextTurn, Request, TurnEnded, WaitEnded};
+use crate::actors::stream_queue::turns::turn::TURN;
 use crate::actors::stream_queue::{
     FetchedChunk, HandlerFactory, Mode, NextChunk, PartitionActorEntry, Queues, StreamQueue,
 };
-use crate::base::mailbox::Address;
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
 
@@ -23,52 +23,6 @@ use crate::data::registry::{NO_OFFSET, OwnedPartition};
 const EVICTED_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
 /// How often a busy stream lets its runtime run timers, I/O and the main future.
 const YIELD_EVERY: Duration = Duration::from_millis(10);
-
-/// A consumer's pending request for a chunk.
-pub(crate) type Request = oneshot::Sender<Option<FetchedChunk>>;
-
-/// Like [`NextChunk`], but can also ask for a turn of one partition.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct NextTurn {
-    consumer: Consumer,
-    request: Request,
-}
-
-/// Who asks for a turn.
-#[derive(Clone)]
-pub(crate) enum Consumer {
-    /// The only consumer of all the stream's partitions.
-    OfStream,
-    /// One of several consumers of all the stream's partitions. Its request ends its turn of the partition `last_turn`.
-    OneOfSeveral { last_turn: Option<TopicPartition> },
-    /// The actor of one partition. `instance` is its number.
-    OfPartition { partition: TopicPartition, instance: u64 },
-}
-
-impl NextTurn {
-    /// Asks for a turn.
-    ///
-    /// The message brings its own channel, because a reply that waits would cost a task.
-    pub(crate) fn ask(
-        queue: &Address<StreamQueue>,
-        consumer: Consumer,
-    ) -> oneshot::Receiver<Option<FetchedChunk>> {
-        let (request, chunk) = oneshot::channel();
-        queue.do_send(Self { consumer, request });
-        chunk
-    }
-}
-
-/// The consumer returns a chunk that it has not finished.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct TurnEnded(pub(crate) FetchedChunk);
-
-/// A partition that was waiting can have turns again.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct WaitEnded(pub(crate) TopicPartition);
 
 impl StreamQueue {
     /// Grants the next turns, as far as the consumer has asked for them.

@@ -1,4 +1,4 @@
-//! Wraps each handler call in a tracing span that names the record.
+//! Creates the tracing span of a handler call, which names the record.
 //!
 //! While no subscriber enables the debug level, this costs one load of a static and one comparison.
 
@@ -6,13 +6,10 @@ use tracing::{Span, field};
 
 use super::messaging;
 use super::running_calls::{DeliveryId, RunningCall};
-use crate::actors::stream_queue::Handling;
-use crate::actors::stream_queue::delivery::answer::{Answer, Later, Traced};
-use crate::actors::stream_queue::delivery::handler::Call;
-use crate::data::observed::{self, ObservedCall};
+use crate::data::observed;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::{Gathered, HandlerResult, Record, RecordId};
-use crate::data::traces::expect_layer;
+use crate::data::traces::{Conventions, expect_layer};
 
 /// The spans' target. Users name it in filters, so it is independent of the module path.
 const TARGET: &str = "kafka_troupe::handler";
@@ -147,45 +144,18 @@ pub(crate) fn is_wanted() -> bool {
     tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG) || observed::is_wanted()
 }
 
-/// Returns the settings that a span needs, if calls are to have one.
-#[inline(always)]
-pub(crate) fn if_wanted(handling: &Handling) -> Option<&Handling> {
-    is_wanted().then_some(handling)
-}
-
-/// Begins a call, in a span if `traced` is set.
-#[inline(always)]
-pub(crate) fn call<M: Spanned>(handler: &mut impl Call<M>, message: M, traced: Option<&Handling>) -> Answer {
-    match traced {
-        Some(handling) => call_in_span(handler, message, handling),
-        None => handler.call(message),
-    }
-}
-
-#[cold]
-#[inline(never)]
-fn call_in_span<M: Spanned>(handler: &mut dyn Call<M>, message: M, handling: &Handling) -> Answer {
-    let span = message.span();
-    let running = describe(&span, &message, handling);
-    let call = ObservedCall::begin(|| message.ids());
-
-    match span.in_scope(|| call.in_scope(|| handler.call(message))) {
-        Answer::Now(result) => {
-            note(&span, &result);
-            Answer::Now(result)
-        }
-        Answer::Later(later) => Answer::Later(Later::InSpan(Box::new(Traced { span, call, running, later }))),
-    }
-}
-
 /// Completes the new span of a call. Under the conventions, the message leads to the span until the result is dropped.
-fn describe(span: &Span, message: &dyn Spanned, handling: &Handling) -> Option<RunningCall> {
+pub(crate) fn describe(
+    span: &Span,
+    message: &dyn Spanned,
+    group: &str,
+    conventions: Conventions,
+) -> Option<RunningCall> {
     if span.is_disabled() {
         return None;
     }
 
-    let group = &*handling.group;
-    if !handling.conventions.is_on() {
+    if !conventions.is_on() {
         messaging::process(span, Some(group));
         message.continue_w3c_trace(span);
         return None;

@@ -2,7 +2,7 @@
 
 use tracing::{Span, field};
 
-use crate::actors::stream_queue::delivery::answer::TimedOut;
+use crate::actors::stream_queue::errors::cause::TimedOut;
 use crate::data::record::{ErrorKind, HandlerError, Record};
 use crate::data::traces::{TraceContext, attributes};
 

@@ -4,11 +4,12 @@
 //! advances in ticks that are longer than a quick call.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use crate::actors::stream_queue::failure::panicking::Panicked;
-use crate::actors::stream_queue::failure::policy::Cause;
+use crate::actors::stream_queue::errors::cause::Cause;
+use crate::actors::stream_queue::errors::panicking::Panicked;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::clock::{self, Tick};
 use crate::data::record::HandlerError;

@@ -1,11 +1,12 @@
 //! The status of a stream, shared so that nobody has to wait for the handler's thread to read it.
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::meter::Meter;
-use crate::actors::stream_queue::failure::ending::Endings;
-use crate::actors::stream_queue::failure::unreadable::UnreadablePartitions;
+use super::restart_loop::Endings;
+use super::unreadable::UnreadablePartitions;
 use crate::actors::stream_queue::{Credit, Failure, HandlerEnding, PassedOver, Unreadable};
 use crate::base::actor_meter::ActorMetrics;
 use crate::base::sync::lock;

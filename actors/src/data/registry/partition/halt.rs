@@ -2,8 +2,6 @@
 
 use std::time::SystemTime;
 
-use kafka_troupe_proto::health::STATE_UNUSABLE;
-
 use crate::base::clock;
 
 /// Why an owned partition is not delivered.
@@ -47,18 +45,23 @@ pub struct Halt {
     pub why: String,
     /// The number of attempts at the record; 0 for a pause.
     pub attempts: u32,
-    /// The partition waits for a new actor of the application, and not for a resume.
-    pub(crate) awaits_actor: bool,
+    pub(crate) cause: HaltCause,
+}
+
+/// Tells apart the halts that share [`HaltReason::Failed`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HaltCause {
+    /// The application's actor has ended. The partition waits for a new one, and not for a resume.
+    ActorEnded,
+    /// The partition's durable state cannot be used.
+    StateUnusable,
+    /// A record has failed, or the halt has another [`HaltReason`].
+    Other,
 }
 
 impl Halt {
     /// A halt that begins now and names no record.
     pub(crate) fn now(why: &str) -> Self {
-        Self { offset: None, since: clock::now(), why: why.to_owned(), attempts: 0, awaits_actor: false }
-    }
-
-    /// Whether the partition is stopped because of its durable state.
-    pub(crate) fn is_of_state(&self) -> bool {
-        self.attempts == 0 && self.why.starts_with(STATE_UNUSABLE)
+        Self { offset: None, since: clock::now(), why: why.to_owned(), attempts: 0, cause: HaltCause::Other }
     }
 }

@@ -60,6 +60,7 @@ pub(crate) use evidence::CommitEvidence;
 pub(crate) use gate::DeliveryGate;
 pub use gate::{Gate, Round};
 pub(crate) use give_up_counts::{GiveUpCounts, GiveUpLimit};
+pub(crate) use halt::HaltCause;
 pub use halt::{Halt, HaltReason};
 pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
 pub(crate) use log_state::{LogState, ReadEpoch};

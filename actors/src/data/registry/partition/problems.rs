@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use tokio::time::Instant;
 
-use super::{Halt, OwnedPartition};
+use super::{Halt, HaltCause, OwnedPartition};
 use crate::base::clock;
 use crate::base::sync::lock;
 
@@ -291,7 +291,7 @@ impl Problems {
                 since,
                 why: retry.why.clone(),
                 attempts: retry.attempts,
-                awaits_actor: false,
+                cause: HaltCause::Other,
             })
         })
     }

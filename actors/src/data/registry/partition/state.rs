@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use kafka_troupe_proto::health::STATE_UNUSABLE;
 use tokio::time::Instant;
 
-use super::{Halt, HaltReason, OwnedPartition, Retried};
+use super::{Halt, HaltCause, HaltReason, OwnedPartition, Retried};
 use crate::base::clock;
 use crate::base::sync::lock;
 
@@ -81,6 +81,11 @@ impl FailingTimer {
     }
 }
 
+/// The text of the halt of a partition whose state cannot be used.
+fn describe_stop(why: &str) -> String {
+    format!("{STATE_UNUSABLE}: {why}")
+}
+
 impl OwnedPartition {
     pub(crate) fn has_state(&self) -> bool {
         self.credit.changelog.is_some()
@@ -137,12 +142,22 @@ impl OwnedPartition {
 
     /// Stops the partition until it is resumed. Send `HaltsChanged` to the stream afterwards.
     pub(crate) fn stop_for_state(&self, why: &str) {
-        self.gate.halt(HaltReason::Failed, Halt::now(&format!("{STATE_UNUSABLE}: {why}")));
+        let halt = Halt { cause: HaltCause::StateUnusable, ..Halt::now(&describe_stop(why)) };
+        self.gate.halt(HaltReason::Failed, halt);
     }
 
     /// Whether [`stop_for_state`](Self::stop_for_state) is in force.
     pub(crate) fn is_stopped_for_state(&self) -> bool {
-        self.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.is_of_state())
+        self.halt_for_state().is_some()
+    }
+
+    /// Whether [`stop_for_state`](Self::stop_for_state) is in force with this explanation.
+    pub(crate) fn is_stopped_for_state_with(&self, why: &str) -> bool {
+        self.halt_for_state().is_some_and(|halt| halt.why == describe_stop(why))
+    }
+
+    fn halt_for_state(&self) -> Option<Halt> {
+        self.gate.halted_for(HaltReason::Failed).filter(|halt| halt.cause == HaltCause::StateUnusable)
     }
 
     /// The timer that keeps failing, unless an operator has given it up.

@@ -7,7 +7,7 @@ use super::Status;
 use super::states::add_state;
 use crate::base::clock::millis;
 use crate::data::registry::{
-    Halt, HaltReason, NO_OFFSET, Outbox, OutputReport, OwnedPartition, Retried, TopicRegistry,
+    Halt, HaltCause, HaltReason, NO_OFFSET, Outbox, OutputReport, OwnedPartition, Retried, TopicRegistry,
 };
 use crate::system::consumer_system::Parts;
 use crate::system::consumer_system::monitor::Monitor;
@@ -91,8 +91,8 @@ fn add_halts(status: &mut Status, claim: &OwnedPartition) {
 fn kind_of_halt(reason: HaltReason, halt: &Halt) -> Option<FaultKind> {
     match reason {
         HaltReason::Unreadable => Some(FaultKind::UnreadableBatch),
-        HaltReason::Failed if halt.awaits_actor => Some(FaultKind::ActorEnded),
-        HaltReason::Failed if halt.is_of_state() => Some(FaultKind::StateUnusable),
+        HaltReason::Failed if halt.cause == HaltCause::ActorEnded => Some(FaultKind::ActorEnded),
+        HaltReason::Failed if halt.cause == HaltCause::StateUnusable => Some(FaultKind::StateUnusable),
         HaltReason::Failed if halt.attempts == 0 => Some(FaultKind::StreamStopped),
         HaltReason::Failed => Some(FaultKind::RecordFailed),
         HaltReason::Paused | HaltReason::TopicPaused | HaltReason::Starting => None,

@@ -15,15 +15,15 @@ use kafka_troupe_proto::group::InFlight;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
 
-use super::factory::DriverParts;
-use super::gate_guard::FENCED_RETRY;
-use super::handler::{RecordCallee, RecordDriver};
 use super::in_flight::{
     Attempts, Awaited, Blame, Intake, Memory, OVERHEAD, OnDrain, Pending, PendingOutcome, RecordRun, Size,
 };
 use super::outbound;
-use crate::actors::stream_queue::queue::holding_back::{lacks_room, room_for_output};
-use crate::actors::stream_queue::queue::turn::{OwnTurns, TURN};
+use super::parts::DriverParts;
+use super::sequential::records::{RecordCallee, RecordDriver};
+use crate::actors::stream_queue::turns::gate_guard::FENCED_RETRY;
+use crate::actors::stream_queue::turns::output_room::{lacks_room, room_for_output};
+use crate::actors::stream_queue::turns::turn::{OwnTurns, TURN};
 use crate::data::record::{HandlerError, HandlerResult};
 use crate::data::registry::Gate;
 use taken::Taken;

@@ -10,7 +10,7 @@ use slab::Slab;
 
 use super::taken::Taken;
 use crate::actors::stream_queue::delivery::in_flight::{Extent, HeldBytes, Memory, Origin};
-use crate::actors::stream_queue::queue::turn::Wait;
+use crate::actors::stream_queue::turns::turn::Wait;
 use crate::data::registry::OwnedPartition;
 
 /// The windows of a stream's partitions, and the memory that they share.

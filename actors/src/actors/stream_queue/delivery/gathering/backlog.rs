@@ -15,7 +15,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::queued_run::QueuedRun;
 use crate::actors::stream_queue::delivery::in_flight::{Memory, Size};
-use crate::actors::stream_queue::queue::turn::Wait;
+use crate::actors::stream_queue::turns::turn::Wait;
 use crate::data::registry::{OwnedPartition, Round};
 
 /// The records that have been read, and are neither in a batch nor handled alone.

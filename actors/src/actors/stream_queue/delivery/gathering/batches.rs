@@ -17,12 +17,13 @@ use tokio::time::{Instant, sleep};
 use super::backlog::{Backlog, BlockedBy};
 use super::queued_run::{QueuedRun, SplitAtFailure};
 use crate::actors::stream_queue::Failure;
-use crate::actors::stream_queue::delivery::factory::DriverParts;
-use crate::actors::stream_queue::delivery::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::delivery::in_flight::{
     Awaited, Blame, Cancelled, Intake, Memory, OnDrain, RecordRun, Size,
 };
-use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome, Marks};
+use crate::actors::stream_queue::delivery::parts::DriverParts;
+use crate::actors::stream_queue::errors::cause::Cause;
+use crate::actors::stream_queue::failure::policy::{FailureOutcome, Marks};
+use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::base::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
 use crate::data::registry::Gate;

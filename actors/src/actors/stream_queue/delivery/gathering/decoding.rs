@@ -7,10 +7,9 @@ use std::task::{Context as Task, Poll};
 use super::GatheringDriver;
 use super::batches::Decoded;
 use crate::actors::stream_queue::Handling;
-use crate::actors::stream_queue::delivery::answer::Answer;
-use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive};
-use crate::actors::stream_queue::delivery::in_flight::{RecordRun, decode};
-use crate::actors::stream_queue::telemetry::handler_span;
+use crate::actors::stream_queue::delivery::handler::answer::Answer;
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive, decode, in_span};
+use crate::actors::stream_queue::delivery::in_flight::RecordRun;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerResult, Record};
 
@@ -46,7 +45,7 @@ impl<D: Decoder, H: Call<Gathered<D::Output>>> GatheredCallee for Decoding<'_, N
 
     fn call_with_batch(&mut self, traced: Option<&Handling>) -> Answer {
         let batch = Gathered::new(std::mem::take(&mut self.decoder.records));
-        handler_span::call(self.handler, batch, traced)
+        in_span::call(self.handler, batch, traced)
     }
 }
 

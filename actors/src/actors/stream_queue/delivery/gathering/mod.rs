@@ -12,10 +12,10 @@ use std::task::{Context as Task, Poll, ready};
 use kafka_troupe_proto::group::Gather;
 use tokio::task::coop::has_budget_remaining;
 
-use super::factory::DriverParts;
-use super::gate_guard::FENCED_RETRY;
 use super::in_flight::{Awaited, OnDrain, Pending, PendingOutcome};
-use crate::actors::stream_queue::queue::turn::OwnTurns;
+use super::parts::DriverParts;
+use crate::actors::stream_queue::turns::gate_guard::FENCED_RETRY;
+use crate::actors::stream_queue::turns::turn::OwnTurns;
 use crate::data::record::HandlerError;
 use crate::data::registry::Gate;
 use batches::{Batches, Work};

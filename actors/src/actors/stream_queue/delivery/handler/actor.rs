@@ -8,9 +8,9 @@ use actix::dev::MessageResponse;
 use actix::prelude::*;
 use tokio::sync::oneshot;
 
+use super::answer::{Answer, Later};
 use super::{Call, Callee, Drive, Host, OwnCall};
-use crate::actors::stream_queue::delivery::answer::{Answer, Later};
-use crate::actors::stream_queue::failure::panicking::spawn_handler;
+use crate::actors::stream_queue::errors::panicking::spawn_handler;
 use crate::data::record::HandlerResult;
 
 /// The application's function that creates an actor for each instance of the handler.

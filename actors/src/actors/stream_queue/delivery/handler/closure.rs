@@ -8,9 +8,9 @@ use std::task::{Context as Task, Poll};
 
 use pin_project_lite::pin_project;
 
+use super::answer::{Answer, Later};
 use super::{Call, Callee, Drive, Host, OwnCall};
-use crate::actors::stream_queue::delivery::answer::{Answer, Later};
-use crate::actors::stream_queue::failure::panicking::spawn_handler;
+use crate::actors::stream_queue::errors::panicking::spawn_handler;
 use crate::actors::stream_queue::panic_error;
 use crate::data::record::{HandlerError, HandlerResult};
 

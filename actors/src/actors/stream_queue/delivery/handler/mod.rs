@@ -12,19 +12,20 @@
 //! | [`Callee`] | The same | Continue a call, without knowing any type |
 
 mod actor;
+pub(super) mod answer;
 mod closure;
-mod records;
+mod decoding;
+pub(super) mod in_span;
 
 use std::any::Any;
 use std::task::{Context as Task, Poll};
 
-use super::answer::Answer;
 use crate::data::record::HandlerResult;
 pub(crate) use actor::Actors;
 pub(super) use actor::{is_cancellable, spawn_in, start_actor};
+use answer::Answer;
 pub(crate) use closure::SharedClosure;
-pub(super) use records::{Decoding, Records};
-pub(crate) use records::{RecordCallee, RecordDriver, RecordHost};
+pub(super) use decoding::{Decoding, decode};
 
 /// A pending call that only its [`Callee`] can poll, because it needs the handler's state.
 pub(crate) type OwnCall = Box<dyn Any>;

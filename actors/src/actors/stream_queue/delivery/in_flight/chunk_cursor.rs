@@ -7,7 +7,7 @@ use kafka_troupe_proto::kafka::records::{
 
 use super::claims::Origin;
 use super::run::{RecordRun, Size, bytes_of};
-use crate::actors::stream_queue::queue::turn::Turn;
+use crate::actors::stream_queue::turns::turn::Turn;
 use crate::base::clock::Tick;
 use crate::data::record::{ConsumeError, ReadOptions, why_unreadable};
 use crate::data::registry::FetchedChunk;

@@ -6,9 +6,9 @@
 //!   call, including retries (INV-1).
 //! - A result has no effect if its partition was released, lost or rewound meanwhile.
 
+mod attempts;
 mod chunk_cursor;
 mod claims;
-mod failed;
 mod memory;
 mod pending;
 mod run;
@@ -20,11 +20,11 @@ use std::task::{Context as Task, Poll, ready};
 
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
-use super::factory::DriverParts;
-use super::gate_guard::{Delay, while_fenced};
+use super::parts::DriverParts;
 use crate::actors::stream_queue::failure::policy::Executor;
-use crate::actors::stream_queue::queue::scheduling::TurnEnded;
-use crate::actors::stream_queue::queue::turn::Wait;
+use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
+use crate::actors::stream_queue::turns::messages::TurnEnded;
+use crate::actors::stream_queue::turns::turn::Wait;
 use crate::actors::stream_queue::{
     FailedWith, FetchedChunk, HandlerGone, Handling, KnownFailures, NextChunk, ReadOptions, StreamQueue,
     Tally,
@@ -32,10 +32,10 @@ use crate::actors::stream_queue::{
 use crate::base::clock;
 use crate::base::mailbox::{Address, Reply};
 use crate::data::registry::{Gate, OwnedPartition};
+pub(crate) use attempts::Attempts;
 use chunk_cursor::{ChunkCursor, ChunkItem};
 use claims::{ChunkStart, Claims, GateCheck};
 pub(super) use claims::{Extent, OnDrain, Origin};
-pub(crate) use failed::{Attempts, decode};
 pub(super) use memory::{HeldBytes, Memory, OVERHEAD};
 pub(crate) use pending::{Awaited, Blame, Cancelled, Pending, PendingOutcome};
 pub(super) use run::{RecordRun, Size};

@@ -9,10 +9,9 @@ use tokio::time::sleep;
 
 use super::slots::Slots;
 use crate::actors::stream_queue::Handling;
-use crate::actors::stream_queue::delivery::answer::{Answer, Later};
-use crate::actors::stream_queue::delivery::handler::Callee;
+use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::handler::{Callee, in_span};
 use crate::actors::stream_queue::delivery::outbound;
-use crate::actors::stream_queue::telemetry::handler_span;
 use crate::actors::stream_queue::telemetry::meter::CallTimer;
 use crate::base::occupancy::Stay;
 use crate::data::record::{HandlerError, HandlerResult};
@@ -220,7 +219,7 @@ impl<T> Pending<T> {
 
         outbound::expect_call(waker);
         self.active = Some(slot);
-        let answer = match begin(callee, records, handler_span::if_wanted(&self.handling)) {
+        let answer = match begin(callee, records, in_span::if_wanted(&self.handling)) {
             Ok(answer) => answer,
             Err(undecodable) => {
                 self.active = None;
@@ -291,7 +290,7 @@ impl<T> Pending<T> {
     #[cfg(feature = "share")]
     #[inline(always)]
     pub(crate) fn traced(&self) -> Option<&Handling> {
-        handler_span::if_wanted(&self.handling)
+        in_span::if_wanted(&self.handling)
     }
 
     /// Keeps `records` until `awaited` has happened.

@@ -4,15 +4,16 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actix::Message;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
+use kafka_troupe_proto::TopicPartition;
 use tokio::time::sleep;
 
-use super::{Admission, Loaded, PartitionClaim};
-use crate::actors::stream_queue::HandlerGone;
-use crate::actors::stream_queue::delivery::factory::DriverParts;
-use crate::actors::stream_queue::delivery::gate_guard::{GateGuard, while_fenced};
-use crate::actors::stream_queue::delivery::sequential::hosted::StartActor;
+use super::PartitionClaim;
+use crate::actors::stream_queue::delivery::parts::DriverParts;
+use crate::actors::stream_queue::turns::gate_guard::{GateGuard, while_fenced};
+use crate::actors::stream_queue::{HandlerGone, KnownFailures};
 use crate::base::failure_log::{FailureLog, log_failure};
 use crate::base::panics::message_of;
 use crate::data::record::HandlerError;
@@ -27,6 +28,27 @@ type Load<'a> = dyn Fn(PartitionClaim) -> LocalBoxFuture<'static, Result<StartAc
 /// A factory that the streams of a subscription share.
 pub(crate) type SharedLoad =
     dyn Fn(PartitionClaim) -> LocalBoxFuture<'static, Result<StartActor, HandlerError>> + Send + Sync;
+
+/// Starts an actor that has been loaded, with a driver for the claim under which the stream has admitted it.
+pub(crate) type StartActor = Box<dyn FnOnce(DriverParts, Arc<OwnedPartition>, PartitionClaim)>;
+
+/// An actor has loaded its state. The reply is `None` if the actor must be dropped.
+#[derive(Message)]
+#[rtype(result = "Option<Admission>")]
+pub(crate) struct Loaded {
+    pub(crate) partition: TopicPartition,
+    pub(crate) instance: u64,
+    /// The offset at which the actor wants to start.
+    pub(crate) start: Option<i64>,
+}
+
+/// The stream's permission to run an actor that has loaded.
+pub(crate) struct Admission {
+    /// The claim to run it under.
+    pub(crate) claim: Arc<OwnedPartition>,
+    /// The failures of its records under earlier actors.
+    pub(crate) known: KnownFailures,
+}
 
 /// An actor that its factory has returned.
 struct LoadedActor {
@@ -124,7 +146,7 @@ async fn load_actor(claim: &Arc<OwnedPartition>, load: &Load<'_>) -> Result<Load
 }
 
 /// Reports in the log and the status that the claim's actor did not start.
-pub(super) fn report_failed_start(log: &FailureLog, claim: &OwnedPartition, why: String) {
+pub(crate) fn report_failed_start(log: &FailureLog, claim: &OwnedPartition, why: String) {
     let message = "the partition's actor did not start; retrying";
     log_failure!(log, error, message, &why, partition = %claim.topic_partition, why);
 

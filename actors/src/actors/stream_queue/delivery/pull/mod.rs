@@ -18,11 +18,11 @@ use tokio::time::sleep;
 
 use kafka_troupe_proto::kafka::compression::Decompressor;
 
-use super::gate_guard::{Delay, while_fenced};
 use super::reader::{ChunkReader, ReadStep};
-use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
-use crate::actors::stream_queue::queue::scheduling::TurnEnded;
+use crate::actors::stream_queue::failure::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::telemetry::pulled_spans;
+use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
+use crate::actors::stream_queue::turns::messages::TurnEnded;
 use crate::actors::stream_queue::{
     ChunkFailed, FetchedChunk, NextChunk, OpenRecords, ReadOptions, StreamQueue, Tally,
 };
@@ -30,10 +30,9 @@ use crate::base::mailbox::Reply;
 use crate::base::supervise::{Inbox, Slot};
 use crate::base::tasks::with_runtime;
 use crate::data::observed::{self, Delivery};
-use crate::data::record::RecordId;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{DecodeError, Undecoded};
-use crate::data::record::{ConsumeError, Record};
+use crate::data::record::{ConsumeError, Record, RecordId};
 use crate::data::traces::Conventions;
 use seeking::StreamSeek;
 

@@ -16,8 +16,8 @@ use kafka_troupe_proto::kafka::records::{
     RawRecord, RecordBatch, RecordBatches, RecordCursor, RecordsError, TransactionFilter,
 };
 
-use super::gate_guard::GateGuard;
-use crate::actors::stream_queue::queue::turn::Turn;
+use crate::actors::stream_queue::turns::gate_guard::GateGuard;
+use crate::actors::stream_queue::turns::turn::Turn;
 use crate::actors::stream_queue::{FetchedChunk, ReadOptions};
 use crate::base::clock::Tick;
 use crate::data::record::{ConsumeError, Record, SharedBatch, why_unreadable};

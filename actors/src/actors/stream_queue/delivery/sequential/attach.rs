@@ -6,12 +6,12 @@ use std::task::{Context as Task, Poll};
 
 use actix::prelude::*;
 
+use super::Driver;
 use super::callee::Unit;
-use super::{Driver, DriverParts};
-use crate::actors::stream_queue::delivery::handler::{
-    Drive as _, RecordCallee, RecordDriver, RecordHost, Records, SharedClosure, is_cancellable, spawn_in,
-};
-use crate::actors::stream_queue::failure::ended_actor::StandInRelieved;
+use super::records::{RecordCallee, RecordDriver, RecordHost, Records};
+use crate::actors::stream_queue::delivery::handler::{Drive as _, SharedClosure, is_cancellable, spawn_in};
+use crate::actors::stream_queue::delivery::parts::DriverParts;
+use crate::actors::stream_queue::failure::lost_actor::StandInRelieved;
 use crate::actors::stream_queue::{AnyTarget as _, Ending, HandlerGone, KnownFailures, Target};
 use crate::base::panics::witnessed;
 use crate::data::record::decoder::{Decoder, Undecoded};

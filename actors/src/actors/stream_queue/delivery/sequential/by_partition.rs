@@ -13,13 +13,15 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::task::coop::has_budget_remaining;
 
 use super::callee::{CallOrDecodeError, ChunkCallee, Unit, step_record};
+use super::records::{RecordCallee, RecordDriver};
 use super::waiting::WaitingFailures;
-use super::{Driver, DriverParts, DriverState, RECORDS_PER_POLL};
-use crate::actors::stream_queue::delivery::handler::{Callee, OwnCall, RecordCallee, RecordDriver};
+use super::{Driver, DriverState, RECORDS_PER_POLL};
+use crate::actors::stream_queue::delivery::handler::{Callee, OwnCall};
 use crate::actors::stream_queue::delivery::in_flight::Slots;
 use crate::actors::stream_queue::delivery::outbound;
+use crate::actors::stream_queue::delivery::parts::DriverParts;
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
-use crate::actors::stream_queue::queue::turn::OwnTurns;
+use crate::actors::stream_queue::turns::turn::OwnTurns;
 use crate::actors::stream_queue::{HandlerGone, Handling};
 use crate::data::record::HandlerResult;
 

@@ -9,10 +9,9 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 
 use super::Driver;
 use crate::actors::stream_queue::Handling;
-use crate::actors::stream_queue::delivery::answer::Answer;
-use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive};
+use crate::actors::stream_queue::delivery::handler::answer::Answer;
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive, in_span};
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
-use crate::actors::stream_queue::telemetry::handler_span;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, Undecoded};
 use crate::data::record::{HandlerError, Record};
@@ -70,7 +69,7 @@ impl<D: Decoder, H: Call<Record<D::Output>>> ChunkCallee for Decoding<'_, &D, H>
     ) -> ReadStep<CallOrDecodeError> {
         step_record(reader, decompressor, &mut |record| {
             let decoded = record.decode_with(self.decoder)?;
-            Ok(handler_span::call(self.handler, decoded, traced))
+            Ok(in_span::call(self.handler, decoded, traced))
         })
     }
 
@@ -143,7 +142,7 @@ impl<T: 'static, H: Call<RecordBatch<T>>> ChunkCallee for Decoding<'_, &BatchDec
         decompressor: &mut Decompressor,
         traced: Option<&Handling>,
     ) -> ReadStep<CallOrDecodeError> {
-        self.decoder.step(reader, decompressor, &mut |batch| handler_span::call(self.handler, batch, traced))
+        self.decoder.step(reader, decompressor, &mut |batch| in_span::call(self.handler, batch, traced))
     }
 
     /// Batches have no fast path.

@@ -4,10 +4,9 @@
 pub(super) mod attach;
 pub(super) mod by_partition;
 pub(super) mod callee;
-mod failed;
-pub(super) mod hosted;
-#[cfg(feature = "state")]
-pub(super) mod stateful;
+pub(crate) mod records;
+mod redelivery;
+mod stepping;
 mod waiting;
 
 use std::cell::RefCell;
@@ -21,16 +20,16 @@ use futures_util::stream::FuturesUnordered;
 use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::sync::oneshot;
 
-use super::answer::{Answer, Later};
-use super::factory::DriverParts;
-use super::gate_guard::{Delay, while_fenced};
-use super::handler::{Call, Callee, RecordCallee, RecordDriver};
+use super::handler::answer::{Answer, Later};
+use super::handler::{Call, Callee, in_span};
+use super::parts::DriverParts;
 use super::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::Executor;
-use crate::actors::stream_queue::queue::scheduling::{Consumer, NextTurn, TurnEnded};
 use crate::actors::stream_queue::telemetry::handler_span;
 use crate::actors::stream_queue::telemetry::meter::Stopwatch;
+use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
+use crate::actors::stream_queue::turns::messages::{Consumer, NextTurn, TurnEnded};
 use crate::actors::stream_queue::{
     ChunkFailed, FetchedChunk, HandlerGone, Handling, Mode, ReadOptions, StreamQueue, Tally,
 };
@@ -41,7 +40,7 @@ use crate::data::record::{HandlerError, HandlerResult, Record};
 pub use attach::Attach;
 pub(crate) use attach::{Addressed, ExistingActor};
 use callee::{ChunkCallee, Unit};
-pub(crate) use hosted::SharedDecompressor;
+use records::{RecordCallee, RecordDriver};
 use waiting::{Backoff, WaitingFailures};
 
 /// How many records or batches are delivered before the handler's mailbox is served.
@@ -71,7 +70,7 @@ enum NextRead {
 }
 
 /// Whether a driver has more to do.
-enum Flow {
+pub(super) enum Flow {
     Continue,
     End,
 }
@@ -286,7 +285,7 @@ impl Driver {
             return Poll::Ready(NextRead::Checked);
         };
 
-        let traced = handler_span::if_wanted(&self.handling);
+        let traced = in_span::if_wanted(&self.handling);
         let step = callee.step(reader, &mut self.decompressor, traced);
         if let ReadStep::Delivered(Ok(answer)) = step {
             self.stopwatch.called(reader.delivered_at());
@@ -478,7 +477,7 @@ impl Driver {
     }
 
     /// Cancels the pending call, and then releases the partitions, whose next owner may start from then on.
-    fn release(&mut self) {
+    pub(super) fn release(&mut self) {
         self.state = DriverState::Reading;
         self.reader = None;
         self.backoffs.clear();

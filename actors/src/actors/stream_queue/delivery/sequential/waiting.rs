@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::Driver;
 use crate::actors::stream_queue::delivery::reader::FailedBatch;
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, KnownFailures};
-use crate::actors::stream_queue::queue::turn::Wait;
+use crate::actors::stream_queue::turns::turn::Wait;
 
 /// The delay before a retry. It owns the [`Wait`] of its partition, which gets no turn until the delay ends.
 pub(super) type Backoff = LocalBoxFuture<'static, ()>;

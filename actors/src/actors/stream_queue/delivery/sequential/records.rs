@@ -1,16 +1,16 @@
 //! Handlers of single records. The sequential driver, the concurrent one and that of a share group can each run one.
+//!
+//! They are declared here because each includes the sequential driver's fast path, through [`ChunkCallee`].
 
 use std::sync::Arc;
 use std::task::{Context as Task, Poll};
 
-use super::{Call, Callee, Drive, Host, OwnCall};
+use super::callee::ChunkCallee;
 use crate::actors::stream_queue::Handling;
-use crate::actors::stream_queue::delivery::answer::Answer;
-use crate::actors::stream_queue::delivery::in_flight::decode;
-use crate::actors::stream_queue::delivery::sequential::callee::ChunkCallee;
-use crate::actors::stream_queue::telemetry::handler_span;
+use crate::actors::stream_queue::delivery::handler::answer::Answer;
+use crate::actors::stream_queue::delivery::handler::{Call, Decoding, Drive, Host, decode, in_span};
 use crate::data::record::decoder::Decoder;
-use crate::data::record::{HandlerError, HandlerResult, Record};
+use crate::data::record::{HandlerError, Record};
 
 /// A running handler of single records, with its decoder.
 pub(crate) trait RecordCallee: ChunkCallee {
@@ -63,31 +63,10 @@ impl<D: Decoder> Drive for Records<D> {
     }
 }
 
-/// A running handler and its decoder, lent to a driver for one poll.
-pub(crate) struct Decoding<'a, D, H> {
-    pub(crate) decoder: D,
-    pub(crate) handler: &'a mut H,
-}
-
-impl<D, H: Callee> Callee for Decoding<'_, D, H> {
-    fn is_waiting(&self) -> bool {
-        self.handler.is_waiting()
-    }
-
-    #[cfg(feature = "share")]
-    fn is_stopping(&self) -> bool {
-        self.handler.is_stopping()
-    }
-
-    fn poll_own(&mut self, call: &mut OwnCall, task: &mut Task<'_>) -> Poll<HandlerResult> {
-        self.handler.poll_own(call, task)
-    }
-}
-
 impl<D: Decoder, H: Call<Record<D::Output>>> RecordCallee for Decoding<'_, &D, H> {
     fn call_with(&mut self, record: &Record, traced: Option<&Handling>) -> Result<Answer, HandlerError> {
         let decoded = decode_clone(record, self.decoder)?;
-        Ok(handler_span::call(self.handler, decoded, traced))
+        Ok(in_span::call(self.handler, decoded, traced))
     }
 }
 

@@ -9,10 +9,12 @@ use tokio::time::Instant;
 use super::{Driver, DriverState};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::reader::{FailedBatch, Reread};
+use crate::actors::stream_queue::errors::cause::Cause;
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, LastFailure};
-use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome};
-use crate::actors::stream_queue::queue::not_ready::AwaitDecoder;
+use crate::actors::stream_queue::failure::not_ready::AwaitDecoder;
+use crate::actors::stream_queue::failure::policy::FailureOutcome;
 use crate::base::failure_log::log_failure;
+use crate::base::log_target;
 use crate::data::record::{Detached, HandlerError};
 
 impl Driver {
@@ -100,7 +102,16 @@ impl Driver {
         let why = format!("{error:#}");
         let message =
             "a call has failed after it had settled deferred records; recreating the partition's actor";
-        log_failure!(self.handling.log, warn, message, &why, partition = %partition, offset = failed.offset, why);
+        log_failure!(
+            target: log_target::SEQUENTIAL_FAILED,
+            self.handling.log,
+            warn,
+            message,
+            &why,
+            partition = %partition,
+            offset = failed.offset,
+            why
+        );
 
         // The successor counts neither the error nor its retry.
         let would_retry = failed.marks.would_retry(&self.handling, partition, failed.offset, failed.failures);

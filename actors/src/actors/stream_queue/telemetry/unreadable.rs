@@ -7,8 +7,9 @@ use std::time::{Duration, SystemTime};
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
 
-use super::advice::Advice;
+use crate::actors::stream_queue::errors::advice::Advice;
 use crate::base::clock;
+use crate::base::log_target;
 use crate::base::retry::backoff;
 use crate::data::record::ConsumeError;
 use crate::data::registry::OwnedPartition;
@@ -57,7 +58,13 @@ impl UnreadablePartitions {
 
         let offsets = error.offset..error.resume_at;
         let advice = Advice { group, partition: &claim.topic_partition, offsets };
-        tracing::error!(stream, %error, %advice, "fetched records are unreadable; refetching with backoff");
+        tracing::error!(
+            target: log_target::UNREADABLE,
+            stream,
+            %error,
+            %advice,
+            "fetched records are unreadable; refetching with backoff"
+        );
 
         let unreadable = Unreadable { error, since: clock::now(), attempts: 1 };
         let blocked = BlockedClaim { claim: Arc::clone(claim), unreadable: unreadable.clone() };

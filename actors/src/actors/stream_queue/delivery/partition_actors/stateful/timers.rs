@@ -12,6 +12,7 @@ use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::base::clock;
+use crate::base::log_target;
 use crate::base::retry::backoff;
 use crate::data::registry::{FailingTimer, OwnedPartition};
 use crate::services::state::{Session, Timer};
@@ -133,7 +134,12 @@ impl Timers {
         let skipped = self.claim.state_report().failing_timer.take_if(is_skipped);
         if let Some(skipped) = &skipped {
             let partition = &self.claim.topic_partition;
-            tracing::warn!(%partition, why = skipped.report.why, "the timer is skipped by the application or an operator");
+            tracing::warn!(
+                target: log_target::STATEFUL_TIMERS,
+                %partition,
+                why = skipped.report.why,
+                "the timer is skipped by the application or an operator"
+            );
         }
         skipped.is_some()
     }

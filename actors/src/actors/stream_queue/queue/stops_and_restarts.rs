@@ -1,109 +1,23 @@
 //! The stream's side of failures: stopping partitions, counting skips and dead letters, and restarting the handler.
 
-use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use actix::prelude::*;
-use kafka_troupe_proto::TopicPartition;
-use kafka_troupe_proto::health::{times, without_direction_controls};
 
-use super::advice::Advice;
-use super::policy::PARTITION_STOPPED;
+use crate::actors::stream_queue::errors::failed_record::{Failure, stopped_with};
+use crate::actors::stream_queue::failure::messages::{
+    DeadLettered, GivenUp, HaltsChanged, PartitionFailed, Skipped, StreamFailed,
+};
+use crate::actors::stream_queue::failure::policy::PARTITION_STOPPED;
 use crate::actors::stream_queue::{FailedWith, FetchedChunk, HandlerGone, KnownFailures, StreamQueue};
-use crate::base::clock;
 use crate::base::failure_log::{FailureLog, log_failure};
+use crate::base::log_target;
 use crate::base::supervise::RestartBudget;
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 
 /// The pause before a restart, once the handler has used up its restart budget.
 const SLOWEST_RESTART: Duration = Duration::from_secs(5);
-
-/// A record that could not be handled.
-#[derive(Clone)]
-pub struct Failure {
-    /// The claim under which the record was read.
-    pub partition: Arc<OwnedPartition>,
-    /// The record's offset.
-    pub offset: i64,
-    /// The last error from the handler or the decoder.
-    pub why: String,
-    /// The number of attempts to handle the record.
-    pub attempts: u32,
-}
-
-impl Failure {
-    /// Remembers that the log or the status names this record.
-    pub(crate) fn name(&self) {
-        let input = self.partition.blocking_input(self.offset..self.offset + 1, &self.why, self.attempts);
-        self.partition.remember_named(input);
-    }
-
-    pub(crate) fn advice<'a>(&'a self, group: &'a str) -> Advice<'a> {
-        Advice { group, partition: &self.partition.topic_partition, offsets: self.offset..self.offset + 1 }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { partition, offset, why, attempts } = self;
-        let why = without_direction_controls(why);
-        write!(f, "{}@{offset}, tried {}: {why}", partition.topic_partition, times(*attempts))
-    }
-}
-
-/// The failure policy stops a partition until a resume, a skip or a seek.
-#[derive(Message, Clone)]
-#[rtype(result = "()")]
-pub struct PartitionFailed(pub Failure);
-
-/// The failure policy stops all partitions of a stream, including those assigned later.
-#[derive(Message, Clone)]
-#[rtype(result = "()")]
-pub struct StreamFailed(pub Failure);
-
-/// The failure policy skipped a record: it is acknowledged without having been handled.
-#[derive(Message, Clone)]
-#[rtype(result = "()")]
-pub struct Skipped(pub Failure);
-
-/// The record was written to a dead-letter topic, and is acknowledged.
-#[derive(Message, Clone)]
-#[rtype(result = "()")]
-pub struct DeadLettered(pub Failure);
-
-/// The record at this offset has a dead letter or a retry, and is not delivered again.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct GivenUp(pub(crate) Arc<OwnedPartition>, pub(crate) i64);
-
-/// A halt was added to or removed from these partitions.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct HaltsChanged(pub Vec<Arc<OwnedPartition>>);
-
-/// A record that the failure policy skipped or dead-lettered.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct PassedOver {
-    /// The record's partition.
-    pub partition: TopicPartition,
-    /// The record's offset.
-    pub offset: i64,
-    /// The last error from the handler or the decoder.
-    pub why: String,
-    /// The number of attempts to handle the record.
-    pub attempts: u32,
-    /// When the record was skipped or dead-lettered.
-    pub at: SystemTime,
-}
-
-impl From<Failure> for PassedOver {
-    fn from(Failure { partition, offset, why, attempts }: Failure) -> Self {
-        let partition = partition.topic_partition.clone();
-        Self { partition, offset, why, attempts, at: clock::now() }
-    }
-}
 
 impl StreamQueue {
     pub(crate) fn failure_log(&self) -> FailureLog {
@@ -155,6 +69,7 @@ impl StreamQueue {
         let message = "restarting the handler";
         let why = &self.last_ending.describe_panic().unwrap_or_else(|| "handler ended".to_owned());
         log_failure!(
+            target: log_target::FAILING,
             self.failure_log(),
             error,
             message,
@@ -228,12 +143,6 @@ pub(crate) fn restart_delay(
     }
 }
 
-/// Why a partition is stopped with its stream.
-pub(crate) fn stopped_with(failure: &Failure) -> String {
-    let Failure { partition, offset, why, .. } = failure;
-    format!("the stream was stopped by {}@{offset}: {why}", partition.topic_partition)
-}
-
 impl Handler<PartitionFailed> for StreamQueue {
     type Result = ();
 
@@ -244,7 +153,12 @@ impl Handler<PartitionFailed> for StreamQueue {
         }
 
         failure.name();
-        tracing::error!(%failure, advice = %failure.advice(self.group()), "{PARTITION_STOPPED}");
+        tracing::error!(
+            target: log_target::FAILING,
+            %failure,
+            advice = %failure.advice(self.group()),
+            "{PARTITION_STOPPED}"
+        );
 
         self.stop_partition(&failure, &claim, failure.why.clone());
     }
@@ -259,7 +173,13 @@ impl Handler<StreamFailed> for StreamQueue {
         }
 
         let stream = &self.parts.name;
-        tracing::error!(stream, %failure, advice = %failure.advice(self.group()), "the stream is stopped");
+        tracing::error!(
+            target: log_target::FAILING,
+            stream,
+            %failure,
+            advice = %failure.advice(self.group()),
+            "the stream is stopped"
+        );
 
         for claim in self.assigned_partitions() {
             let is_own_failure = Arc::ptr_eq(&claim, &failure.partition);
@@ -276,7 +196,7 @@ impl Handler<Skipped> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, Skipped(failure): Skipped, _: &mut Self::Context) {
-        tracing::error!(%failure, "the record is skipped by the failure policy");
+        tracing::error!(target: log_target::FAILING, %failure, "the record is skipped by the failure policy");
         self.known.take_at(&failure.partition, failure.offset);
         self.report.count_skipped(1, failure);
     }

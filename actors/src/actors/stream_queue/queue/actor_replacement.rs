@@ -1,47 +1,17 @@
 //! Stops a stream whose handler is an actor of the application that has ended, and continues when it has a new one.
 
-use std::sync::Arc;
-
 use actix::prelude::*;
-use kafka_troupe_proto::health::ACTOR_ENDED;
 
-use super::panicking::Ending;
 use crate::actors::stream_queue::StreamQueue;
-use crate::data::registry::{Halt, HaltReason, OwnedPartition};
-
-/// A record of this claim could not be delivered, because the application's actor has ended.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct ActorEnded(pub(crate) Arc<OwnedPartition>);
-
-/// The application has given the stream's subscription a new actor.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct ActorReplaced;
-
-/// The *stand-in* has ended, because the application has supplied a new actor. A stand-in is the driver that answers in
-/// place of an actor that has ended.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub(crate) struct StandInRelieved;
-
-/// Why a stream is stopped whose actor has ended like this.
-pub(crate) fn why_stopped(ending: &Ending) -> String {
-    match ending.describe_panic() {
-        Some(panic) => format!("{ACTOR_ENDED}; {panic}"),
-        None => ACTOR_ENDED.to_owned(),
-    }
-}
-
-/// Halts a partition until its stream has a new actor. One that the failure policy has stopped keeps its own reason.
-pub(crate) fn halt_for_ended_actor(claim: &OwnedPartition, why: &str) {
-    if !claim.gate.is_halted_as(HaltReason::Failed) {
-        claim.gate.halt(HaltReason::Failed, Halt { awaits_actor: true, ..Halt::now(why) });
-    }
-}
+use crate::actors::stream_queue::errors::panicking::Ending;
+use crate::actors::stream_queue::failure::lost_actor::{
+    ActorEnded, ActorReplaced, StandInRelieved, halt_for_ended_actor, why_stopped,
+};
+use crate::base::log_target;
+use crate::data::registry::{HaltCause, HaltReason, OwnedPartition};
 
 fn awaits_actor(claim: &OwnedPartition) -> bool {
-    claim.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.awaits_actor)
+    claim.gate.halted_for(HaltReason::Failed).is_some_and(|halt| halt.cause == HaltCause::ActorEnded)
 }
 
 impl StreamQueue {
@@ -61,7 +31,11 @@ impl StreamQueue {
 
         let had_lost_actor = self.parts.credit.actor_replaced();
         if had_lost_actor {
-            tracing::info!(stream = self.parts.name, "the stream continues with a new actor");
+            tracing::info!(
+                target: log_target::ENDED_ACTOR,
+                stream = self.parts.name,
+                "the stream continues with a new actor"
+            );
             self.report.lock().status.stopped = self.failed.as_ref().map(|failure| failure.why.clone());
         }
 
@@ -80,7 +54,12 @@ impl Handler<ActorEnded> for StreamQueue {
 
         if !claim.gate.is_closed() {
             let why = why_stopped(&self.last_ending);
-            tracing::error!(stream = self.parts.name, why, "the stream is stopped");
+            tracing::error!(
+                target: log_target::ENDED_ACTOR,
+                stream = self.parts.name,
+                why,
+                "the stream is stopped"
+            );
             self.report.lock().status.stopped = Some(why);
 
             for assigned in self.assigned_partitions() {

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use kafka_troupe_proto::health::GRACE;
 use tokio::time::Instant;
 
-use super::panicking::Ending;
+use crate::actors::stream_queue::errors::panicking::Ending;
 use crate::base::clock;
 
 /// A handler that keeps ending without handling any record.

@@ -10,9 +10,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 use tracing::Span;
 
-use super::cancelling::cancel;
-use super::handler::{Callee, OwnCall};
-use super::outbound::StartTime;
+use super::{Callee, OwnCall};
+use crate::actors::stream_queue::delivery::cancelling::cancel;
+use crate::actors::stream_queue::delivery::outbound::StartTime;
+use crate::actors::stream_queue::errors::cause::TimedOut;
 use crate::actors::stream_queue::telemetry::handler_span::note;
 use crate::actors::stream_queue::telemetry::running_calls::RunningCall;
 use crate::data::observed::ObservedCall;
@@ -75,11 +76,6 @@ impl TimeLimited {
         }
     }
 }
-
-/// The error of a call that exceeded the subscription's timeout.
-#[derive(Debug, thiserror::Error)]
-#[error("the handler timed out after {0:?}")]
-pub(crate) struct TimedOut(Duration);
 
 impl Later {
     /// Drops the call's future and fails if the result takes longer than `timeout`, from now.

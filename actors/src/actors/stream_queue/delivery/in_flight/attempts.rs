@@ -1,17 +1,16 @@
 //! The failure of one record while others are in flight.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use kafka_troupe_proto::health::ACTOR_ENDED;
 
 use super::{Awaited, Extent, Intake};
-use crate::actors::stream_queue::failure::ended_actor::halt_for_ended_actor;
-use crate::actors::stream_queue::failure::failing::stopped_with;
-use crate::actors::stream_queue::failure::policy::{Cause, FailureOutcome, Marks};
-use crate::actors::stream_queue::queue::not_ready::until_ready;
-use crate::actors::stream_queue::{Ending, FailedWith, Failure, Mode, panic_error};
-use crate::data::record::decoder::DecodeError;
+use crate::actors::stream_queue::errors::cause::Cause;
+use crate::actors::stream_queue::errors::failed_record::stopped_with;
+use crate::actors::stream_queue::failure::lost_actor::halt_for_ended_actor;
+use crate::actors::stream_queue::failure::not_ready::until_ready;
+use crate::actors::stream_queue::failure::policy::{FailureOutcome, Marks};
+use crate::actors::stream_queue::{Ending, FailedWith, Failure, Mode};
 use crate::data::record::{HandlerError, Record};
 use crate::data::registry::{Halt, HaltReason, OwnedPartition};
 
@@ -55,15 +54,6 @@ impl Attempts {
             ending: self.ending.as_deref().cloned().unwrap_or_default(),
             ..FailedWith::new(Arc::clone(claim), offset, offset + 1, 1)
         }
-    }
-}
-
-/// Runs a decoder. Its panic is the error of one record, because it must not cancel the others.
-#[inline]
-pub(crate) fn decode<T>(decode: impl FnOnce() -> Result<T, DecodeError>) -> Result<T, HandlerError> {
-    match catch_unwind(AssertUnwindSafe(decode)) {
-        Ok(decoded) => Ok(decoded?),
-        Err(panic) => Err(panic_error("decoder", &*panic)),
     }
 }
 

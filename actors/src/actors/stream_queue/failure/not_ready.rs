@@ -19,18 +19,6 @@ pub(crate) struct AwaitDecoder {
     pub(crate) not_ready: NotReady,
 }
 
-impl Handler<AwaitDecoder> for StreamQueue {
-    type Result = ();
-
-    fn handle(&mut self, AwaitDecoder { chunk, offset, not_ready }: AwaitDecoder, ctx: &mut Self::Context) {
-        if chunk.is_current() {
-            let ready = until_ready(not_ready, &chunk.partition, chunk.round(), offset, Address::of(ctx));
-            self.hold_back(&chunk, ready, ctx);
-            self.make_room(ctx);
-        }
-    }
-}
-
 /// Waits for the decoder or the end of `round`, and shows the wait in the status. Stops the partition if the decoder
 /// gives up.
 pub(crate) fn until_ready(

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker, ready};
 
-use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, OwnCall};
+use crate::actors::stream_queue::delivery::partition_actors::host::EndOfCall;
 use crate::actors::stream_queue::delivery::sequential::callee::ChunkCallee;
-use crate::actors::stream_queue::delivery::sequential::hosted::EndOfCall;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::OwnedPartition;

@@ -1,41 +1,33 @@
-//! Drives the actor of one partition: delivers its records through a [`Driver`], and flushes it between two of them.
+//! Drives the actor of one partition: delivers its records through a [`PartitionHost`], and flushes it between two of them.
 
 use std::any::{Any, TypeId};
 use std::future::Future;
-use std::mem::replace;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, Weak};
-use std::task::{Context as Task, Poll, Wake, Waker, ready};
+use std::sync::{Arc, Weak};
+use std::task::{Context as Task, Poll, Waker, ready};
 use std::time::Duration;
 
 use actix::prelude::*;
-use futures_util::FutureExt as _;
-use futures_util::future::{Fuse, LocalBoxFuture};
-use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::time::{Sleep, sleep};
 
-use super::callee::{ChunkCallee, Unit};
-use super::{Driver, DriverParts, DriverState, Flow};
-use crate::actors::stream_queue::delivery::ALL_OFFSETS;
-use crate::actors::stream_queue::delivery::answer::{Answer, Later};
-use crate::actors::stream_queue::delivery::gate_guard::{Delay, while_fenced};
+use super::host::{EndOfCall, PartitionHost};
+use super::loading::StartActor;
+use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
 use crate::actors::stream_queue::delivery::handler::{Call, Decoding, start_actor};
+use crate::actors::stream_queue::delivery::parts::DriverParts;
+use crate::actors::stream_queue::delivery::sequential::Flow;
+use crate::actors::stream_queue::delivery::sequential::callee::ChunkCallee;
+use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::{Flush, Mode, PartitionClaim};
 use crate::base::failure_log::log_failure;
+use crate::base::log_target;
 use crate::base::occupancy::Stay;
-use crate::base::sync::lock;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerResult, Record};
 use crate::data::registry::{ActorStep, Gate, OwnedPartition};
 
 /// The default age at which a deferred record causes a flush.
 const DEFAULT_FLUSH_AFTER: Duration = Duration::from_secs(60);
-
-/// The buffers that the actors of a stream use in turn, so that their memory does not grow with the partitions.
-pub(crate) type SharedDecompressor = Arc<Mutex<Option<Decompressor>>>;
-
-/// Starts an actor that has been loaded, with a driver for the claim under which the stream has admitted it.
-pub(crate) type StartActor = Box<dyn FnOnce(DriverParts, Arc<OwnedPartition>, PartitionClaim)>;
 
 /// What a driver must know about the actor of its partition.
 struct ActorFacts {
@@ -97,17 +89,11 @@ enum FlushOutcome {
     Abandoned,
 }
 
-/// The driver of one partition's actor, which *hosts* a sequential [`Driver`] and flushes the actor between its records.
+/// The driver of one partition's actor, which flushes the actor between its records.
 struct PartitionDriver {
-    claim: Arc<OwnedPartition>,
+    host: PartitionHost,
     /// The application's view of the claim, through which the actor defers and emits.
     handle: PartitionClaim,
-    driver: Driver,
-    decompressor: SharedDecompressor,
-    /// Wakes the actor when its gate closes.
-    closed: Fuse<LocalBoxFuture<'static, ()>>,
-    /// Ends the actor when its claim is lost, or its drain is cut off.
-    ended: LocalBoxFuture<'static, ()>,
     flush_after: Duration,
     /// Runs from the first deferred record until the flush is due.
     flush_timer: Option<Pin<Box<Sleep>>>,
@@ -115,10 +101,8 @@ struct PartitionDriver {
     out_of_room: Option<Delay>,
     /// The flush's wait for the lease or for output.
     delay: Option<Delay>,
-    /// The flush in progress. It holds the gate.
+    /// The flush in progress. It holds the gate, and if it fails, until this driver is dropped.
     flushing: Option<RunningFlush>,
-    /// A flush has entered the gate. If it fails, the gate stays held until this driver is dropped.
-    holds_gate: bool,
     /// Counts the handler as busy during a flush.
     busy: Option<Stay>,
     /// The actor answers a record with an `AtomicResponse`.
@@ -133,31 +117,23 @@ impl PartitionDriver {
         actor: ActorFacts,
     ) -> Self {
         handle.set_running(Arc::downgrade(&claim));
-        // A drain must wait for the actor's final flush, and not just for its running call.
-        claim.gate.set_buffered(true);
-        claim.actor.set_unflushed(true);
-        claim.actor.set_address(Some(actor.address));
 
         let flush_after = match parts.handling.mode {
             Mode::PerPartition { flush_after: Some(age) } => age,
             _ => DEFAULT_FLUSH_AFTER,
         };
-        let closing = Arc::clone(&claim);
-        let ending = Arc::clone(&claim);
+
+        let host = PartitionHost::new(parts, claim, actor.address);
+        host.claim.actor.set_unflushed(true);
 
         Self {
-            claim,
+            host,
             handle,
             flush_after,
-            decompressor: Arc::clone(&parts.decompressor),
-            driver: Driver::new(parts, Unit::Record),
-            closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
-            ended: Box::pin(async move { ending.gate.drain_ended().await }),
             flush_timer: None,
             out_of_room: None,
             delay: None,
             flushing: None,
-            holds_gate: false,
             busy: None,
             answers_atomically: actor.answers_atomically,
         }
@@ -165,9 +141,9 @@ impl PartitionDriver {
 
     /// Whether a flush is due. Also starts or stops the flush timer, and makes `task` wake when a flush becomes due.
     fn poll_flush_due(&mut self, task: &mut Task<'_>) -> bool {
-        let _ = self.closed.poll_unpin(task);
+        self.host.wake_on_close(task);
 
-        let is_deferring = self.claim.positions.progress(|progress| progress.is_deferring());
+        let is_deferring = self.host.claim.positions.progress(|progress| progress.is_deferring());
         if !is_deferring {
             self.flush_timer = None;
         } else if self.flush_timer.is_none() {
@@ -176,8 +152,8 @@ impl PartitionDriver {
 
         // A transaction takes no output of deferred records, and no letter after them. If record 3 is deferred and the
         // output from 3 on fills the outbox, no commit makes room, and no record is delivered. Only a flush helps.
-        let is_stuck = is_deferring && self.claim.is_transactional() && self.poll_out_of_room(task);
-        if self.claim.gate.is_closed() || is_stuck {
+        let is_stuck = is_deferring && self.host.claim.is_transactional() && self.poll_out_of_room(task);
+        if self.host.claim.gate.is_closed() || is_stuck {
             return true;
         }
 
@@ -190,7 +166,7 @@ impl PartitionDriver {
     /// Whether the outbox has no room, or an awaited letter follows the deferred records.
     fn poll_out_of_room(&mut self, task: &mut Task<'_>) -> bool {
         let out_of_room = self.out_of_room.get_or_insert_with(|| {
-            let claim = Arc::clone(&self.claim);
+            let claim = Arc::clone(&self.host.claim);
             Box::pin(async move {
                 let positions = &claim.positions;
                 positions.until(|_| positions.is_out_of_room() || positions.letter_needs_flush()).await;
@@ -204,17 +180,12 @@ impl PartitionDriver {
         is_full
     }
 
-    /// Whether the actor must end without a flush, because its state lacks records that are still deferred.
-    fn is_invalid(&self) -> bool {
-        matches!(self.driver.state, DriverState::ActorInvalid)
-    }
-
-    /// Lets the running call finish, and starts no other.
+    /// Lets the running call finish, and starts no other. Ready when nothing else holds the gate either, such
+    /// as a letter that is being written.
     fn finish_record(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
-        let _ = self.driver.poll_call(callee, task);
-        let _ = self.driver.rest(task);
+        let _ = self.host.driver.finish_record(callee, task);
 
-        if self.claim.gate.is_held() { Poll::Pending } else { Poll::Ready(()) }
+        if self.host.claim.gate.is_held() { Poll::Pending } else { Poll::Ready(()) }
     }
 
     /// Flushes the actor once its running call has finished, its output is stored and the lease is live.
@@ -225,7 +196,7 @@ impl PartitionDriver {
                 return Poll::Ready(FlushOutcome::Answered { result, flush: flush.clone() });
             }
 
-            if is_drain_blocked(&self.claim) {
+            if is_drain_blocked(&self.host.claim) {
                 ready!(self.finish_record(callee, task));
                 return Poll::Ready(FlushOutcome::Abandoned);
             }
@@ -236,7 +207,7 @@ impl PartitionDriver {
             }
 
             ready!(self.finish_record(callee, task));
-            if self.is_invalid() {
+            if self.host.driver.is_actor_invalid() {
                 return Poll::Ready(FlushOutcome::Abandoned);
             }
             if callee.is_waiting() {
@@ -247,31 +218,31 @@ impl PartitionDriver {
 
             // Like a commit, an offset that the actor stores must not pass unstored output. If it stored offset 10 before
             // the output of record 7 is written, its successor would start at 10 after a crash, without that output.
-            if self.claim.has_unstored_output() {
-                self.delay = Some(Box::pin(output_stored(Arc::clone(&self.claim))));
+            if self.host.claim.has_unstored_output() {
+                self.delay = Some(Box::pin(output_stored(Arc::clone(&self.host.claim))));
                 continue;
             }
 
-            match self.claim.gate.enter_to_finish() {
-                Gate::Open => self.holds_gate = true,
+            match self.host.claim.gate.enter_to_finish() {
+                Gate::Open => self.host.keep_gate(),
                 Gate::Fenced => {
-                    self.delay = Some(while_fenced(&self.claim));
+                    self.delay = Some(while_fenced(&self.host.claim));
                     continue;
                 }
                 // `ended` is about to wake the actor.
                 Gate::Closed | Gate::Halted => return Poll::Pending,
             }
 
-            let is_final = self.claim.gate.is_closed();
-            let is_forced = self.claim.forces_flush().is_some();
+            let is_final = self.host.claim.gate.is_closed();
+            let is_forced = self.host.claim.forces_flush().is_some();
             let flush = Flush::new(is_final, is_forced);
 
-            self.busy = Some(self.driver.handling.meter.actor().begin_work());
-            self.claim.actor.set_running_step(Some(ActorStep::Flush));
+            self.busy = Some(self.host.driver.handling().meter.actor().begin_work());
+            self.host.claim.actor.set_running_step(Some(ActorStep::Flush));
             match callee.flush(flush.clone()) {
                 Answer::Now(result) => return Poll::Ready(FlushOutcome::Answered { result, flush }),
                 Answer::Later(later) => {
-                    let answer = later.within(self.driver.handling.timeout);
+                    let answer = later.within(self.host.driver.handling().timeout);
                     self.flushing = Some(RunningFlush { answer, flush });
                 }
             }
@@ -280,7 +251,7 @@ impl PartitionDriver {
 
     /// Applies the result of a flush, and returns whether the actor continues.
     fn apply_flush_result(&mut self, mut result: HandlerResult, flush: &Flush) -> Flow {
-        let OwnedPartition { actor, gate, positions, topic_partition: partition, .. } = &*self.claim;
+        let OwnedPartition { actor, positions, topic_partition: partition, .. } = &*self.host.claim;
         self.flushing = None;
         self.flush_timer = None;
         self.busy = None;
@@ -292,7 +263,7 @@ impl PartitionDriver {
             && keeps_open
             && flush.is_forced
             && positions.finished() < positions.acked()
-            && let Some(why) = self.claim.forces_flush()
+            && let Some(why) = self.host.claim.forces_flush()
         {
             let error = format!("the actor kept records open, but {why}; finish them if Flush::is_forced");
             result = Err(error.into());
@@ -302,39 +273,47 @@ impl PartitionDriver {
             let offset = positions.settled();
             let why = format!("the flush failed: {error:#}");
             let message = "the partition's actor is dropped, and its uncommitted records will be redelivered";
-            log_failure!(self.driver.handling.log, error, message, &why, %partition, offset, why);
+            log_failure!(
+                target: log_target::HOSTED,
+                self.host.driver.handling().log,
+                error,
+                message,
+                &why,
+                %partition,
+                offset,
+                why
+            );
             actor.failed(ActorStep::Flush, offset, why);
             return Flow::End;
         }
 
-        self.claim.flushed(keeps_open);
+        self.host.claim.flushed(keeps_open);
         actor.set_unflushed(!flush.is_final);
 
-        self.holds_gate = false;
-        gate.leave();
+        self.host.leave_gate();
         if flush.is_final { Flow::End } else { Flow::Continue }
     }
 
     /// Whether the running call is an `AtomicResponse`, which actix polls outside this future and before anything else.
     /// If so, this makes the call note its own end through an [`EndOfCall`].
     fn watch_atomic_call(&mut self, callee: &dyn PartitionCallee) -> bool {
-        let DriverState::Handling(later) = &mut self.driver.state else { return false };
+        let Some(later) = self.host.driver.pending_call() else { return false };
         if !self.answers_atomically || !callee.is_waiting() {
             return false;
         }
 
-        let end_of_call = Arc::new(EndOfCall(Arc::clone(&self.claim)));
+        let end_of_call = Arc::new(EndOfCall(Arc::clone(&self.host.claim)));
         later.wake_on_answer(&Waker::from(end_of_call))
     }
 
     fn deliver_and_flush(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
-        if self.ended.as_mut().poll(task).is_ready() {
+        if self.host.poll_ended(task).is_ready() {
             return Poll::Ready(());
         }
 
         if self.flushing.is_none() && !self.poll_flush_due(task) {
-            let delivered = self.driver.poll(callee, task);
-            if self.is_invalid() {
+            let delivered = self.host.driver.poll(callee, task);
+            if self.host.driver.is_actor_invalid() {
                 return Poll::Ready(());
             }
             if !self.poll_flush_due(task) {
@@ -342,7 +321,7 @@ impl PartitionDriver {
             }
 
             // The stream also ends the driver's request when the gate closes. In that case the final flush must follow.
-            if delivered.is_ready() && !self.claim.gate.is_closed() {
+            if delivered.is_ready() && !self.host.claim.gate.is_closed() {
                 return delivered;
             }
         }
@@ -362,38 +341,17 @@ impl PartitionDriver {
 
     /// Delivers records and flushes until the driver has to wait. Ready when the actor must end.
     fn poll(&mut self, callee: &mut dyn PartitionCallee, task: &mut Task<'_>) -> Poll<()> {
-        let unused = self.driver.borrow_buffers(&self.decompressor);
+        let unused = self.host.borrow_buffers();
 
         // While this is set, what this thread emits, defers or acknowledges for the partition belongs to the running call.
-        self.claim.actor.set_calling(true);
+        self.host.claim.actor.set_calling(true);
         let polled = self.deliver_and_flush(callee, task);
         let is_calling = self.flushing.is_some() || self.watch_atomic_call(callee);
-        self.claim.actor.set_calling(is_calling);
+        self.host.claim.actor.set_calling(is_calling);
 
-        self.driver.return_buffers(&self.decompressor, unused);
-        self.claim.actor.changed.notify_waiters();
+        self.host.return_buffers(unused);
+        self.host.claim.actor.changed.notify_waiters();
         polled
-    }
-}
-
-impl Driver {
-    /// Takes the stream's buffers for one poll, and returns the driver's own, which are never used.
-    pub(super) fn borrow_buffers(&mut self, of_stream: &SharedDecompressor) -> Decompressor {
-        let shared = lock(of_stream).take().unwrap_or_else(|| self.options.decompressor());
-        replace(&mut self.decompressor, shared)
-    }
-
-    pub(super) fn return_buffers(&mut self, of_stream: &SharedDecompressor, unused: Decompressor) {
-        *lock(of_stream) = Some(replace(&mut self.decompressor, unused));
-    }
-}
-
-/// Notes the end of a call, before the actor's mailbox is served.
-pub(super) struct EndOfCall(pub(super) Arc<OwnedPartition>);
-
-impl Wake for EndOfCall {
-    fn wake(self: Arc<Self>) {
-        self.0.actor.set_calling(false);
     }
 }
 
@@ -407,26 +365,16 @@ fn is_drain_blocked(claim: &OwnedPartition) -> bool {
     claim.gate.is_closed() && claim.positions.with(|outbox| outbox.is_blocked())
 }
 
-/// The driver is dropped after this, and reports the actor's end to the stream.
+/// The host is dropped after this, which lets a drain finish.
 impl Drop for PartitionDriver {
     fn drop(&mut self) {
-        let OwnedPartition { actor, gate, positions, .. } = &*self.claim;
         self.flushing = None;
         self.handle.set_running(Weak::new());
-        actor.set_address(None);
 
-        if gate.is_closed() {
-            // The positions stay, because the final commit or the seek must see what was not flushed.
-            positions.progress(|progress| progress.fail(ALL_OFFSETS));
-        } else {
-            positions.actor_ended();
-            actor.set_unflushed(false);
+        let has_rewound = self.host.retire_actor();
+        if has_rewound {
+            self.host.claim.actor.set_unflushed(false);
         }
-
-        actor.set_calling(false);
-        gate.set_buffered(false);
-        if self.holds_gate {
-            gate.leave();
-        }
+        self.host.claim.actor.set_calling(false);
     }
 }

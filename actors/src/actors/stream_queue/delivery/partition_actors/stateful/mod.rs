@@ -1,4 +1,4 @@
-//! Drives an actor with durable state: delivers its records through a [`Driver`], fires its timers between two of them, and
+//! Drives an actor with durable state: delivers its records through a [`PartitionHost`], fires its timers between two of them, and
 //! seals its work.
 //!
 //! | Module | Job |
@@ -20,16 +20,14 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll, ready};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::{Fuse, LocalBoxFuture};
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::callee::Unit;
-use super::{Driver, DriverParts, DriverState, SharedDecompressor};
+use super::host::PartitionHost;
 use crate::actors::stream_queue::HaltsChanged;
-use crate::actors::stream_queue::delivery::ALL_OFFSETS;
-use crate::actors::stream_queue::delivery::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
+use crate::actors::stream_queue::delivery::parts::DriverParts;
 use crate::base::failure_log::log_failure;
+use crate::base::log_target;
 use crate::base::occupancy::Stay;
 use crate::data::record::HandlerResult;
 use crate::data::registry::{Gate, OwnedPartition, Round, TopicRegistry};
@@ -47,15 +45,9 @@ const TIMERS_PER_BURST: u32 = 256;
 
 /// The driver of one partition's actor with durable state.
 struct StateDriver {
-    claim: Arc<OwnedPartition>,
+    host: PartitionHost,
     session: Session,
-    driver: Driver,
-    decompressor: SharedDecompressor,
     registry: Arc<TopicRegistry>,
-    /// Wakes the actor when its gate closes.
-    closed: Fuse<LocalBoxFuture<'static, ()>>,
-    /// Ends the actor when its claim is lost, or its drain is cut off.
-    ended: LocalBoxFuture<'static, ()>,
     /// Runs from the first unsealed call until the seal is due.
     seal_timer: Option<Pin<Box<Sleep>>>,
     review_timer: Pin<Box<Sleep>>,
@@ -85,23 +77,15 @@ impl StateDriver {
         address: Arc<dyn Any + Send + Sync>,
     ) -> Self {
         let needs_mark = session.begin(&claim);
-        // A drain must wait for the last seal, and not just for the running call.
-        claim.gate.set_buffered(true);
-        claim.actor.set_address(Some(address));
-
-        let closing = Arc::clone(&claim);
-        let ending = Arc::clone(&claim);
+        let registry = Arc::clone(&parts.registry);
+        let host = PartitionHost::new(parts, claim, address);
 
         Self {
-            jumps: claim.positions.jumps(),
-            timers: Timers::new(&claim),
-            claim,
+            jumps: host.claim.positions.jumps(),
+            timers: Timers::new(&host.claim),
+            host,
             session,
-            decompressor: Arc::clone(&parts.decompressor),
-            registry: Arc::clone(&parts.registry),
-            driver: Driver::new(parts, Unit::Record),
-            closed: async move { closing.gate.closed().await }.boxed_local().fuse(),
-            ended: Box::pin(async move { ending.gate.drain_ended().await }),
+            registry,
             seal_timer: None,
             review_timer: Box::pin(sleep(REVIEW_INTERVAL)),
             burst: None,
@@ -111,15 +95,15 @@ impl StateDriver {
 
     /// Delivers records and timers until the driver has to wait. Ready when the actor must end.
     fn poll(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
-        if self.ended.as_mut().poll(task).is_ready() {
+        if self.host.poll_ended(task).is_ready() {
             return Poll::Ready(());
         }
-        let _ = self.closed.poll_unpin(task);
+        self.host.wake_on_close(task);
         self.review(task);
 
-        let unused = self.driver.borrow_buffers(&self.decompressor);
+        let unused = self.host.borrow_buffers();
         let polled = self.deliver(callee, task);
-        self.driver.return_buffers(&self.decompressor, unused);
+        self.host.return_buffers(unused);
 
         if !self.session.is_in_call()
             && let Some(why) = self.session.take_undecodable()
@@ -130,7 +114,7 @@ impl StateDriver {
             self.seal();
         }
 
-        self.claim.actor.changed.notify_waiters();
+        self.host.claim.actor.changed.notify_waiters();
         polled
     }
 
@@ -141,22 +125,27 @@ impl StateDriver {
             self.session.review();
         }
 
-        let jumps = self.claim.positions.jumps();
+        let jumps = self.host.claim.positions.jumps();
         if std::mem::replace(&mut self.jumps, jumps) == jumps {
             return;
         }
 
         self.needs_mark = true;
-        self.timers = Timers::new(&self.claim);
+        self.timers = Timers::new(&self.host.claim);
         if self.session.has_entries() {
-            let partition = &self.claim.topic_partition;
-            tracing::warn!(%partition, offset = self.claim.positions.acked(), "the offset was reset; the partition keeps its durable state");
+            let partition = &self.host.claim.topic_partition;
+            tracing::warn!(
+                target: log_target::STATEFUL,
+                %partition,
+                offset = self.host.claim.positions.acked(),
+                "the offset was reset; the partition keeps its durable state"
+            );
         }
     }
 
     /// Whether the input topic has more partitions than the state was restored for.
     fn has_topic_grown(&self) -> bool {
-        let count = self.registry.partition_count(&self.claim.topic_partition.topic);
+        let count = self.registry.partition_count(&self.host.claim.topic_partition.topic);
         count.is_some_and(|count| i64::from(count.get()) > i64::from(self.session.input_partitions()))
     }
 
@@ -166,13 +155,13 @@ impl StateDriver {
         ready!(self.finish_burst(callee, task));
 
         // After the topic has grown, the next actor's load stops the partition.
-        if self.claim.gate.is_closed() || self.has_topic_grown() {
-            return self.finish_record(callee, task);
+        if self.host.claim.gate.is_closed() || self.has_topic_grown() {
+            return self.host.driver.finish_record(callee, task);
         }
 
         let wants_burst = !is_turn_of_records && self.wants_burst(task);
         if wants_burst {
-            ready!(self.finish_record(callee, task));
+            ready!(self.host.driver.finish_record(callee, task));
 
             if !callee.is_waiting() {
                 self.begin_burst(callee, task);
@@ -186,8 +175,8 @@ impl StateDriver {
             return Poll::Pending;
         }
 
-        let delivered = self.driver.poll(callee, task);
-        if matches!(self.driver.state, DriverState::ActorInvalid) {
+        let delivered = self.host.driver.poll(callee, task);
+        if self.host.driver.is_actor_invalid() {
             return Poll::Ready(());
         }
 
@@ -203,27 +192,20 @@ impl StateDriver {
         self.timers.poll_due(&self.session, task) || self.needs_mark
     }
 
-    /// Lets the running call of a record finish, and starts no other.
-    fn finish_record(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) -> Poll<()> {
-        let _ = self.driver.poll_call(callee, task);
-        let _ = self.driver.rest(task);
-
-        if self.driver.is_handling() { Poll::Pending } else { Poll::Ready(()) }
-    }
-
     /// Fires the due timers, until one does not answer at once.
     fn begin_burst(&mut self, callee: &mut dyn StateCallee, task: &mut Task<'_>) {
-        let gate = &self.claim.gate;
+        let gate = &self.host.claim.gate;
         let round = gate.round();
 
         // Entering a halted gate wakes all who watch it, and so would keep this task running.
         if gate.check(round) != Gate::Open || gate.enter(round) != Gate::Open {
             return self.timers.wait_for_gate(task);
         }
+        self.host.keep_gate();
 
-        let _busy = self.driver.handling.meter.actor().begin_work();
+        let _busy = self.host.driver.handling().meter.actor().begin_work();
         self.burst = Some(Burst { round, calling: None, answer: None, _busy });
-        if !self.claim.may_fire_timers() {
+        if !self.host.claim.may_fire_timers() {
             return self.timers.wait_for_gate(task);
         }
 
@@ -245,8 +227,8 @@ impl StateDriver {
     /// Fires the first due timer, and returns whether the burst may continue.
     fn fire_next(&mut self, callee: &mut dyn StateCallee) -> bool {
         let Some(burst) = &mut self.burst else { return false };
-        if self.claim.gate.check(burst.round) != Gate::Open
-            || self.claim.positions.is_full()
+        if self.host.claim.gate.check(burst.round) != Gate::Open
+            || self.host.claim.positions.is_full()
             || callee.is_waiting()
         {
             return false;
@@ -262,7 +244,7 @@ impl StateDriver {
         match callee.fire(timer) {
             Answer::Now(result) => self.timer_answered(result),
             Answer::Later(later) => {
-                burst.answer = Some(later.within(self.driver.handling.timeout));
+                burst.answer = Some(later.within(self.host.driver.handling().timeout));
                 false
             }
         }
@@ -279,9 +261,17 @@ impl StateDriver {
             return true;
         };
 
-        let partition = &self.claim.topic_partition;
+        let partition = &self.host.claim.topic_partition;
         let why = format!("{timer}: {error:#}");
-        log_failure!(self.driver.handling.log, warn, "a timer has failed; retrying", &why, %partition, why);
+        log_failure!(
+            target: log_target::STATEFUL,
+            self.host.driver.handling().log,
+            warn,
+            "a timer has failed; retrying",
+            &why,
+            %partition,
+            why
+        );
         self.timers.failed(&timer, why);
         false
     }
@@ -297,7 +287,7 @@ impl StateDriver {
 
         self.seal();
         self.burst = None;
-        self.claim.gate.leave();
+        self.host.leave_gate();
         Poll::Ready(())
     }
 
@@ -307,9 +297,8 @@ impl StateDriver {
             return false;
         }
 
-        let positions = &self.claim.positions;
-        let is_idle =
-            matches!(self.driver.state, DriverState::Asking(_)) && positions.fetched() <= positions.acked();
+        let positions = &self.host.claim.positions;
+        let is_idle = self.host.driver.is_between_turns() && positions.fetched() <= positions.acked();
         if is_idle || positions.is_full() || self.session.is_seal_full() {
             return true;
         }
@@ -325,43 +314,35 @@ impl StateDriver {
 
     /// Stops the partition until it is resumed, because its state cannot be used.
     fn stop(&mut self, why: &str) {
-        let partition = &self.claim.topic_partition;
-        tracing::error!(%partition, why, "the partition is stopped, because its state cannot be used");
-        self.claim.stop_for_state(why);
-        self.driver.queue.do_send(HaltsChanged(vec![Arc::clone(&self.claim)]));
+        let partition = &self.host.claim.topic_partition;
+        tracing::error!(
+            target: log_target::STATEFUL,
+            %partition,
+            why,
+            "the partition is stopped, because its state cannot be used"
+        );
+        self.host.claim.stop_for_state(why);
+        self.host.driver.queue().do_send(HaltsChanged(vec![Arc::clone(&self.host.claim)]));
     }
 }
 
-/// The sequential driver is dropped after this, and reports the actor's end to the stream.
+/// The host is dropped after this, which lets a drain finish.
 impl Drop for StateDriver {
     fn drop(&mut self) {
         // A handler that unwraps the error of an undecodable value or of a full state must not get its record given up either.
         let unusable = self.session.take_undecodable().or_else(|| self.session.take_lack_of_room());
         if let Some(why) = unusable {
             self.stop(&why);
-            self.driver.release();
+            self.host.driver.release();
         }
 
-        let mut burst = self.burst.take();
-        if let Some(burst) = &mut burst {
+        if let Some(burst) = &mut self.burst {
             burst.answer = None;
-            if let Some(timer) = burst.calling.take().filter(|_| !self.claim.gate.is_closed()) {
+            if let Some(timer) = burst.calling.take().filter(|_| !self.host.claim.gate.is_closed()) {
                 self.timers.failed(&timer, format!("{timer}: the actor has panicked or stopped"));
             }
         }
         self.session.end();
-
-        let OwnedPartition { actor, gate, positions, .. } = &*self.claim;
-        actor.set_address(None);
-        if gate.is_closed() {
-            positions.progress(|progress| progress.fail(ALL_OFFSETS));
-        } else {
-            positions.actor_ended();
-        }
-
-        gate.set_buffered(false);
-        if burst.is_some() {
-            gate.leave();
-        }
+        self.host.retire_actor();
     }
 }

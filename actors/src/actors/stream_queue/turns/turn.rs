@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::task::{JoinHandle, yield_now};
 
-use super::scheduling::WaitEnded;
+use super::messages::WaitEnded;
 use crate::actors::stream_queue::StreamQueue;
 use crate::base::clock::{self, Tick};
 use crate::base::mailbox::Address;

@@ -9,10 +9,10 @@ use futures_util::future::LocalBoxFuture;
 
 use super::StateDriver;
 use super::attempts::InAttempts;
-use crate::actors::stream_queue::delivery::factory::DriverParts;
 use crate::actors::stream_queue::delivery::handler::{self, Decoding, start_actor};
 use crate::actors::stream_queue::delivery::partition_actors::load_and_run;
-use crate::actors::stream_queue::delivery::sequential::hosted::StartActor;
+use crate::actors::stream_queue::delivery::partition_actors::loading::StartActor;
+use crate::actors::stream_queue::delivery::parts::DriverParts;
 use crate::actors::stream_queue::{HaltsChanged, PartitionClaim};
 use crate::base::tasks;
 use crate::data::record::decoder::Decoder;

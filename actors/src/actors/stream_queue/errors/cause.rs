@@ -1,0 +1,35 @@
+//! Why an attempt at a record has failed.
+
+use std::time::Duration;
+
+use crate::data::record::HandlerError;
+
+/// Why the policy is asked about a record.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause<'a> {
+    /// The handler or the decoder has returned this error.
+    Error(&'a HandlerError),
+    /// The attempt has ended the handler.
+    HandlerEnded,
+    /// The policy has already seen the attempt, in an earlier instance of the handler.
+    Inherited,
+}
+
+impl<'a> Cause<'a> {
+    /// The cause of a new failure, which has ended the handler unless it has an error.
+    pub(crate) fn of(error: Option<&'a HandlerError>) -> Self {
+        error.map_or(Self::HandlerEnded, Self::Error)
+    }
+
+    pub(crate) fn error(self) -> Option<&'a HandlerError> {
+        match self {
+            Self::Error(error) => Some(error),
+            Self::HandlerEnded | Self::Inherited => None,
+        }
+    }
+}
+
+/// The error of a call that exceeded the subscription's timeout.
+#[derive(Debug, thiserror::Error)]
+#[error("the handler timed out after {0:?}")]
+pub(crate) struct TimedOut(pub(crate) Duration);

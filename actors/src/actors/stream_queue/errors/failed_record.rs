@@ -1,0 +1,74 @@
+//! Describes a record that could not be handled.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::health::{times, without_direction_controls};
+
+use super::advice::Advice;
+use crate::base::clock;
+use crate::data::registry::OwnedPartition;
+
+/// A record that could not be handled.
+#[derive(Clone)]
+pub struct Failure {
+    /// The claim under which the record was read.
+    pub partition: Arc<OwnedPartition>,
+    /// The record's offset.
+    pub offset: i64,
+    /// The last error from the handler or the decoder.
+    pub why: String,
+    /// The number of attempts to handle the record.
+    pub attempts: u32,
+}
+
+impl Failure {
+    /// Remembers that the log or the status names this record.
+    pub(crate) fn name(&self) {
+        let input = self.partition.blocking_input(self.offset..self.offset + 1, &self.why, self.attempts);
+        self.partition.remember_named(input);
+    }
+
+    pub(crate) fn advice<'a>(&'a self, group: &'a str) -> Advice<'a> {
+        Advice { group, partition: &self.partition.topic_partition, offsets: self.offset..self.offset + 1 }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition, offset, why, attempts } = self;
+        let why = without_direction_controls(why);
+        write!(f, "{}@{offset}, tried {}: {why}", partition.topic_partition, times(*attempts))
+    }
+}
+
+/// Why a partition is stopped with its stream.
+pub(crate) fn stopped_with(failure: &Failure) -> String {
+    let Failure { partition, offset, why, .. } = failure;
+    format!("the stream was stopped by {}@{offset}: {why}", partition.topic_partition)
+}
+
+/// A record that the failure policy skipped or dead-lettered.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PassedOver {
+    /// The record's partition.
+    pub partition: TopicPartition,
+    /// The record's offset.
+    pub offset: i64,
+    /// The last error from the handler or the decoder.
+    pub why: String,
+    /// The number of attempts to handle the record.
+    pub attempts: u32,
+    /// When the record was skipped or dead-lettered.
+    pub at: SystemTime,
+}
+
+impl From<Failure> for PassedOver {
+    fn from(Failure { partition, offset, why, attempts }: Failure) -> Self {
+        let partition = partition.topic_partition.clone();
+        Self { partition, offset, why, attempts, at: clock::now() }
+    }
+}
