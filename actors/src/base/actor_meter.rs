@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
@@ -102,6 +102,29 @@ impl HandledMessages {
     }
 }
 
+/// Counts for an actor of the application, over all its streams.
+#[derive(Default)]
+pub(crate) struct SharedMeter {
+    work: Occupancy,
+    pub(crate) unanswered: Counter,
+}
+
+/// An actor of the application, under its name in one member.
+#[derive(Clone)]
+pub(crate) struct NamedMeter {
+    pub(crate) name: String,
+    pub(crate) meter: Arc<SharedMeter>,
+}
+
+impl NamedMeter {
+    fn describe(&self) -> SharedActorMetrics {
+        let Self { name, meter } = self;
+        let busy_time = meter.work.figures().occupied;
+
+        SharedActorMetrics { name: name.clone(), busy_time, unanswered: meter.unanswered.get() }
+    }
+}
+
 /// Counts for all instances of one actor. Clones share their figures.
 #[derive(Clone, Default)]
 pub(crate) struct ActorMeter(Arc<Shared>);
@@ -116,6 +139,8 @@ struct Shared {
     restarts: Counter,
     panics: Counter,
     last_panic: Mutex<Option<ActorPanic>>,
+    /// Set for a stream's handler if that is an actor of the application.
+    shared_actor: OnceLock<NamedMeter>,
     /// The meters of the actors that this one starts, by name.
     children: Mutex<BTreeMap<String, ActorMeter>>,
     /// At most one value of each type: see [`ActorMeter::kept`].
@@ -161,6 +186,12 @@ impl ActorMeter {
     /// The meter of the actor with this name, which this meter's actor starts. It is created at the first call.
     pub(crate) fn child(&self, name: &str) -> Self {
         lock(&self.0.children).entry(name.to_owned()).or_default().clone()
+    }
+
+    /// Makes this the meter of one stream of an actor of the application, in which its work counts too.
+    pub(crate) fn make_part_of(&self, actor: NamedMeter) {
+        self.0.work.make_part_of(&actor.meter.work);
+        self.0.shared_actor.get_or_init(|| actor);
     }
 
     /// Further counters of the actor, which must not begin again at 0 after a restart. Each type has one value.
@@ -233,7 +264,7 @@ impl ActorMeter {
             restarts: self.restarts(),
             panics: self.0.panics.get(),
             last_panic: lock(&self.0.last_panic).clone(),
-            shared: None,
+            shared: self.0.shared_actor.get().map(NamedMeter::describe),
         }
     }
 

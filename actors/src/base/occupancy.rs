@@ -27,6 +27,8 @@ struct Books {
     figures: Figures,
     /// The time up to which the figures are complete. It is in the future during a grace period.
     settled_at: Option<Instant>,
+    /// The same things in a larger place, of which this one is a part.
+    in_whole: Option<Box<Stay>>,
 }
 
 impl Books {
@@ -65,6 +67,12 @@ impl Occupancy {
         stay
     }
 
+    /// Also counts this place's things in `whole`, from now on.
+    pub(crate) fn make_part_of(&self, whole: &Self) {
+        let mut books = lock(&self.0);
+        books.in_whole = Some(Box::new(whole.enter(books.figures.present)));
+    }
+
     pub(crate) fn figures(&self) -> Figures {
         let mut books = lock(&self.0);
         books.settle();
@@ -91,6 +99,11 @@ impl Stay {
         books.settle();
         books.figures.present = books.figures.present.wrapping_sub(self.count).wrapping_add(count);
         self.count = count;
+
+        let present = books.figures.present;
+        if let Some(in_whole) = &mut books.in_whole {
+            in_whole.resize(present);
+        }
     }
 }
 

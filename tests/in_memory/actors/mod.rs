@@ -3,9 +3,11 @@
 pub mod existing;
 mod mailboxes;
 mod metrics;
+mod neighbours;
 mod replacing;
 mod reports;
 mod restarts;
+mod threads;
 
 use kafka_troupe::ActorMetrics;
 

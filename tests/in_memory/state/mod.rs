@@ -3,6 +3,7 @@
 mod asking;
 pub mod counter;
 mod failed_windows;
+mod outliving;
 mod partitioners;
 mod recreation;
 mod windows;

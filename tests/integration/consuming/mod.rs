@@ -5,6 +5,7 @@ mod handlers;
 mod kinds;
 mod listener;
 mod modes;
+mod own_actors;
 mod runtimes;
 mod shutdown;
 mod streams;

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_troupe_proto::config::GroupIds;
+use kafka_troupe_proto::config::{ConsumerConfig, GroupIds};
 use kafka_troupe_proto::group::FailurePolicy;
 use kafka_troupe_proto::{Origin, TopicPartition};
 
 use super::errors::cause::TimedOut;
 use super::mode::Mode;
+use super::shared_actor::SharedActor;
+use super::shared_actor::blame::OtherCauses;
+use super::shared_actor::isolation::Isolation;
 use super::shared_actor::target::AnyTarget;
 use super::telemetry::meter::Meter;
 use crate::base::failure_log::FailureLog;
@@ -45,9 +48,53 @@ pub(crate) struct Handling {
     pub(crate) log: FailureLog,
     /// The counters of the stream, set when it starts.
     pub(crate) meter: Meter,
+    /// Admits the calls that the stream's driver makes in an actor's context. Set when the stream starts.
+    pub(crate) isolation: Arc<Isolation>,
+    /// `troupe.drain.timeout.ms`, set when the stream starts.
+    pub(crate) drain_timeout: Duration,
 }
 
 impl Handling {
+    /// The settings for one stream of a member with this configuration, whose handlers count their calls in `meter`.
+    pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
+        // With `send_to`, the handler is a closure, which asks the actor's isolation itself.
+        let isolation = match &self.target {
+            Some(target) if matches!(self.mode, Mode::Attached) => Arc::clone(&target.shared().isolation),
+            _ => Arc::default(),
+        };
+
+        isolation.set_stuck_after(config.handler_stuck);
+        if let Some(actor) = self.mailed_actor() {
+            actor.isolation.set_stuck_after(config.handler_stuck);
+        }
+
+        Self {
+            group: config.group_id.as_str().into(),
+            conventions: Conventions::of(config),
+            former_groups: config.former_group_ids.clone(),
+            meter: meter.clone(),
+            isolation,
+            drain_timeout: config.drain_timeout,
+            ..self.clone()
+        }
+    }
+
+    /// The actor of `send_to` or `send_batches_to`.
+    pub(crate) fn mailed_actor(&self) -> Option<&Arc<SharedActor>> {
+        let target = self.target.as_ref()?;
+        (!matches!(self.mode, Mode::Attached)).then(|| target.shared())
+    }
+
+    /// What else may have ended the handler during a call. `is_only_call` means that the driver has no other, and has run
+    /// none after it.
+    pub(crate) fn other_causes(&self, is_only_call: bool) -> OtherCauses {
+        match self.mode {
+            Mode::Attached => OtherCauses::Application,
+            _ if is_only_call => OtherCauses::None,
+            _ => OtherCauses::Calls,
+        }
+    }
+
     /// The mark of an error. Under `FailurePolicy::transient_timeouts`, a timeout counts as transient.
     pub(crate) fn kind_of(&self, error: &HandlerError) -> Option<ErrorKind> {
         if self.on_failure.has_transient_timeouts() && error.is::<TimedOut>() {

@@ -74,6 +74,7 @@ pub(crate) use delivery::pull::seeking::{SeekTarget, StreamSeek, TakenBack};
 pub use delivery::sequential::Attach;
 pub(crate) use delivery::sequential::records::RecordHost;
 pub(crate) use delivery::sequential::{Addressed, ExistingActor};
+pub(crate) use errors::cause::Postponed;
 pub use errors::failed_record::{Failure, PassedOver};
 pub(crate) use errors::panicking::{Ending, panic_error};
 use failure::known_failures::{FailedWith, KnownFailures};
@@ -87,7 +88,11 @@ pub(crate) use queue::partition_actors::Claimed;
 use queue::partition_actors::PartitionActorEntry;
 use queue::queues::Queues;
 pub use queue::streams::{StreamHandle, Streams};
+pub(crate) use shared_actor::blame::{Blame, CallView, EndSeen, OtherCauses};
+pub(crate) use shared_actor::isolation::{Admission, AdmittedCall};
+pub(crate) use shared_actor::suspects::{Called, CalledRecord};
 pub(crate) use shared_actor::target::{AnyTarget, Current, Mailbox, Target};
+pub(crate) use shared_actor::{MailboxId, SharedActor};
 pub use telemetry::meter::HandlerStatus;
 pub(crate) use telemetry::report::StreamReport;
 pub use telemetry::report::StreamStatus;
@@ -96,7 +101,7 @@ pub use telemetry::unreadable::Unreadable;
 pub use turns::messages::NextChunk;
 #[cfg(feature = "share")]
 pub(crate) use {
-    delivery::in_flight::{Blame, Cancelled, Pending, PendingOutcome},
+    delivery::in_flight::{Cancelled, Pending, PendingOutcome},
     delivery::sequential::records::{RecordCallee, RecordDriver},
     errors::{advice::Advice, cause::Cause},
     failure::{

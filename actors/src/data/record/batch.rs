@@ -117,6 +117,11 @@ impl<T: 'static> RecordBatch<T> {
         Ok(self)
     }
 
+    /// The claim under which the batch was read.
+    pub(crate) fn claim(&self) -> &Arc<OwnedPartition> {
+        &self.claim
+    }
+
     /// The claim under which the batch was read, and the attempt that has received it.
     pub(crate) fn source(&self) -> Option<(&Arc<OwnedPartition>, Attempt)> {
         self.contents.segments.first()?.batch.from.source()

@@ -222,8 +222,10 @@ impl fmt::Display for HandlerError {
     }
 }
 
-/// The actor that handles the records has stopped permanently. No record is at fault, so the failure policy does not
-/// apply.
-#[derive(Debug, thiserror::Error)]
+/// The actor that handles the records has stopped permanently. The failure policy does not apply.
+#[derive(Debug, Default, thiserror::Error)]
 #[error("{ACTOR_ENDED}")]
-pub(crate) struct Detached;
+pub(crate) struct Detached {
+    /// The actor has ended while it had only this call, which the metrics count as an error.
+    pub(crate) is_caused_by_call: bool,
+}

@@ -1,55 +1,32 @@
 //! The handler that forwards records to an existing actor and returns its replies.
 //!
-//! When that actor ends, nothing shows whether a record was the cause. A record that always ends it must still meet the
-//! failure policy, or each new actor would end in turn. So the next actor receives each unanswered record alone, and only
-//! an ending in such a call counts as the record's failure.
+//! When that actor drops a message, nothing shows whether its record was the cause. A record that always ends the actor
+//! must still meet the failure policy, or each new actor would end in turn. So each unanswered record is delivered again
+//! alone, and only an end in such a call counts as the record's failure.
 //!
 //! Suppose that an actor has the records 5, 6 and 7 in its mailbox, and panics at 5. None of them gets a reply, and none
-//! is blamed yet. The next actor has only 5 when it panics, so that ending counts against 5.
+//! is blamed yet. The next actor has only 5 when it panics, so that end counts against 5.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use actix::prelude::*;
-use kafka_troupe_proto::{Decision, FailurePolicy, TopicPartition};
-use tokio::sync::{RwLock, RwLockReadGuard};
+use kafka_troupe_proto::{Decision, FailurePolicy};
 
-use super::mailing::{Mailer, Reply};
-use crate::actors::stream_queue::Target;
-use crate::base::sync::lock;
-use crate::data::record::batch::RecordBatch;
-use crate::data::record::{Detached, HandlerError, HandlerResult, Record};
+use super::mailing::{Mailer, Reply, Sender};
+use crate::actors::stream_queue::{
+    Admission, AdmittedCall, AnyTarget as _, Blame, CallView, Called, CalledRecord, EndSeen, Handling,
+    OtherCauses, Postponed, SharedActor, Target,
+};
+use crate::base::failure_log::{FailureLog, log_failure};
+use crate::data::record::{Detached, HandlerError, HandlerResult};
+
+/// The error of a record that has stopped a supervised actor, or has ended a thread of a pool or a spawned response.
+const STOPPED: &str = "the handler stopped while handling the record";
 
 /// A record or a batch.
-pub(super) trait Forwarded: Message<Result = HandlerResult> + Send + 'static {
-    fn first_record(&self) -> FirstRecord;
-}
+pub(super) trait Forwarded: Message<Result = HandlerResult> + Called + Send + 'static {}
 
-/// Identifies a forwarded message by the partition and the offset of its first record.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FirstRecord {
-    partition: TopicPartition,
-    offset: i64,
-}
-
-impl<T: Send + 'static> Forwarded for Record<T> {
-    fn first_record(&self) -> FirstRecord {
-        let partition = match self.claim() {
-            Some(claim) => claim.topic_partition.clone(),
-            None => TopicPartition::new(self.topic(), self.partition()),
-        };
-        FirstRecord { partition, offset: self.offset() }
-    }
-}
-
-impl<T: Send + 'static> Forwarded for RecordBatch<T> {
-    fn first_record(&self) -> FirstRecord {
-        FirstRecord {
-            partition: TopicPartition::new(self.topic(), self.partition()),
-            offset: self.first_offset(),
-        }
-    }
-}
+impl<M: Message<Result = HandlerResult> + Called + Send + 'static> Forwarded for M {}
 
 /// Returns a closure that sends each message to the current actor of `target`.
 ///
@@ -57,108 +34,116 @@ impl<T: Send + 'static> Forwarded for RecordBatch<T> {
 /// ended, calls fail with [`Detached`].
 pub(super) fn to<M: Forwarded>(
     target: Arc<Target<Recipient<M>>>,
-    policy: FailurePolicy,
-) -> impl AsyncFn(M) -> HandlerResult + Send + Sync + 'static {
-    let unanswered = UnansweredRecords { policy, records: Mutex::default() };
-    // A call that must be alone with the actor holds this lock for writing, and every other call for reading.
-    let exclusion = RwLock::new(());
-    let mailer = Mailer::new(Arc::clone(&target));
+    handling: &Handling,
+) -> impl AsyncFn(M) -> HandlerResult + Send + Sync + use<M> {
+    let judge = Judge {
+        actor: Arc::clone(target.shared()),
+        policy: handling.on_failure.clone(),
+        log: handling.log.clone(),
+    };
+    let mailer = Mailer::new(target);
 
     async move |message: M| {
-        let first_record = message.first_record();
-        let sending = unanswered.decide(&first_record, target.generation())?;
-
-        let is_alone = sending == Sending::Alone;
-        let _exclusive = if is_alone { Some(exclusion.write().await) } else { None };
-        let _shared = if is_alone { None } else { Some(share(&exclusion).await) };
+        let call = judge.admit(message.first_record()).await?;
 
         let sender = mailer.sender();
-        let result = match mailer.send(&sender, message).await {
-            Reply::Answered(result) => result,
-            Reply::NotSent => return Err(Detached.into()),
-            Reply::Unanswered => {
-                unanswered.note_ending(first_record, sender.generation, is_alone);
-                if sender.is_connected() {
-                    return Err("the handler stopped while handling the record".into());
-                }
-                return Err(Detached.into());
+        let call = judge.check_earlier_ends(call, &sender)?;
+
+        match judge.actor.probe.watch(mailer.send(&sender, message)).await {
+            Reply::Answered(result) => {
+                call.answered();
+                mailer.reuse(sender);
+                result
             }
-        };
-
-        mailer.reuse(sender);
-        unanswered.note_reply(&first_record);
-        result
+            Reply::NotSent => Err(Detached::default().into()),
+            Reply::Unanswered => Err(judge.unanswered(call, &sender)),
+        }
     }
 }
 
-/// Locks for reading. Unless it has to wait, that takes none of tokio's budget, which limits the calls of a batch.
-async fn share(exclusion: &RwLock<()>) -> RwLockReadGuard<'_, ()> {
-    match exclusion.try_read() {
-        Ok(shared) => shared,
-        Err(_) => exclusion.read().await,
-    }
-}
-
-/// Whether the actor may have other records while it handles this one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Sending {
-    WithOthers,
-    Alone,
-}
-
-/// The records whose last call has ended without a reply.
-struct UnansweredRecords {
+/// Decides when a record is sent, and what a missing reply means for it.
+struct Judge {
+    actor: Arc<SharedActor>,
     policy: FailurePolicy,
-    records: Mutex<BTreeMap<FirstRecord, Unanswered>>,
+    log: FailureLog,
 }
 
-#[derive(Default)]
-struct Unanswered {
-    /// The generation of the actor that did not reply.
-    generation: u64,
-    /// How many actors have ended while they had only this record.
-    endings_alone: u32,
-}
-
-impl UnansweredRecords {
-    /// Decides how the actor of this generation receives a record: alone, if an earlier actor has left it unanswered.
-    ///
-    /// An actor that a `Supervisor` restarts keeps its generation, and its calls meet the policy as ordinary errors.
-    ///
-    /// # Errors
-    /// A permanent error, if the record has ended more actors than the policy has retries.
-    fn decide(&self, first_record: &FirstRecord, generation: u64) -> Result<Sending, HandlerError> {
-        let mut records = lock(&self.records);
-        let endings = match records.get(first_record) {
-            Some(record) if record.generation < generation => record.endings_alone,
-            _ => return Ok(Sending::WithOthers),
-        };
-
-        let is_undecodable = false;
-        if endings == 0 || matches!(self.policy.decide(endings, is_undecodable), Decision::RetryAfter(_)) {
-            return Ok(Sending::Alone);
+impl Judge {
+    /// Waits until the record may be sent.
+    async fn admit(&self, record: CalledRecord) -> Result<AdmittedCall, Postponed> {
+        // The streams of other groups wait between two turns, which keeps the order of a window.
+        if record.is_locked() && self.actor.probe.is_overdue() {
+            Box::pin(self.actor.let_thread_run()).await;
+            return Err(Postponed);
         }
 
-        records.remove(first_record);
+        match self.actor.isolation.admit(record) {
+            Admission::Now(call) => Ok(call),
+            Admission::Later(waiting) => Box::pin(waiting.admitted(Vec::new())).await,
+        }
+    }
+
+    /// Fails a call without sending its record, if the record's earlier ends require that.
+    ///
+    /// While the mailbox stays open, the driver counts the attempts. With `retry(2)`, a record ends a pool's first thread
+    /// as a suspect, and the second alone. That proves the first end to be an attempt too, so it is reported now, and the
+    /// record ends three threads instead of four.
+    ///
+    /// A closed mailbox stops the stream, whose driver forgets its count. So the ends of replaced actors are counted here.
+    fn check_earlier_ends<M: Forwarded>(
+        &self,
+        call: AdmittedCall,
+        sender: &Sender<M>,
+    ) -> Result<AdmittedCall, HandlerError> {
+        let Some(suspicion) = call.suspicion() else { return Ok(call) };
+
+        let is_same_actor = suspicion.generation == sender.generation;
+        if is_same_actor && sender.is_connected() && call.take_first_end() {
+            return Err(STOPPED.into());
+        }
+        if is_same_actor || suspicion.ends_alone == 0 {
+            return Ok(call);
+        }
+
+        let is_undecodable = false;
+        if matches!(self.policy.decide(suspicion.ends_alone, is_undecodable), Decision::RetryAfter(_)) {
+            return Ok(call);
+        }
+
+        call.answered();
 
         // The first actor that left the record unanswered did not have it alone.
-        let actors = endings + 1;
+        let actors = suspicion.ends_alone + 1;
         Err(HandlerError::permanent(format!(
             "{actors} actors in a row have ended while they handled the record; the log has their panics"
         )))
     }
 
-    fn note_ending(&self, first_record: FirstRecord, generation: u64, was_alone: bool) {
-        let mut records = lock(&self.records);
-        let record = records.entry(first_record).or_default();
+    /// Counts a message that the actor has dropped without a reply, and returns the error of its call.
+    #[cold]
+    fn unanswered<M: Forwarded>(&self, call: AdmittedCall, sender: &Sender<M>) -> HandlerError {
+        let mailbox = sender.mailbox_id();
+        let is_connected = sender.is_connected();
 
-        record.generation = generation;
-        if was_alone {
-            record.endings_alone += 1;
+        // A mailbox closes some time after its actor's panic. Suppose that record 5 has panicked, and 6 is sent alone in
+        // that time. The actor has never seen 6, which must not be blamed for the same end.
+        let may_be_earlier_end = !is_connected && self.actor.is_damaged(mailbox);
+        let view = if may_be_earlier_end { CallView::Hidden } else { call.view_or(CallView::Hidden) };
+        let blame = Blame::of(view, EndSeen::Nowhere, OtherCauses::Application);
+        let is_caused_by_call = blame == Blame::Cause;
+
+        self.actor.note_unanswered(mailbox);
+        call.unanswered(blame, sender.generation);
+
+        if !is_connected {
+            return Detached { is_caused_by_call }.into();
         }
-    }
 
-    fn note_reply(&self, first_record: &FirstRecord) {
-        lock(&self.records).remove(first_record);
+        let message = "the actor has dropped a record without a reply";
+        let why = "it has panicked or stopped";
+        let advice = "a SyncArbiter loses a thread to each panic, so replace it with replace_recipient";
+        log_failure!(self.log, warn, message, why, why, advice);
+
+        if is_caused_by_call { STOPPED.into() } else { Postponed.into() }
     }
 }

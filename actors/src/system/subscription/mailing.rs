@@ -10,7 +10,7 @@ use actix::{Message, Recipient};
 
 use super::relaying::{Relaying, Unsent};
 use crate::actors::stream_queue::outbound::{self, Destination};
-use crate::actors::stream_queue::{Current, Target};
+use crate::actors::stream_queue::{Current, MailboxId, Target};
 use crate::base::sync::lock;
 use crate::data::record::HandlerResult;
 
@@ -106,9 +106,11 @@ impl<M: Answered> Mailer<M> {
         })
     }
 
-    /// Keeps a sender whose message has been answered.
+    /// Keeps a sender whose message has been answered. That of a replaced pool would keep its threads alive.
     pub(super) fn reuse(&self, sender: Sender<M>) {
-        lock(&self.idle).push(sender);
+        if sender.generation == self.target.generation() {
+            lock(&self.idle).push(sender);
+        }
     }
 }
 
@@ -116,6 +118,10 @@ impl<M: Answered> Sender<M> {
     /// Whether its actor still takes messages.
     pub(super) fn is_connected(&self) -> bool {
         lock(&self.exchange).mailbox.connected()
+    }
+
+    pub(super) fn mailbox_id(&self) -> MailboxId {
+        MailboxId::of(&lock(&self.exchange).mailbox)
     }
 }
 

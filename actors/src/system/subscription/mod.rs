@@ -308,6 +308,9 @@ impl<D: Decoder> Subscription<D> {
     /// mailbox and cost as little as with [`handle`](Self::handle), under the same ordering and failure policy. Each
     /// stream sends the actor one [`Attach`] message, and another after a restart by an actix `Supervisor`.
     ///
+    /// The streams take turns of 100 ms, between which the actor's thread runs its timers and sockets. A panic or a stop
+    /// inside a call is a failed attempt at that record alone, and the other streams' calls are repeated.
+    ///
     /// Troupe neither stops nor restarts the actor. If it ends, its streams stop, no further record is acknowledged,
     /// and the partitions are reported as failed, until [`replace_actor`](crate::ConsumerHandle::replace_actor) gives
     /// them a new one. `start` rejects an [in-flight](Self::in_flight) limit above one.
@@ -393,7 +396,7 @@ impl<D: Decoder> Subscription<D> {
         self.handling.uncancellable = true;
         self.handling.target = Some(Arc::clone(&target) as _);
 
-        forward::to(target, self.handling.on_failure.clone())
+        forward::to(target, &self.handling)
     }
 
     fn one_by_one(self, host: impl Host<Record<D::Output>>) -> Subscribed {

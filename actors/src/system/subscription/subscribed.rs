@@ -13,6 +13,7 @@ use kafka_troupe_proto::{LetterFormat, Then};
 #[cfg(feature = "share")]
 use crate::actors::share::Launch;
 use crate::actors::stream_queue::{ExistingActor, HandlerFactory, Handling, Mode, RecordHost};
+use crate::base::actor_meter::NamedMeter;
 #[cfg(feature = "state")]
 use crate::services::state::StateSetup;
 
@@ -251,6 +252,24 @@ pub(crate) fn dead_letter_topics(all: &[Subscribed]) -> Vec<String> {
 
     let distinct: BTreeSet<_> = topics.map(ToString::to_string).collect_tree();
     distinct.into_iter().collect()
+}
+
+/// The meter of the application's actor, if `handler` is one. It is named after the first of `all` that has this actor.
+pub(crate) fn shared_actor_of(all: &[Subscribed], handler: Option<&HandlerFactory>) -> Option<NamedMeter> {
+    let meter_of = |handler: Option<&HandlerFactory>| {
+        let target = handler?.handling().target.as_ref()?;
+        Some(Arc::clone(&target.shared().meter))
+    };
+    let meter = meter_of(handler)?;
+
+    let has_actor = |other: &&Subscribed| {
+        meter_of(other.handler.as_ref()).is_some_and(|of_other| Arc::ptr_eq(&of_other, &meter))
+    };
+    let first = all.iter().find(has_actor)?;
+
+    // No topic has this name.
+    let topic = first.topics.name().unwrap_or("*");
+    Some(NamedMeter { name: format!("actor/{topic}"), meter })
 }
 
 /// The subscription as it is registered in ZooKeeper. Named topics beside a filter are known only to the streams.

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use super::{HandlerInstance, Stream};
 use crate::actors::share::backlog::{Backlog, Job, JobState, Work};
 use crate::actors::share::{Phase, StalledRecord, Stop};
-use crate::actors::stream_queue::{Advice, Cause, Ending, PARTITION_STOPPED, PassedOver};
+use crate::actors::stream_queue::{Advice, Cause, Ending, PARTITION_STOPPED, PassedOver, Postponed};
 use crate::base::clock;
 use crate::base::failure_log::log_failure;
 use crate::base::tasks;
@@ -140,6 +140,11 @@ impl FollowUp {
             return self.continue_with(Step::AwaitDecoder(not_ready));
         }
 
+        // Dropping this returns the record to the backlog.
+        if error.is_some_and(HandlerError::is::<Postponed>) {
+            return;
+        }
+
         self.why = match error {
             Some(error) => format!("{error:#}"),
             None => Ending::current().reason(),
@@ -185,7 +190,7 @@ impl FollowUp {
 
     /// Reports a call that has ended with its handler for no known cause, and returns its record to the backlog.
     ///
-    /// No policy applies, so this can repeat forever.
+    /// No policy applies, unless the record ends the handler again while it runs alone.
     pub(super) fn interrupted(mut self) {
         let why = "the handler ended while it had this and other records".to_owned();
         let no_stop = None;

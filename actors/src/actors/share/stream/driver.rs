@@ -9,7 +9,6 @@ use std::task::{Context as Task, Poll, Waker};
 use std::time::Duration;
 
 use kafka_troupe_proto::kafka::share_fetch::Ack;
-use kafka_troupe_proto::share::LockId;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
 
@@ -17,7 +16,9 @@ use super::HandlerInstance;
 use super::aftermath::FollowUp;
 use super::calls::NOT_BUSY;
 use crate::actors::share::backlog::{Backlog, FinishedRange, Job, JobState, RecordRun, Work};
-use crate::actors::stream_queue::{Blame, Cancelled, Pending, PendingOutcome, RecordCallee, RecordDriver};
+use crate::actors::stream_queue::{
+    Blame, Called as _, Cancelled, Ending, Pending, PendingOutcome, RecordCallee, RecordDriver,
+};
 use crate::base::clock;
 use crate::data::record::{HandlerResult, Record};
 
@@ -35,24 +36,8 @@ pub(super) struct Driver {
     pending: Pending<Job>,
     /// The record whose call is being made. If the driver is dropped with one, that call has ended the handler.
     current: Option<Job>,
-    /// The record of the last pending call, if that call has stopped the handler.
-    stopped_by: Option<JobId>,
     buffer: JobBuffer,
     review_timer: Option<Pin<Box<Sleep>>>,
-}
-
-/// Identifies one delivery of a record.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct JobId {
-    lock: LockId,
-    offset: i64,
-}
-
-impl JobId {
-    #[inline]
-    fn of(job: &Job) -> Self {
-        Self { lock: job.locked().lock.id, offset: job.record.offset() }
-    }
 }
 
 /// The records that a driver has taken or finished, but that are not with its handler.
@@ -237,7 +222,7 @@ impl Driver {
         let pending = Pending::new(&handler.stream.handling);
         let buffer = JobBuffer::new(handler);
 
-        Self { pending, current: None, stopped_by: None, buffer, review_timer: None }
+        Self { pending, current: None, buffer, review_timer: None }
     }
 
     /// Polls a call, and begins one if a place is free. Returns `false` if there is nothing to do.
@@ -270,15 +255,12 @@ impl Driver {
         }
 
         self.buffer.handler.stream.calls.begin(job.record.offset(), now);
-        let job_id = JobId::of(job);
-        match callee.call_with(&job.record, self.pending.traced()) {
+        match callee.call_with(&job.record, self.pending.begin_in_place()) {
             Ok(answer) => {
                 // A call that has answered at once yields its result. Any other moves from `current` to `pending`.
                 if let Some(result) = self.pending.continue_in_place(&mut self.current, answer, callee) {
                     self.pending.timer.end_at_once();
                     self.buffer.answered(&mut self.current, result);
-                } else {
-                    self.stopped_by = callee.is_stopping().then_some(job_id);
                 }
             }
             Err(undecodable) => {
@@ -287,6 +269,7 @@ impl Driver {
             }
         }
 
+        self.pending.end_in_place();
         true
     }
 
@@ -307,7 +290,7 @@ impl Driver {
 
             // Nothing polls the driver while the handler is in `ctx.wait` or is stopping, so no timer could flush the
             // buffer then.
-            if callee.is_waiting() || self.pending.timer.now() >= self.buffer.slice_ends {
+            if self.pending.is_held_up(callee) || self.pending.timer.now() >= self.buffer.slice_ends {
                 self.buffer.flush();
                 break;
             }
@@ -384,24 +367,24 @@ impl RecordDriver for Driver {
 /// Decides on the records whose calls end with the handler.
 ///
 /// Suppose that the offsets 7, 8 and 9 are running, and the call with 8 panics. Only 8 meets the failure policy, and the
-/// other two return to the backlog without a failure. If no call is known as the cause, all three are only reported,
+/// other two return to the backlog without a failure. If no call is known as the cause, all three are reported as suspects,
 /// because the policy could otherwise skip a good record.
 impl Drop for Driver {
     fn drop(&mut self) {
         let current = self.current.take().map(|job| Cancelled { records: job, blame: Blame::Cause });
         let calls = Vec::from_iter(current.into_iter().chain(self.pending.cancel()));
 
-        let has_stopped_handler = |job: &Job| self.stopped_by == Some(JobId::of(job));
-        let cause =
-            calls.iter().position(|call| call.blame == Blame::Cause || has_stopped_handler(&call.records));
-        self.buffer.handler.is_ended_by_record = cause.is_some();
+        let has_cause = calls.iter().any(|call| call.blame == Blame::Cause);
+        self.buffer.handler.is_ended_by_record = has_cause || Ending::current().is_of_other_stream();
 
-        for (index, Cancelled { records: job, .. }) in calls.into_iter().enumerate() {
+        for Cancelled { records: job, blame } in calls {
+            self.buffer.handler.stream.handling.isolation.note_cancelled(&job.record.first_record(), blame);
+
             let follow_up = FollowUp::new(&self.buffer.handler, job);
-            match cause {
-                Some(cause) if cause == index => follow_up.failed(None),
-                Some(_) => drop(follow_up),
-                None => follow_up.interrupted(),
+            match blame {
+                Blame::Cause => follow_up.failed(None),
+                Blame::Suspect | Blame::IndirectSuspect => follow_up.interrupted(),
+                Blame::NotCause => drop(follow_up),
             }
         }
 

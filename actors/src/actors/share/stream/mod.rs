@@ -63,7 +63,7 @@ impl Launch {
     pub(crate) fn attaching(actor: Arc<dyn ExistingActor>) -> Self {
         Self(Arc::new(move |instance| {
             actor.attach(Box::new(move || Box::new(Driver::new(instance))));
-            if actor.is_connected() { Ok(()) } else { Err(Detached) }
+            if actor.is_connected() { Ok(()) } else { Err(Detached::default()) }
         }))
     }
 }
@@ -199,7 +199,7 @@ impl ShareStream {
                 reported.status.stopped = None;
                 self.last_ending = Ending::Unknown;
             }
-            Err(Detached) => {
+            Err(Detached { .. }) => {
                 let why = why_stopped(&self.last_ending);
                 reported.status.stopped = Some(why.clone());
                 reported.endings.actor_lost(why);
@@ -237,7 +237,11 @@ impl Handler<HandlerGone> for ShareStream {
         }
 
         let stream = &self.stream;
-        stream.report.lock().status.handler_restarts += 1;
+
+        // A launch that has found the application's actor ended has restarted nothing.
+        let mut reported = stream.report.lock();
+        reported.status.handler_restarts += u64::from(reported.status.stopped.is_none());
+        drop(reported);
 
         let delay = if is_ended_by_record {
             // The failure policy supplies the backoff.
@@ -266,7 +270,7 @@ impl Handler<ActorReplaced> for ShareStream {
     type Result = ();
 
     fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
-        self.stream.report.lock().endings.actor_replaced();
+        self.stream.report.actor_replaced(self.stream.handling.mailed_actor().is_some());
 
         if let Some(timer) = self.relaunch.take() {
             ctx.cancel_future(timer);

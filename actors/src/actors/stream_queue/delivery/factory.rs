@@ -32,7 +32,6 @@ use crate::base::tasks;
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerError, HandlerResult, Record};
-use crate::data::traces::Conventions;
 #[cfg(feature = "state")]
 use crate::services::state::{State, StateSetup, Timer};
 
@@ -179,13 +178,7 @@ impl HandlerFactory {
 
     /// A factory for one stream of a member with this configuration, whose handlers count their calls in `meter`.
     pub(crate) fn for_stream(&self, config: &ConsumerConfig, meter: &Meter) -> Self {
-        let handling = Handling {
-            group: config.group_id.as_str().into(),
-            conventions: Conventions::of(config),
-            former_groups: config.former_group_ids.clone(),
-            meter: meter.clone(),
-            ..(*self.handling).clone()
-        };
+        let handling = self.handling.for_stream(config, meter);
         Self { handling: Arc::new(handling), ..self.clone() }
     }
 

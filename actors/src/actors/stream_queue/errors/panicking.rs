@@ -35,10 +35,14 @@ pub(crate) enum Ending {
     Unknown,
     /// It has panicked with this message.
     Panic(Arc<str>),
+    /// The application's actor has called `ctx.stop()` inside a call of this stream.
+    Stop,
+    /// The application's actor has panicked or stopped inside a call of another stream.
+    InOtherStream { panic: Option<Arc<str>> },
 }
 
 tokio::task_local! {
-    /// Set while a handler that has panicked is dropped.
+    /// Set while a handler is dropped whose end Troupe has seen.
     static ENDING: Ending;
 }
 
@@ -53,16 +57,24 @@ impl Ending {
         ENDING.sync_scope(self, || drop(handler));
     }
 
+    /// The message of a panic that counts for this stream.
     pub(crate) fn panic(&self) -> Option<&str> {
         match self {
-            Self::Unknown => None,
             Self::Panic(message) => Some(message),
+            Self::Unknown | Self::Stop | Self::InOtherStream { .. } => None,
         }
+    }
+
+    /// Whether another stream's call has ended the handler. That stream then reports the end, and slows its repeats.
+    pub(crate) fn is_of_other_stream(&self) -> bool {
+        matches!(self, Self::InOtherStream { .. })
     }
 
     /// Describes the panic in the same words as that of a closure.
     pub(crate) fn describe_panic(&self) -> Option<String> {
-        self.panic().map(|message| Panicked { who: "handler", message: message.to_owned() }.to_string())
+        let (Self::Panic(message) | Self::InOtherStream { panic: Some(message) }) = self else { return None };
+
+        Some(Panicked { who: "handler", message: message.to_string() }.to_string())
     }
 
     /// The reason of the failure of a record whose call was ended like this.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::CollectTree;
@@ -42,6 +43,15 @@ pub(crate) struct FailedWith {
     pub(crate) ending: Ending,
     /// The last failure, once the policy has seen it. A handler restart must change neither its reason nor its time.
     pub(crate) last: Option<LastFailure>,
+    /// The wait for the next attempt, if the record was one of several in flight.
+    pub(crate) backoff: Option<Backoff>,
+}
+
+/// The wait between two attempts at a record.
+#[derive(Clone, Copy)]
+pub(crate) struct Backoff {
+    pub(crate) began: Instant,
+    pub(crate) length: Duration,
 }
 
 /// Why and when a record has last failed.
@@ -70,6 +80,7 @@ impl FailedWith {
             ended_handler: true,
             ending: Ending::Unknown,
             last: None,
+            backoff: None,
         }
     }
 
@@ -210,12 +221,6 @@ impl KnownFailures {
 
         let known = self.0.remove(&RecordKey::new(claim, offset))?;
         known.is_of(claim).then_some(known)
-    }
-
-    /// Removes the failures of a partition for which no record need be at fault, such as that of a call whose actor the
-    /// application has stopped.
-    pub(crate) fn forget_unexplained(&mut self, claim: &OwnedPartition) {
-        self.0.retain(|key, failed| key.partition != claim.topic_partition || !failed.is_unexplained());
     }
 
     /// Removes all failures of a partition.

@@ -18,7 +18,6 @@ impl StreamQueue {
     /// Halts a partition of a stream that has lost its actor.
     pub(crate) fn wait_for_actor(&mut self, claim: &OwnedPartition) {
         halt_for_ended_actor(claim, &why_stopped(&self.last_ending));
-        self.known.forget_unexplained(claim);
         self.drop_stale();
     }
 
@@ -78,7 +77,9 @@ impl Handler<ActorReplaced> for StreamQueue {
 
     fn handle(&mut self, _: ActorReplaced, ctx: &mut Self::Context) {
         self.last_ending = Ending::Unknown;
-        self.report.lock().endings.actor_replaced();
+        if let Some(handler) = &self.parts.handler {
+            self.report.actor_replaced(handler.handling().mailed_actor().is_some());
+        }
         self.continue_with_new_actor(ctx);
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::actors::stream_queue::turns::messages::{Consumer, NextTurn, Request, TurnEnded, WaitEnded};
 use crate::actors::stream_queue::turns::turn::TURN;
 use crate::actors::stream_queue::{
-    FetchedChunk, HandlerFactory, Mode, NextChunk, PartitionActorEntry, Queues, StreamQueue,
+    FetchedChunk, HandlerFactory, Handling, Mode, NextChunk, PartitionActorEntry, Queues, StreamQueue,
 };
 use crate::base::tasks;
 use crate::data::registry::{NO_OFFSET, OwnedPartition};
@@ -190,7 +190,11 @@ impl Handler<NextTurn> for StreamQueue {
     type Result = ();
 
     fn handle(&mut self, NextTurn { consumer, request }: NextTurn, ctx: &mut Self::Context) {
-        if self.queues.is_empty() {
+        let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
+        let must_wait =
+            handling.and_then(Handling::mailed_actor).is_some_and(|actor| actor.probe.is_overdue());
+
+        if self.queues.is_empty() && !must_wait {
             self.enqueue(consumer, request, ctx);
         } else {
             let chunk = self.next_turn(consumer, ctx);
@@ -218,11 +222,19 @@ impl StreamQueue {
             self.yielded = Instant::now();
         }
 
+        let handling = self.parts.handler.as_ref().map(HandlerFactory::handling);
+        let mailed_actor = handling.and_then(Handling::mailed_actor).cloned();
+
         async move {
             if yields {
                 tokio::task::yield_now().await;
             }
-            chunk.await.ok().flatten()
+
+            let chunk = chunk.await.ok().flatten();
+            if let Some(actor) = mailed_actor {
+                actor.let_thread_run().await;
+            }
+            chunk
         }
     }
 

@@ -270,8 +270,9 @@ impl Handler<HandlerGone> for StreamQueue {
         self.instance += 1;
         self.forget_consumer();
 
-        let delay = restart_delay(&self.known, &failed, &mut self.budget);
-        let is_explained = false;
+        let is_explained = self.last_ending.is_of_other_stream();
+        let delay =
+            if is_explained { Duration::ZERO } else { restart_delay(&self.known, &failed, &mut self.budget) };
         self.note_restart(failed, delay, is_explained);
         ctx.run_later(delay, |this, ctx| {
             this.refetch(ctx);

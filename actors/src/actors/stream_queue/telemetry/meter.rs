@@ -12,7 +12,7 @@ use crate::actors::stream_queue::errors::cause::Cause;
 use crate::actors::stream_queue::errors::panicking::Panicked;
 use crate::base::actor_meter::ActorMeter;
 use crate::base::clock::{self, Tick};
-use crate::data::record::HandlerError;
+use crate::data::record::{Detached, HandlerError};
 
 /// The upper bounds of the histogram's buckets, in microseconds.
 const BUCKET_BOUNDS: [u64; 15] = [
@@ -80,7 +80,9 @@ impl Meter {
 
     /// Counts a failure that the policy has decided on.
     pub(crate) fn failed(&self, cause: Cause<'_>, is_retried: bool) {
-        if matches!(cause, Cause::Inherited) {
+        let detached = cause.error().and_then(HandlerError::find::<Detached>);
+        let is_no_attempt = detached.is_some_and(|detached| !detached.is_caused_by_call);
+        if is_no_attempt || matches!(cause, Cause::Inherited) {
             return;
         }
 

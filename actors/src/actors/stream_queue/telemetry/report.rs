@@ -79,6 +79,14 @@ impl StreamReport {
         status.last_skipped = Some(last.into());
     }
 
+    /// Notes that the application has replaced its actor. `is_mailed` means that the stream only sends it messages. Its
+    /// driver has then not ended with the old actor, and so has counted no restart.
+    pub(crate) fn actor_replaced(&self, is_mailed: bool) {
+        let mut reported = self.lock();
+        reported.endings.actor_replaced();
+        reported.status.handler_restarts += u64::from(is_mailed);
+    }
+
     /// Forgets the state of the stream's previous actor, and keeps what it has counted.
     pub(crate) fn restart(&self) {
         let mut reported = self.lock();

@@ -79,6 +79,10 @@ impl ConsumerHandle {
     /// ends then too, that counts as a failed attempt at the record. When the retries are used up, the failure policy gives
     /// the record up as after a [permanent](crate::HandlerError::permanent) error.
     ///
+    /// An actor that still runs can be replaced once it has dropped a record without a reply, as a `SyncArbiter` does when
+    /// a panic ends one of its threads. [`SharedActorMetrics::unanswered`](crate::consumer_system::SharedActorMetrics::unanswered)
+    /// counts such records. The old actor finishes the records that it already has.
+    ///
     /// # Errors
     /// See [`replace_actor`](Self::replace_actor).
     pub async fn replace_recipient<M>(&self, topic: &str, recipient: Recipient<M>) -> Result<(), ReplaceError>

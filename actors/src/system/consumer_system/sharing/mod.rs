@@ -151,12 +151,7 @@ fn new_stream(
     let report = parts.streams.report_of(&name);
 
     let group = parts.config.group_id.as_str();
-    let handling = Handling {
-        group: group.into(),
-        conventions: parts.writing.output.conventions(),
-        meter: report.meter.clone(),
-        ..handling.clone()
-    };
+    let handling = handling.for_stream(&parts.config, &report.meter);
     let letters =
         DeadLetters::of_member(&parts.writing.output, LetterWait::Always, group, parts.consumer_id.as_str());
 

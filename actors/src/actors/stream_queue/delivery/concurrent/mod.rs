@@ -16,11 +16,13 @@ use tokio::task::coop::has_budget_remaining;
 use tokio::time::{Sleep, sleep};
 
 use super::in_flight::{
-    Attempts, Awaited, Blame, Intake, Memory, OVERHEAD, OnDrain, Pending, PendingOutcome, RecordRun, Size,
+    Attempts, Awaited, Cancelled, Intake, Memory, OVERHEAD, OnDrain, Pending, PendingOutcome, RecordRun, Size,
 };
 use super::outbound;
 use super::parts::DriverParts;
 use super::sequential::records::{RecordCallee, RecordDriver};
+use crate::actors::stream_queue::shared_actor::blame::Blame;
+use crate::actors::stream_queue::shared_actor::suspects::Called as _;
 use crate::actors::stream_queue::turns::gate_guard::FENCED_RETRY;
 use crate::actors::stream_queue::turns::output_room::{lacks_room, room_for_output};
 use crate::actors::stream_queue::turns::turn::{OwnTurns, TURN};
@@ -183,7 +185,7 @@ impl ConcurrentDriver {
         };
         self.owed_to_new = self.owed_to_new.saturating_sub(1);
 
-        if taken.attempts.ended_handler || self.is_behind_letter(&taken) {
+        if taken.attempts.failures > 0 || self.is_behind_letter(&taken) {
             self.deliver(taken, callee);
         } else {
             // The gate was found open just above.
@@ -268,6 +270,7 @@ impl ConcurrentDriver {
         let extent = taken.extent();
         let round = taken.origin.round;
         let offset = taken.record.offset();
+        let backoff = taken.attempts.backoff_left();
 
         // An open gate counts the record as running, so each branch without a call reports it as answered.
         let awaited = match self.intake.claims.open(extent, OnDrain::Drop) {
@@ -276,6 +279,10 @@ impl ConcurrentDriver {
             Gate::Open if taken.attempts.ended_handler => {
                 self.intake.claims.answered(extent);
                 return self.failed(taken, None);
+            }
+            Gate::Open if !backoff.is_zero() => {
+                self.intake.claims.answered(extent);
+                Awaited::after(backoff, taken.claim(), round)
             }
             Gate::Open if self.is_behind_letter(&taken) => {
                 self.intake.claims.answered(extent);
@@ -303,8 +310,9 @@ impl ConcurrentDriver {
     fn call(&mut self, taken: Box<Taken>, callee: &mut dyn RecordCallee) {
         self.windows.delivered(&taken);
 
-        let answer =
-            self.pending.call(taken, callee, |callee, taken, traced| callee.call_with(&taken.record, traced));
+        let answer = self
+            .pending
+            .call(taken, callee, |callee, taken, wrapped| callee.call_with(&taken.record, wrapped));
         if let Some((taken, result)) = answer {
             self.answered(taken, result);
         }
@@ -391,7 +399,7 @@ impl RecordDriver for ConcurrentDriver {
 
             // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget, every timer and
             // socket would be pending, and its record would need another poll.
-            if callee.is_waiting() || !has_budget_remaining() {
+            if self.pending.is_held_up(callee) || !has_budget_remaining() {
                 break;
             }
         }
@@ -411,8 +419,9 @@ impl Drop for ConcurrentDriver {
             }
         };
 
-        for cancelled in self.pending.cancel() {
-            note(cancelled.records, cancelled.blame == Blame::Cause);
+        for Cancelled { records: taken, blame } in self.pending.cancel() {
+            self.intake.handling.isolation.note_cancelled(&taken.record.first_record(), blame);
+            note(taken, blame == Blame::Cause);
         }
         while let Some(taken) = self.windows.next_ready() {
             let is_cause = false;

@@ -18,11 +18,13 @@ use super::backlog::{Backlog, BlockedBy};
 use super::queued_run::{QueuedRun, SplitAtFailure};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::in_flight::{
-    Awaited, Blame, Cancelled, Intake, Memory, OnDrain, RecordRun, Size,
+    Awaited, Cancelled, Intake, Memory, OnDrain, RecordRun, Size,
 };
 use crate::actors::stream_queue::delivery::parts::DriverParts;
-use crate::actors::stream_queue::errors::cause::Cause;
+use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
 use crate::actors::stream_queue::failure::policy::{FailureOutcome, Marks};
+use crate::actors::stream_queue::shared_actor::blame::Blame;
+use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
 use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::base::failure_log::log_failure;
 use crate::data::record::{ErrorKind, HandlerError, HandlerResult};
@@ -289,6 +291,7 @@ impl Batches {
                     self.intake.forget(queued.run.extent());
                 }
             }
+            Err(error) if error.is::<Postponed>() => self.backlog.put_back(batch.into_iter()),
             Err(error) => self.failed(batch, error),
         }
     }
@@ -401,13 +404,12 @@ impl Batches {
         }
     }
 
-    /// Leaves the failures to the next handler instance. A batch that may have ended this one is split, but a single record
-    /// is blamed only if no other call can be the cause.
+    /// Leaves the failures to the next handler instance. A batch that may have ended this one is split. A single record
+    /// becomes a suspect instead, unless it is known as the cause.
     pub(super) fn close(&mut self, cancelled: &[Cancelled<Work>]) {
         let waiting = self.backlog.runs().chain(self.ready.iter().map(Box::as_ref));
         let mut failed: Vec<_> = waiting.flat_map(|queued| queued.for_next_instance(None)).collect();
 
-        let possible_causes = cancelled.iter().filter(|call| call.blame == Blame::PossibleCause).count();
         for Cancelled { records: work, blame } in cancelled {
             let runs = match work {
                 Work::Batch(runs) => &runs[..],
@@ -415,10 +417,14 @@ impl Batches {
             };
             let count: usize = runs.iter().map(QueuedRun::len).sum();
 
-            let is_only_batch = possible_causes == 1 && matches!(work, Work::Batch(_));
+            if count == 1 {
+                let record = CalledRecord::at(&runs[0].run.claim, runs[0].run.range().start);
+                self.intake.handling.isolation.note_cancelled(&record, *blame);
+            }
+
             let is_fatal = match blame {
                 Blame::Cause => true,
-                Blame::PossibleCause => count > 1 || is_only_batch,
+                Blame::Suspect | Blame::IndirectSuspect => count > 1,
                 Blame::NotCause => false,
             };
             let fatal_batch = is_fatal.then_some(count);

@@ -8,7 +8,7 @@ use super::GatheringDriver;
 use super::batches::Decoded;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::handler::answer::Answer;
-use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive, decode, in_span};
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive, decode, wrapping};
 use crate::actors::stream_queue::delivery::in_flight::RecordRun;
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{Gathered, HandlerResult, Record};
@@ -18,8 +18,8 @@ pub(super) trait GatheredCallee: Callee {
     /// Begins an empty batch with room for `capacity` records.
     fn new_batch(&mut self, capacity: usize) -> &mut dyn Decoded;
 
-    /// Begins the call of the latest batch. The call has a span if `traced` is set.
-    fn call_with_batch(&mut self, traced: Option<&Handling>) -> Answer;
+    /// Begins the call of the latest batch. `wrapped` is the result of [`wrapping::if_wanted`].
+    fn call_with_batch(&mut self, wrapped: Option<&Handling>) -> Answer;
 }
 
 /// A driver of gathered batches, with their decoder.
@@ -43,9 +43,9 @@ impl<D: Decoder, H: Call<Gathered<D::Output>>> GatheredCallee for Decoding<'_, N
         &mut self.decoder
     }
 
-    fn call_with_batch(&mut self, traced: Option<&Handling>) -> Answer {
+    fn call_with_batch(&mut self, wrapped: Option<&Handling>) -> Answer {
         let batch = Gathered::new(std::mem::take(&mut self.decoder.records));
-        in_span::call(self.handler, batch, traced)
+        wrapping::call(self.handler, batch, wrapped)
     }
 }
 

@@ -58,7 +58,7 @@ impl GatheringDriver {
             let is_spent = work >= WORK_PER_POLL || !has_budget_remaining();
 
             // Deliver nothing while the handler is in `ctx.wait` or is stopping.
-            if is_spent || callee.is_waiting() {
+            if self.pending.is_held_up(callee) || is_spent {
                 // The handler stays busy, because work is left.
                 task.waker().wake_by_ref();
                 self.batches.intake.rest();
@@ -92,6 +92,10 @@ impl GatheringDriver {
         let polled = self.pending.poll_next(callee);
         if let Some(Poll::Ready((work, outcome))) = polled {
             self.ended(work, outcome);
+            return Poll::Ready(0);
+        }
+
+        if polled.is_some() && callee.is_waiting() {
             return Poll::Ready(0);
         }
 
@@ -131,6 +135,8 @@ impl GatheringDriver {
         // A drain does not wait for a retry.
         let on_drain = if alone.attempts.failures == 0 { OnDrain::Deliver } else { OnDrain::Drop };
 
+        let backoff = alone.attempts.backoff_left();
+
         // An open gate counts the record as running, so each branch must lead to its being reported as answered.
         let claims = &mut self.batches.intake.claims;
         match claims.open(extent, on_drain) {
@@ -147,6 +153,11 @@ impl GatheringDriver {
             Gate::Open if alone.attempts.ended_handler => {
                 claims.answered(extent);
                 self.failed(alone, None);
+            }
+            Gate::Open if !backoff.is_zero() => {
+                claims.answered(extent);
+                let rest = Awaited::after(backoff, &alone.run.claim, extent.origin.round);
+                self.pending.wait(Work::Alone(alone), rest);
             }
             Gate::Open => {
                 // A record that a batch's error has blamed meets the policy with that error, without another call.
@@ -165,7 +176,8 @@ impl GatheringDriver {
     /// Calls the handler with the records that it has just decoded.
     fn call(&mut self, work: Work, callee: &mut dyn GatheredCallee) {
         self.pending.timer.interrupt();
-        let answer = self.pending.call(work, callee, |callee, _, traced| Ok(callee.call_with_batch(traced)));
+        let answer =
+            self.pending.call(work, callee, |callee, _, wrapped| Ok(callee.call_with_batch(wrapped)));
         if let Some((work, result)) = answer {
             self.ended(work, PendingOutcome::Answer(result));
         }

@@ -4,13 +4,15 @@ use std::any::{Any, TypeId};
 use std::pin::Pin;
 use std::task::{Context as Task, Poll, ready};
 
-use actix::dev::MessageResponse;
+use actix::dev::{ContextFut, MessageResponse};
 use actix::prelude::*;
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use super::answer::{Answer, Later};
-use super::{Call, Callee, Drive, Host, OwnCall};
+use super::{Call, Callee, Drive, Host, LazyCall, OwnCall};
 use crate::actors::stream_queue::errors::panicking::spawn_handler;
+use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::data::record::HandlerResult;
 
 /// The application's function that creates an actor for each instance of the handler.
@@ -27,7 +29,8 @@ where
     }
 
     fn start(&self, mut driver: impl Drive<Message = M>) {
-        start_actor(Context::new(), &self.0, move |actor, task| driver.poll(actor, task));
+        let deadline = Box::pin(std::future::pending());
+        start_actor(Context::new(), &self.0, deadline, move |actor, task| driver.poll(actor, task));
     }
 }
 
@@ -39,10 +42,12 @@ pub(crate) fn is_cancellable<H: Actor, R: 'static>() -> bool {
         || response == TypeId::of::<ResponseActFuture<H, HandlerResult>>()
 }
 
-/// Starts an actor on the current thread, and stops it when `drive` is ready.
+/// Starts an actor on the current thread, and stops it when `drive` is ready. An actor that still runs at its `deadline` is
+/// terminated.
 pub(crate) fn start_actor<H: Actor<Context = Context<H>>>(
     mut ctx: Context<H>,
     make: impl FnOnce() -> H,
+    deadline: LocalBoxFuture<'static, ()>,
     mut drive: impl FnMut(&mut InContext<'_, H>, &mut Task<'_>) -> Poll<()> + Unpin + 'static,
 ) {
     spawn_in(&mut ctx, move |actor, task| {
@@ -52,7 +57,33 @@ pub(crate) fn start_actor<H: Actor<Context = Context<H>>>(
     });
 
     // `Context::run` would compile tokio's task again for each type of actor.
-    spawn_handler(Box::pin(ctx.into_future(make())));
+    spawn_handler(Box::pin(UntilDeadline { actor: ctx.into_future(make()), deadline }));
+}
+
+/// The task of an actor that Troupe has created.
+struct UntilDeadline<H: Actor<Context = Context<H>>> {
+    actor: ContextFut<H, Context<H>>,
+    deadline: LocalBoxFuture<'static, ()>,
+}
+
+impl<H: Actor<Context = Context<H>>> Future for UntilDeadline<H> {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<()> {
+        let Self { actor, deadline } = self.get_mut();
+        if Pin::new(&mut *actor).poll(task).is_ready() {
+            return Poll::Ready(());
+        }
+        ready!(deadline.as_mut().poll(task));
+        *deadline = Box::pin(std::future::pending());
+
+        // After a `terminate` from outside a poll, actix would call `Actor::started` again. The stop ends any `ctx.wait`
+        // that hangs, and if the actor refuses that stop, the new wait runs first.
+        let ctx = actor.ctx();
+        ctx.stop();
+        ctx.wait(fut::ready(()).map(|(), _: &mut H, ctx: &mut Context<H>| ctx.terminate()));
+        Pin::new(actor).poll(task)
+    }
 }
 
 /// Polls `drive` in an actor's context until it is ready.
@@ -60,7 +91,7 @@ pub(crate) fn spawn_in<H: Actor<Context = Context<H>>>(
     ctx: &mut Context<H>,
     drive: impl FnMut(&mut InContext<'_, H>, &mut Task<'_>) -> Poll<()> + Unpin + 'static,
 ) {
-    ctx.spawn(Driving { drive, spare: None });
+    ctx.spawn(Driving { drive, spare: None, is_polling: false });
 }
 
 /// The future of an actor's call, in the form that an [`OwnCall`] holds. It is `None` after the call.
@@ -71,6 +102,8 @@ struct Driving<H: Actor, F> {
     drive: F,
     /// The memory of the last finished [`ActorCall`], which spares the next one an allocation.
     spare: Option<Box<ActorCall<H>>>,
+    /// Stays set after a panic. If the actor refuses to stop, actix then polls the driver once more.
+    is_polling: bool,
 }
 
 impl<H, F> ActorFuture<H> for Driving<H, F>
@@ -81,8 +114,15 @@ where
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, actor: &mut H, ctx: &mut Context<H>, task: &mut Task<'_>) -> Poll<()> {
-        let Self { drive, spare } = self.get_mut();
-        drive(&mut InContext { actor, ctx, spare }, task)
+        let Self { drive, spare, is_polling } = self.get_mut();
+        if *is_polling {
+            return Poll::Pending;
+        }
+
+        *is_polling = true;
+        let polled = drive(&mut InContext { actor, ctx, spare }, task);
+        *is_polling = false;
+        polled
     }
 }
 
@@ -99,7 +139,6 @@ impl<H: Actor<Context = Context<H>>> Callee for InContext<'_, H> {
         self.ctx.waiting()
     }
 
-    #[cfg(feature = "share")]
     fn is_stopping(&self) -> bool {
         !self.ctx.state().alive()
     }
@@ -119,7 +158,7 @@ impl<H: Actor<Context = Context<H>>> Callee for InContext<'_, H> {
 
 impl<H, M> Call<M> for InContext<'_, H>
 where
-    M: Message<Result = HandlerResult>,
+    M: Message<Result = HandlerResult> + 'static,
     H: Actor<Context = Context<H>> + Handler<M, Result: 'static>,
 {
     /// The driver polls the common types of response itself, which saves a task and a channel.
@@ -144,6 +183,55 @@ where
             response.handle(self.ctx, Some(sender));
         }
         Answer::Later(Later::Channel(receiver))
+    }
+
+    fn call_lazily(&mut self, message: M) -> LazyCall {
+        let is_direct = TypeId::of::<H::Result>() == TypeId::of::<HandlerResult>();
+        let is_polled = is_direct || is_cancellable::<H, H::Result>();
+        let view = if is_polled { CallView::Polled } else { CallView::Hidden };
+
+        let call: ActorCall<H> = Some(Box::pin(Deferred { message: Some(Box::new(message)), answer: None }));
+        LazyCall { call: Later::Own(Box::new(call)), view }
+    }
+}
+
+/// The future of a [`LazyCall`], which gives the actor its message at the first poll.
+struct Deferred<M> {
+    message: Option<Box<M>>,
+    answer: Option<Later>,
+}
+
+impl<H, M> ActorFuture<H> for Deferred<M>
+where
+    M: Message<Result = HandlerResult> + 'static,
+    H: Actor<Context = Context<H>> + Handler<M, Result: 'static>,
+{
+    type Output = HandlerResult;
+
+    fn poll(
+        self: Pin<&mut Self>,
+        actor: &mut H,
+        ctx: &mut Context<H>,
+        task: &mut Task<'_>,
+    ) -> Poll<HandlerResult> {
+        let Self { message, answer } = self.get_mut();
+        let callee: &mut dyn Call<M> = &mut InContext { actor, ctx, spare: &mut None };
+
+        if let Some(message) = message.take() {
+            match callee.call(*message) {
+                Answer::Now(result) => return Poll::Ready(result),
+                Answer::Later(later) => *answer = Some(later),
+            }
+        }
+
+        match answer {
+            Some(later) if !callee.is_waiting() => later.poll(callee.as_callee(), task),
+            // Nothing of the handler runs while it is in `ctx.wait` or is stopping.
+            _ => {
+                task.waker().wake_by_ref();
+                Poll::Pending
+            }
+        }
     }
 }
 

@@ -10,10 +10,12 @@ use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 use tracing::Span;
 
+use super::isolated::IsolatedCall;
 use super::{Callee, OwnCall};
 use crate::actors::stream_queue::delivery::cancelling::cancel;
 use crate::actors::stream_queue::delivery::outbound::StartTime;
 use crate::actors::stream_queue::errors::cause::TimedOut;
+use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::actors::stream_queue::telemetry::handler_span::note;
 use crate::actors::stream_queue::telemetry::running_calls::RunningCall;
 use crate::data::observed::ObservedCall;
@@ -38,6 +40,8 @@ pub(crate) enum Later {
     InSpan(Box<Traced>),
     /// A pending result with its time limit and the timer for it.
     Limited(Box<TimeLimited>),
+    /// A call of an actor that has suspects, which may have to wait for them.
+    Isolated(Box<IsolatedCall>),
 }
 
 /// A pending result, and the span of its call.
@@ -97,12 +101,25 @@ impl Later {
             }
             // Dropping the channel would not end the call, which would keep running beside its retry.
             Self::Channel(_) => self,
+            // The call sets its own limit, when its wait is over.
+            Self::Isolated(_) => self,
             _ => {
                 let timer = Box::pin(sleep(limit));
                 let limited =
                     TimeLimited { limit, timer, later: self, has_been_polled: false, batch_start: None };
                 Self::Limited(Box::new(limited))
             }
+        }
+    }
+
+    /// How much Troupe sees of the call.
+    pub(crate) fn view(&self) -> CallView {
+        match self {
+            Self::Future(_) | Self::Own(_) => CallView::Polled,
+            Self::Channel(_) => CallView::Hidden,
+            Self::InSpan(traced) => traced.later.view(),
+            Self::Limited(limited) => limited.later.view(),
+            Self::Isolated(call) => call.view(),
         }
     }
 
@@ -167,6 +184,7 @@ impl Later {
                 }));
                 self.poll(callee, task)
             }
+            Self::Isolated(call) => call.poll(callee.as_callee(), task),
             Self::Channel(result) => Pin::new(result).poll(task).map(|answer| {
                 answer.unwrap_or_else(|_| Err("the handler dropped its response without a result".into()))
             }),

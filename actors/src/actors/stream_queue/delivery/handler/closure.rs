@@ -9,9 +9,10 @@ use std::task::{Context as Task, Poll};
 use pin_project_lite::pin_project;
 
 use super::answer::{Answer, Later};
-use super::{Call, Callee, Drive, Host, OwnCall};
+use super::{Call, Callee, Drive, Host, LazyCall, OwnCall};
 use crate::actors::stream_queue::errors::panicking::spawn_handler;
 use crate::actors::stream_queue::panic_error;
+use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::data::record::{HandlerError, HandlerResult};
 
 /// An async closure that all streams of a subscription share.
@@ -71,7 +72,6 @@ impl<B, C: Future<Output = HandlerResult>> Callee for Closure<B, C> {
         false
     }
 
-    #[cfg(feature = "share")]
     fn is_stopping(&self) -> bool {
         false
     }
@@ -97,6 +97,10 @@ where
         self.current.set(Some((self.begin)(message)));
         // A box of `()` allocates nothing.
         Answer::Later(Later::Own(Box::new(())))
+    }
+
+    fn call_lazily(&mut self, message: M) -> LazyCall {
+        LazyCall { call: Later::Future(Box::pin((self.begin)(message))), view: CallView::Polled }
     }
 }
 

@@ -19,7 +19,6 @@ impl<D, H: Callee> Callee for Decoding<'_, D, H> {
         self.handler.is_waiting()
     }
 
-    #[cfg(feature = "share")]
     fn is_stopping(&self) -> bool {
         self.handler.is_stopping()
     }

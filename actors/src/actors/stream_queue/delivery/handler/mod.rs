@@ -15,15 +15,17 @@ mod actor;
 pub(super) mod answer;
 mod closure;
 mod decoding;
-pub(super) mod in_span;
+mod isolated;
+pub(super) mod wrapping;
 
 use std::any::Any;
 use std::task::{Context as Task, Poll};
 
+use crate::actors::stream_queue::shared_actor::blame::CallView;
 use crate::data::record::HandlerResult;
 pub(crate) use actor::Actors;
 pub(super) use actor::{is_cancellable, spawn_in, start_actor};
-use answer::Answer;
+use answer::{Answer, Later};
 pub(crate) use closure::SharedClosure;
 pub(super) use decoding::{Decoding, decode};
 
@@ -36,7 +38,6 @@ pub(crate) trait Callee: AsCallee {
     fn is_waiting(&self) -> bool;
 
     /// Whether the handler's actor has been told to stop.
-    #[cfg(feature = "share")]
     fn is_stopping(&self) -> bool;
 
     /// Polls a call that this handler has begun.
@@ -58,6 +59,16 @@ impl<C: Callee> AsCallee for C {
 pub(crate) trait Call<M>: Callee {
     /// Begins a call. An async call does nothing until the answer is polled.
     fn call(&mut self, message: M) -> Answer;
+
+    /// Prepares a call of which the handler learns nothing until its first poll.
+    fn call_lazily(&mut self, message: M) -> LazyCall;
+}
+
+/// A call that begins with its first poll.
+pub(crate) struct LazyCall {
+    call: Later,
+    /// What Troupe will see of the call.
+    view: CallView,
 }
 
 /// A driver with the decoder that turns its records into a handler's messages.

@@ -1,12 +1,15 @@
 //! The failure of one record while others are in flight.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_troupe_proto::health::ACTOR_ENDED;
+use tokio::time::Instant;
 
 use super::{Awaited, Extent, Intake};
-use crate::actors::stream_queue::errors::cause::Cause;
+use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
 use crate::actors::stream_queue::errors::failed_record::stopped_with;
+use crate::actors::stream_queue::failure::known_failures::Backoff;
 use crate::actors::stream_queue::failure::lost_actor::halt_for_ended_actor;
 use crate::actors::stream_queue::failure::not_ready::until_ready;
 use crate::actors::stream_queue::failure::policy::{FailureOutcome, Marks};
@@ -24,6 +27,9 @@ pub(crate) struct Attempts {
     pub(crate) ended_handler: bool,
     /// How it did so. Boxed, because each record in flight has this field.
     ending: Option<Box<Ending>>,
+    /// The wait for the next attempt, which must outlast the end of the handler. Otherwise a neighbour that keeps ending
+    /// the handler would use up this record's retries within a moment.
+    backoff: Option<Box<Backoff>>,
 }
 
 impl Attempts {
@@ -36,7 +42,17 @@ impl Attempts {
 
         let FailedWith { failures, marks, ended_handler, .. } = *known;
         let ending = ended_handler.then(|| Box::new(known.ending.clone()));
-        Self { failures, marks, ended_handler, ending }
+        let backoff = known.backoff.map(Box::new);
+        Self { failures, marks, ended_handler, ending, backoff }
+    }
+
+    /// What remains of the last backoff. That is zero unless the backoff has begun under an earlier handler instance.
+    #[inline]
+    pub(crate) fn backoff_left(&self) -> Duration {
+        match self.backoff.as_deref() {
+            Some(backoff) => backoff.length.saturating_sub(backoff.began.elapsed()),
+            None => Duration::ZERO,
+        }
     }
 
     /// What the next handler instance must know. A record that only awaits a retry needs this too, or a handler that returns
@@ -52,6 +68,7 @@ impl Attempts {
             marks: self.marks,
             ended_handler: self.ended_handler || has_ended_handler,
             ending: self.ending.as_deref().cloned().unwrap_or_default(),
+            backoff: self.backoff.as_deref().copied(),
             ..FailedWith::new(Arc::clone(claim), offset, offset + 1, 1)
         }
     }
@@ -82,6 +99,10 @@ impl Intake {
             return Some(Awaited::Time(Box::pin(ready)));
         }
 
+        if error.is_some_and(HandlerError::is::<Postponed>) {
+            return claim.gate.is_current(round).then(|| Awaited::Time(Box::pin(std::future::ready(()))));
+        }
+
         // An attempt that has ended the handler is already counted.
         if error.is_some() {
             attempts.failures = attempts.failures.saturating_add(1);
@@ -100,7 +121,10 @@ impl Intake {
         let mut records = || if is_current { vec![record.clone()] } else { Vec::new() };
 
         match self.policy.execute(failure, Cause::of(error), &mut attempts.marks, &mut records) {
-            FailureOutcome::RetryAfter(delay) => return Some(Awaited::after(delay, claim, round)),
+            FailureOutcome::RetryAfter(delay) => {
+                attempts.backoff = Some(Box::new(Backoff { began: Instant::now(), length: delay }));
+                return Some(Awaited::after(delay, claim, round));
+            }
             FailureOutcome::GivenUp => {
                 self.finish(extent, record.size());
 

@@ -37,7 +37,7 @@ use chunk_cursor::{ChunkCursor, ChunkItem};
 use claims::{ChunkStart, Claims, GateCheck};
 pub(super) use claims::{Extent, OnDrain, Origin};
 pub(super) use memory::{HeldBytes, Memory, OVERHEAD};
-pub(crate) use pending::{Awaited, Blame, Cancelled, Pending, PendingOutcome};
+pub(crate) use pending::{Awaited, Cancelled, Pending, PendingOutcome};
 pub(super) use run::{RecordRun, Size};
 pub(super) use slots::Slots;
 

@@ -10,8 +10,9 @@ use tokio::time::sleep;
 use super::slots::Slots;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
-use crate::actors::stream_queue::delivery::handler::{Callee, in_span};
+use crate::actors::stream_queue::delivery::handler::{Callee, wrapping};
 use crate::actors::stream_queue::delivery::outbound;
+use crate::actors::stream_queue::shared_actor::blame::{Blame, CallView, Witness};
 use crate::actors::stream_queue::telemetry::meter::CallTimer;
 use crate::base::occupancy::Stay;
 use crate::data::record::{HandlerError, HandlerResult};
@@ -146,8 +147,7 @@ pub(crate) struct Pending<T> {
     pub(crate) timer: CallTimer,
     /// How many calls the handler has not answered yet.
     calls: usize,
-    /// The slot whose call is being made or polled, which is at fault if the handler ends now.
-    active: Option<usize>,
+    witness: Witness,
     /// Counts the handler as busy while it has a call, or the driver has work.
     busy: Option<Stay>,
 }
@@ -160,7 +160,7 @@ impl<T> Pending<T> {
             handling: Arc::clone(handling),
             timer,
             calls: 0,
-            active: None,
+            witness: Witness::default(),
             busy: None,
         }
     }
@@ -169,6 +169,7 @@ impl<T> Pending<T> {
     #[inline]
     pub(crate) fn register(&mut self, task: &Waker) {
         self.slots.register(task);
+        self.witness.leave();
         if self.busy.is_none() {
             self.busy = Some(self.handling.meter.actor().begin_work());
         }
@@ -180,6 +181,17 @@ impl<T> Pending<T> {
         if self.calls == 0 {
             self.busy = None;
         }
+    }
+
+    /// Whether the handler is in `ctx.wait` or is stopping, so that nothing more may be delivered or polled. Ask after each
+    /// step, because the latest call is blamed for a stop.
+    #[inline]
+    pub(crate) fn is_held_up(&mut self, callee: &(impl Callee + ?Sized)) -> bool {
+        let is_waiting = callee.is_waiting();
+        if is_waiting && callee.is_stopping() {
+            self.witness.note_stop();
+        }
+        is_waiting
     }
 
     /// How many calls the handler has not answered yet.
@@ -204,7 +216,7 @@ impl<T> Pending<T> {
     /// Begins a call with `begin`, and returns the result if there is one at once. An async call starts with its first poll,
     /// so that poll follows the caller's check of the gate directly.
     ///
-    /// `begin` gets the records, and the settings for a span. Its error is a decoder's, and does not count as a call.
+    /// `begin` gets the records, and the result of [`wrapping::if_wanted`]. Its error is a decoder's, and does not count as a call.
     #[inline]
     pub(crate) fn call<C: Callee + ?Sized>(
         &mut self,
@@ -218,11 +230,11 @@ impl<T> Pending<T> {
         let (Entry { records, state }, waker) = self.slots.get_mut(slot);
 
         outbound::expect_call(waker);
-        self.active = Some(slot);
-        let answer = match begin(callee, records, in_span::if_wanted(&self.handling)) {
+        self.witness.enter(Some(slot));
+        let answer = match begin(callee, records, wrapping::if_wanted(&self.handling)) {
             Ok(answer) => answer,
             Err(undecodable) => {
-                self.active = None;
+                self.witness.leave();
                 return Some((self.slots.take(slot).records, Err(undecodable)));
             }
         };
@@ -243,7 +255,7 @@ impl<T> Pending<T> {
                 }
             }
         };
-        self.active = None;
+        self.witness.leave();
 
         let Poll::Ready(result) = polled else {
             self.calls += 1;
@@ -253,8 +265,8 @@ impl<T> Pending<T> {
         Some((self.slots.take(slot).records, result))
     }
 
-    /// Continues a call that the caller has begun, and takes `records` only if the result is pending. Otherwise the caller
-    /// counts the call, and knows that it is the cause of a panic.
+    /// Continues a call that the caller has begun after [`begin_in_place`](Self::begin_in_place), and takes `records` only
+    /// if the result is pending. Otherwise the caller counts the call, and knows that it is the cause of a panic.
     #[cfg(feature = "share")]
     #[inline(always)]
     pub(crate) fn continue_in_place(
@@ -282,15 +294,24 @@ impl<T> Pending<T> {
         if !may_run {
             self.slots.poll_soon(slot);
         }
+        self.witness.enter(Some(slot));
         self.calls += 1;
         None
     }
 
-    /// The settings for the span of the next call, if calls are to have one.
+    /// Notes that the caller begins a call that has no slot yet, and returns the result of [`wrapping::if_wanted`].
     #[cfg(feature = "share")]
     #[inline(always)]
-    pub(crate) fn traced(&self) -> Option<&Handling> {
-        in_span::if_wanted(&self.handling)
+    pub(crate) fn begin_in_place(&mut self) -> Option<&Handling> {
+        self.witness.enter(None);
+        wrapping::if_wanted(&self.handling)
+    }
+
+    /// Notes that the step of [`begin_in_place`](Self::begin_in_place) is over.
+    #[cfg(feature = "share")]
+    #[inline(always)]
+    pub(crate) fn end_in_place(&mut self) {
+        self.witness.leave();
     }
 
     /// Keeps `records` until `awaited` has happened.
@@ -310,16 +331,18 @@ impl<T> Pending<T> {
         let task = &mut Task::from_waker(waker);
         self.timer.interrupt();
 
-        self.active = Some(slot);
         let polled = match &mut entry.state {
-            EntryState::Called { later, began } => match later.poll_inline(callee, task) {
-                Poll::Ready(result) => {
+            EntryState::Called { later, began } => {
+                self.witness.enter(Some(slot));
+                let polled = later.poll_inline(callee, task);
+                self.witness.leave();
+
+                if polled.is_ready() {
                     self.timer.end(*began);
                     self.calls -= 1;
-                    Poll::Ready(PendingOutcome::Answer(result))
                 }
-                Poll::Pending => Poll::Pending,
-            },
+                polled.map(PendingOutcome::Answer)
+            }
             EntryState::Waiting(Awaited::Time(time)) => {
                 time.as_mut().poll(task).map(|()| PendingOutcome::Time)
             }
@@ -328,7 +351,6 @@ impl<T> Pending<T> {
             }
             EntryState::Calling => Poll::Pending,
         };
-        self.active = None;
 
         let Poll::Ready(outcome) = polled else { return Some(Poll::Pending) };
         let records = self.slots.take(slot).records;
@@ -338,20 +360,21 @@ impl<T> Pending<T> {
     /// Cancels everything when the handler has ended. Returns the records, with their blame for that end.
     pub(crate) fn cancel(&mut self) -> Vec<Cancelled<T>> {
         let slots = std::mem::take(&mut self.slots);
-        let is_alone = slots.len() == 1;
+        let has_one_slot = slots.len() == 1;
 
         let mut cancelled = Vec::with_capacity(slots.len());
         for (slot, Entry { records, state }) in slots.into_values() {
+            let view = match &state {
+                EntryState::Calling => CallView::Polled,
+                EntryState::Called { later, .. } => later.view(),
+                EntryState::Waiting(_) => CallView::NotBegun,
+            };
             if let EntryState::Called { began, .. } = state {
                 self.timer.end(began);
             }
 
-            let blame = match (self.active, state) {
-                (Some(active), _) if active == slot => Blame::Cause,
-                (None, EntryState::Called { .. }) if is_alone => Blame::Cause,
-                (None, EntryState::Called { .. }) => Blame::PossibleCause,
-                _ => Blame::NotCause,
-            };
+            let other_causes = self.handling.other_causes(has_one_slot && self.witness.is_latest(slot));
+            let blame = Blame::of(view, self.witness.end_seen_by(slot), other_causes);
             cancelled.push(Cancelled { records, blame });
         }
         cancelled
@@ -362,15 +385,4 @@ impl<T> Pending<T> {
 pub(crate) struct Cancelled<T> {
     pub(crate) records: T,
     pub(crate) blame: Blame,
-}
-
-/// Whether a call or a wait has caused the end of its handler.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Blame {
-    /// The call was running at that moment, or nothing else was pending.
-    Cause,
-    /// The call was pending, and no cause is known.
-    PossibleCause,
-    /// It was a wait, or another call is the cause.
-    NotCause,
 }

@@ -56,6 +56,7 @@ where
         start_actor(
             ctx,
             || actor,
+            driver.host.deadline(),
             move |handler, task| driver.poll(&mut Decoding { decoder: &*decoder, handler }, task),
         );
     })

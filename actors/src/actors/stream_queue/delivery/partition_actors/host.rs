@@ -7,6 +7,7 @@ use std::task::{Context as Task, Poll, Wake};
 use futures_util::FutureExt as _;
 use futures_util::future::{Fuse, LocalBoxFuture};
 use kafka_troupe_proto::kafka::compression::Decompressor;
+use tokio::time::sleep;
 
 use crate::actors::stream_queue::delivery::ALL_OFFSETS;
 use crate::actors::stream_queue::delivery::parts::{DriverParts, SharedDecompressor};
@@ -52,6 +53,26 @@ impl PartitionHost {
             ended: Box::pin(async move { ending.gate.drain_ended().await }),
             holds_gate: false,
         }
+    }
+
+    /// Ends when the actor must be terminated: one drain timeout after its claim has ended. Until then it may refuse to
+    /// stop, or hang in `ctx.wait`. Its partition's release waits for neither.
+    pub(super) fn deadline(&self) -> LocalBoxFuture<'static, ()> {
+        let claim = Arc::clone(&self.claim);
+        let limit = self.driver.handling().drain_timeout;
+
+        Box::pin(async move {
+            claim.gate.drain_ended().await;
+            sleep(limit).await;
+
+            tracing::warn!(
+                partition = %claim.topic_partition,
+                ?limit,
+                why = "troupe.drain.timeout.ms",
+                "terminating an actor that has outlived its partition; let Actor::stopping return Running::Stop, \
+                 and limit the time of each ctx.wait"
+            );
+        })
     }
 
     /// Ready when the actor must end at once, because its claim is lost or its drain is cut off.

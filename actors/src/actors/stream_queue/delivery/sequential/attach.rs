@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::task::{Context as Task, Poll};
+use std::task::{Context as Task, Poll, ready};
 
 use actix::prelude::*;
 
@@ -12,6 +12,9 @@ use super::records::{RecordCallee, RecordDriver, RecordHost, Records};
 use crate::actors::stream_queue::delivery::handler::{Drive as _, SharedClosure, is_cancellable, spawn_in};
 use crate::actors::stream_queue::delivery::parts::DriverParts;
 use crate::actors::stream_queue::failure::lost_actor::StandInRelieved;
+use crate::actors::stream_queue::shared_actor::MailboxId;
+use crate::actors::stream_queue::shared_actor::life::Life;
+use crate::actors::stream_queue::shared_actor::thread_turns::ThreadTurns;
 use crate::actors::stream_queue::{AnyTarget as _, Ending, HandlerGone, KnownFailures, Target};
 use crate::base::panics::witnessed;
 use crate::data::record::decoder::{Decoder, Undecoded};
@@ -79,41 +82,54 @@ where
         #[cfg(feature = "testkit")]
         let new_driver = until_killed::wrap(new_driver);
 
+        let address = self.target.current().mailbox;
+        let mailbox = MailboxId::of(&address);
         let spawn = move |ctx: &mut Context<A>| {
-            let mut records = Records { driver: Attached::boxed(new_driver()), decoder };
+            let mut records = Records { driver: Attached::boxed(new_driver(), mailbox), decoder };
             spawn_in(ctx, move |actor, task| records.poll(actor, task));
         };
 
-        self.target.current().mailbox.do_send(Attach::<A>(Box::new(spawn)));
+        address.do_send(Attach::<A>(Box::new(spawn)));
     }
 }
 
-/// A driver in the context of the application's actor, whose task Troupe does not poll. So it must notice a panic itself.
+/// A driver in the context of the application's actor, whose task Troupe does not poll. So it must notice an end itself,
+/// and leave time for the thread's other tasks.
 struct Attached {
     /// `None` only while this is dropped.
     driver: Option<Box<dyn RecordDriver>>,
-    /// The panic that has unwound through the driver, if any, which explains the handler's end to the stream.
-    ending: Ending,
+    life: Life,
+    turns: ThreadTurns,
 }
 
 impl Attached {
-    fn boxed(driver: Box<dyn RecordDriver>) -> Box<dyn RecordDriver> {
-        Box::new(Self { driver: Some(driver), ending: Ending::Unknown })
+    /// Adds a driver to the actor that has this mailbox, and runs on this thread.
+    fn boxed(driver: Box<dyn RecordDriver>, mailbox: MailboxId) -> Box<dyn RecordDriver> {
+        Box::new(Self { driver: Some(driver), life: Life::join(mailbox), turns: ThreadTurns::join() })
     }
 }
 
 impl RecordDriver for Attached {
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
         let Some(driver) = &mut self.driver else { return Poll::Ready(()) };
+        if !self.life.continues() {
+            return Poll::Pending;
+        }
+        ready!(self.turns.poll(task));
 
-        witnessed(|| driver.poll(callee, task), |message| self.ending = Ending::Panic(message.into()))
+        let note_panic = |message: String| self.life.note_end(Ending::Panic(message.into()));
+        let polled = witnessed(|| driver.poll(callee, task), note_panic);
+
+        if callee.is_stopping() {
+            self.life.note_end(Ending::Stop);
+        }
+        polled
     }
 }
 
 impl Drop for Attached {
     fn drop(&mut self) {
-        let ending = std::mem::take(&mut self.ending);
-        ending.explain_drop_of(self.driver.take());
+        self.life.ending().explain_drop_of(self.driver.take());
     }
 }
 
@@ -129,7 +145,7 @@ pub(crate) fn attach(actor: &Arc<dyn ExistingActor>, parts: DriverParts) {
     // actor has seen.
     let parts = DriverParts { known_failures: KnownFailures::default(), ..parts };
     let stand_in = StandIn { driver: Driver::new(parts, Unit::Record), actor: Arc::clone(actor) };
-    let refuse = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached.into()));
+    let refuse = SharedClosure::new(async |_: Record| HandlerResult::Err(Detached::default().into()));
     RecordHost::new(Undecoded, refuse).start(Box::new(stand_in));
 }
 

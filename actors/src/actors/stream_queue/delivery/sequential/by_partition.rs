@@ -21,6 +21,7 @@ use crate::actors::stream_queue::delivery::in_flight::Slots;
 use crate::actors::stream_queue::delivery::outbound;
 use crate::actors::stream_queue::delivery::parts::DriverParts;
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
+use crate::actors::stream_queue::shared_actor::blame::{Blame, Witness};
 use crate::actors::stream_queue::turns::turn::OwnTurns;
 use crate::actors::stream_queue::{HandlerGone, Handling};
 use crate::data::record::HandlerResult;
@@ -36,8 +37,8 @@ pub(crate) struct ByPartitionDriver {
     max_places: usize,
     /// How many places wait for a turn. Another place is added only when none does.
     free_places: usize,
-    /// The place that is being polled, which is at fault if the handler ends now.
-    active: Option<usize>,
+    /// Knows each call by its place.
+    witness: Witness,
     /// Lets the thread's other tasks run, because the stream can only hold back one place at a time.
     own_turns: OwnTurns,
     has_stream_ended: bool,
@@ -54,7 +55,7 @@ impl ByPartitionDriver {
             places: Slots::default(),
             max_places,
             free_places: 0,
-            active: None,
+            witness: Witness::default(),
             own_turns: OwnTurns::default(),
             has_stream_ended: false,
         }
@@ -79,11 +80,20 @@ impl ByPartitionDriver {
         swap(&mut driver.decompressor, &mut self.decompressor);
         swap(&mut driver.commit_tally, &mut self.parts.commit_tally);
         outbound::expect_call(waker);
-        self.active = Some(place);
+
+        let witness_before = self.witness;
+        let left_before = *left;
+        self.witness.enter(Some(place));
 
         let polled = driver.poll_within(left, &mut SurvivingDecoder(callee), &mut Task::from_waker(waker));
 
-        self.active = None;
+        self.witness.leave();
+
+        // A free place that gets no turn takes one step, and makes no call.
+        if was_free && left_before - *left == 1 {
+            self.witness = witness_before;
+        }
+
         swap(&mut driver.decompressor, &mut self.decompressor);
         swap(&mut driver.commit_tally, &mut self.parts.commit_tally);
 
@@ -101,17 +111,6 @@ impl ByPartitionDriver {
             Poll::Pending => PlaceState::InTurn,
         }
     }
-
-    /// The place whose record has ended the handler, if that is known.
-    fn culprit(&self) -> Option<usize> {
-        let mut calling = self.places.iter().filter(|(_, driver)| driver.is_handling());
-        let only_calling = match (calling.next(), calling.next()) {
-            (Some((place, _)), None) => Some(place),
-            _ => None,
-        };
-
-        self.active.or(only_calling)
-    }
 }
 
 /// What a place does after it has been polled.
@@ -125,6 +124,7 @@ enum PlaceState {
 
 impl RecordDriver for ByPartitionDriver {
     fn poll(&mut self, callee: &mut dyn RecordCallee, task: &mut Task<'_>) -> Poll<()> {
+        self.witness.leave();
         ready!(self.own_turns.poll(task));
 
         self.places.register(task.waker());
@@ -137,7 +137,14 @@ impl RecordDriver for ByPartitionDriver {
             }
 
             let Some(place) = self.places.next_woken() else { return Poll::Pending };
-            match self.poll_place(place, &mut left, callee) {
+            let state = self.poll_place(place, &mut left, callee);
+
+            let is_waiting = callee.is_waiting();
+            if is_waiting && callee.is_stopping() {
+                self.witness.note_stop();
+            }
+
+            match state {
                 PlaceState::InTurn => {}
                 // The handler's mailbox is served between two turns.
                 PlaceState::Free => break,
@@ -149,7 +156,7 @@ impl RecordDriver for ByPartitionDriver {
 
             // Deliver nothing while the handler is in `ctx.wait` or is stopping. Without tokio's budget, every timer and
             // socket would be pending.
-            if callee.is_waiting() || !has_budget_remaining() {
+            if is_waiting || !has_budget_remaining() {
                 break;
             }
         }
@@ -163,14 +170,18 @@ impl Drop for ByPartitionDriver {
     /// Tells the handler's next instance about the record that has ended this one, and those that have failed before. The
     /// cancelled calls of other partitions count as no attempts.
     fn drop(&mut self) {
-        let culprit = self.culprit();
-        let mut places = take(&mut self.places);
+        let places = take(&mut self.places);
+        let calls = places.iter().filter(|(_, driver)| driver.is_handling()).count();
 
-        // The log names the first failure as the cause.
-        let mut failed = Vec::from_iter(culprit.and_then(|place| places.take(place).failure_at_end()));
-        failed.extend(self.failures.borrow().unresolved());
-        for (_, driver) in places.into_values() {
-            failed.extend(driver.earlier_failure().cloned());
+        let mut failed = Vec::from_iter(self.failures.borrow().unresolved());
+        for (place, driver) in places.into_values() {
+            let is_only_call = calls == 1 && self.witness.is_latest(place);
+            let blame = driver.blame(self.witness.end_seen_by(place), is_only_call);
+            let Some(failure) = driver.failure_at_end(blame) else { continue };
+
+            // The log names the first failure as the cause.
+            let position = if blame == Blame::Cause { 0 } else { failed.len() };
+            failed.insert(position, failure);
         }
 
         if !self.has_stream_ended {
@@ -187,7 +198,6 @@ impl Callee for SurvivingDecoder<'_> {
         self.0.is_waiting()
     }
 
-    #[cfg(feature = "share")]
     fn is_stopping(&self) -> bool {
         self.0.is_stopping()
     }
@@ -202,9 +212,9 @@ impl ChunkCallee for SurvivingDecoder<'_> {
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        traced: Option<&Handling>,
+        wrapped: Option<&Handling>,
     ) -> ReadStep<CallOrDecodeError> {
-        step_record(reader, decompressor, &mut |record| self.0.call_with(&record, traced))
+        step_record(reader, decompressor, &mut |record| self.0.call_with(&record, wrapped))
     }
 
     /// The fast path serves calls that end at once, which gain nothing from this driver.

@@ -10,7 +10,7 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use super::Driver;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::handler::answer::Answer;
-use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive, in_span};
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, Drive, wrapping};
 use crate::actors::stream_queue::delivery::reader::{ChunkReader, ReadStep};
 use crate::data::record::batch::RecordBatch;
 use crate::data::record::decoder::{Decoder, Undecoded};
@@ -21,12 +21,12 @@ pub(super) type CallOrDecodeError = Result<Answer, HandlerError>;
 
 /// A running handler with its decoder, which receives records directly from a chunk.
 pub(crate) trait ChunkCallee: Callee {
-    /// Delivers the next record or batch. The call has a span if `traced` is set.
+    /// Delivers the next record or batch. `wrapped` is the result of [`wrapping::if_wanted`].
     fn step(
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        traced: Option<&Handling>,
+        wrapped: Option<&Handling>,
     ) -> ReadStep<CallOrDecodeError>;
 
     /// Delivers up to `left` records that need none of the rarer work of [`step`](Self::step), and counts `left` down.
@@ -65,11 +65,11 @@ impl<D: Decoder, H: Call<Record<D::Output>>> ChunkCallee for Decoding<'_, &D, H>
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        traced: Option<&Handling>,
+        wrapped: Option<&Handling>,
     ) -> ReadStep<CallOrDecodeError> {
         step_record(reader, decompressor, &mut |record| {
             let decoded = record.decode_with(self.decoder)?;
-            Ok(in_span::call(self.handler, decoded, traced))
+            Ok(wrapping::call(self.handler, decoded, wrapped))
         })
     }
 
@@ -140,9 +140,9 @@ impl<T: 'static, H: Call<RecordBatch<T>>> ChunkCallee for Decoding<'_, &BatchDec
         &mut self,
         reader: &mut ChunkReader,
         decompressor: &mut Decompressor,
-        traced: Option<&Handling>,
+        wrapped: Option<&Handling>,
     ) -> ReadStep<CallOrDecodeError> {
-        self.decoder.step(reader, decompressor, &mut |batch| in_span::call(self.handler, batch, traced))
+        self.decoder.step(reader, decompressor, &mut |batch| wrapping::call(self.handler, batch, wrapped))
     }
 
     /// Batches have no fast path.

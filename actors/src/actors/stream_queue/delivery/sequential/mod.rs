@@ -21,12 +21,12 @@ use kafka_troupe_proto::kafka::compression::Decompressor;
 use tokio::sync::oneshot;
 
 use super::handler::answer::{Answer, Later};
-use super::handler::{Call, Callee, in_span};
+use super::handler::{Call, Callee, wrapping};
 use super::parts::DriverParts;
 use super::reader::{ChunkReader, ReadStep};
 use crate::actors::stream_queue::failure::known_failures::FailedWith;
 use crate::actors::stream_queue::failure::policy::Executor;
-use crate::actors::stream_queue::telemetry::handler_span;
+use crate::actors::stream_queue::shared_actor::blame::EndSeen;
 use crate::actors::stream_queue::telemetry::meter::Stopwatch;
 use crate::actors::stream_queue::turns::gate_guard::{Delay, while_fenced};
 use crate::actors::stream_queue::turns::messages::{Consumer, NextTurn, TurnEnded};
@@ -268,13 +268,19 @@ impl Driver {
             }
 
             // Deliver nothing while the handler is in `ctx.wait` or is stopping.
-            if callee.is_waiting() {
+            if callee.is_waiting() || self.must_give_way() {
                 break;
             }
         }
 
         task.waker().wake_by_ref();
         self.rest(task)
+    }
+
+    /// Whether a turn has ended on a thread that other streams share. The stream's own thread may grant the next at once.
+    #[inline(always)]
+    fn must_give_way(&self) -> bool {
+        matches!(self.state, DriverState::Asking(_)) && matches!(self.handling.mode, Mode::Attached)
     }
 
     /// Delivers the next record or batch of the chunk, or requests another chunk.
@@ -285,8 +291,8 @@ impl Driver {
             return Poll::Ready(NextRead::Checked);
         };
 
-        let traced = in_span::if_wanted(&self.handling);
-        let step = callee.step(reader, &mut self.decompressor, traced);
+        let wrapped = wrapping::if_wanted(&self.handling);
+        let step = callee.step(reader, &mut self.decompressor, wrapped);
         if let ReadStep::Delivered(Ok(answer)) = step {
             self.stopwatch.called(reader.delivered_at());
             let result = ready!(self.poll_answer(answer, callee, task));
@@ -419,8 +425,8 @@ impl Driver {
             }
         };
 
-        // The fast path makes no spans.
-        if next_read == NextRead::FastPath && !handler_span::is_wanted() {
+        // The fast path makes no spans, and knows of no suspects.
+        if next_read == NextRead::FastPath && wrapping::if_wanted(&self.handling).is_none() {
             ready!(callee.read_fast_path(self, left, task));
         }
         Poll::Ready(Flow::Continue)
@@ -496,7 +502,10 @@ impl Drop for Driver {
             return self.release();
         }
 
-        let mut failed = Vec::from_iter(self.failure_at_end());
+        let is_only_call = true;
+        let blame = self.blame(EndSeen::by_only_call(), is_only_call);
+
+        let mut failed = Vec::from_iter(self.failure_at_end(blame));
         failed.extend(self.waiting_failures.borrow().unresolved());
 
         // Release the partitions before the queue hears of the end: the next instance starts at the unacknowledged record.

@@ -8,17 +8,17 @@ use std::task::{Context as Task, Poll};
 use super::callee::ChunkCallee;
 use crate::actors::stream_queue::Handling;
 use crate::actors::stream_queue::delivery::handler::answer::Answer;
-use crate::actors::stream_queue::delivery::handler::{Call, Decoding, Drive, Host, decode, in_span};
+use crate::actors::stream_queue::delivery::handler::{Call, Decoding, Drive, Host, decode, wrapping};
 use crate::data::record::decoder::Decoder;
 use crate::data::record::{HandlerError, Record};
 
 /// A running handler of single records, with its decoder.
 pub(crate) trait RecordCallee: ChunkCallee {
-    /// Decodes a clone of the record, and begins its call. The call has a span if `traced` is set.
+    /// Decodes a clone of the record, and begins its call. `wrapped` is the result of [`wrapping::if_wanted`].
     ///
     /// # Errors
     /// The error or the panic of the decoder. The handler has then not been called.
-    fn call_with(&mut self, record: &Record, traced: Option<&Handling>) -> Result<Answer, HandlerError>;
+    fn call_with(&mut self, record: &Record, wrapped: Option<&Handling>) -> Result<Answer, HandlerError>;
 }
 
 /// A driver that delivers single records.
@@ -64,9 +64,9 @@ impl<D: Decoder> Drive for Records<D> {
 }
 
 impl<D: Decoder, H: Call<Record<D::Output>>> RecordCallee for Decoding<'_, &D, H> {
-    fn call_with(&mut self, record: &Record, traced: Option<&Handling>) -> Result<Answer, HandlerError> {
+    fn call_with(&mut self, record: &Record, wrapped: Option<&Handling>) -> Result<Answer, HandlerError> {
         let decoded = decode_clone(record, self.decoder)?;
-        Ok(in_span::call(self.handler, decoded, traced))
+        Ok(wrapping::call(self.handler, decoded, wrapped))
     }
 }
 

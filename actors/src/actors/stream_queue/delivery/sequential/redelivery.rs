@@ -9,10 +9,12 @@ use tokio::time::Instant;
 use super::{Driver, DriverState};
 use crate::actors::stream_queue::Failure;
 use crate::actors::stream_queue::delivery::reader::{FailedBatch, Reread};
-use crate::actors::stream_queue::errors::cause::Cause;
+use crate::actors::stream_queue::errors::cause::{Cause, Postponed};
 use crate::actors::stream_queue::failure::known_failures::{FailedWith, LastFailure};
 use crate::actors::stream_queue::failure::not_ready::AwaitDecoder;
 use crate::actors::stream_queue::failure::policy::FailureOutcome;
+use crate::actors::stream_queue::shared_actor::blame::{Blame, CallView, EndSeen};
+use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
 use crate::base::failure_log::log_failure;
 use crate::base::log_target;
 use crate::data::record::{Detached, HandlerError};
@@ -33,7 +35,8 @@ impl Driver {
         let claim = Arc::clone(reader.claim());
 
         // The handler's error type may have dropped the decode error, so the reader is asked first.
-        let stopped_at = if error.is::<Detached>() { None } else { reader.stopped_at() };
+        let is_postponed = error.is::<Postponed>();
+        let stopped_at = if is_postponed || error.is::<Detached>() { None } else { reader.stopped_at() };
         let undecodable = match &stopped_at {
             Some(decode_error) => Some(decode_error.offset),
             None => error.undecodable_offset(&claim.topic_partition),
@@ -81,6 +84,12 @@ impl Driver {
             self.queue.do_send(AwaitDecoder { chunk, offset, not_ready });
             self.resume_at(offset);
             self.ask_for_turn();
+            return;
+        }
+
+        if is_postponed {
+            self.resume_at(offset);
+            self.end_turn();
             return;
         }
 
@@ -238,20 +247,32 @@ impl Driver {
         }
     }
 
-    /// The record that is being handled or awaits a retry when the handler ends. An idle handler blames no record.
-    pub(super) fn failure_at_end(&self) -> Option<FailedWith> {
+    /// Whether this driver's call has ended the handler. [`Handling::other_causes`] explains `is_only_call`.
+    ///
+    /// [`Handling::other_causes`]: crate::actors::stream_queue::Handling::other_causes
+    pub(super) fn blame(&self, end: EndSeen, is_only_call: bool) -> Blame {
+        let view = match &self.state {
+            DriverState::Handling(later) => later.view(),
+            // A call that panics before it is pending has no state.
+            _ => CallView::Polled,
+        };
+
+        Blame::of(view, end, self.handling.other_causes(is_only_call))
+    }
+
+    /// What the next handler instance must know of this turn's record. An idle handler blames no record.
+    pub(super) fn failure_at_end(&self, blame: Blame) -> Option<FailedWith> {
         let reader = self.reader.as_ref()?;
-        let earlier = self.earlier_failure();
+        let earlier = self.failing.as_ref().filter(|failing| failing.is_of(reader.claim()));
         let Some(held) = reader.offsets_held() else { return earlier.cloned() };
+
+        if blame != Blame::Cause {
+            self.handling.isolation.note_cancelled(&CalledRecord::at(reader.claim(), held.start), blame);
+            return earlier.cloned();
+        }
 
         let claim = Arc::clone(reader.claim());
         let failed = FailedWith::new(claim, held.start, held.end, reader.records_held());
         Some(failed.after(earlier))
-    }
-
-    /// The failure that this turn retries, if there is one.
-    pub(super) fn earlier_failure(&self) -> Option<&FailedWith> {
-        let reader = self.reader.as_ref()?;
-        self.failing.as_ref().filter(|failing| failing.is_of(reader.claim()))
     }
 }

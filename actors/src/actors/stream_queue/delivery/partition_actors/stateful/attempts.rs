@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context as Task, Poll, Waker, ready};
 
 use crate::actors::stream_queue::delivery::handler::answer::{Answer, Later};
-use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, OwnCall};
+use crate::actors::stream_queue::delivery::handler::{Call, Callee, Decoding, LazyCall, OwnCall};
 use crate::actors::stream_queue::delivery::partition_actors::host::EndOfCall;
 use crate::actors::stream_queue::delivery::sequential::callee::ChunkCallee;
 use crate::data::record::decoder::Decoder;
@@ -77,7 +77,6 @@ impl<H: Callee> Callee for InAttempts<'_, H> {
         self.actor.is_waiting() || self.session.is_seal_full()
     }
 
-    #[cfg(feature = "share")]
     fn is_stopping(&self) -> bool {
         self.actor.is_stopping()
     }
@@ -107,11 +106,19 @@ impl<T, H: Call<Record<T>>> Call<Record<T>> for InAttempts<'_, H> {
         self.session.begin_record(record.undecoded());
         self.attempt(|actor| actor.call(record))
     }
+
+    fn call_lazily(&mut self, _: Record<T>) -> LazyCall {
+        unreachable!("a partition's actor has one call at a time, and so has no suspects")
+    }
 }
 
 impl<H: Call<Timer>> Call<Timer> for InAttempts<'_, H> {
     fn call(&mut self, timer: Timer) -> Answer {
         self.session.begin_timer(&timer);
         self.attempt(|actor| actor.call(timer))
+    }
+
+    fn call_lazily(&mut self, _: Timer) -> LazyCall {
+        unreachable!("only the calls of records are isolated")
     }
 }

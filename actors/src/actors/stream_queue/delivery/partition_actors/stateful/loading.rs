@@ -93,6 +93,7 @@ where
         start_actor(
             ctx,
             || actor,
+            driver.host.deadline(),
             move |actor, task| {
                 let handler = &mut InAttempts { actor, session: &session, claim: &claim };
                 driver.poll(&mut Decoding { decoder: &*decoder, handler }, task)

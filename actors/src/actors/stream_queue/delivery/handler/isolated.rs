@@ -1,0 +1,81 @@
+//! A call of an actor that has suspects. It waits for its admission, and then counts as running.
+
+use std::task::{Context as Task, Poll, ready};
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+
+use super::answer::Later;
+use super::{Callee, LazyCall};
+use crate::actors::stream_queue::Handling;
+use crate::actors::stream_queue::errors::cause::Postponed;
+use crate::actors::stream_queue::shared_actor::blame::CallView;
+use crate::actors::stream_queue::shared_actor::isolation::{Admission, AdmittedCall};
+use crate::actors::stream_queue::shared_actor::suspects::CalledRecord;
+use crate::data::record::HandlerResult;
+
+/// A pending call that goes through its actor's isolation.
+pub(crate) struct IsolatedCall {
+    stage: Stage,
+    view: CallView,
+    /// The call's time limit, which counts from its admission.
+    timeout: Option<Duration>,
+}
+
+enum Stage {
+    Waiting { admission: LocalBoxFuture<'static, Result<AdmittedCall, Postponed>>, call: Later },
+    Running { admitted: AdmittedCall, call: Later },
+    Ended,
+}
+
+impl IsolatedCall {
+    /// Asks for the admission of a call with these records.
+    pub(super) fn new(
+        LazyCall { call, view }: LazyCall,
+        first_record: CalledRecord,
+        other_records: Vec<CalledRecord>,
+        handling: &Handling,
+    ) -> Self {
+        let timeout = handling.timeout;
+        let stage = match handling.isolation.admit(first_record) {
+            Admission::Now(admitted) => Stage::Running { admitted, call: call.within(timeout) },
+            Admission::Later(waiting) => {
+                Stage::Waiting { admission: Box::pin(waiting.admitted(other_records)), call }
+            }
+        };
+
+        Self { stage, view, timeout }
+    }
+
+    pub(super) fn view(&self) -> CallView {
+        match &self.stage {
+            Stage::Waiting { .. } | Stage::Ended => CallView::NotBegun,
+            Stage::Running { admitted, .. } => admitted.view_or(self.view),
+        }
+    }
+
+    pub(super) fn poll(&mut self, callee: &mut dyn Callee, task: &mut Task<'_>) -> Poll<HandlerResult> {
+        if let Stage::Waiting { admission, .. } = &mut self.stage {
+            let admitted = ready!(admission.as_mut().poll(task))?;
+
+            if let Stage::Waiting { call, .. } = self.take_stage() {
+                self.stage = Stage::Running { admitted, call: call.within(self.timeout) };
+            }
+        }
+
+        let Stage::Running { call, .. } = &mut self.stage else { return Poll::Pending };
+        let result = ready!(call.poll(callee, task));
+
+        // A call that fails and stops its actor would cancel the other calls again, so its record stays a suspect.
+        if let Stage::Running { admitted, .. } = self.take_stage()
+            && (result.is_ok() || !callee.is_stopping())
+        {
+            admitted.answered();
+        }
+        Poll::Ready(result)
+    }
+
+    fn take_stage(&mut self) -> Stage {
+        std::mem::replace(&mut self.stage, Stage::Ended)
+    }
+}
