@@ -119,7 +119,7 @@ impl TopicRegistry {
         let earlier = self.partitions.insert(claim.topic_partition.clone(), claim);
         if let Some(earlier) = earlier {
             self.keep_deliveries(&earlier);
-            earlier.positions.with(Outbox::retire);
+            earlier.retire();
         }
     }
 
@@ -133,7 +133,7 @@ impl TopicRegistry {
         }
 
         self.keep_deliveries(claim);
-        claim.positions.with(Outbox::retire);
+        claim.retire();
 
         renewed.catch_up_with(claim);
         *current = renewed;
@@ -165,7 +165,7 @@ impl TopicRegistry {
     pub fn settle(&self, retired: Vec<Arc<OwnedPartition>>) -> Vec<Arc<OwnedPartition>> {
         let mut to_commit = Vec::new();
         for claim in retired {
-            claim.positions.with(Outbox::retire);
+            claim.retire();
 
             // The claim enters one map before it leaves the other, so that a concurrent `forget` always finds it.
             let key = &claim.topic_partition;
@@ -190,7 +190,7 @@ impl TopicRegistry {
         for claim in retired.iter().chain(&in_final_commit) {
             claim.gate.close();
             claim.commits.supersede();
-            claim.positions.with(Outbox::retire);
+            claim.retire();
         }
     }
 

@@ -208,3 +208,18 @@ fn by_partition_has_one_lane_for_each_partition() {
     assert_ne!(lane("a", 0, None), lane("a", 1, None));
     assert_ne!(lane("a", 0, None), lane("b", 0, None));
 }
+
+#[test]
+fn the_offsets_of_overtaking_runs_adjoin_across_gaps_and_splits() {
+    let mut tracker = OffsetTracker::new(5);
+    tracker.take(5);
+    tracker.pass(7);
+    tracker.take_run(8..14, 4);
+    tracker.split(8, 2, 11);
+
+    let overtaking = [5, 8, 11, 12].map(|first| tracker.overtaking(first));
+    assert_eq!(overtaking, [None, Some(6..11), Some(11..14), None]);
+
+    tracker.finish(5);
+    assert_eq!(tracker.overtaking(8), None);
+}

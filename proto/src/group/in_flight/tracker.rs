@@ -28,6 +28,8 @@ pub struct OffsetTracker {
 struct RecordRun {
     /// The first offset, which identifies the run.
     first: i64,
+    /// The offset after the last record.
+    end: i64,
     /// How many records were taken before these.
     before: u64,
     is_finished: bool,
@@ -53,7 +55,9 @@ impl OffsetTracker {
             return false;
         }
 
-        self.runs.push_back(RecordRun { first: offsets.start, before: self.taken, is_finished: false });
+        let run =
+            RecordRun { first: offsets.start, end: offsets.end, before: self.taken, is_finished: false };
+        self.runs.push_back(run);
         self.reached = offsets.end;
         self.taken += u64::from(records);
         self.unfinished += 1;
@@ -65,7 +69,8 @@ impl OffsetTracker {
     pub fn split(&mut self, first: i64, kept: u32, offset: i64) {
         if let Some(at) = self.index_of_unfinished(first) {
             let before = self.runs[at].before + u64::from(kept);
-            self.runs.insert(at + 1, RecordRun { first: offset, before, is_finished: false });
+            let end = std::mem::replace(&mut self.runs[at].end, offset);
+            self.runs.insert(at + 1, RecordRun { first: offset, end, before, is_finished: false });
             self.unfinished += 1;
         }
     }
@@ -96,6 +101,21 @@ impl OffsetTracker {
         }
 
         true
+    }
+
+    /// The offsets that are done once the unfinished run at `first` finishes, if an earlier run is unfinished
+    /// too. They include the gap before the run, so that the offsets of consecutive runs adjoin.
+    ///
+    /// If the records 5, 8 and 9 are in flight, this is `None` for 5, `6..9` for 8, and `9..10` for 9.
+    #[doc(hidden)]
+    #[inline]
+    pub fn overtaking(&self, first: i64) -> Option<Range<i64>> {
+        if first <= self.acked() {
+            return None;
+        }
+
+        let at = self.index_of_unfinished(first)?;
+        Some(self.runs[at - 1].end..self.runs[at].end)
     }
 
     /// Whether an unfinished run begins at `offset`.

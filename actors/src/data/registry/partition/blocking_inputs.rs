@@ -38,6 +38,15 @@ impl BlockingInput {
     pub(crate) fn is_replayed(&self) -> bool {
         self.stage == FailedStage::Replay
     }
+
+    /// Notes if the record has succeeded under `claim`, which is about to forget that.
+    pub(crate) fn note_success_under(&mut self, claim: &OwnedPartition) {
+        let has_finished = self.stage == FailedStage::Delivery && !claim.is_unacknowledged(&self.offsets);
+
+        if has_finished && claim.omits(self.offsets.start).is_none() {
+            self.stage = FailedStage::Overcome;
+        }
+    }
 }
 
 /// A record whose output a topic has rejected.
@@ -54,6 +63,8 @@ pub(crate) struct Rejection {
 enum FailedStage {
     /// The record could not be read or handled.
     Delivery,
+    /// The record has succeeded after its failure, and the partition was then rewound.
+    Overcome,
     /// The record is already committed, and has failed while it rebuilt an actor's state.
     Replay,
     /// The record's output could not be stored.
@@ -93,6 +104,17 @@ impl NamedInputs {
         named.push_front(NamedInput { named_at: Instant::now(), input });
     }
 
+    /// Marks a named record as having succeeded.
+    fn overcome(&self, partition: &TopicPartition, offsets: &Range<i64>) {
+        let mut partitions = lock(&self.0);
+
+        for named in partitions.get_mut(partition).into_iter().flatten() {
+            if named.input.offsets == *offsets && named.input.stage == FailedStage::Delivery {
+                named.input.stage = FailedStage::Overcome;
+            }
+        }
+    }
+
     /// The named records of a partition, of which some may no longer be recent.
     fn of(&self, partition: &TopicPartition) -> VecDeque<NamedInput> {
         lock(&self.0).get(partition).cloned().unwrap_or_default()
@@ -116,6 +138,27 @@ impl OwnedPartition {
     pub(crate) fn remember_named(&self, input: BlockingInput) {
         if let Some(named) = self.named_inputs.get() {
             named.remember(&self.topic_partition, input);
+        }
+    }
+
+    /// Notes that these offsets have finished before an earlier record.
+    pub(crate) fn overtook(&self, offsets: Range<i64>) {
+        self.overtakers.add(offsets, self.positions.acked());
+    }
+
+    /// Remembers which of the named records have succeeded, before the partition is rewound.
+    ///
+    /// The log names record 57, which then succeeds, and an abort rewinds the partition to 40. Record 57 is
+    /// unacknowledged again, but a late skip must not give it up.
+    pub(super) fn remember_successes(&self) {
+        let Some(named) = self.named_inputs.get() else { return };
+
+        // These are copies, so that the claim's locks are not taken under that of the whole member.
+        for NamedInput { mut input, .. } in named.of(&self.topic_partition) {
+            input.note_success_under(self);
+            if input.stage == FailedStage::Overcome {
+                named.overcome(&self.topic_partition, &input.offsets);
+            }
         }
     }
 
@@ -152,6 +195,22 @@ impl OwnedPartition {
 
     /// The unfinished records that the status names now, or that were named lately.
     pub(crate) fn blocking_inputs(&self) -> impl Iterator<Item = BlockingInput> {
+        self.reported_inputs().filter(|input| self.is_held_up_by(input))
+    }
+
+    /// The reported record that a seek to `offset` is meant to skip.
+    ///
+    /// It may have succeeded meanwhile. If 6 has succeeded while 5 is being retried, a seek to 7 must still
+    /// count as a skip of 6, which gives up nothing. As a plain seek it would lose both records.
+    pub(crate) fn input_before(&self, offset: i64) -> Option<BlockingInput> {
+        let is_ahead = self.positions.acked() < offset;
+
+        self.reported_inputs()
+            .find(|input| input.offsets.end == offset && (is_ahead || self.is_held_up_by(input)))
+    }
+
+    /// The records that the status names now, or that were named lately.
+    fn reported_inputs(&self) -> impl Iterator<Item = BlockingInput> {
         let stopped = self.halts().into_iter().filter_map(|(reason, halt)| {
             if reason != HaltReason::Failed {
                 return None;
@@ -172,7 +231,7 @@ impl OwnedPartition {
 
         // If the application's actor has ended, no record is at fault.
         let candidates = self.refused_output().into_iter().chain(stopped).chain(waiting).chain(named_lately);
-        candidates.filter(|input| self.is_held_up_by(input) && !self.credit.has_lost_actor())
+        candidates.filter(|_| !self.credit.has_lost_actor())
     }
 
     /// The record at `offset`, if the application has received it and has not acknowledged it.
@@ -187,6 +246,11 @@ impl OwnedPartition {
     }
 
     fn is_unacknowledged(&self, offsets: &Range<i64>) -> bool {
+        // This is asked first, because an offset may leave the overtakers once it is acknowledged.
+        if self.overtakers.contains(offsets.start) {
+            return false;
+        }
+
         self.positions.progress(|progress| {
             progress.acked() < offsets.end || progress.open_records().contains(&offsets.start)
         })
@@ -197,6 +261,7 @@ impl OwnedPartition {
         let offsets = &input.offsets;
         match input.stage {
             FailedStage::Delivery => self.is_unacknowledged(offsets),
+            FailedStage::Overcome => self.unacknowledged(offsets.start).is_some(),
             FailedStage::Replay => true,
             FailedStage::Output => self.positions.settled() < offsets.end || self.has_refused_output(offsets),
         }

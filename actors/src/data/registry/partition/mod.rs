@@ -5,6 +5,7 @@
 //! | the public fields | the claim: partition, generation, membership, thread | nobody |
 //! | [`DeliveryGate`] | whether records may be delivered | rebalance coordinator, stream, pauses |
 //! | [`Positions`] | the fetched, delivered and acknowledged offsets, and the [`Outbox`] with the rule for commits | stream, writer |
+//! | [`Overtakers`] | the records that have finished before an earlier one | stream |
 //! | [`LogState`] | the log's topic id, end offset and leader epochs | rebalance coordinator, fetchers |
 //! | [`Commits`] | the committed offsets, and commits with an unknown outcome | offset committer |
 //! | [`CommitEvidence`] | the stamp and the leader epochs for commits | rebalance coordinator, fetchers |
@@ -27,6 +28,7 @@ mod log_state;
 #[cfg(test)]
 mod loom_tests;
 mod outbox;
+mod overtakers;
 mod positions;
 mod problems;
 mod send_spans;
@@ -66,6 +68,7 @@ pub(crate) use listener_start::{ListenerAnswer, ListenerStart};
 pub(crate) use log_state::{LogState, ReadEpoch};
 use outbox::lazy::LazyOutbox;
 pub(crate) use outbox::{Binding, LetterNote, Outbox, OutputReport, TakenOutput};
+use overtakers::Overtakers;
 pub use positions::Joint;
 pub(crate) use positions::Positions;
 pub use problems::UnwrittenLetter;
@@ -104,6 +107,7 @@ pub struct OwnedPartition {
     pub(crate) queue: QueueLoad,
     pub(crate) gate: DeliveryGate,
     pub(crate) positions: Positions,
+    overtakers: Overtakers,
     pub(crate) log: LogState,
     pub(crate) commits: Commits,
     pub(crate) evidence: CommitEvidence,
@@ -153,6 +157,7 @@ impl OwnedPartition {
             queue: QueueLoad::default(),
             gate: DeliveryGate::new(lease, claim.epoch),
             positions: Positions::new(outbox),
+            overtakers: Overtakers::default(),
             log: LogState::new(claim.appeared, ReadEpoch::at(offset)),
             commits: Commits::new(&claim.position),
             evidence: CommitEvidence::default(),
@@ -250,6 +255,7 @@ impl OwnedPartition {
             credit: Arc::clone(&self.credit),
             queue: QueueLoad::default(),
             positions,
+            overtakers: Overtakers::default(),
             log: self.log.renewed(),
             gate: self.gate.renewed(),
             commits,
@@ -342,6 +348,7 @@ impl OwnedPartition {
         self.commits.forget_above(offset);
         self.gate.next_round();
         self.positions.reset(offset, keeps_failures);
+        self.overtakers.clear();
         self.actor.set_must_finish(false);
         if self.is_transactional() {
             self.commits.set_rewind_position(offset);
@@ -388,8 +395,16 @@ impl OwnedPartition {
     /// hold a record of the partition.
     pub(crate) fn restart_delivery(&self) -> bool {
         self.gate.reopen(|| {
+            self.remember_successes();
+            self.overtakers.clear();
             self.positions.rewind();
         })
+    }
+
+    /// Ends the claim's output, because a successor or another member takes over the partition.
+    pub(super) fn retire(&self) {
+        self.remember_successes();
+        self.positions.with(Outbox::retire);
     }
 
     /// The read of the log that the positions belong to.

@@ -282,6 +282,7 @@ impl ConsumerHandle {
     ///
     /// A seek to just past a record that holds up the partition is a [`skip`](Self::skip) of that record, so unfinished
     /// records before it are still delivered. The same holds for an [unreadable](crate::ConsumeError) batch.
+    /// If that record has succeeded meanwhile and an earlier one has not, the seek gives up nothing.
     /// [`seek_exactly`](Self::seek_exactly) always moves.
     ///
     /// The seek drops queued records, and waits up to `troupe.drain.timeout.ms` for the record being handled. A loop that pulls

@@ -297,7 +297,7 @@ async fn seek_own(
 
     // If the output of record 10 is rejected, 11 and 12 may be handled already. A seek to 11 then skips 10, and
     // counts nothing twice, because their transaction cannot commit.
-    let is_skip = request.may_skip && claim.blocking_inputs().any(|record| record.offsets.end == offset);
+    let is_skip = request.may_skip && claim.input_before(offset).is_some();
     if !is_skip {
         refuse_seek_behind_state(&claim, offset)?;
     }

@@ -111,6 +111,9 @@ impl<'a> Recovery<'a> {
             if matches!(self.reason, Reason::Abort | Reason::StreamRestart | Reason::Redelivery) {
                 return Outcome::NotOwned;
             }
+            if let Reason::GiveUp(record, _) = &mut self.reason {
+                record.note_success_under(&self.claim);
+            }
             match self.parts.registry.get(self.partition()) {
                 Some(successor) => self.claim = successor,
                 None => return Outcome::NotOwned,
@@ -128,7 +131,7 @@ impl<'a> Recovery<'a> {
     fn turn_seek_into_skip(&mut self) {
         let Reason::SeekOrSkip(offset) = self.reason else { return };
 
-        if let Some(record) = self.claim.blocking_inputs().find(|record| record.offsets.end == offset) {
+        if let Some(record) = self.claim.input_before(offset) {
             self.reason = Reason::GiveUp(record, GiveUpKind::ManualSkip);
         }
     }
