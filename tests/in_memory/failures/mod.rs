@@ -9,5 +9,6 @@ mod policies;
 mod rejected_output;
 mod renamed_group;
 mod retry_topics;
+mod skipping;
 mod undecodable_batches;
 pub mod unstored_letters;

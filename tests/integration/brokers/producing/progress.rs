@@ -1,10 +1,11 @@
 //! Features that meet in one partition's progress: skips, start offsets and panics.
 
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use actix::{Actor, Context, Handler};
 use kafka_troupe::{
-    FailurePolicy, Flush, HandlerError, HandlerResult, InFlight, Output, PartitionClaim, Subscription, Then,
+    FailurePolicy, Flush, HandlerError, HandlerResult, InFlight, Output, PartitionClaim, SkipError,
+    Subscription, Then,
 };
 use tokio::time::sleep;
 
@@ -102,6 +103,38 @@ fn a_seek_past_a_failed_record_keeps_those_that_wait_for_their_key() {
         });
         builder.subscription(subscribed).started()
     });
+}
+
+/// Record 0 is still being retried when record 1 has failed once and then succeeded.
+#[test]
+fn a_skip_of_a_record_that_has_overtaken_a_retry_fails_and_keeps_its_output() {
+    let group = pipeline("skip-overtaker", &[EXACTLY_ONCE]);
+    let keyed = |key: &str| ProduceRecord { key: Some(key.into()), ..ProduceRecord::value("x") };
+    group.cluster.produce(&group.topic, ["a", "b"].map(keyed)).unwrap();
+
+    let builder = group.builder("m", &[]);
+    let out = builder.output();
+    let is_repaired = Arc::new(AtomicBool::new(false));
+    let has_failed = Arc::new(AtomicBool::new(false));
+
+    let policy = FailurePolicy::retry(u32::MAX).backoff(Duration::from_millis(50), Duration::from_millis(50));
+    let topic = Subscription::topic(&*group.topic).in_flight(InFlight::by_key(16)).on_failure(policy);
+    let subscribed = topic.handle_async({
+        let is_repaired = Arc::clone(&is_repaired);
+        async move |record| {
+            let may_succeed =
+                if record.offset() == 0 { is_repaired.load(SeqCst) } else { has_failed.swap(true, SeqCst) };
+            if may_succeed { emit(&out, &record) } else { Err("the customer is unknown".into()) }
+        }
+    });
+    let member = builder.subscription(subscribed).started();
+    member.wait_for("the success of record 1", |status| status.records == 1);
+
+    let outcome = member.skip(&group.topic, 0, 1).wait();
+    is_repaired.store(true, SeqCst);
+
+    assert_eq!(offsets(output(&group, &member)), [0, 1]);
+    assert!(matches!(outcome, Err(SkipError::NotBlocking { .. })), "{outcome:?}");
 }
 
 #[test]

@@ -341,6 +341,10 @@ impl Claims {
         let Some(tracked) = self.current(extent.origin) else { return 0 };
         let acked_before = tracked.tracker.acked_records();
 
+        if let Some(offsets) = tracked.tracker.overtaking(extent.first) {
+            tracked.claim.overtook(offsets);
+        }
+
         let was_in_flight = tracked.tracker.finish(extent.first);
         if was_in_flight {
             tracked.acknowledge();

@@ -1,0 +1,181 @@
+//! A skip gives up no record that has succeeded, even if no commit has passed that record yet.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use kafka_troupe::actors::consumer_system::actions::{Action as Click, ActionError};
+use kafka_troupe::{Outgoing, SkipError};
+
+use crate::harness::*;
+use crate::producing::progress::emitted;
+
+/// A member that emits the offsets of the records 0 to 2, each of which has its own key.
+struct Pipeline {
+    member: ConsumerHandle,
+    /// The offsets whose calls fail. They are retried for as long as a test runs.
+    failing: Arc<Mutex<BTreeSet<i64>>>,
+}
+
+impl Pipeline {
+    /// Returns once record 0 keeps failing, 1 has failed and then succeeded, and 2 has succeeded at once.
+    async fn behind_a_retry(cluster: &TestCluster, way: Way, properties: &[Property<'_>]) -> Self {
+        cluster.brokers().append_keyed(&orders(0), &[(Some("a"), "0"), (Some("b"), "1"), (Some("c"), "2")]);
+
+        let builder = builder(cluster, "a", properties);
+        let output = builder.output();
+        let failing = Arc::new(Mutex::new(BTreeSet::from([0, 1])));
+        let (succeeded, successes) = Recorder::pair();
+
+        let work: Work = Arc::new({
+            let failing = Arc::clone(&failing);
+            move |record| {
+                if failing.lock().unwrap().contains(&record.offset()) {
+                    return Err("the customer is unknown".into());
+                }
+                successes.push(record.offset());
+                Ok(output.emit(record, Outgoing::to(OUT).value(record.offset().to_string()))?)
+            }
+        });
+        let subscribed = SyncWay::new(way).subscribe(topic().on_failure(retry(1_000)), work);
+        let member = builder.subscription(subscribed).start().await.unwrap();
+
+        assert_eq!(succeeded.next().await, 2);
+        sleep(secs(2)).await;
+        failing.lock().unwrap().remove(&1);
+        assert_eq!(succeeded.next().await, 1);
+        sleep(secs(1)).await;
+
+        Self { member, failing }
+    }
+
+    /// Lets record 0 succeed, and asserts that no record has lost its output or counts as skipped.
+    async fn assert_nothing_is_lost(&self, cluster: &TestCluster) {
+        self.failing.lock().unwrap().clear();
+
+        let mut offsets = emitted(cluster).await;
+        if !self.member.config().exactly_once {
+            offsets.dedup();
+        }
+
+        assert_eq!(offsets, [0, 1, 2]);
+        assert_eq!(status(&self.member).await.streams[0].skipped, 0);
+    }
+}
+
+async fn assert_skip_fails(member: &ConsumerHandle, offset: i64) {
+    let outcome = member.skip("orders", 0, offset).await;
+    assert!(matches!(outcome, Err(SkipError::NotBlocking { .. })), "offset {offset}: {outcome:?}");
+}
+
+/// Runs a test in each way in which a record can succeed before an earlier one, with and without transactions.
+fn with_overtaking_records(test: impl AsyncFn(&TestCluster, Pipeline)) {
+    let can_overtake = |way: &Way| match way.concurrency() {
+        Concurrency::ByKey | Concurrency::Window | Concurrency::Reordering => true,
+        Concurrency::One | Concurrency::ByPartition => false,
+    };
+
+    for way in Way::ALL.into_iter().filter(can_overtake) {
+        for properties in [&[EXACTLY_ONCE, LETTER_TOPIC][..], &[LETTER_TOPIC]] {
+            if !allows_exactly_once(way, properties.contains(&EXACTLY_ONCE)) {
+                continue;
+            }
+
+            eprintln!("properties: {properties:?}");
+            run_way_in(Group::Cooperative, way, async |cluster| {
+                let pipeline = Pipeline::behind_a_retry(cluster, way, properties).await;
+                test(cluster, pipeline).await;
+            });
+        }
+    }
+}
+
+const LETTER_TOPIC: Property = ("troupe.actions.dead.letter.topic", DEAD);
+
+#[test]
+fn a_record_that_has_overtaken_a_retry_cannot_be_skipped_or_dead_lettered() {
+    with_overtaking_records(async |cluster, pipeline| {
+        for offset in [1, 2] {
+            assert_skip_fails(&pipeline.member, offset).await;
+
+            for click in [Click::Skip(offset, offset + 1), Click::DeadLetter(offset)] {
+                let outcome = pipeline.member.act(orders(0), click).await;
+                assert!(matches!(outcome, Err(ActionError::Refused(_))), "{click:?}: {outcome:?}");
+            }
+        }
+
+        pipeline.assert_nothing_is_lost(cluster).await;
+    });
+}
+
+#[test]
+fn a_seek_past_a_reported_record_that_has_succeeded_gives_up_nothing() {
+    with_overtaking_records(async |cluster, pipeline| {
+        // The second seek finds the partition rewound by the first.
+        pipeline.member.pause_topic("orders").await.unwrap();
+        pipeline.member.seek("orders", 0, 2).await.unwrap();
+        pipeline.member.seek("orders", 0, 2).await.unwrap();
+        pipeline.member.resume_topic("orders").await.unwrap();
+
+        pipeline.assert_nothing_is_lost(cluster).await;
+    });
+}
+
+#[test]
+fn a_record_that_succeeds_behind_a_hung_call_while_its_skip_waits_keeps_its_output() {
+    on_brokers(async |cluster| {
+        produce_batch(cluster, &["hangs", "slow"]);
+
+        let builder = builder(cluster, "a", &[EXACTLY_ONCE, ("troupe.drain.timeout.ms", "5000")]);
+        let output = builder.output();
+        let (called, calls) = Recorder::pair();
+        let subscribed = topic().in_flight(InFlight::window(4)).handle_async(async move |record| {
+            calls.push(record.offset());
+            sleep(if record.offset() == 0 { secs(10) } else { secs(2) }).await;
+            output.emit(&record, Outgoing::to(OUT).value(record.offset().to_string()))
+        });
+        let member = builder.subscription(subscribed).start().await.unwrap();
+        called.reaches(2).await;
+
+        assert_skip_fails(&member, 1).await;
+        assert_eq!(emitted(cluster).await, [0, 1]);
+    });
+}
+
+#[test]
+fn a_rewind_does_not_make_a_record_that_has_succeeded_skippable() {
+    for is_rebalance in [false, true] {
+        on_brokers(async |cluster| {
+            let pipeline = Pipeline::behind_a_retry(cluster, Way::ByKey, &[EXACTLY_ONCE]).await;
+            let member = &pipeline.member;
+
+            // The pause keeps record 1 from being delivered again.
+            member.pause_topic("orders").await.unwrap();
+            if is_rebalance {
+                cluster.expire_session(member).await;
+                sleep(secs(30)).await;
+            }
+            member.skip("orders", 0, 0).await.unwrap();
+
+            assert_skip_fails(member, 1).await;
+            member.resume_topic("orders").await.unwrap();
+            assert_eq!(emitted(cluster).await, [1, 2], "after a rebalance: {is_rebalance}");
+        });
+    }
+}
+
+#[test]
+fn a_record_that_has_succeeded_can_be_skipped_once_its_redelivery_fails() {
+    on_brokers(async |cluster| {
+        let Pipeline { member, failing } =
+            Pipeline::behind_a_retry(cluster, Way::ByKey, &[EXACTLY_ONCE]).await;
+
+        failing.lock().unwrap().insert(1);
+        member.pause_topic("orders").await.unwrap();
+        member.resume_topic("orders").await.unwrap();
+        sleep(secs(5)).await;
+
+        member.skip("orders", 0, 1).await.unwrap();
+        failing.lock().unwrap().remove(&0);
+        assert_eq!(emitted(cluster).await, [0, 2]);
+    });
+}
