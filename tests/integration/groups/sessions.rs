@@ -1,4 +1,6 @@
-//! Members that are killed or paused, and two members with one id.
+//! Members that are killed, paused or cut off, and two members with one id.
+
+use troupe_cluster::Proxy;
 
 use crate::support::*;
 
@@ -6,6 +8,7 @@ on_versions!([V3_9_1], long [V1_1_1]:
     a_killed_member_restarts_with_its_id_when_its_session_ends,
     a_member_paused_past_its_session_drops_its_queued_records,
     a_second_live_member_with_the_same_id_is_refused,
+    a_topic_that_is_deleted_between_two_sessions_leaves_no_watch,
 );
 
 fn a_killed_member_restarts_with_its_id_when_its_session_ends(version: KafkaVersion) {
@@ -68,4 +71,32 @@ fn a_second_live_member_with_the_same_id_is_refused(version: KafkaVersion) {
     group.run_load();
     assert_eq!((group.registration("m"), group.zookeeper().tenures.len()), (before, 2));
     group.finish([first]);
+}
+
+fn a_topic_that_is_deleted_between_two_sessions_leaves_no_watch(version: KafkaVersion) {
+    let group = Group::shared(version, "unwatched", 1);
+    let deleted = group.on("unwatched-deleted").create(2);
+    let zookeeper = group.cluster.zookeeper();
+
+    let proxy = Proxy::start(&zookeeper.connect()).unwrap();
+    let connect = format!("zookeeper.connect={}{}", proxy.address(), Cluster::CHROOT);
+    let member = group.start_matching("unwatched.*", "m", 1, &[&connect, SHORT_SESSION]);
+    deleted.wait_for_owners(&["m-0"; 2]);
+
+    let expiring = group.session("m");
+    proxy.cut();
+    until("the session's end", || group.zookeeper().ended.contains_key(&expiring));
+    group.cluster.delete_topic(&deleted.topic).unwrap();
+    proxy.heal();
+
+    // The answer lists each watched path, and below it the sessions that watch it.
+    let watches = until_value(
+        "the watch of the new session",
+        || zookeeper.command("wchp").unwrap(),
+        |watches| watches.contains("/consumers/unwatched/owners/unwatched/0"),
+    );
+    let left = Vec::from_iter(watches.lines().filter(|path| path.contains(&deleted.topic)));
+    assert!(left.is_empty(), "{left:?}");
+
+    member.leave();
 }

@@ -47,11 +47,7 @@ impl Core {
     pub(super) fn apply_topics(&mut self, topics: Topics, has_topic_filter: bool) {
         self.has_topic_filter = has_topic_filter;
         let previous = std::mem::replace(&mut self.topics, topics);
-        for name in previous.keys() {
-            if !self.topics.contains_key(name) {
-                self.source.unwatch(name);
-            }
-        }
+        self.source.retain_watches(&self.topics);
 
         let existing = self.topics.iter().filter(|(_, topic)| topic.exists);
         let identities = existing.map(|(name, topic)| (Arc::clone(name), topic.identity));

@@ -95,13 +95,13 @@ pub(super) enum TopicReader {
 }
 
 impl TopicSource {
-    /// Stops watching a topic that no longer matters.
-    pub(super) fn unwatch(&self, topic: &str) {
+    /// Stops watching all other topics, including those that only a failed or outdated read has seen.
+    pub(super) fn retain_watches(&self, topics: &Topics) {
         if let Self::ZooKeeper { znodes, .. } | Self::Metadata { ids: TopicIdStore::Znodes(znodes), .. } =
             self
         {
-            znodes.unwatch(paths::topic(topic));
-            znodes.unwatch(znodes.paths.topic(topic));
+            let names = Vec::from_iter(topics.keys().map(|name| &**name));
+            znodes.retain_topic_watches(&names);
         }
     }
 

@@ -294,6 +294,11 @@ impl LiveSession {
         self.facts().in_doubt.remove(path);
     }
 
+    /// Whether a create at `path` has an unknown outcome.
+    pub(super) fn is_in_doubt(&self, path: &str) -> bool {
+        self.facts().in_doubt.contains(path)
+    }
+
     /// Whether a node with our data and this `owner` may stem from an unanswered create of ours. Used only while the
     /// session's id is unknown.
     pub(super) fn may_be_ours(&self, path: &str, owner: i64) -> bool {

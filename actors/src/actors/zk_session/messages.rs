@@ -1,4 +1,5 @@
 //! The session actor's requests and events.
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -145,6 +146,15 @@ pub struct Registered {
 pub struct Unwatch {
     /// The node's path.
     pub path: String,
+}
+
+/// Stops reporting changes of the nodes below `parent`, except for those that are `kept`.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct RetainWatches {
+    pub(crate) parent: String,
+    /// The paths of the nodes that stay watched.
+    pub(crate) kept: BTreeSet<String>,
 }
 
 /// Subscribes to [`SessionEvent`]s. If the state is `Connected` or `Failed`, that event is sent immediately.

@@ -5,8 +5,8 @@
 //! [`SessionEpoch`].
 //!
 //! - *Mailbox*: requests [`ReadChildren`], [`ReadData`], `ReadStat`, `CheckVersions`, [`CreateEphemeral`],
-//!   [`CreatePersistent`], [`SetData`], [`Delete`], [`Register`], [`Unwatch`], [`Subscribe`], [`WaitConnected`],
-//!   [`Describe`], [`Shutdown`]. Internal: `ConnectAgain`, `Opened`, `SessionNews`, `Closed`.
+//!   [`CreatePersistent`], [`SetData`], [`Delete`], [`Register`], [`Unwatch`], `RetainWatches`, [`Subscribe`],
+//!   [`WaitConnected`], [`Describe`], [`Shutdown`]. Internal: `ConnectAgain`, `Opened`, `SessionNews`, `Closed`.
 //! - *State*: subscribers, callers waiting for a session, and the reported state. The client, the requested watches and
 //!   the session counter are in a [`ClientHolder`], which outlives the actor.
 //! - *Supervision*: a restarted actor takes over the client, so the session, its ephemeral nodes and the lease survive.

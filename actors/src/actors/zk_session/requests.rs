@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::holder::LiveSession;
 use super::messages::{
     CheckVersions, Claim, CreateEphemeral, CreatePersistent, Delete, Describe, ReadChildren, ReadData,
-    ReadStat, Register, Registered, SessionEvent, SessionState, SessionStatus, SetData, Shutdown, Subscribe,
-    SubscribeOutlet, Unwatch, WaitConnected,
+    ReadStat, Register, Registered, RetainWatches, SessionEvent, SessionState, SessionStatus, SetData,
+    Shutdown, Subscribe, SubscribeOutlet, Unwatch, WaitConnected,
 };
 use super::watches::{NodeState, WatchKey, WatchKind};
 use super::{CLOSE_TIMEOUT, Closed, ZkSession, operations};
@@ -195,6 +195,21 @@ impl Handler<Unwatch> for ZkSession {
         self.messages.count();
 
         self.holder.watches.unwatch(&path);
+    }
+}
+
+impl Handler<RetainWatches> for ZkSession {
+    type Result = ();
+
+    fn handle(&mut self, RetainWatches { parent, kept }: RetainWatches, _: &mut Self::Context) {
+        self.messages.count();
+
+        // A create with an unknown outcome may still leave a node of ours, which only its watch would reveal
+        // (rule 3).
+        let live = self.holder.live();
+        let may_appear = |path: &str| live.as_ref().is_some_and(|live| live.is_in_doubt(path));
+
+        self.holder.watches.retain_below(&parent, |path| kept.contains(path) || may_appear(path));
     }
 }
 

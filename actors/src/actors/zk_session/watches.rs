@@ -1,7 +1,8 @@
 //! Tracks the requested watches. The client library loses them on reconnect, so each node is reread and watched again,
 //! and any difference is reported as if the watch had fired. No change of the group is missed in between (INV-8).
 //!
-//! Only `Unwatch` removes a watch. An operation that removed its own on completion could cancel a newer read's watch.
+//! Only `Unwatch` and `RetainWatches` remove a watch. An operation that removed its own on completion could
+//! cancel a newer read's watch.
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -93,6 +94,12 @@ impl Watches {
         for kind in [WatchKind::Children, WatchKind::Data] {
             map.remove(&WatchKey::new(path, kind));
         }
+    }
+
+    /// Removes the watches below `parent`, except for the paths that `is_kept`.
+    pub(super) fn retain_below(&self, parent: &str, is_kept: impl Fn(&str) -> bool) {
+        let prefix = format!("{parent}/");
+        self.map().retain(|key, _| !key.path.starts_with(&prefix) || is_kept(&key.path));
     }
 
     /// Makes the next reread report every watch as changed.

@@ -4,6 +4,7 @@ mod batches;
 mod counting;
 mod multis;
 mod registrations;
+mod watches;
 
 use counting::Counting;
 

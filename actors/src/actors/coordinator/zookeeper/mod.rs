@@ -17,7 +17,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 use kafka_troupe_proto::TopicPartition;
 use kafka_troupe_proto::collections::OrderedMap;
-use kafka_troupe_proto::group::{ClaimAnswer, Effect, Generation, Input, PeerCheck};
+use kafka_troupe_proto::group::{ClaimAnswer, Effect, Generation, Input, PeerCheck, Progress};
 use tokio::sync::Mutex;
 
 pub(super) use self::members::ZooKeeperRead;
@@ -118,6 +118,14 @@ impl ZooKeeperGroup {
                 let start = PartitionStart { generation, session, partition, thread, appeared };
                 let is_bridge_under_grant = false;
                 self.start(core, start, is_bridge_under_grant, ctx);
+            }
+            Effect::Report(Progress::Planned { .. }) => {
+                // A release removes its node's watch. Those of nodes that were lost, or only waited for, end here.
+                let machine = &core.machine;
+                let partitions = Vec::from_iter(machine.held().chain(machine.plan().keys()));
+                self.znodes.retain_owner_watches(&partitions);
+
+                core.run(effect, ctx);
             }
             effect => core.run(effect, ctx),
         }

@@ -17,7 +17,14 @@ impl ZooKeeperGroup {
                 let previous = self.last_connected.replace(session);
                 if previous == Some(session) { Some(Input::Reconnected) } else { Some(Input::SessionStarted) }
             }
-            SessionEvent::Expired { .. } => Some(Input::SessionExpired),
+            SessionEvent::Expired { .. } => {
+                // The next session would restore these watches, and the server keeps a watch until it fires. The
+                // rebalance in that session sets those that are still needed.
+                self.znodes.retain_owner_watches(&[]);
+                self.znodes.retain_topic_watches(&[]);
+
+                Some(Input::SessionExpired)
+            }
             SessionEvent::ChildrenChanged { path } | SessionEvent::DataChanged { path } => {
                 self.node_changed(core, &path, ctx)
             }

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use kafka_troupe_proto::TopicPartition;
+use kafka_troupe_proto::collections::CollectTree;
 use kafka_troupe_proto::group::{ClaimAnswer, Owner, SessionNumber};
 use kafka_troupe_proto::zk::ConsumerThreadId;
-use kafka_troupe_proto::zk::paths::GroupPaths;
+use kafka_troupe_proto::zk::paths::{self, GroupPaths};
 
 use crate::actors::coordinator::CoordinatorParts;
 use crate::actors::zk_session::{
     CheckVersions, Claim, CreateEphemeral, CreatePersistent, Delete, NO_WATCH, NodeVersion, ReadChildren,
-    ReadData, ReadStat, Register, Registered, SetData, Unwatch, WATCH, ZkSession,
+    ReadData, ReadStat, Register, Registered, RetainWatches, SetData, Unwatch, WATCH, ZkSession,
 };
 use crate::base::supervise::Slot;
 use crate::clients::zookeeper::{ZkCall, ZkError, port::Stat};
@@ -111,8 +112,19 @@ impl Znodes {
         Ok(())
     }
 
-    pub fn unwatch(&self, path: String) {
-        self.actor.do_send(Unwatch { path });
+    /// Stops watching the owner nodes of all other partitions.
+    pub fn retain_owner_watches(&self, partitions: &[&TopicPartition]) {
+        let kept = partitions.iter().map(|partition| self.paths.owner(partition)).collect_tree();
+        self.actor.do_send(RetainWatches { parent: self.paths.owners(), kept });
+    }
+
+    /// Stops watching Kafka's and the group's nodes of all other topics.
+    pub fn retain_topic_watches(&self, topics: &[&str]) {
+        let kept = topics.iter().map(|topic| paths::topic(topic)).collect_tree();
+        self.actor.do_send(RetainWatches { parent: paths::BROKER_TOPICS.to_owned(), kept });
+
+        let kept = topics.iter().map(|topic| self.paths.topic(topic)).collect_tree();
+        self.actor.do_send(RetainWatches { parent: self.paths.topics(), kept });
     }
 
     /// Reads the partition's current owner.
@@ -155,7 +167,7 @@ impl Znodes {
     /// Deletes an owner node only if it belongs to `session`.
     pub async fn release(&self, session: SessionNumber, partition: &TopicPartition) -> Result<(), ZkError> {
         let path = self.paths.owner(partition);
-        self.unwatch(path.clone());
+        self.actor.do_send(Unwatch { path: path.clone() });
 
         match self.data(&path, NO_WATCH).await {
             Ok((_, stat)) if stat.ephemeral_owner == session.0 => {
