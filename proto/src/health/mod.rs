@@ -11,7 +11,7 @@ pub mod snapshot;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use crate::schemas::status::v1::{HealthState, HealthStatus, Session, SessionState, StatusSnapshot};
+use crate::schemas::status::v1::{HealthState, HealthStatus, SessionState, StatusSnapshot};
 pub use fault::Fault;
 use fault::Section;
 pub use kind::FaultKind;
@@ -107,13 +107,29 @@ impl Health {
         let mut members = std::iter::once(snapshot).chain(added());
         if !why.is_empty() {
             Self::Failing { why }
-        } else if members.clone().any(is_suspended) {
+        } else if members.clone().any(|member| why_suspended(member).is_some()) {
             Self::Suspended
         } else if members.any(|member| member.phase != "stable") {
             Self::Rebalancing
         } else {
             Self::Healthy
         }
+    }
+
+    /// The form of this health in the `snapshot` that it is derived from, which also says why a member is
+    /// suspended.
+    #[doc(hidden)]
+    pub fn explained_by(self, snapshot: &StatusSnapshot) -> HealthStatus {
+        if self != Self::Suspended {
+            return self.into();
+        }
+
+        let mut why = Vec::from_iter(why_suspended(snapshot).map(str::to_owned));
+        for added in snapshot.added.iter().filter(|added| !is_leaving(added)) {
+            why.extend(why_suspended(added).map(|why| format!("{}: {why}", added.consumer_id)));
+        }
+
+        HealthStatus { why, ..self.into() }
     }
 }
 
@@ -186,13 +202,40 @@ fn is_leaving(member: &StatusSnapshot) -> bool {
     member.phase == "leaving"
 }
 
-fn is_suspended(member: &StatusSnapshot) -> bool {
-    let is_well = |session: &Session| {
-        session.state() == SessionState::Connected
-            && (session.lease_remaining_ms > 0 || !member.needs_lease())
+/// What a member lacks that is not ready although it has no fault.
+fn why_suspended(member: &StatusSnapshot) -> Option<&'static str> {
+    if member.has_group()
+        && let Some(why) = problem_of_session(member)
+    {
+        return Some(why);
+    }
+
+    match &*member.phase {
+        "starting" => Some("the member is still starting"),
+        "loading" => Some("the member is loading its table or restoring durable state"),
+        _ => None,
+    }
+}
+
+fn problem_of_session(member: &StatusSnapshot) -> Option<&'static str> {
+    let session = member.session.unwrap_or_default();
+    let has_lease = session.lease_remaining_ms > 0 || !member.needs_lease();
+
+    let why = match session.state() {
+        SessionState::Connected if has_lease => return None,
+        SessionState::Connected => {
+            "the lease has ended, so nothing is delivered until the session is confirmed again"
+        }
+        SessionState::Suspended if member.uses_zookeeper() => {
+            "the connection to ZooKeeper is lost; check that ZooKeeper is reachable and has a quorum"
+        }
+        _ if member.uses_zookeeper() => {
+            "the member has no session with ZooKeeper; check that ZooKeeper is reachable and has a quorum"
+        }
+        SessionState::Suspended => "the group coordinator does not confirm the member's session",
+        _ => "the member has no session with the group coordinator, and is not in its group",
     };
-    matches!(&*member.phase, "starting" | "loading")
-        || (member.has_group() && !member.session.as_ref().is_some_and(is_well))
+    Some(why)
 }
 
 /// Escapes the characters that change the direction of text. An error may quote a record, in which U+202E would print the

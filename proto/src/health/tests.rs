@@ -245,6 +245,34 @@ fn without_a_live_lease_it_is_suspended() {
 }
 
 #[test]
+fn each_suspension_has_its_reason() {
+    use SessionState::*;
+
+    let why = |member: StatusSnapshot| Health::of(&member).explained_by(&member).why.join("; ");
+    let with_session = |actor: &str, state: SessionState| StatusSnapshot {
+        session: Some(Session { state: state.into(), ..Default::default() }),
+        actors: vec![ActorStatus { name: actor.into(), answered_in_ms: Some(0), ..Default::default() }],
+        ..well()
+    };
+    let added = StatusSnapshot { consumer_id: "g_one.1".into(), ..with_session(ZK_SESSION, Connecting) };
+
+    for (member, expected) in [
+        (with_session(ZK_SESSION, Connecting), "the member has no session with ZooKeeper"),
+        (with_session(ZK_SESSION, Suspended), "the connection to ZooKeeper is lost"),
+        (with_session(ZK_SESSION, Connected), "the lease has ended"),
+        (with_session(GROUP_SESSION, Connecting), "the member has no session with the group coordinator"),
+        (with_session(GROUP_SESSION, Suspended), "the group coordinator does not confirm"),
+        (StatusSnapshot { phase: "starting".into(), ..well() }, "the member is still starting"),
+        (StatusSnapshot { phase: "loading".into(), ..well() }, "the member is loading"),
+        (StatusSnapshot { added: vec![added], ..well() }, "g_one.1: the member has no session"),
+    ] {
+        let why = why(member);
+        assert!(why.starts_with(expected), "{why:?} should begin with {expected:?}");
+    }
+    assert_eq!(why(well()), "");
+}
+
+#[test]
 fn every_phase_but_stable_is_rebalancing() {
     for phase in ["idle", "reading", "revoking", "claiming", "backingoff"] {
         assert_eq!(Health::of(&StatusSnapshot { phase: phase.into(), ..well() }), Health::Rebalancing);

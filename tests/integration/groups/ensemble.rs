@@ -154,9 +154,10 @@ fn nobody_delivers_while_the_quorum_is_lost_for_longer_than_a_session(version: K
     let old = ["m1", "m2"].map(|member| group.session(member));
     let lost = lose_quorum(cluster.ensemble());
     for member in &members {
-        member.wait_for("an abandoned session", |it| {
+        let status = member.wait_for("an abandoned session", |it| {
             it.session.unwrap_or_default().state() == SessionState::Connecting
         });
+        assert_contains(&status.health.unwrap().why.join("; "), &["no session with ZooKeeper", "quorum"]);
     }
     let abandoned = now_ms();
     until("the loss to outlast a session", || now_ms() - lost > SESSION && now_ms() - abandoned > 500);

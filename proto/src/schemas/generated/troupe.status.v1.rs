@@ -428,7 +428,7 @@ pub struct HealthStatus {
         serde(serialize_with = "crate::schemas::json::health_state")
     )]
     pub state: i32,
-    /// The faults of a failing member, each naming its partition and offset, node or actor.
+    /// The faults of a failing member, each naming its partition and offset, node or actor; or what a suspended one lacks.
     #[prost(string, repeated, tag = "2")]
     pub why: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

@@ -48,6 +48,27 @@ fn a_partition_that_is_stopped_by_its_policy_fails_until_it_is_resumed() {
 }
 
 #[test]
+fn a_suspended_member_says_what_it_lacks() {
+    async fn why_suspended(member: &ConsumerHandle) -> String {
+        becomes(member, &Health::Suspended).await;
+        status(member).await.health.unwrap().why.join("; ")
+    }
+
+    run(async |cluster| {
+        let (member, _stream) = pull(cluster, &[]).await;
+        becomes(&member, &Health::Healthy).await;
+
+        let session = cluster.zookeeper().sessions()[0];
+        cluster.zookeeper().suspend(session);
+        assert_mentions(&why_suspended(&member).await, &["connection to ZooKeeper", "quorum"]);
+
+        cluster.zookeeper().reconnect(session);
+        becomes(&member, &Health::Healthy).await;
+        assert_eq!(status(&member).await.health.unwrap().why, [""; 0]);
+    });
+}
+
+#[test]
 fn a_lost_broker_fails_health_after_the_grace_period_until_it_returns() {
     run_timed(async |cluster| {
         // this broker keeps the cluster reachable, but is not elected

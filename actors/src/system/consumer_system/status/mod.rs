@@ -160,7 +160,7 @@ impl Status {
             }
         }
 
-        self.snapshot.health = Some(self.health().into());
+        self.snapshot.health = Some(self.health().explained_by(&self.snapshot));
     }
 
     /// Returns this status, followed by those of all added members.
