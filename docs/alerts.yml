@@ -21,6 +21,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A topic that the member reads, or needs for its dead letters, does not exist.
+      - alert: TroupePartitionsUnowned
+        # A partition without an owner has no lag series. Members report it only after the time allowed for a rebalance.
+        expr: max by (group, member) (troupe_peer_fault_partitions{problem=~"gave_up|unclaimed"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Another member does not claim its partitions, so nobody reads them. The log has the cause and the remedy.
       - alert: TroupeRecordsLate
         # The second clause covers records without timestamps, as in Kafka 0.8 and 0.9. The third covers share groups, whose
         # members know the lag but not its age: it fires when a partition has had lag, and no accepted record, for five minutes.

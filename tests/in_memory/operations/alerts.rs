@@ -9,11 +9,13 @@ const RULES: &str = include_str!("../../../docs/alerts.yml");
 
 /// One letter for each of the [`columns`]. `F`: the series show the event. `R`: the start refuses the
 /// feature that has the event. `M`: the member is failing instead, which `TroupeMemberFailing` shows.
-/// `-`: the kind of group has no such thing as a session, a lock or a position, so the event shows in no series.
-const TABLE: [(&str, &str); 16] = [
+/// `-`: the kind of group has no such thing as a session, a lock, an owner node or a position, so the event shows
+/// in no series.
+const TABLE: [(&str, &str); 17] = [
     ("TroupeMemberFailing", "FFFFFFFF"),
     ("TroupeMemberSuspended", "FFFFMMMM"),
     ("TroupeTopicMissing", "FFFFFFFF"),
+    ("TroupePartitionsUnowned", "FFFF----"),
     ("TroupeRecordsLate", "FFFFFFFF"),
     ("TroupeStreamNotPulled", "FFFFFFRF"),
     ("TroupeHandlerErrors", "FFFFFFFF"),
@@ -64,6 +66,9 @@ impl Scrape {
             "TroupeMemberFailing" => self.labelled("troupe_health", "state=\"failing\"") == Some(1.0),
             "TroupeMemberSuspended" => self.labelled("troupe_health", "state=\"suspended\"") == Some(1.0),
             "TroupeTopicMissing" => self.is_positive("troupe_topic_missing"),
+            "TroupePartitionsUnowned" => ["problem=\"gave_up\"", "problem=\"unclaimed\""]
+                .iter()
+                .any(|problem| self.labelled("troupe_peer_fault_partitions", problem) > Some(0.0)),
             "TroupeRecordsLate" => self.shows_late_records(),
             "TroupeStreamNotPulled" => self.value("troupe_partition_unpulled_seconds") > Some(300.0),
             "TroupeHandlerErrors" => {
@@ -163,6 +168,12 @@ async fn cause(alert: &str, kind: &str, cluster: &TestCluster, member: &Consumer
             sleep(secs(300)).await;
         }
         "TroupeTopicMissing" => cluster.delete_topic(OUT),
+        "TroupePartitionsUnowned" => {
+            // This member comes first in the assignment, and claims nothing.
+            let registration = r#"{"version":1,"subscription":{"orders":1},"pattern":"static"}"#;
+            cluster.zookeeper().put("/consumers/g/ids/g_0", registration.as_bytes());
+            sleep(member.config().metadata_max_age).await;
+        }
         "TroupeWritesFailing" => brokers.refuse_produce(OUT, Some(ErrorCode::NotEnoughReplicas)),
         "TroupeTransactionsAborting" => once(cluster, ApiKey::EndTxn, Fate::Refuse(48)),
         "TroupeOutputDiscarded" => brokers.set_max_message_bytes(OUT, 1),
@@ -233,4 +244,48 @@ fn each_alert_shows_its_event_in_each_kind_of_group() {
 #[ignore = "long run: more groups"]
 fn each_alert_shows_its_event_in_each_kind_of_group_in_more_groups() {
     in_more_groups(each_alert_shows_its_event_in_each_kind_of_group);
+}
+
+#[test]
+fn no_partition_counts_as_unowned_while_members_join_leave_and_lose_their_sessions() {
+    let alert = "TroupePartitionsUnowned";
+
+    run(async |cluster| {
+        cluster.create_topic("orders", 6);
+        for partition in 0..6 {
+            produce_to(cluster, partition, &["order"; 20]);
+        }
+
+        // Each release waits for a call.
+        let script = Script::always(Action::Sleep(secs(3)));
+        let join = async |id| {
+            let subscribed = topic().handle(script.factory());
+            builder(cluster, id, &[]).subscription(subscribed).start().await.unwrap()
+        };
+        let observer = join("a").await;
+
+        let rebalances = async {
+            let leaving = join("b").await;
+            let expiring = join("c").await;
+            settled(cluster, 3).await;
+            sleep(secs(12)).await;
+
+            cluster.expire_session(&expiring).await;
+            sleep(secs(12)).await;
+
+            leaving.shutdown().await;
+            settled(cluster, 2).await;
+            sleep(secs(12)).await;
+        };
+        let scrapes = async {
+            while !Scrape::of(&observer, alert).await.shows(alert) {
+                sleep(millis(500)).await;
+            }
+        };
+
+        tokio::select! {
+            () = rebalances => {}
+            () = scrapes => panic!("{alert} shows during a rebalance"),
+        }
+    });
 }

@@ -2,6 +2,7 @@
 
 use kafka_troupe::proto::schemas::status::v1::PeerFault;
 
+use crate::monitoring::alerts::assert_fires;
 use crate::support::*;
 
 on_versions!([V1_1_1], long [V3_9_1]:
@@ -107,6 +108,7 @@ fn a_scala_member_that_refuses_round_robin_is_reported_with_the_reason() {
     until("the last attempt", || scala.log().contains("can't rebalance after 4 retries"));
     let status = wait_for_peers(&one, |peers| peers.len() == 1);
     assert_contains(&status.peers[0].why, &["refuses_m2", "before 0.10.2 refuses roundrobin"]);
+    assert_fires("TroupePartitionsUnowned", &kafka_troupe::metrics::scrape([&one.0]).wait());
     check_at_rest(&status);
     scala.leave();
     group.wait_for_owners(&["m1-0"; 2]);

@@ -262,3 +262,25 @@ tests:
           - exp_labels: {severity: warning, group: rising}
             exp_annotations:
               summary: The failure policy or an operator has discarded totals that their topic rejected.
+  - interval: 1m
+    input_series:
+      # The first fault of this member ends after a minute.
+      - series: 'troupe_peer_fault_partitions{group="g",consumer_id="a",member="scala",problem="gave_up"}'
+        values: _x29 2 2 stale 2x28
+      - series: 'troupe_peer_fault_partitions{group="g",consumer_id="b",member="scala",problem="gave_up"}'
+        values: _x40 2x20
+      - series: 'troupe_peer_fault_partitions{group="g",consumer_id="a",member="other",problem="unclaimed"}'
+        values: _x40 1x20
+      - series: 'troupe_peer_fault_partitions{group="g",consumer_id="a",member="owner",problem="holds"}'
+        values: 1x60
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TroupePartitionsUnowned}
+      - eval_time: 60m
+        alertname: TroupePartitionsUnowned
+        exp_alerts:
+          - exp_labels: {severity: critical, group: g, member: scala}
+            exp_annotations:
+              summary: Another member does not claim its partitions, so nobody reads them. The log has the cause and the remedy.
+          - exp_labels: {severity: critical, group: g, member: other}
+            exp_annotations:
+              summary: Another member does not claim its partitions, so nobody reads them. The log has the cause and the remedy.

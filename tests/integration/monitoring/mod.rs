@@ -1,6 +1,6 @@
 //! Metrics and their exposition.
 
-mod alerts;
+pub mod alerts;
 mod exposition;
 mod hung;
 mod metrics;
