@@ -1,12 +1,38 @@
 //! Maps the figures of actors and the events of the rebalance coordinator to series.
 
+use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
 use super::catalog;
 use super::emitter::Emitter;
+use crate::status::SharedActorMetrics;
 use crate::{ActorMetrics, RebalanceEvents};
 
-pub(super) fn emit(actor: &ActorMetrics, to: &Emitter) {
+/// Emits the series of one member's actors.
+pub(super) fn emit(actors: &[ActorMetrics], to: &Emitter) {
+    let mut shared_names = BTreeSet::new();
+
+    for actor in actors {
+        emit_actor(actor, to);
+
+        // The handler of each stream repeats the figures of the actor that they share.
+        if let Some(shared) = &actor.shared {
+            let is_first_stream = shared_names.insert(&shared.name);
+            if is_first_stream {
+                emit_shared(shared, to);
+            }
+        }
+    }
+}
+
+fn emit_shared(actor: &SharedActorMetrics, to: &Emitter) {
+    let labels = [("actor", &*actor.name)];
+
+    to.gauge(catalog::SHARED_ACTOR_BUSY_SPENT_SECONDS, &labels, actor.busy_time.as_secs_f64());
+    to.counter(catalog::SHARED_ACTOR_UNANSWERED_TOTAL, &labels, actor.unanswered);
+}
+
+fn emit_actor(actor: &ActorMetrics, to: &Emitter) {
     let labels = [("actor", &*actor.name)];
 
     to.counter(catalog::ACTOR_RECEIVED_TOTAL, &labels, actor.messages);

@@ -232,6 +232,11 @@ catalog! {
             "Panics";
         ACTOR_LAST_PANIC_TIMESTAMP_SECONDS: Gauge "troupe_actor_last_panic_timestamp_seconds" [actor]
             "When the last panic happened; the status has its message";
+        SHARED_ACTOR_BUSY_SPENT_SECONDS: Gauge "troupe_shared_actor_busy_spent_seconds" [actor]
+            "Total time that an actor of the application has had a call of any stream in progress";
+        SHARED_ACTOR_UNANSWERED_TOTAL: Counter "troupe_shared_actor_unanswered_total" [actor]
+            "Messages of send_to or send_batches_to that such an actor has dropped without a reply, after a \
+             panic or a stop";
         REBALANCE_EVENTS_TOTAL: Counter "troupe_rebalance_events_total" [cause]
             "Events that make the member rebalance; the cause is session_expired, members_changed, \
              partitions_changed, topics_changed or brokers_changed";

@@ -64,7 +64,7 @@ pub(super) fn emit_details(details: &Status, to: &Emitter) {
         to.counter(catalog::HANDLER_ERRORS_TOTAL, &[("stream", &handler.stream)], handler.errors);
         to.counter(catalog::HANDLER_RETRIES_TOTAL, &[("stream", &handler.stream)], handler.retries);
     }
-    details.actor_metrics.iter().for_each(|actor| actors::emit(actor, to));
+    actors::emit(&details.actor_metrics, to);
     details.rebalance_events.iter().for_each(|events| actors::emit_events(events, to));
     if let Some(lost) = details.lost_zookeeper_sessions {
         to.counter(catalog::ZOOKEEPER_LOST_SESSIONS_TOTAL, &[], lost);

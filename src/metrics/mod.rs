@@ -98,7 +98,7 @@ pub(crate) fn render_with(
         producer::emit(producers, true);
         for member in silent {
             let to = Emitter::new(&member.config().group_id, member.consumer_id(), true);
-            member.actor_metrics().iter().for_each(|actor| actors::emit(actor, &to));
+            actors::emit(&member.actor_metrics(), &to);
         }
     });
     recorder.handle().render() + &histogram::render(details)

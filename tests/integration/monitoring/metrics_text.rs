@@ -1,12 +1,14 @@
 //! Prometheus text from snapshots, without servers.
 
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use kafka_troupe::StatusSnapshot;
-use kafka_troupe::metrics::{emit, render};
+use kafka_troupe::metrics::{emit, emit_status, render};
 use kafka_troupe::proto::health::Health;
 use kafka_troupe::proto::schemas::rebalance::v1::RebalanceTrace;
 use kafka_troupe::proto::schemas::status::v1::*;
+use kafka_troupe::status::{ActorMetrics, SharedActorMetrics, Status};
 
 use super::exposition::Exposition;
 
@@ -267,6 +269,40 @@ fn an_application_recorder_gets_the_same_series() {
         lines
     };
     assert_eq!(sorted(own), sorted(ours));
+}
+
+#[test]
+fn an_actor_that_streams_share_has_one_series_of_each_kind() {
+    let handler = |stream: &str, actor: &str, count: u64| {
+        let mut shared = SharedActorMetrics::default();
+        shared.name = actor.to_owned();
+        shared.busy_time = Duration::from_millis(500 * count);
+        shared.unanswered = count;
+
+        let mut handler = ActorMetrics::default();
+        handler.name = format!("handler/{stream}");
+        handler.shared = Some(shared);
+        handler
+    };
+    let mut status = Status::default();
+    status.actor_metrics = vec![
+        handler("orders-0", "actor/orders", 3),
+        handler("refunds-0", "actor/refunds", 0),
+        handler("orders-1", "actor/orders", 3),
+        ActorMetrics::default(),
+    ];
+
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    metrics::with_local_recorder(&recorder, || emit_status(&status));
+    let text = Exposition::of(&recorder.handle().render());
+
+    for (name, of_orders) in
+        [("troupe_shared_actor_busy_spent_seconds", 1.5), ("troupe_shared_actor_unanswered_total", 3.0)]
+    {
+        assert_eq!(text.find(name, &[]).len(), 2, "{name}");
+        assert_eq!(text.value(name, &[("actor", "actor/orders")]), of_orders, "{name}");
+        assert_eq!(text.value(name, &[("actor", "actor/refunds")]), 0.0, "{name}");
+    }
 }
 
 /// Prometheus' own checker also enforces its naming rules.
