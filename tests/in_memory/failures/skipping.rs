@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use kafka_troupe::actors::consumer_system::actions::{Action as Click, ActionError};
-use kafka_troupe::{Outgoing, SkipError};
+use kafka_troupe::{Gather, Outgoing, SkipError};
 
 use crate::harness::*;
 use crate::producing::progress::emitted;
+
+const LETTER_TOPIC: Property = ("troupe.actions.dead.letter.topic", DEAD);
 
 /// A member that emits the offsets of the records 0 to 2, each of which has its own key.
 struct Pipeline {
@@ -52,14 +54,18 @@ impl Pipeline {
     async fn assert_nothing_is_lost(&self, cluster: &TestCluster) {
         self.failing.lock().unwrap().clear();
 
-        let mut offsets = emitted(cluster).await;
-        if !self.member.config().exactly_once {
-            offsets.dedup();
-        }
-
-        assert_eq!(offsets, [0, 1, 2]);
+        assert_eq!(emitted_by(&self.member, cluster).await, [0, 1, 2]);
         assert_eq!(status(&self.member).await.streams[0].skipped, 0);
     }
+}
+
+/// The offsets in the output, without the repeats that a member without transactions may write.
+async fn emitted_by(member: &ConsumerHandle, cluster: &TestCluster) -> Vec<i64> {
+    let mut offsets = emitted(cluster).await;
+    if !member.config().exactly_once {
+        offsets.dedup();
+    }
+    offsets
 }
 
 async fn assert_skip_fails(member: &ConsumerHandle, offset: i64) {
@@ -67,11 +73,12 @@ async fn assert_skip_fails(member: &ConsumerHandle, offset: i64) {
     assert!(matches!(outcome, Err(SkipError::NotBlocking { .. })), "offset {offset}: {outcome:?}");
 }
 
-/// Runs a test in each way in which a record can succeed before an earlier one, with and without transactions.
+/// Runs a test in each way in which a record can overtake a retry, with and without transactions.
 fn with_overtaking_records(test: impl AsyncFn(&TestCluster, Pipeline)) {
     let can_overtake = |way: &Way| match way.concurrency() {
-        Concurrency::ByKey | Concurrency::Window | Concurrency::Reordering => true,
-        Concurrency::One | Concurrency::ByPartition => false,
+        Concurrency::ByKey | Concurrency::Window => true,
+        // A gathered record that is retried holds back the rest of its partition.
+        Concurrency::One | Concurrency::ByPartition | Concurrency::Reordering => false,
     };
 
     for way in Way::ALL.into_iter().filter(can_overtake) {
@@ -88,8 +95,6 @@ fn with_overtaking_records(test: impl AsyncFn(&TestCluster, Pipeline)) {
         }
     }
 }
-
-const LETTER_TOPIC: Property = ("troupe.actions.dead.letter.topic", DEAD);
 
 #[test]
 fn a_record_that_has_overtaken_a_retry_cannot_be_skipped_or_dead_lettered() {
@@ -122,23 +127,35 @@ fn a_seek_past_a_reported_record_that_has_succeeded_gives_up_nothing() {
 
 #[test]
 fn a_record_that_succeeds_behind_a_hung_call_while_its_skip_waits_keeps_its_output() {
-    on_brokers(async |cluster| {
-        produce_batch(cluster, &["hangs", "slow"]);
+    for way in [Way::Window, Way::GatheredReordering] {
+        run_way_in(Group::Cooperative, way, async |cluster| {
+            produce_batch(cluster, &["hangs", "slow"]);
 
-        let builder = builder(cluster, "a", &[EXACTLY_ONCE, ("troupe.drain.timeout.ms", "5000")]);
-        let output = builder.output();
-        let (called, calls) = Recorder::pair();
-        let subscribed = topic().in_flight(InFlight::window(4)).handle_async(async move |record| {
-            calls.push(record.offset());
-            sleep(if record.offset() == 0 { secs(10) } else { secs(2) }).await;
-            output.emit(&record, Outgoing::to(OUT).value(record.offset().to_string()))
+            let mut properties = vec![("troupe.drain.timeout.ms", "5000")];
+            properties.extend(way.supports_exactly_once().then_some(EXACTLY_ONCE));
+            let builder = builder(cluster, "a", &properties);
+            let output = builder.output();
+            let (called, calls) = Recorder::pair();
+
+            let work: troupe_ways::Work = Arc::new(move |records| {
+                let record = records[0].clone();
+                let output = output.clone();
+                calls.push(record.offset());
+
+                Box::pin(async move {
+                    sleep(if record.offset() == 0 { secs(10) } else { secs(2) }).await;
+                    Ok(output.emit(&record, Outgoing::to(OUT).value(record.offset().to_string()))?)
+                })
+            });
+            let mut consumer = Consumer::new(way, work);
+            consumer.gather = Gather::records(1);
+            let member = builder.subscription(consumer.subscribe(topic())).start().await.unwrap();
+            called.reaches(2).await;
+
+            assert_skip_fails(&member, 1).await;
+            assert_eq!(emitted_by(&member, cluster).await, [0, 1]);
         });
-        let member = builder.subscription(subscribed).start().await.unwrap();
-        called.reaches(2).await;
-
-        assert_skip_fails(&member, 1).await;
-        assert_eq!(emitted(cluster).await, [0, 1]);
-    });
+    }
 }
 
 #[test]
