@@ -235,6 +235,22 @@ fn an_attached_actor_that_keeps_stopping_outside_its_calls_blames_no_record() {
 }
 
 #[test]
+fn one_retry_outlasts_a_cancellation_and_one_unrelated_stop() {
+    run(async |cluster| {
+        produce(cluster, &["a"]);
+        let ledger = Ledger::<POLLED>::default();
+        let service = Service::start(cluster, Existing::new(Way::Mailbox), 1, &ledger).await;
+
+        for _ in 0..2 {
+            ledger.seen.next().await;
+            service.actor.borrow().do_send(End);
+        }
+
+        assert_eq!(ledger.done.next().await, "a");
+    });
+}
+
+#[test]
 fn a_record_runs_alone_among_all_subscriptions_of_its_actor() {
     run(async |cluster| {
         cluster.create_topic(DEAD, 1);

@@ -86,8 +86,8 @@ impl Judge {
     /// Fails a call without sending its record, if the record's earlier ends require that.
     ///
     /// While the mailbox stays open, the driver counts the attempts. With `retry(2)`, a record ends a pool's first thread
-    /// as a suspect, and the second alone. That proves the first end to be an attempt too, so it is reported now, and the
-    /// record ends three threads instead of four.
+    /// as a suspect, and two more alone. The first end was then its own too, so it is reported now, and the record ends
+    /// three threads instead of four. One end alone would not show that, because an actor may also stop by itself.
     ///
     /// A closed mailbox stops the stream, whose driver forgets its count. So the ends of replaced actors are counted here.
     fn check_earlier_ends<M: Forwarded>(

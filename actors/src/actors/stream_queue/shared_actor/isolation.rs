@@ -274,12 +274,12 @@ impl AdmittedCall {
         lock(&self.isolation.state).suspects.get(&self.record).copied()
     }
 
-    /// Returns `true` once, after the record has first ended the actor alone. Its end as a suspect was then an attempt too.
+    /// Returns `true` once, after the record has ended the actor twice alone. Its end as a suspect then counts too.
     pub(crate) fn take_first_end(&self) -> bool {
         let mut state = lock(&self.isolation.state);
         let Some(suspicion) = state.suspects.get(&self.record) else { return false };
 
-        suspicion.ends_alone > 0 && !std::mem::replace(&mut suspicion.is_first_end_counted, true)
+        suspicion.ends_alone >= 2 && !std::mem::replace(&mut suspicion.is_first_end_counted, true)
     }
 
     /// Returns [`CallView::Alone`] if that applies, and `otherwise` if not.
