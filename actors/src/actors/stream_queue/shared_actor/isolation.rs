@@ -59,6 +59,8 @@ struct State {
     waiting_calls: usize,
     /// How many of the waiting calls are those of suspects. No new call overtakes them.
     waiting_suspects: usize,
+    /// How many admitted calls have ended without a reply.
+    unanswered: u64,
     stuck_after: Option<Duration>,
     next_review: Tick,
 }
@@ -165,16 +167,15 @@ impl Isolation {
     /// Notes that an end has cancelled a record's call in the actor's context. Its driver counts a cause itself.
     pub(crate) fn note_cancelled(&self, record: &CalledRecord, blame: Blame) {
         if matches!(blame, Blame::Suspect | Blame::IndirectSuspect) {
-            self.note_end(record, blame, 0);
+            self.note_end(&mut lock(&self.state), record, blame);
         }
     }
 
-    fn note_end(&self, record: &CalledRecord, blame: Blame, generation: u64) {
-        let mut state = lock(&self.state);
+    fn note_end<'a>(&self, state: &'a mut State, record: &CalledRecord, blame: Blame) -> &'a mut Suspicion {
         self.is_active.store(true, Relaxed);
 
         let patience = state.stuck_after();
-        state.suspects.note_end(record, blame, patience).generation = generation;
+        state.suspects.note_end(record, blame, patience)
     }
 
     /// Lets a record's call begin, or puts it in line.
@@ -187,7 +188,7 @@ impl Isolation {
             && !state.must_give_way(&record)
             && let Some(slot) = state.try_begin(&record)
         {
-            return Admission::Now(AdmittedCall { isolation, record, slot, is_answered: false });
+            return Admission::Now(AdmittedCall::new(isolation, &state, record, slot));
         }
 
         let is_suspect = state.suspects.get(&record).is_some();
@@ -236,14 +237,19 @@ impl WaitingCall {
         loop {
             let call_ended = isolation.call_ended.notified();
 
-            let slot = lock(&isolation.state).try_begin(record);
-            if let Some(slot) = slot {
-                let isolation = Arc::clone(isolation);
-                return AdmittedCall { isolation, record: record.clone(), slot, is_answered: false };
+            if let Some(call) = self.try_begin() {
+                return call;
             }
 
             let _ = timeout(REVIEW_INTERVAL, call_ended).await;
         }
+    }
+
+    fn try_begin(&self) -> Option<AdmittedCall> {
+        let mut state = lock(&self.isolation.state);
+        let slot = state.try_begin(&self.record)?;
+
+        Some(AdmittedCall::new(Arc::clone(&self.isolation), &state, self.record.clone(), slot))
     }
 }
 
@@ -260,10 +266,17 @@ pub(crate) struct AdmittedCall {
     isolation: Arc<Isolation>,
     record: CalledRecord,
     slot: usize,
+    /// The value of [`State::unanswered`] when the call began.
+    unanswered_before: u64,
     is_answered: bool,
 }
 
 impl AdmittedCall {
+    #[inline]
+    fn new(isolation: Arc<Isolation>, state: &State, record: CalledRecord, slot: usize) -> Self {
+        Self { isolation, record, slot, unanswered_before: state.unanswered, is_answered: false }
+    }
+
     /// What is known against the call's record.
     #[inline]
     pub(crate) fn suspicion(&self) -> Option<Suspicion> {
@@ -274,12 +287,18 @@ impl AdmittedCall {
         lock(&self.isolation.state).suspects.get(&self.record).copied()
     }
 
-    /// Returns `true` once, after the record has ended the actor twice alone. Its end as a suspect then counts too.
+    /// Returns `true` once, if the end that has made the record a suspect was evidently its own: the record has since ended
+    /// the actor twice alone, and no other message has gone unanswered from its first call on.
     pub(crate) fn take_first_end(&self) -> bool {
         let mut state = lock(&self.isolation.state);
+        let unanswered = state.unanswered;
         let Some(suspicion) = state.suspects.get(&self.record) else { return false };
+        if suspicion.ends_alone < 2 {
+            return false;
+        }
 
-        suspicion.ends_alone >= 2 && !std::mem::replace(&mut suspicion.is_first_end_counted, true)
+        let own_ends = 1 + u64::from(suspicion.ends_alone);
+        suspicion.unanswered_before.take().is_some_and(|before| unanswered - before == own_ends)
     }
 
     /// Returns [`CallView::Alone`] if that applies, and `otherwise` if not.
@@ -298,7 +317,15 @@ impl AdmittedCall {
 
     /// Ends a call whose message the actor of this generation has dropped without a reply.
     pub(crate) fn unanswered(self, blame: Blame, generation: u64) {
-        self.isolation.note_end(&self.record, blame, generation);
+        let mut state = lock(&self.isolation.state);
+        let is_first_end = !state.suspects.contains(&self.record);
+        state.unanswered += 1;
+
+        let suspicion = self.isolation.note_end(&mut state, &self.record, blame);
+        suspicion.generation = generation;
+        if is_first_end {
+            suspicion.unanswered_before = Some(self.unanswered_before);
+        }
     }
 }
 

@@ -144,8 +144,9 @@ pub(crate) struct Suspicion {
     pub(crate) ends_alone: u32,
     /// With `send_to`, the generation of the actor that has ended last.
     pub(crate) generation: u64,
-    /// With `send_to`, the end that has made the record a suspect has been counted as an attempt after all.
-    pub(super) is_first_end_counted: bool,
+    /// With `send_to`, how many messages were unanswered before the call that has made the record a suspect. `None` once
+    /// that call has been counted as an attempt after all.
+    pub(super) unanswered_before: Option<u64>,
     first_end: Tick,
     pub(super) last_end: Tick,
     must_run_alone: bool,
@@ -178,7 +179,7 @@ impl Suspects {
         let suspicion = Suspicion {
             ends_alone: 0,
             generation: 0,
-            is_first_end_counted: false,
+            unanswered_before: None,
             first_end: now,
             last_end: now,
             must_run_alone: false,
@@ -193,6 +194,10 @@ impl Suspects {
         suspicion.must_run_alone |=
             blame != Blame::IndirectSuspect || now.since(suspicion.first_end) >= patience;
         suspicion
+    }
+
+    pub(super) fn contains(&self, record: &CalledRecord) -> bool {
+        self.0.contains_key(&record.key())
     }
 
     /// What is known against a record, if it must run alone.
