@@ -8,4 +8,5 @@ pub(crate) mod observed;
 pub(crate) mod record;
 pub mod registry;
 pub(crate) mod share_status;
+pub(crate) mod throttling;
 pub(crate) mod traces;

@@ -156,6 +156,7 @@ impl BrokerFetcher {
         let timing = Timing { round_trip: connection.round_trip, transfer, is_throttled };
         connection.rotation.response_ended(timing, &self.settings);
         self.stats.answered(response.bytes, waited_for_broker);
+        self.stats.throttling.note(head.throttle_ms);
 
         let pause = if head.error.is_ok() {
             response.pause(took, self.settings.wait_max)

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::base::sync::lock;
+use crate::data::throttling::Throttling;
 
 /// The counters of one fetcher, accumulated across restarts.
 #[derive(Debug, Default)]
@@ -17,6 +18,7 @@ pub struct FetcherStats {
     /// The total wait for responses, in microseconds.
     waited: AtomicU64,
     last_error: Mutex<Option<String>>,
+    pub(crate) throttling: Throttling,
 }
 
 impl FetcherStats {

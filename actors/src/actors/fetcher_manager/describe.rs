@@ -52,6 +52,8 @@ pub struct BrokerStatus {
     pub restarts: u64,
     /// The message of the last connection or request failure.
     pub last_error: Option<String>,
+    /// Whether the broker's quota has lately throttled a fetch.
+    pub(crate) is_throttled: bool,
 }
 
 /// A partition that is not being fetched.

@@ -193,6 +193,7 @@ impl Fetchers {
             waited: history.stats.waited(),
             restarts: history.meter.restarts(),
             last_error: history.stats.last_error(),
+            is_throttled: history.stats.throttling.is_recent(),
         };
         self.histories.iter().map(status).collect()
     }

@@ -49,6 +49,7 @@ pub use transport::Transport;
 use versions::Dialling;
 
 use crate::base::tasks::Erase as _;
+use crate::data::throttling::throttle_time;
 
 /// The largest response that is read, in bytes; a fetch response may be larger by the size that was requested. The
 /// reply of a port that speaks TLS or HTTP looks like a larger response.
@@ -60,10 +61,6 @@ const FIRST_RESERVE: usize = 64 << 10;
 
 /// Brokers that support this Fetch version respond first and then mute a throttled connection (KIP-219, Kafka 2.0).
 const MUTES_FROM_FETCH: i16 = 8;
-
-/// The longest wait of a throttled connection. Quota windows last seconds, so a longer throttle time is implausible.
-/// Sending early is harmless: the broker delays the request itself.
-const MAX_THROTTLE: Duration = Duration::from_secs(60);
 
 /// How far the last request on a connection has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,7 +255,7 @@ impl BrokerConnection {
 
     /// Records the throttle time of a response.
     fn throttled(&mut self, ms: i32) {
-        let time = Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(MAX_THROTTLE);
+        let time = throttle_time(ms);
         let mutes = self.versions.range(ApiKey::Fetch).is_some_and(|range| range.max >= MUTES_FROM_FETCH);
         self.muted_until = (mutes && !time.is_zero()).then(|| Instant::now() + time);
     }

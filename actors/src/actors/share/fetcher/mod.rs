@@ -49,6 +49,7 @@ use crate::base::supervise::Slot;
 use crate::clients::broker_connection::BrokerConnection;
 use crate::clients::brokers::{Acl, BrokerAddress};
 use crate::data::record::locked::{Finished, Memory};
+use crate::data::throttling::Throttling;
 use holdings::HeldLocks;
 
 /// How often an idle fetcher checks its connection, its renewals and its backoffs.
@@ -621,6 +622,10 @@ impl ShareFetcher {
         let largest = sizes.max().unwrap_or(0);
         if largest > 0 {
             self.largest_partition_bytes = largest;
+        }
+
+        if response.throttle_ms > 0 {
+            self.member.fetcher_meter(self.id).kept::<Throttling>().note(response.throttle_ms);
         }
 
         let is_withheld = response.throttle_ms > 0 && bytes == 0;

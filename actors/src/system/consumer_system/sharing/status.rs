@@ -12,6 +12,7 @@ use crate::actors::stream_queue::StreamStatus;
 use crate::base::clock::millis;
 use crate::base::tasks;
 use crate::data::registry::{Halt, HaltReason};
+use crate::data::throttling::Throttling;
 use crate::system::consumer_system::status::collecting::ask;
 use crate::system::consumer_system::{GroupMembership, Status};
 
@@ -98,9 +99,14 @@ impl Share {
                 continue;
             }
 
+            let meter = self.member.fetcher_meter(*id);
+            if meter.kept::<Throttling>().is_recent() {
+                status.throttling_brokers.insert(*id);
+            }
+
             status.snapshot.actors.push(status::ActorStatus {
                 name: self.member.fetcher_name(*id),
-                restarts: self.member.fetcher_meter(*id).restarts(),
+                restarts: meter.restarts(),
                 handled: fetcher.status.requests,
                 answered_in_ms: None,
             });

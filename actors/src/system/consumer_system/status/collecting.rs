@@ -126,6 +126,11 @@ impl Handler<GetStatus> for ConsumerSystem {
             replies.add_faults_of_streams(&mut status);
             findings.add_to(&mut status, replies.fault_of_group());
 
+            let fetchers = replies.fetchers.iter().flat_map(|reply| &reply.status.brokers);
+            for fetcher in fetchers.filter(|fetcher| fetcher.is_throttled) {
+                status.throttling_brokers.insert(fetcher.broker);
+            }
+
             status.membership = replies.member.map(|member| GroupMembership::new(&config, member.status));
             status.output = replies.letters.map(|writer| writer.status.output);
             status.added = added;
@@ -180,6 +185,9 @@ fn from_shared_state(parts: &Parts, monitor: &Monitor) -> Status {
         add_partition(&mut status, parts, monitor, claim);
 
         let key = &claim.topic_partition;
+        if let Some(stream) = parts.stream_of(claim) {
+            status.partition_streams.insert(key.clone(), stream.name.clone());
+        }
         if let Some(age) = claim.log.time_lag(claim.positions.acked()) {
             // a record of a retry topic is meant to wait for its delay
             let delay = parts.writing.delays.get(&key.topic).copied().unwrap_or_default();

@@ -5,7 +5,7 @@ mod partitions;
 pub(super) mod sessions;
 mod states;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -66,6 +66,11 @@ pub struct Status {
     pub handlers: Vec<HandlerStatus>,
     /// The messages, waiting time, busy time, restarts and panics of each of Troupe's actors, and of each stream's handlers.
     pub actor_metrics: Vec<ActorMetrics>,
+    /// The ids of the brokers whose quota throttles the member's fetches, or has in the last 10 s.
+    pub throttling_brokers: BTreeSet<i32>,
+    /// The name of the stream that receives each owned partition.
+    #[doc(hidden)]
+    pub partition_streams: BTreeMap<TopicPartition, String>,
     /// The events that have made the member rebalance, by cause. `None` in a share group.
     pub rebalance_events: Option<RebalanceEvents>,
     /// How many of the member's ZooKeeper sessions have expired, or were given up because they may have. `None` if the member
