@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use http::header::AUTHORIZATION;
 use http::{Method, StatusCode};
 use kafka_troupe_actors::RemoteDashboard;
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{Operation, Query};
@@ -19,7 +20,7 @@ use crate::web::picture::GroupReport;
 use crate::web::response::{Response, error, json};
 use crate::web::routes::Request;
 
-/// How long to wait for the reports that an open page has fetched. The application may keep their actor's thread busy.
+/// How long to wait for the reports that an open page has fetched. A source may keep their actor's thread busy.
 const KNOWN_REPORTS: Duration = Duration::from_millis(500);
 
 /// A peer that has the partition of a query.
@@ -58,6 +59,15 @@ pub(super) async fn pass_on(
     };
 
     match passed.send_to(&owner.dashboard).await {
+        // this process has accepted the request, so the operator must learn whose settings differ
+        Ok(mut response) if response.status == StatusCode::FORBIDDEN => {
+            let owner = owner.dashboard.name();
+            let why = response.body.get("error").and_then(Value::as_str).unwrap_or("HTTP 403");
+            let why = format!("the owner's dashboard at {owner} has refused the request: {why}");
+
+            response.body.insert("error".to_owned(), why.into());
+            Some(json(response.status, &response.body))
+        }
         Ok(response) => Some(json(response.status, &response.body)),
         Err(why) => {
             let owner = owner.dashboard.name();

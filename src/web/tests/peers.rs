@@ -317,6 +317,7 @@ async fn an_action_is_passed_on_once_and_the_owner_checks_its_token(server: Serv
         Dashboard::new([pair.owner.clone()]).with_token("read").unwrap().with_actions("other").unwrap();
     let owner = owner.with_allowed_hosts(["localhost"]).unwrap();
     Page::open(&owner).until("the stop", |group| partition(group)["state"] == "failed").await;
+    let owner_name = port.name();
     let requests = port.serve(router("/t", &owner));
 
     assert_eq!(send(server, &front, skip, &[("authorization", "Bearer read")]).await.0, 403);
@@ -325,7 +326,9 @@ async fn an_action_is_passed_on_once_and_the_owner_checks_its_token(server: Serv
     assert_eq!(requests.count(""), 0, "neither request has left the process");
 
     let (status, body) = send(server, &front, skip, &[ACT]).await;
-    assert_eq!((status, &body["error"]), (403, &"the token is not that of Dashboard::with_actions".into()));
+    let refusal = "has refused the request: the token is not that of Dashboard::with_actions";
+    assert_eq!(status, 403);
+    assert_eq!(body["error"], format!("the owner's dashboard at {owner_name} {refusal}"));
     assert_eq!(requests.count("actions/skip"), 1);
     stopped_at(&pair.owner, 0).await;
     pair.end().await;
