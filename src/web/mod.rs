@@ -76,7 +76,8 @@ pub struct Dashboard {
 impl Dashboard {
     /// Starts sampling `systems`, which are `ConsumerHandle`s or other [`Source`]s.
     ///
-    /// Sampling runs on the calling thread if that belongs to an actix System, and otherwise on a thread of its own.
+    /// Sampling runs on a thread of its own, so a handler that blocks cannot delay it. In a test whose clock
+    /// is paused, it runs on the calling thread and follows that clock.
     ///
     /// # Panics
     /// If that thread cannot be started.

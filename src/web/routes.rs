@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PROTOBUF: &str = "application/x-protobuf";
 
 /// The files of the page, by name and type.
-pub(super) const FILES: [(&str, &str, &str); 15] = [
+pub(super) const FILES: [(&str, &str, &str); 16] = [
     (PAGE, "text/html; charset=utf-8", include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("lists.css", "text/css; charset=utf-8", include_str!("page/lists.css")),
@@ -35,6 +35,7 @@ pub(super) const FILES: [(&str, &str, &str); 15] = [
     ("icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
     ("page.js", "text/javascript; charset=utf-8", include_str!("page/page.js")),
     ("attention.js", "text/javascript; charset=utf-8", include_str!("page/attention.js")),
+    ("bottlenecks.js", "text/javascript; charset=utf-8", include_str!("page/bottlenecks.js")),
     ("dom.js", "text/javascript; charset=utf-8", include_str!("page/dom.js")),
     ("live.js", "text/javascript; charset=utf-8", include_str!("page/live.js")),
     ("partitions.js", "text/javascript; charset=utf-8", include_str!("page/partitions.js")),
@@ -213,7 +214,7 @@ struct HistoryQuery {
     partition: Option<i32>,
 }
 
-/// Asks from the server's worker: the application may keep the thread of the history busy.
+/// Asks from the server's worker, so that a probe depends on no other thread than the system's.
 async fn observe(source: &Source, group: bool) -> Option<Observation> {
     tokio::time::timeout(TIMEOUT, source.observe(group)).await.ok().flatten()
 }

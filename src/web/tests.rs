@@ -152,6 +152,7 @@ mod groups;
 mod peers;
 mod probes;
 mod producers;
+mod sampling;
 mod state;
 
 fn header<B>(response: &dev::ServiceResponse<B>, name: impl actix_web::http::header::AsHeaderName) -> &str {

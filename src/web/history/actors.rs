@@ -10,6 +10,8 @@ use crate::web::picture::{Group, Load, Mark};
 const WINDOW_MS: i64 = 6_000;
 /// How long an actor counts as restarting after a restart. This exceeds the longest backoff.
 const RESTARTING_MS: i64 = 10_000;
+/// How long a message that was dropped without a reply is reported.
+const UNANSWERED_MS: i64 = 60_000;
 /// The part of its time from which an actor counts as saturated.
 const SATURATED: f64 = 0.9;
 /// The mean response time from which a server counts as slow.
@@ -30,6 +32,7 @@ struct Recent {
     /// Oldest first.
     samples: VecDeque<Sample>,
     restarted_at: Option<i64>,
+    unanswered_at: Option<i64>,
 }
 
 struct Sample {
@@ -37,12 +40,19 @@ struct Sample {
     totals: ActorMetrics,
 }
 
+impl Sample {
+    fn unanswered(&self) -> u64 {
+        self.totals.shared.as_ref().map_or(0, |shared| shared.unanswered)
+    }
+}
+
 impl ActorLoads {
     /// Records a sample, and fills in the load of each actor.
     pub(super) fn note(&mut self, group: &mut Group) {
         let mut before = std::mem::take(&mut self.0);
 
-        for (id, member) in &mut group.members {
+        // the totals of a silent member are old, and would make its actors look idle
+        for (id, member) in group.members.iter_mut().filter(|(_, member)| !member.is_silent()) {
             for (name, actor) in &mut member.actors {
                 let Some(totals) = actor.totals.clone() else { continue };
                 let key = ActorKey { member: id.clone(), actor: name.clone() };
@@ -60,6 +70,9 @@ impl Recent {
     fn add(&mut self, sample: Sample) {
         if self.samples.back().is_some_and(|last| last.totals.restarts < sample.totals.restarts) {
             self.restarted_at = Some(sample.at);
+        }
+        if self.samples.back().is_some_and(|last| last.unanswered() < sample.unanswered()) {
+            self.unanswered_at = Some(sample.at);
         }
 
         // keep the latest sample that is at least as old as the window
@@ -101,6 +114,7 @@ impl Recent {
             request_rate: (now.server_requests > 0).then(|| round(requests as f64 / seconds)),
             response_ms: round(response * 1e3),
             has_slow_server: response >= SLOW_SECONDS,
+            drops_messages: self.unanswered_at.is_some_and(|at| last.at - at < UNANSWERED_MS),
             mark,
         })
     }

@@ -4,11 +4,13 @@
 //! - *State*: each system's last observation, a bounded history per group, the peers' last reports, and the state last sent
 //!   to pages.
 //! - *Supervision*: none; consuming does not depend on this actor.
+//! - *Thread*: its own, because a handler may block any thread of the application.
 //! - *Talks to*: the systems, every 2 s until they shut down; the peers' dashboards, every 2 s while a page is open; pages,
 //!   by a broadcast. A page that falls behind gets the full state again.
 
 mod actors;
 mod commits;
+mod lags;
 mod memory;
 mod peers;
 
@@ -143,11 +145,13 @@ impl History {
         }
     }
 
-    /// Starts the actor on the calling thread or, outside an actix System, on a thread of its own.
+    /// Starts the actor on a thread of its own, unless a test has paused the clock of this one. That clock
+    /// would not wait for another thread.
     pub(super) fn spawn(self) -> Addr<Self> {
-        if System::is_registered() {
+        if System::is_registered() && is_clock_paused() {
             return self.start();
         }
+
         let (sender, mailbox) = dev::channel::channel(0);
         let run = move || System::new().block_on(Context::with_receiver(mailbox).into_future(self));
         let thread = std::thread::Builder::new().name("troupe-history".to_owned()).spawn(run);
@@ -195,7 +199,9 @@ impl History {
         }
         let observed: Vec<_> = self.systems.iter().map(Watched::observed).collect();
         let mut new = picture(now, &observed, &mut self.keys);
+        let unheard = self.systems.iter().filter(|system| system.silent && system.last.is_none()).count();
         for (key, group) in &mut new {
+            group.unheard = unheard;
             let its =
                 observed.iter().flatten().filter(|system| system.is_in(group) && system.ended.is_none());
             let problems = its.flat_map(|system| problems(system.observation)).collect();
@@ -367,6 +373,18 @@ impl Watched {
         let (cluster, ended, silent) = (&*self.source.cluster, self.ended, self.silent);
         self.last.as_ref().map(|observation| Observed { cluster, observation, ended, silent })
     }
+}
+
+/// Whether tokio's clock stands still on this thread while the real one advances.
+fn is_clock_paused() -> bool {
+    let before = Instant::now();
+
+    let real = std::time::Instant::now();
+    while real.elapsed().is_zero() {
+        std::hint::spin_loop();
+    }
+
+    Instant::now() == before
 }
 
 /// Rebalances of all systems.

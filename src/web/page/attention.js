@@ -2,7 +2,7 @@
 // The list of what needs attention, the worst first. A fault appears once, and nothing is claimed about what is unknown.
 
 import { showsRecordOf } from './actions.js';
-import { bottlenecksOf } from './diagram.js';
+import { bottlenecksOf } from './bottlenecks.js';
 import { byId, clock, count, counted, el, fine, isSeen, keep, letter, linkTo, span, text } from './dom.js';
 import { now } from './live.js';
 import { readers, risksOf } from './share.js';
@@ -10,19 +10,20 @@ import { readers, risksOf } from './share.js';
 /** @typedef {Map<string, any>} Fields */
 /** @typedef {{topic: string, number: number, it: Fields}} Partition */
 /** @typedef {{id: string, member: Fields, mark: number}} Member */
-/** @typedef {{group: Fields, members: Member[], partitions: Partition[], samples: (number | null)[][], marks: Map<string, number>}} View */
+/** @typedef {{isStale: boolean, group: Fields, members: Member[], partitions: Partition[], samples: (number | null)[][], marks: Map<string, number>}} View */
 /** @typedef {{kind: string, topic?: string, partition?: number, text: string, advice?: string}} Fault */
 /**
  * @typedef {object} Entry
  * @property {'bad' | 'warn' | 'good' | 'unknown'} is
  * @property {string} key Stays the same while the words change, so that a link keeps its focus.
  * @property {string} words
+ * @property {string} [ofMany] What is said about many members with this problem: `are not responding`.
  * @property {string} [to] The target of its link.
  * @property {string} [note] A second line: who reports it, and what to do.
  */
 
 /** More entries of one kind are summarised. */
-const MOST_OF_KIND = 5;
+const MOST_OF_KIND = 2;
 /** How long skipped and dead-lettered records are reported, in milliseconds. */
 const RECENT = 60000;
 
@@ -48,6 +49,7 @@ export const BAD = ['stuck', 'failed', 'unreadable', 'blocked', 'stalled', 'susp
 /** @param {View} view */
 export function drawAttention(view) {
   const entries = view.group.has('ended') ? [] : problemsOf(view);
+  if (view.isStale) entries.unshift({ is: 'bad', key: 'stale', words: 'The current state is unknown, because this page is stale.' });
   const isCalm = entries.length === 0;
   if (isCalm) entries.push(reassurance(view));
 
@@ -72,7 +74,8 @@ function problemsOf(view) {
   const entries = [
     ...ofPartitions(view),
     ...ofFaults(view),
-    ...view.members.flatMap(member => ofMember(view, member)),
+    ...ofMembers(view),
+    ...bottlenecksOf(view),
     ...ofGivenUpRecords(view),
     ...ofGroup(view),
     ...ofPeers(view.group),
@@ -225,6 +228,19 @@ function ofFaults(view) {
 
 /**
  * @param {View} view
+ * @returns {Entry[]}
+ */
+function ofMembers(view) {
+  const entries = view.members.flatMap(member => ofMember(view, member));
+
+  return [...new Set(entries.map(entry => entry.ofMany))].flatMap(problem => {
+    const alike = entries.filter(entry => entry.ofMany === problem);
+    return summarised(alike, `${count(alike.length)} members ${problem}`);
+  });
+}
+
+/**
+ * @param {View} view
  * @param {Member} of
  * @returns {Entry[]}
  */
@@ -232,23 +248,22 @@ function ofMember({ group }, { id, member }) {
   /** @type {Entry[]} */
   const entries = [];
 
-  if (member.get('health') === 'silent') entries.push({ is: 'bad', key: `silent ${id}`, words: `${id} is not responding`, to: '#members' });
+  if (member.get('health') === 'silent') entries.push({ is: 'bad', key: `silent ${id}`, words: `${id} is not responding`, ofMany: 'are not responding', to: '#members' });
 
   const risk = riskOfSession(group, member);
-  if (risk) entries.push({ is: 'bad', key: `session ${id}`, words: `${id} ${risk}`, to: '#members' });
+  if (risk) entries.push({ is: 'bad', key: `session ${id}`, words: `${id} ${risk}`, ofMany: 'may lose their sessions', to: '#members' });
 
   const writer = member.get('writer');
   if (writer?.has('error') && writer.get('unstored_records')) {
-    entries.push({ is: 'warn', key: `writer ${id}`, words: `The writer of ${id} has unstored records: ${writer.get('error')}`, to: '#actors' });
+    entries.push({ is: 'warn', key: `writer ${id}`, words: `The writer of ${id} has unstored records: ${writer.get('error')}`, ofMany: 'have unstored records', to: '#actors' });
   }
 
-  for (const words of bottlenecksOf(id, member)) entries.push({ is: 'warn', key: words, words, to: '#actors' });
-  if (member.get('error')) entries.push({ is: 'warn', key: `error ${id}`, words: `${id}: ${member.get('error')}`, to: '#members' });
+  if (member.get('error')) entries.push({ is: 'warn', key: `error ${id}`, words: `${id}: ${member.get('error')}`, ofMany: 'have an error', to: '#members' });
 
   const givenUp = member.get('given_up');
   if (member.has('peer') && group.get('at') - givenUp?.get('at') < RECENT) {
     const words = `${id} has skipped or dead-lettered records in the last minute. The last cause: ${givenUp.get('why')}`;
-    entries.push({ is: 'warn', key: `given up ${id}`, words, to: '#actors' });
+    entries.push({ is: 'warn', key: `given up ${id}`, words, ofMany: 'have given up records', to: '#actors' });
   }
   return entries;
 }
@@ -299,19 +314,20 @@ function ofGivenUpRecords({ group, samples }) {
  * @returns {Entry[]}
  */
 function ofGroup({ group, partitions }) {
-  /** @type {string[]} */
-  const warnings = [
-    ...group.get('missing_for_letters').map((/** @type {string} */ topic) => `The topic ${topic} does not exist, or an ACL hides it`),
-    ...group.get('unread').map((/** @type {string} */ error) => `Part of the group could not be read: ${error}`),
-  ];
-  if (group.get('at') - group.get('read') > 45000) warnings.push(`Data on other members is from ${clock(group.get('read'))}: the group cannot be read`);
+  /** @type {(words: string) => Entry} */
+  const warning = words => ({ is: 'warn', key: words, words });
+  const missing = group.get('missing_for_letters').map((/** @type {string} */ topic) => warning(`The topic ${topic} does not exist, or an ACL hides it`));
+  const unread = group.get('unread').map((/** @type {string} */ error) => warning(`Part of the group could not be read: ${error}`));
+  const entries = [...summarised(missing, `${count(missing.length)} topics are missing`), ...summarised(unread, `${count(unread.length)} reads have failed`)];
+
+  if (group.get('at') - group.get('read') > 45000) entries.push(warning(`Data on other members is from ${clock(group.get('read'))}: the group cannot be read`));
+  if (group.get('unheard') > 0) {
+    entries.push({ is: 'bad', key: 'unheard', words: `This page lacks ${counted(group.get('unheard'), 'member')} of this process that never responded` });
+  }
 
   /** @type {string[]} */
   const risks = group.has('share') ? risksOf(group.get('share'), partitions).map(String) : [];
-  return [
-    ...warnings.map(words => /** @type {Entry} */ ({ is: 'warn', key: words, words })),
-    ...risks.map(words => /** @type {Entry} */ ({ is: 'warn', key: words, words, to: '#share-settings' })),
-  ];
+  return [...entries, ...risks.map(words => ({ ...warning(words), to: '#share-settings' }))];
 }
 
 /**

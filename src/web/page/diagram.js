@@ -5,12 +5,13 @@ import { count, el, fine, keep, short, text } from './dom.js';
 
 /** @typedef {Map<string, any>} Fields */
 /**
- * @typedef {object} Part A box or an arrow.
- * @property {'actor' | 'server' | 'arrow'} kind
+ * @typedef {object} Part A box, an arrow, or the chains that feed a shared actor.
+ * @property {'actor' | 'server' | 'arrow' | 'feeders'} kind
  * @property {string} name The actor or the server, also for the arrow that belongs to it.
  * @property {string[]} lines
  * @property {string} mark Why the part needs attention, or empty.
  * @property {string} [title]
+ * @property {Chain[]} [chains]
  */
 /** @typedef {Part[]} Chain */
 /**
@@ -22,13 +23,19 @@ import { count, el, fine, keep, short, text } from './dom.js';
 
 /** The most rows of fetchers, and of streams. Those that need attention come first. */
 const MOST_ROWS = 8;
+/** The most queues that are drawn before an actor that streams share. */
+const MOST_FEEDERS = 4;
 /** The mean wait from which an arrow shows it. */
 const NOTABLE_WAIT_MS = 100;
 const WRITERS = ['writer', 'dead-letter-writer', 'direct-writer'];
-const FETCHER = /^(broker|share)-fetcher/;
+
+export const isFetcher = (/** @type {string} */ name) => /^(broker|share)-fetcher/.test(name);
 
 /** The name under which the page shows an actor. */
 export const shownName = (/** @type {string} */ name) => (name === 'dead-letter-writer' ? 'writer' : name);
+
+/** Whether this is an actor of the application, which several streams may share. */
+export const isSharedActor = (/** @type {string} */ name) => name.startsWith('actor/');
 
 /** `3 ms`, `1.2 s`. */
 export function duration(/** @type {number} */ ms) {
@@ -40,12 +47,44 @@ export function duration(/** @type {number} */ ms) {
  * The server to which an actor sends its requests.
  * @param {string} name
  */
-function serverOf(name) {
+export function serverOf(name) {
   if (name === 'zk-session') return 'ZooKeeper';
-  if (FETCHER.test(name)) return `broker ${name.match(/\d+$/)?.[0]}`;
+  if (isFetcher(name)) return `broker ${name.match(/\d+$/)?.[0]}`;
   if (name === 'topic-metadata' || WRITERS.includes(name)) return 'brokers';
   return 'group coordinator';
 }
+
+/**
+ * Whether the actor is a fetcher, and its broker throttles the member.
+ * @param {Fields} member
+ * @param {string} name
+ */
+export function throttles(member, name) {
+  if (!isFetcher(name)) return false;
+  return [...member.get('brokers')].some(([key, broker]) => broker.has('throttles') && serverOf(name) === `broker ${parseInt(key)}`);
+}
+
+/**
+ * The streams that deliver their records to a handler, or to an actor that they share.
+ * @param {Fields} member
+ * @param {string} name
+ * @returns {string[]}
+ */
+function streamsOf(member, name) {
+  if (name.startsWith('handler/')) return [name.slice('handler/'.length)];
+  if (!isSharedActor(name)) return [];
+  return [...member.get('streams').keys()].filter(stream => sharedActorOf(member, stream) === name).sort(inOrder);
+}
+
+/**
+ * @param {Fields} member
+ * @param {string} stream
+ * @returns {string | undefined}
+ */
+const sharedActorOf = (member, stream) => member.get('actors').get(`handler/${stream}`)?.get('shared');
+
+/** Sorts `orders-2` before `orders-10`. */
+export const inOrder = new Intl.Collator('en', { numeric: true }).compare;
 
 /**
  * `saturated`, `restarting`, `stopped`, or empty.
@@ -54,8 +93,7 @@ function serverOf(name) {
  * @returns {string}
  */
 function markOf(member, name) {
-  const stream = name.startsWith('handler/') ? member.get('streams').get(name.slice('handler/'.length)) : undefined;
-  if (stream?.get('stopped')) return 'stopped';
+  if (streamsOf(member, name).some(stream => member.get('streams').get(stream)?.get('stopped'))) return 'stopped';
   return member.get('actors').get(name).get('load')?.get('mark') ?? '';
 }
 
@@ -69,7 +107,7 @@ function mailboxAndActor(member, name) {
   const actor = member.get('actors').get(name);
   const load = actor.get('load');
   const mark = markOf(member, name);
-  const unit = name.startsWith('handler/') ? 'calls' : 'messages';
+  const unit = name.startsWith('handler/') || isSharedActor(name) ? 'calls' : 'messages';
   const wait = load?.get('wait_ms') >= NOTABLE_WAIT_MS ? `, ${duration(load.get('wait_ms'))}` : '';
   const flow = [`${fine(load?.get('rate') ?? null)} ${unit}/s`, `${short(actor.get('waiting'))} waiting${wait}`];
   const busy = load ? `${load.get('busy_percent')}% busy` : 'not measured yet';
@@ -89,7 +127,8 @@ function mailboxAndActor(member, name) {
  */
 function serverAndRequests(member, name) {
   const load = member.get('actors').get(name).get('load');
-  const mark = load?.get('has_slow_server') ? 'slow' : '';
+  const slow = load?.get('has_slow_server') ? 'slow' : '';
+  const mark = throttles(member, name) ? 'throttling' : slow;
   const server = serverOf(name);
   const isAsked = load?.get('request_rate') > 0 || mark !== '';
   const flow = [`${fine(load?.get('request_rate') ?? null)} requests/s`, isAsked ? duration(load.get('response_ms')) : 'idle'];
@@ -122,11 +161,34 @@ function sink(member, name) {
   return [...mailboxAndActor(member, name), ...(hasServer ? serverAndRequests(member, name).reverse() : [])];
 }
 
-/** @param {Chain[]} chains */
-function mostUrgent(chains) {
-  if (chains.length <= MOST_ROWS) return chains;
+/**
+ * An actor of the application, after the queues of the streams that share it.
+ * @param {Fields} member
+ * @param {string} name
+ * @param {boolean} isShare
+ * @returns {Chain}
+ */
+function sharedActor(member, name, isShare) {
+  const streams = streamsOf(member, name);
+  const queues = isShare ? [] : streams.map(stream => `stream-queue/${stream}`).filter(queue => member.get('actors').has(queue));
+  const chains = mostUrgent(queues.map(queue => mailboxAndActor(member, queue)), MOST_FEEDERS);
+
+  const [mailbox, actor] = mailboxAndActor(member, name);
+  const unanswered = member.get('actors').get(name).get('unanswered');
+  if (streams.length > 1) actor.lines.push(`shared by ${count(streams.length)} streams`);
+  if (unanswered > 0) actor.lines.push(`${count(unanswered)} unanswered`);
+
+  return chains.length > 0 ? [{ kind: 'feeders', name, lines: [], mark: '', chains }, mailbox, actor] : [mailbox, actor];
+}
+
+/**
+ * @param {Chain[]} chains
+ * @param {number} most
+ */
+function mostUrgent(chains, most = MOST_ROWS) {
+  if (chains.length <= most) return chains;
   const isCalm = (/** @type {Chain} */ chain) => Number(chain.every(part => !part.mark));
-  return [...chains].sort((a, b) => isCalm(a) - isCalm(b)).slice(0, MOST_ROWS);
+  return [...chains].sort((a, b) => isCalm(a) - isCalm(b)).slice(0, most);
 }
 
 /**
@@ -136,7 +198,7 @@ function mostUrgent(chains) {
  */
 function lanesOf(member, isShare) {
   /** @type {string[]} */
-  const names = [...member.get('actors').keys()].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
+  const names = [...member.get('actors').keys()].sort(inOrder);
   const present = (/** @type {string[]} */ wanted) => wanted.filter(name => names.includes(name));
   const chain = (/** @type {string[]} */ wanted) => present(wanted).flatMap(name => mailboxAndActor(member, name));
   const sessions = [...present(['zk-session', 'group-session', 'topic-metadata']), ...names.filter(name => name.startsWith('share-session/'))];
@@ -144,11 +206,13 @@ function lanesOf(member, isShare) {
 
   // in a share group no record passes through the stream's actor, which only restarts the handler
   const recordPath = (/** @type {string} */ stream) => chain(isShare ? [`handler/${stream}`] : [`stream-queue/${stream}`, `handler/${stream}`]);
+  const ownPaths = streams.filter(stream => !sharedActorOf(member, stream)).map(recordPath);
+  const sharedPaths = names.filter(isSharedActor).map(name => sharedActor(member, name, isShare));
   const supervisors = ['consumer-system', 'group-reader', ...(isShare ? streams.map(stream => `stream-queue/${stream}`) : [])];
 
   return [
     { name: 'Group', sources: sessions.map(name => source(member, name)), targets: [chain(['rebalance-coordinator', 'fetcher-manager'])] },
-    { name: 'Records', sources: names.filter(name => FETCHER.test(name)).map(name => source(member, name)), targets: streams.map(recordPath) },
+    { name: 'Records', sources: names.filter(isFetcher).map(name => source(member, name)), targets: [...sharedPaths, ...ownPaths] },
     { name: 'Commits and output', sources: [], targets: present(['offset-committer', ...WRITERS]).map(name => sink(member, name)) },
     { name: 'Supervision', sources: [], targets: present(supervisors).map(name => chain([name])) },
   ].map(lane => ({ ...lane, targets: lane.targets.filter(parts => parts.length > 0) }))
@@ -173,6 +237,8 @@ function drawChains(parent, chains) {
  * @param {Part} part
  */
 function drawPart(element, part) {
+  if (part.chains) return drawChains(element, part.chains);
+
   element.dataset.mark = part.mark;
   element.title = part.title ?? '';
   keep(element, [...part.lines.keys()], String, () => el('span'), (/** @type {Element} */ line, /** @type {number} */ index) => text(line, part.lines[index]));
@@ -199,22 +265,4 @@ export function drawDiagram(parent, member, isShare) {
     drawChains(flow.children[0], sources);
     drawChains(flow.children[1], targets);
   });
-}
-
-/**
- * A sentence for each actor or server of a member that needs attention.
- * @param {string} id
- * @param {Fields} member
- * @returns {string[]}
- */
-export function bottlenecksOf(id, member) {
-  /** @type {Set<string>} */
-  const sentences = new Set();
-
-  for (const [name, actor] of member.get('actors')) {
-    const load = actor.get('load');
-    if (load?.has('mark')) sentences.add(`The actor ${shownName(name)} of ${id} is ${load.get('mark')}`);
-    if (load?.get('has_slow_server')) sentences.add(`${id} gets slow responses from ${serverOf(name)}`);
-  }
-  return [...sentences];
 }

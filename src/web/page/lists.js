@@ -1,6 +1,7 @@
 // Lists: partitions furthest behind, rebalances, members, actors, errors.
 
-import { drawDiagram, duration, shownName } from './diagram.js';
+import { lagCauseOf } from './bottlenecks.js';
+import { drawDiagram, duration, inOrder, shownName } from './diagram.js';
 import { ageOf, byId, bytes, chip, clock, count, el, isSeen, keep, lagOf, linkTo, reasons, short, span, text, trend } from './dom.js';
 import { now } from './live.js';
 import { RECORDS, readers, settingsOf } from './share.js';
@@ -75,9 +76,9 @@ function drawLaggards() {
     const few = lag < 100 && is === 'growing';
     return { like: words + few, make: () => el('span', { 'data-is': few ? 'steady' : is, class: 'trend' }, sign ? el('span', { 'aria-hidden': 'true' }, sign) : '', words || 'not known yet') };
   };
-  table(byId('laggards'), 'Partitions furthest behind', [['Partition'], ['Lag', 'number'], ['', 'wide'], ['Trend'], ['Age'], ['Owner']], worst,
-    of => `${of.topic}/${of.number}`, of => [link(of), lagOf(of.it), bar(of.it.get('lag')), moves(of.it.get('trend'), of.it.get('lag')), ageOf([of.it]), owner(of.it.get('member'))],
-    'No partition is behind.');
+  table(byId('laggards'), 'Partitions furthest behind', [['Partition'], ['Lag', 'number'], ['', 'wide'], ['Trend'], ['Cause'], ['Age'], ['Owner']], worst,
+    of => `${of.topic}/${of.number}`, of => [link(of), lagOf(of.it), bar(of.it.get('lag')), moves(of.it.get('trend'), of.it.get('lag')), lagCauseOf(of.it), ageOf([of.it]), owner(of.it.get('member'))],
+    view.isStale || view.group.get('health') === 'silent' ? 'The lag is unknown.' : 'No partition is behind.');
 }
 
 /** Draws local rebalances together with the joins and departures that explain them. */
@@ -143,7 +144,7 @@ function drawShareMembers() {
 }
 
 function health({ member }) {
-  const state = member.get('health') ?? 'unknown';
+  const state = (!view.isStale && member.get('health')) || 'unknown';
   const is = ['failing', 'suspended', 'silent'].includes(state) ? 'bad' : '';
   const place = member.get('here') ? 'this process' : member.get('peer')?.replace(/\/.*/, '') ?? '';
   return { like: `${state} ${place}`, make: () => el('div', {}, el('div', { 'data-is': is }, state), el('div', { class: 'quiet place' }, place)) };
@@ -206,14 +207,23 @@ function calls(handler) {
   return [Number.isNaN(ms) ? '–' : ms < 1 ? '< 1 ms' : `${count(ms)} ms`, count(handler?.get('errors')), count(handler?.get('retries'))];
 }
 
+/** The place of a table that may have hundreds of rows. */
+const scrolling = name => el('div', { class: 'scrolls', role: 'region', 'aria-label': name, tabindex: '0' });
+
+/** Sorts actors by name, after those that are marked. */
+function byUrgency([name, actor], [otherName, other]) {
+  const isCalm = fields => Number(!fields.get('load')?.has('mark'));
+  return isCalm(actor) - isCalm(other) || inOrder(name, otherName);
+}
+
 function drawActors() {
   const seen = view.members.filter(of => isSeen(of.member));
   const make = of => el('details', { open: seen.length <= 2, toggle: drawActors }, el('summary', {}, chip(of.mark, of.id), el('span', { class: 'name' }, of.id), ' ', el('span', { class: 'quiet' })),
-    el('div', { class: 'diagram', role: 'region', 'aria-label': `Diagram of the actors of ${of.id}`, tabindex: '0' }), el('div'), el('div'), el('div'), el('div', { class: 'writer' }, el('div'), el('p', { class: 'quiet' })));
+    el('div', { class: 'diagram', role: 'region', 'aria-label': `Diagram of the actors of ${of.id}`, tabindex: '0' }), scrolling(`Streams of ${of.id}`), scrolling(`Actors of ${of.id}`), el('div'), el('div', { class: 'writer' }, el('div'), el('p', { class: 'quiet' })));
   keep(byId('actor-tables'), seen, of => of.id, make, (child, of) => {
     // a member's letter changes when another joins before it
     child.querySelector('summary .chip').replaceWith(chip(of.mark, of.id));
-    const actors = [...of.member.get('actors')].sort();
+    const actors = [...of.member.get('actors')].filter(([, actor]) => !actor.has('shared')).sort(byUrgency);
     const restarts = actors.reduce((sum, [, actor]) => sum + actor.get('restarts'), 0);
     text(child.querySelector('summary .quiet'), `${actors.length} actors, ${count(restarts)} restart${restarts === 1 ? '' : 's'}`);
     // with many peers, only the members that somebody looks at are drawn
@@ -222,10 +232,10 @@ function drawActors() {
       const took = actor.get('answered');
       if (took !== undefined) return took > 250 ? { like: took, make: () => el('span', { 'data-is': 'bad' }, `${count(took)} ms`) } : `${count(took)} ms`;
       // these are never asked
-      return /^((broker|share)-fetcher|handler\/|consumer-system)/.test(name) ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no response') };
+      return /^((broker|share)-fetcher|handler\/|actor\/|consumer-system)/.test(name) ? '–' : { like: 'no', make: () => el('span', { 'data-is': 'bad' }, 'no response') };
     };
     const times = number => (number ? { like: number, make: () => el('span', { 'data-is': 'bad' }, count(number)) } : '0');
-    const streams = [...of.member.get('streams')].sort();
+    const streams = [...of.member.get('streams')].sort(([a], [b]) => inOrder(a, b));
     const queueOf = name => of.member.get('actors').get(`stream-queue/${name}`);
     const load = actor => (actor.has('load') ? [duration(actor.get('load').get('wait_ms')), `${actor.get('load').get('busy_percent')}%`] : ['–', '–']);
     drawDiagram(child.children[1], of.member, view.group.has('share'));

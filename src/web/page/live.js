@@ -17,12 +17,18 @@ const MOST_SAMPLES = 900;
 /** A hidden page disconnects after this long, because browsers allow few connections per server. */
 const UNSEEN = 30000;
 
+/** The server sends an event at least every 4 s, even if a member does not respond. After twice that, the page is stale. */
+const SILENCE = 8000;
+/** How long a lost connection may take to come back before the page is stale. */
+const RECONNECTION = 3000;
+
 /** The reconnection delay after the consumers have shut down. */
 const ENDED = 10000;
 
 let tell = () => {};
 let events = null;
 let unseen = 0;
+let watchdog = 0;
 /** The id of the process whose figures `samples` holds. */
 let sampledBy;
 
@@ -37,7 +43,21 @@ export function follow(changed) {
   });
 }
 
+/** Whether the figures may no longer be true. A frozen process keeps its connections open, so only its silence shows it. */
+export function isStale() {
+  if (link.is === 'ended') return false;
+  const isLost = link.is === 'lost' && Date.now() - link.since > RECONNECTION;
+  return isLost || Date.now() - (link.heard || link.since) > SILENCE;
+}
+
+/** Replaces a silent connection, which the network may have dropped unnoticed. */
+function reconnect() {
+  rest();
+  listen();
+}
+
 function rest() {
+  clearTimeout(watchdog);
   events?.close();
   events = null;
 }
@@ -82,6 +102,8 @@ function heard() {
   const at = Math.max(...[...groups.values()].map(group => group.get('at')));
   if (Number.isFinite(at)) link.skew = Date.now() - at;
   link.heard = Date.now();
+  clearTimeout(watchdog);
+  watchdog = setTimeout(reconnect, SILENCE);
   const all = [...groups.values()].filter(group => group.get('process'));
   become(all.length && all.every(group => group.has('ended')) ? 'ended' : 'live');
 }

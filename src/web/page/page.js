@@ -3,13 +3,18 @@
 import { drawActions, startActions } from './actions.js';
 import { BAD, drawAttention } from './attention.js';
 import { ageOf, byId, bytes, clock, count, counted, el, isElsewhere, isHere, isSeen, keep, short, span, text, trend } from './dom.js';
-import { follow, groups, link, samples } from './live.js';
+import { follow, groups, isStale, link, samples } from './live.js';
 import { drawDetail, drawPartitions, select, startPartitions } from './partitions.js';
 import { drawPlots, startPlots } from './plots.js';
 import { drawLists, drawMembers, startLists } from './lists.js';
 import { drawWording, readers, total } from './share.js';
 
+/** How long the first sample may take, in milliseconds. */
+const FIRST_SAMPLE = 5000;
+
 let shown = null;
+/** Whether everything was last drawn as stale. */
+let wasStale = false;
 
 /** A member's mark, by its consumer id and by its ids at the group coordinator. */
 const marksOf = ({ id, member, mark }) => [id, ...member.get('ids') ?? []].map(name => [name, mark]);
@@ -28,7 +33,7 @@ function view() {
     const numbers = [...group.get('topics').get(topic)].map(([number, it]) => ({ topic, number: Number(number), it }));
     partitions.push(...numbers.sort((a, b) => a.number - b.number));
   }
-  return { key: shown, group, members, partitions, samples: samples.get(shown) ?? [], marks: new Map(members.flatMap(marksOf)) };
+  return { key: shown, isStale: isStale(), group, members, partitions, samples: samples.get(shown) ?? [], marks: new Map(members.flatMap(marksOf)) };
 }
 
 /** Draws everything, or only the parts that show elapsed time. */
@@ -40,10 +45,11 @@ function draw(all = true) {
   drawSwitch();
   if (!now) return;
   drawAttention(now);
-  if (!all) {
+  if (!all && now.isStale === wasStale) {
     drawDetail();
     return drawMembers(now);
   }
+  wasStale = now.isStale;
   drawWording(now.group);
   drawTiles(now);
   drawActions(now);
@@ -53,22 +59,35 @@ function draw(all = true) {
 }
 
 function drawLink() {
-  const words = { connecting: 'connecting', live: 'live', lost: 'reconnecting', ended: 'ended' };
-  byId('link').dataset.is = link.is;
-  text(byId('link-text'), words[link.is]);
-  const late = link.is === 'lost' && Date.now() - link.since > 3000;
-  document.body.classList.toggle('stale', late || link.is === 'ended');
-  const banner = byId('banner');
-  banner.hidden = !(late || link.is === 'ended' || (link.is === 'live' && groups.size === 0));
-  if (banner.hidden) return;
+  const words = { connecting: 'connecting', live: 'live', stale: 'stale', lost: 'reconnecting', ended: 'ended' };
+  const is = isStale() && link.is !== 'lost' ? 'stale' : link.is;
+  byId('link').dataset.is = is;
+  text(byId('link-text'), words[is]);
+  document.body.classList.toggle('stale', isStale() || is === 'ended');
+
+  const notice = noticeOfLink();
+  byId('banner').hidden = !notice;
+  text(byId('banner'), notice);
+}
+
+/** The text of the banner, or empty. */
+function noticeOfLink() {
   if (link.is === 'ended') {
     const at = groups.get(shown)?.get('ended');
-    text(banner, `The consumers of this process have shut down${at ? ` at ${clock(at)}` : ''}. Showing their last state.`);
-  } else if (late) {
-    const heard = link.heard ? ` Showing data from ${clock(link.heard - link.skew)}.` : '';
-    text(banner, `The connection to the server was lost at ${clock(link.since)}; reconnecting.${heard}`);
-  } else text(banner, 'Waiting for the first sample, which is due within two seconds.');
+    return `The consumers of this process have shut down${at ? ` at ${clock(at)}` : ''}. Showing their last state.`;
+  }
+
+  if (isStale()) {
+    const why = link.is === 'lost' ? `The connection to the server was lost at ${clock(link.since)}; reconnecting.` : 'The server sends nothing. Its process may be frozen, or its thread blocked.';
+    return link.heard ? `This page is stale. ${why} Showing data from ${lastHeard()}.` : why;
+  }
+
+  if (link.is !== 'live' || groups.size > 0) return '';
+  return Date.now() - link.since > FIRST_SAMPLE ? 'No member of this process has responded.' : 'Waiting for the first sample, which is due within two seconds.';
 }
+
+/** The time of the last event, on the server's clock. */
+const lastHeard = () => clock(link.heard - link.skew);
 
 function drawSwitch() {
   const all = [...groups].sort(([a], [b]) => byKey(a, b));
@@ -94,7 +113,9 @@ function tile(name, value, more, is = '', parts = []) {
 
 /** The sum of the partitions' lags and trends, and how old each part of it is. */
 function lagTile(group, partitions) {
-  const known = partitions.map(of => of.it).filter(it => it.has('lag'));
+  // the last lag of a member that does not respond may be far too low
+  const isCurrent = it => group.get('members').get(it.get('member'))?.get('health') !== 'silent';
+  const known = partitions.map(of => of.it).filter(it => it.has('lag') && isCurrent(it));
   const [here, elsewhere] = [known.filter(isHere), known.filter(isElsewhere)];
   const ofPeers = known.filter(it => it.has('acked') && it.has('peer'));
   const sum = (all, name) => (all.length && all.every(it => it.has(name)) ? all.reduce((total, it) => total + it.get(name), 0) : undefined);
@@ -152,7 +173,8 @@ const RANKS = ['ended', 'healthy', 'rebalancing', 'leaving', 'suspended', 'silen
 /** The worst state of this process and of the members that peers report. */
 function healthOf(group) {
   const ofPeers = [...group.get('members').values()].filter(member => member.has('peer')).map(member => member.get('health'));
-  return RANKS.findLast(state => state === group.get('health') || ofPeers.includes(state)) ?? 'unknown';
+  const states = [group.get('health'), ...ofPeers, group.get('unheard') > 0 && 'silent'];
+  return RANKS.findLast(state => states.includes(state)) ?? 'unknown';
 }
 
 /** Says whose health it shows, unless that is the whole group's. */
@@ -178,7 +200,7 @@ function membersTile(group, members) {
   ]);
 }
 
-function drawTiles({ group, members, partitions }) {
+function drawTiles({ group, members, partitions, isStale }) {
   const isExact = members.every(of => isSeen(of.member));
   const isShared = members.some(of => !of.member.get('here')) && (isExact || !group.has('share'));
   const all = [
@@ -188,7 +210,8 @@ function drawTiles({ group, members, partitions }) {
     throughputTile(group.get('totals'), isShared, group.has('groupless'), isExact),
     group.has('table') ? tableTile(group.get('table')) : membersTile(group, members),
   ];
-  keep(byId('tiles'), all, it => it.name, it => el('div', { class: 'tile' }, el('h2', {}, it.name), el('p', { class: 'value' }), el('p', { class: 'more' }), el('p', { class: 'parts' })), (child, it) => {
+  const tiles = isStale ? all.map(({ name }) => tile(name, 'unknown', `no data since ${lastHeard()}`)) : all;
+  keep(byId('tiles'), tiles, it => it.name, it => el('div', { class: 'tile' }, el('h2', {}, it.name), el('p', { class: 'value' }), el('p', { class: 'more' }), el('p', { class: 'parts' })), (child, it) => {
     child.dataset.is = it.is;
     text(child.children[1], it.value);
     text(child.children[2], it.more);
@@ -198,7 +221,7 @@ function drawTiles({ group, members, partitions }) {
 
 /** The caption for each health state. */
 const HEALTH = {
-  healthy: 'no fault', rebalancing: 'partitions are being reassigned', suspended: 'the session may have expired', leaving: 'shutting down', ended: 'shut down',
+  healthy: 'no fault', rebalancing: 'partitions are being reassigned', suspended: 'the session may have expired', silent: 'a member does not respond', leaving: 'shutting down', ended: 'shut down',
 };
 
 function startTheme() {

@@ -1,6 +1,7 @@
 // The partition map, coloured by owner or lag, and the details of the selected partition.
 
 import { drawPause } from './actions.js';
+import { lagCauseOf } from './bottlenecks.js';
 import { ageOf, byId, chip, clock, count, el, joined, keep, lagOf, letter, linkTo, look, short, span, text, tiny, trend } from './dom.js';
 import { history, now } from './live.js';
 import { Plot } from './plots.js';
@@ -222,6 +223,7 @@ function facts(it) {
   if (it.has('stands_at')) all.push(['Held', `at offset ${it.get('stands_at')}${it.has('stands_since') ? `, for ${span(now() - it.get('stands_since'))}` : ''}`, 'bad']);
   if (it.get('why')) all.push(['Reason', it.get('why'), 'bad']);
   all.push(['Lag', lag, moves.is === 'growing' && it.get('lag') >= 100 && !it.has('due') ? 'warn' : '']);
+  if (it.has('lag_cause')) all.push(['Cause of lag', lagCauseOf(it), 'warn']);
   if (it.get('behind')) all.push(['Oldest record', span(it.get('behind') * 1000)]);
   if (member && it.has('lag')) all.push(['Age of lag', ageOf([it])]);
   if (it.has('acked')) all.push(['Handled up to', count(it.get('acked'))]);

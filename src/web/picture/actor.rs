@@ -21,6 +21,12 @@ pub(in crate::web) struct Actor {
     /// The message of the last panic.
     #[serde(skip_serializing_if = "Option::is_none")]
     panic: Option<String>,
+    /// For a stream's handler that is an actor of the application, the name of that actor.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) shared: Option<String>,
+    /// For an actor of the application, the messages that it has dropped without a reply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unanswered: Option<u64>,
     /// Absent until the history has two samples of the totals.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) load: Option<Load>,
@@ -42,6 +48,9 @@ pub(in crate::web) struct Load {
     /// The mean response time of those requests.
     pub(in crate::web) response_ms: f64,
     pub(in crate::web) has_slow_server: bool,
+    /// Whether the actor has dropped a message without a reply in the last minute.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::web) drops_messages: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) mark: Option<Mark>,
 }
@@ -52,6 +61,22 @@ pub(in crate::web) struct Load {
 pub(in crate::web) enum Mark {
     Saturated,
     Restarting,
+}
+
+impl Actor {
+    pub(in crate::web) fn mark(&self) -> Option<Mark> {
+        self.load.as_ref()?.mark
+    }
+
+    fn of(totals: &ActorMetrics) -> Self {
+        Self { restarts: totals.restarts, handled: totals.messages, ..Self::default() }
+    }
+
+    fn set_totals(&mut self, totals: ActorMetrics) {
+        self.waiting = Some(totals.waiting);
+        self.panic = totals.last_panic.as_ref().map(|panic| panic.message.clone());
+        self.totals = Some(totals);
+    }
 }
 
 /// The actors of a snapshot, completed with the `metrics` that only a whole status has.
@@ -65,12 +90,41 @@ pub(super) fn by_name(snapshot: &[ActorStatus], metrics: &[ActorMetrics]) -> BTr
     }
 
     for totals in metrics {
-        let unlisted = || Actor { restarts: totals.restarts, handled: totals.messages, ..Actor::default() };
-        let actor = actors.entry(totals.name.clone()).or_insert_with(unlisted);
+        let actor = actors.entry(totals.name.clone()).or_insert_with(|| Actor::of(totals));
+        actor.shared = totals.shared.as_ref().map(|shared| shared.name.clone());
+        actor.set_totals(totals.clone());
+    }
 
-        actor.waiting = Some(totals.waiting);
-        actor.panic = totals.last_panic.as_ref().map(|panic| panic.message.clone());
-        actor.totals = Some(totals.clone());
+    for (name, totals) in shared_totals(metrics) {
+        let mut actor = Actor::of(&totals);
+        actor.unanswered = totals.shared.as_ref().map(|shared| shared.unanswered);
+        actor.set_totals(totals);
+        actors.insert(name, actor);
+    }
+
+    actors
+}
+
+/// The totals of each actor of the application, over all streams that share it.
+///
+/// Four streams that keep one actor fully busy are each busy for only a quarter of the time.
+fn shared_totals(metrics: &[ActorMetrics]) -> BTreeMap<String, ActorMetrics> {
+    let mut actors = BTreeMap::<String, ActorMetrics>::new();
+
+    for handler in metrics {
+        let Some(shared) = &handler.shared else { continue };
+        let totals = actors.entry(shared.name.clone()).or_default();
+
+        totals.messages += handler.messages;
+        totals.waiting += handler.waiting;
+        totals.mailbox_time += handler.mailbox_time;
+        totals.busy_time = shared.busy_time;
+        totals.shared = Some(shared.clone());
+        // each stream counts the same replacement of the actor
+        totals.restarts = totals.restarts.max(handler.restarts);
+
+        let panics = totals.last_panic.iter().chain(&handler.last_panic);
+        totals.last_panic = panics.max_by_key(|panic| panic.at).cloned();
     }
 
     actors

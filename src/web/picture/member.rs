@@ -205,6 +205,9 @@ pub(in crate::web) struct Broker {
     partitions: u32,
     requests: u64,
     bytes: u64,
+    /// Whether the broker's quota has lately throttled a fetch.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::web) throttles: bool,
 }
 
 /// What a member has done since it started.
@@ -221,6 +224,16 @@ pub(in crate::web) struct Counts {
 }
 
 impl Member {
+    /// Whether the member has not answered the last sample, so that its figures are old.
+    pub(in crate::web) fn is_silent(&self) -> bool {
+        self.health == "silent"
+    }
+
+    /// `None` for a pulled stream.
+    pub(in crate::web) fn handler_of(&self, stream: &str) -> Option<&Actor> {
+        self.actors.get(&format!("handler/{stream}"))
+    }
+
     pub(in crate::web) fn counts(&self) -> Counts {
         let (streams, handlers) = (self.streams.values(), self.streams.values().flat_map(|it| &it.handler));
         Counts {
@@ -268,7 +281,7 @@ impl Member {
             failed_commits: commits.failures,
             actors: actor::by_name(&status.actors, actor_metrics),
             streams: status.streams.iter().map(|it| stream(it, handlers)).collect(),
-            brokers: status.brokers.iter().map(broker).collect(),
+            brokers: status.brokers.iter().map(|connection| broker(connection, details)).collect(),
             ..Self::default()
         }
     }
@@ -298,13 +311,14 @@ fn stream(stream: &status::Stream, handlers: &[HandlerStatus]) -> (String, Strea
     (stream.name.clone(), it)
 }
 
-fn broker(broker: &status::Broker) -> (String, Broker) {
+fn broker(broker: &status::Broker, details: Option<&Status>) -> (String, Broker) {
     let it = Broker {
         address: broker.address.clone(),
         connected: broker.connected,
         partitions: broker.partitions,
         requests: broker.requests,
         bytes: broker.bytes,
+        throttles: details.is_some_and(|details| details.throttling_brokers.contains(&broker.id)),
     };
     (format!("{}-{}", broker.id, broker.fetcher), it)
 }

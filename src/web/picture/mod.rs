@@ -20,10 +20,12 @@ use serde::{Deserialize, Serialize};
 use super::source::Observation;
 use crate::metrics::share::is_share_member;
 use crate::{Status, StatusSnapshot, TableStatus};
-pub(super) use actor::{Load, Mark};
+pub(super) use actor::{Actor, Load, Mark};
 pub(super) use member::{Counts, Member};
 pub(super) use other_processes::{PeerAnswer, PeerState, with_other_processes};
-pub(super) use partition::Partition;
+#[cfg(test)]
+pub(super) use partition::Delivery;
+pub(super) use partition::{LagCause, Partition, State};
 pub(super) use problems::{Problems, Reported, problems};
 pub(super) use report::{GroupReport, MAX_REPORT_BYTES, Report};
 
@@ -91,6 +93,8 @@ pub(super) struct Group {
     /// The worst state among the group's systems: a `Health` state, or `silent`.
     pub(super) health: &'static str,
     pub(super) why: Vec<String>,
+    /// The systems of this process that have never responded. Any of them may belong to this group.
+    pub(super) unheard: usize,
     /// When the group was read; absent if members in other processes are unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) read: Option<i64>,
@@ -323,6 +327,8 @@ impl Group {
         self.note_rebalances(status);
 
         let Some(details) = details else { return };
+        partition::add_deliveries(&mut self.topics, status, details);
+
         let for_letters = status.dead_letters.iter().flat_map(|letters| &letters.topics);
         let missing_for_letters =
             Vec::from_iter(for_letters.filter(|topic| details.missing_topics.contains(topic)).cloned());

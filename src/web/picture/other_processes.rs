@@ -202,9 +202,8 @@ fn is_seen(member: &Member) -> bool {
 
 /// Marks the partitions that would count as active only because nobody has reported their state.
 fn mark_unseen(group: &mut Group) {
-    let is_known = |id: &String| {
-        group.members.get(id).is_some_and(|member| is_seen(member) && member.health != "silent")
-    };
+    let is_known =
+        |id: &String| group.members.get(id).is_some_and(|member| is_seen(member) && !member.is_silent());
 
     for partition in group.topics.values_mut().flat_map(BTreeMap::values_mut) {
         let is_unseen = match &partition.share {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::share::{Sharing, take_report};
 use super::{LocalIds, fault};
-use crate::{Fault, Status};
+use crate::{Fault, Status, TopicPartition};
 
 pub(super) type Topics = BTreeMap<String, BTreeMap<i32, Partition>>;
 
@@ -47,6 +47,12 @@ pub(in crate::web) struct Partition {
     /// By how much the lag grows each second, over the last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) trend: Option<f64>,
+    /// Present while the lag lasts, if the partition is read in this process or by a peer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::web) lag_cause: Option<LagCause>,
+    /// Known only for an owner in this process.
+    #[serde(skip)]
+    pub(in crate::web) delivery: Option<Delivery>,
     /// Whether a peer has reported the partition.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::web) peer: bool,
@@ -80,6 +86,39 @@ pub(in crate::web) struct Partition {
     pub(in crate::web) due: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::web) share: Option<Sharing>,
+}
+
+/// How far a partition's records have come on their way to the application.
+#[derive(Clone, PartialEq, Debug)]
+pub(in crate::web) struct Delivery {
+    pub(in crate::web) stream: String,
+    /// The next offset to fetch.
+    pub(in crate::web) fetched: i64,
+    /// The next offset to deliver.
+    pub(in crate::web) delivered: i64,
+}
+
+/// Why a partition's lag lasts.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::web) enum LagCause {
+    /// The partition is not active: it is paused or stopped, for example.
+    State,
+    /// Its handler or a fetcher has just been restarted.
+    Restarting,
+    SaturatedHandler,
+    /// Its handler is an actor of the application, which all its streams share.
+    SaturatedActor,
+    /// The application has the records, and has not acknowledged them.
+    Unacknowledged,
+    /// Fetched records wait for the application's loop.
+    SlowPulling,
+    Throttled,
+    SaturatedFetcher,
+    SlowServer,
+    /// None is known, or a later release has reported a new cause.
+    #[serde(other)]
+    Unknown,
 }
 
 /// What a partition is doing.
@@ -139,6 +178,14 @@ impl Partition {
         self.stands_since = fault.since.map(|_| fault.since_ms());
     }
 
+    /// The owner or, in a share group, the member whose state the partition shows.
+    pub(in crate::web) fn reader(&self) -> Option<&String> {
+        match &self.share {
+            Some(sharing) => sharing.reporter.as_ref(),
+            None => self.acked.map(|_| &self.member),
+        }
+    }
+
     /// Whether a member in another process owns the partition, and only its commits are visible.
     pub(in crate::web) fn is_elsewhere(&self) -> bool {
         self.acked.is_none() && !self.member.is_empty()
@@ -155,6 +202,19 @@ pub(super) fn add_ages(topics: &mut Topics, details: &[Status], elapsed_ms: i64)
     for (key, lag) in details.iter().flat_map(|member| &member.time_lags) {
         if let Some(partition) = topics.get_mut(&*key.topic).and_then(|all| all.get_mut(&key.partition)) {
             partition.behind = Some(lag.as_secs());
+        }
+    }
+}
+
+/// Adds the stream and the positions of each partition that the member owns.
+pub(super) fn add_deliveries(topics: &mut Topics, status: &StatusSnapshot, details: &Status) {
+    for owned in &status.partitions {
+        let key = TopicPartition::new(&*owned.topic, owned.partition);
+        let Some(stream) = details.partition_streams.get(&key).cloned() else { continue };
+
+        if let Some(partition) = topics.get_mut(&owned.topic).and_then(|all| all.get_mut(&owned.partition)) {
+            partition.delivery =
+                Some(Delivery { stream, fetched: owned.fetched, delivered: owned.delivered });
         }
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::partition::Topics;
-use super::{Group, Member, Partition, Picture, Problem, Rebalance, Table, share};
+use super::{Group, Member, Picture, Problem, Rebalance, Table, share};
 
 /// The size limit of a report's JSON.
 pub(in crate::web) const MAX_REPORT_BYTES: usize = 2 << 20;
@@ -68,7 +68,7 @@ impl GroupReport {
 
         let mut topics = group.topics.clone();
         for partitions in topics.values_mut() {
-            partitions.retain(|_, partition| is_read_here(partition));
+            partitions.retain(|_, partition| partition.reader().is_some());
         }
 
         Self {
@@ -101,12 +101,5 @@ impl GroupReport {
                 has_room
             });
         }
-    }
-}
-
-fn is_read_here(partition: &Partition) -> bool {
-    match &partition.share {
-        Some(sharing) => sharing.reporter.is_some(),
-        None => partition.acked.is_some(),
     }
 }

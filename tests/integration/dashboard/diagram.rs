@@ -16,7 +16,7 @@ use crate::dashboard::server::Server;
 const LATENCY: Duration = Duration::from_millis(700);
 
 /// Waits until the diagram marks exactly these boxes, each given as its name and its mark.
-async fn until_marked(browser: &Browser, expected: &[&str]) {
+pub async fn until_marked(browser: &Browser, expected: &[&str]) {
     let script = "const marked = document.querySelectorAll('.diagram :is(.actor, .server):not([data-mark=\"\"])');
                   return [...new Set([...marked].map(box => `${box.dataset.name} ${box.dataset.mark}`))].sort()";
 

@@ -74,7 +74,8 @@ impl Fixture {
         })
     }
 
-    fn observe(&self, began: i64) -> Observation {
+    /// The member's figures now, if it started at the time `began`.
+    pub fn observe(&self, began: i64) -> Observation {
         let now = now_ms();
         let mut view = self.view(began, now);
         let mut status = self.status(&view, began, now);

@@ -6,6 +6,8 @@
 //! - [`actions`]: an operator clears bad records on a real cluster, in the page and by the log's command.
 //! - [`replicas`]: three processes behind nginx, with and without peers.
 //! - [`diagram`]: the diagram of the actors points to a slow handler, broker or ZooKeeper.
+//! - [`bottlenecks`]: the causes of a lasting lag, and the first screen of a member with many streams.
+//! - [`silence`]: a process that sends no events, and members that do not respond.
 //! - [`share`]: the page and the actions of a share group, on a real cluster.
 //! - [`tables`]: the page of a table, whose member has no group.
 //! - [`browser`], [`fixture`], [`server`]: the driver, the data and the HTTP server.
@@ -13,6 +15,7 @@
 //! With `TROUPE_SCREENSHOTS=1`, screenshots are saved in `target/dashboard`.
 
 mod actions;
+mod bottlenecks;
 mod browser;
 mod diagram;
 mod fixture;
@@ -21,5 +24,6 @@ mod replicas;
 mod served;
 mod server;
 mod share;
+mod silence;
 mod tables;
 mod walks;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::actors::ActorLoads;
 use super::commits::{Commits, TREND_LEAST_MS, TREND_MS, round};
+use super::lags::LastingLags;
 use crate::web::picture::{Change, Counts, Group, Partition, Problem, Problems, Rebalance, Reported, Totals};
 
 /// Half an hour of totals.
@@ -29,6 +30,7 @@ pub(super) struct Memory {
     lags: BTreeMap<(String, i32), VecDeque<i64>>,
     commits: Commits,
     actors: ActorLoads,
+    lasting_lags: LastingLags,
     /// The counts of each member, and when they were taken.
     counted: BTreeMap<String, Counts>,
     counted_at: Option<i64>,
@@ -51,6 +53,7 @@ impl Memory {
             self.note_lags(group);
             self.commits.note(group);
             self.actors.note(group);
+            self.lasting_lags.note(group);
             self.note_totals(group);
             self.note_errors(group.at, problems);
         } else {

@@ -1,0 +1,145 @@
+//! Finds the partitions of this process whose lag lasts, and gives each a cause. Reads no clock.
+//!
+//! The size of a lag says little: a busy partition always has some. A lag *lasts* if the partition has not
+//! reached the end that its log had 10 s ago. At offset 900, a lag of 5,000 lasts if the log ended at 1,000
+//! then, and does not if it ended at 800.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::web::picture::{Actor, Group, LagCause, Mark, Member, Partition, State};
+
+const LASTING_MS: i64 = 10_000;
+/// Into how many steps that time is divided. This bounds the memory for the long delay of a retry topic.
+const STEPS: i64 = 5;
+
+/// The recent log ends of the partitions that this process reads.
+#[derive(Default)]
+pub(super) struct LastingLags(BTreeMap<(String, i32), LogEnds>);
+
+/// Oldest first.
+#[derive(Default)]
+struct LogEnds(VecDeque<LogEnd>);
+
+struct LogEnd {
+    at: i64,
+    offset: i64,
+}
+
+impl LastingLags {
+    /// Records a sample, and sets the cause of each lasting lag. The actors must have their loads already.
+    pub(super) fn note(&mut self, group: &mut Group) {
+        let mut before = std::mem::take(&mut self.0);
+
+        for (topic, partitions) in &mut group.topics {
+            // the records of a retry topic are meant to wait
+            let delay = group.retry_delays.get(topic).copied().unwrap_or(0);
+            let patience = LASTING_MS.saturating_add(delay);
+
+            for (number, partition) in partitions {
+                let reader = partition.reader().and_then(|id| group.members.get(id));
+                let Some(member) = reader.filter(|member| member.here && !member.is_silent()) else {
+                    continue;
+                };
+                let Some(end) = partition.end else { continue };
+                let Some(lag) = partition.lag else { continue };
+
+                let key = (topic.clone(), *number);
+                let mut ends = before.remove(&key).unwrap_or_default();
+                let former_end = ends.add(LogEnd { at: group.at, offset: end }, patience);
+                self.0.insert(key, ends);
+
+                let overdue_end = former_end.filter(|former_end| end.saturating_sub(lag) < *former_end);
+                partition.lag_cause = overdue_end.and_then(|end| cause_of(partition, end, member));
+            }
+        }
+    }
+}
+
+impl LogEnds {
+    /// Returns the latest end that is at least `patience` old.
+    fn add(&mut self, now: LogEnd, patience: i64) -> Option<i64> {
+        // the log was truncated or recreated
+        if self.0.back().is_some_and(|last| now.offset < last.offset) {
+            self.0.clear();
+        }
+
+        let is_old = |end: &LogEnd| now.at - end.at >= patience;
+        while self.0.get(1).is_some_and(is_old) {
+            self.0.pop_front();
+        }
+        let former_end = self.0.front().filter(|end| is_old(end)).map(|end| end.offset);
+
+        if self.0.back().is_none_or(|last| now.at - last.at >= patience / STEPS) {
+            self.0.push_back(now);
+        }
+        former_end
+    }
+}
+
+/// Why the partition has not reached `overdue_end`. `None` if it is meant to wait.
+///
+/// This follows the records backwards from the handler to the broker. If they wait for the handler, a faster
+/// broker would not help.
+fn cause_of(partition: &Partition, overdue_end: i64, member: &Member) -> Option<LagCause> {
+    match partition.state {
+        State::Active => {}
+        State::Delayed => return None,
+        _ => return Some(LagCause::State),
+    }
+
+    let cause = cause_in_handlers(partition, member)
+        .or_else(|| cause_in_delivery(partition, overdue_end, member))
+        .or_else(|| cause_in_fetching(member));
+    Some(cause.unwrap_or(LagCause::Unknown))
+}
+
+fn cause_in_handlers(partition: &Partition, member: &Member) -> Option<LagCause> {
+    let own_stream = partition.delivery.as_ref().map(|delivery| delivery.stream.as_str());
+    // in a share group, any stream may get a record
+    let streams = member.streams.keys().filter(|stream| own_stream.is_none_or(|own| own == *stream));
+
+    streams.filter_map(|stream| member.handler_of(stream)).find_map(|handler| {
+        let shared = handler.shared.as_ref().and_then(|name| member.actors.get(name));
+
+        match shared.unwrap_or(handler).mark()? {
+            Mark::Restarting => Some(LagCause::Restarting),
+            Mark::Saturated if shared.is_some() => Some(LagCause::SaturatedActor),
+            Mark::Saturated => Some(LagCause::SaturatedHandler),
+        }
+    })
+}
+
+fn cause_in_delivery(partition: &Partition, overdue_end: i64, member: &Member) -> Option<LagCause> {
+    let delivery = partition.delivery.as_ref()?;
+    if delivery.delivered >= overdue_end {
+        return Some(LagCause::Unacknowledged);
+    }
+
+    let is_pulled = member.handler_of(&delivery.stream).is_none();
+    let has_waiting_records = delivery.delivered < delivery.fetched;
+    (is_pulled && has_waiting_records).then_some(LagCause::SlowPulling)
+}
+
+fn cause_in_fetching(member: &Member) -> Option<LagCause> {
+    // a broker before Kafka 2.0 throttles by delaying its response, so it also looks slow
+    if member.brokers.values().any(|broker| broker.throttles) {
+        return Some(LagCause::Throttled);
+    }
+
+    let is_fetcher = |name: &str| name.starts_with("broker-fetcher/") || name.starts_with("share-fetcher/");
+    let mut fetchers = member.actors.iter().filter(|(name, _)| is_fetcher(name));
+    fetchers.find_map(|(_, fetcher)| cause_in_fetcher(fetcher))
+}
+
+fn cause_in_fetcher(fetcher: &Actor) -> Option<LagCause> {
+    let load = fetcher.load.as_ref()?;
+
+    match load.mark {
+        Some(Mark::Restarting) => Some(LagCause::Restarting),
+        Some(Mark::Saturated) => Some(LagCause::SaturatedFetcher),
+        None => load.has_slow_server.then_some(LagCause::SlowServer),
+    }
+}
+
+#[cfg(test)]
+mod tests;

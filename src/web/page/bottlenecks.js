@@ -1,0 +1,174 @@
+// @ts-check
+// What slows the members down, and which lag each bottleneck explains. Like bottlenecks share one line.
+
+import { inOrder, isFetcher, isSharedActor, serverOf, shownName, throttles } from './diagram.js';
+import { count, counted, short } from './dom.js';
+
+/** @typedef {import('./attention.js').View} View */
+/** @typedef {import('./attention.js').Entry} Entry */
+/** @typedef {import('./attention.js').Partition} Partition */
+/** @typedef {Map<string, any>} Fields */
+/**
+ * @typedef {object} Finding An actor or a server that needs attention.
+ * @property {string} kind A key of `KINDS`.
+ * @property {string} name The actor or the server.
+ * @property {string} member
+ */
+/**
+ * @typedef {object} Kind
+ * @property {(name: string, member: string) => string} one
+ * @property {(number: string, members: string) => string} many
+ * @property {string} advice
+ */
+
+/** How many of its actors, servers or partitions a line names. */
+const MOST_NAMES = 3;
+
+/** Each cause of a lasting lag, in the words of a table. */
+const CAUSES = new Map([
+  ['restarting', 'restarting actor'],
+  ['saturated_handler', 'saturated handler'],
+  ['saturated_actor', 'saturated actor'],
+  ['unacknowledged', 'delivered, not acknowledged'],
+  ['slow_pulling', 'pulled slowly'],
+  ['throttled', 'a broker\'s quota'],
+  ['saturated_fetcher', 'saturated fetcher'],
+  ['slow_server', 'slow broker'],
+]);
+
+/**
+ * @param {string} state
+ * @param {string} advice
+ * @returns {Kind}
+ */
+const ofActors = (state, advice) => ({
+  one: (name, member) => `The actor ${name} of ${member} is ${state}`,
+  many: (number, members) => `${number} actors of ${members} are ${state}`,
+  advice,
+});
+
+/** The kinds of bottleneck, the worst first. One that can explain a lag has the name of that cause. */
+const KINDS = new Map(Object.entries(/** @type {Record<string, Kind>} */ ({
+  restarting: ofActors('restarting', 'The table of actors has the last panic.'),
+  dropping: ofActors('dropping messages without a reply', 'A panic or a stop has ended their calls.'),
+  saturated_actor: ofActors('saturated', 'All its streams share it. Shorten its calls, send it batches, give each stream an actor of its own, or add members.'),
+  saturated_handler: ofActors('saturated', 'Add streams or members, raise in_flight, or use batches.'),
+  saturated_fetcher: ofActors('saturated', 'Add members.'),
+  saturated_troupe: ofActors('saturated', 'Give the member fewer partitions.'),
+  throttled: {
+    one: (name, member) => `A quota of ${name} throttles ${member}`,
+    many: (number, members) => `Quotas of ${number} brokers throttle ${members}`,
+    advice: 'Raise this client\'s consumer_byte_rate or request_percentage.',
+  },
+  slow_server: {
+    one: (name, member) => `${member} gets slow responses from ${name}`,
+    many: (number, members) => `${number} servers respond slowly to ${members}`,
+    advice: 'Look at the server and at the network.',
+  },
+})));
+
+/**
+ * Why a partition's lag lasts, or empty if it does not.
+ * @param {Fields} partition
+ * @returns {string}
+ */
+export function lagCauseOf(partition) {
+  const cause = partition.get('lag_cause');
+  if (cause === undefined) return '';
+  return (cause === 'state' ? partition.get('state') : CAUSES.get(cause)) ?? 'none known';
+}
+
+/**
+ * A line for each kind of bottleneck, and for the lags that none of them explains.
+ * @param {View} view
+ * @returns {Entry[]}
+ */
+export function bottlenecksOf({ members, partitions }) {
+  const findings = members.flatMap(({ id, member }) => findingsOf(id, member));
+  const laggingFrom = (/** @type {string} */ cause) => partitions.filter(of => of.it.get('lag_cause') === cause);
+  /** @type {Entry[]} */
+  const entries = [];
+
+  for (const [key, kind] of KINDS) {
+    const found = findings.filter(finding => finding.kind === key);
+    if (found.length === 0) continue;
+
+    const lagging = laggingFrom(key);
+    const effect = lagging.length > 0 ? `This causes ${lagOfAll(lagging)}. ` : '';
+    entries.push({ is: 'warn', key, words: describe(kind, found), to: '#actors', note: effect + kind.advice });
+  }
+
+  const pulled = laggingFrom('slow_pulling');
+  if (pulled.length > 0) {
+    const words = `The application pulls too slowly, which causes ${lagOfAll(pulled)}`;
+    entries.push({ is: 'warn', key: 'slow_pulling', words, to: '#laggards', note: 'Fetched records wait for its loop.' });
+  }
+
+  const unexplained = laggingFrom('unknown');
+  if (unexplained.length > 0) {
+    const words = `No cause is known for ${lagOfAll(unexplained)}`;
+    const note = 'No handler or fetcher is saturated, and no broker is slow or throttles the fetches.';
+    entries.push({ is: 'warn', key: 'unexplained', words, to: '#laggards', note });
+  }
+  return entries;
+}
+
+/**
+ * @param {string} id
+ * @param {Fields} member
+ * @returns {Finding[]}
+ */
+function findingsOf(id, member) {
+  /** @type {Finding[]} */
+  const findings = [];
+  const add = (/** @type {string} */ kind, /** @type {string} */ name) => findings.push({ kind, name, member: id });
+
+  for (const [name, actor] of member.get('actors')) {
+    // the actor that this stream shares with others stands for it
+    if (actor.has('shared')) continue;
+
+    const load = actor.get('load');
+    if (load?.get('mark') === 'restarting') add('restarting', shownName(name));
+    if (load?.get('mark') === 'saturated') add(kindOfSaturated(name), shownName(name));
+    if (load?.get('drops_messages')) add('dropping', name);
+
+    if (throttles(member, name)) add('throttled', serverOf(name));
+    else if (load?.get('has_slow_server')) add('slow_server', serverOf(name));
+  }
+  return findings;
+}
+
+/** @param {string} name */
+function kindOfSaturated(name) {
+  if (isSharedActor(name)) return 'saturated_actor';
+  if (name.startsWith('handler/')) return 'saturated_handler';
+  return isFetcher(name) ? 'saturated_fetcher' : 'saturated_troupe';
+}
+
+/**
+ * @param {Kind} kind
+ * @param {Finding[]} findings
+ */
+function describe(kind, findings) {
+  const names = [...new Set(findings.map(finding => finding.name))].sort(inOrder);
+  const ids = [...new Set(findings.map(finding => finding.member))];
+  const members = ids.length === 1 ? ids[0] : counted(ids.length, 'member');
+
+  if (names.length === 1) return kind.one(names[0], members);
+  return `${kind.many(count(names.length), members)}: ${listed(names)}`;
+}
+
+/**
+ * `a lag of 15K in orders 0, orders 1, orders 2 and 5 more`.
+ * @param {Partition[]} partitions
+ */
+function lagOfAll(partitions) {
+  const lag = partitions.reduce((sum, of) => sum + of.it.get('lag'), 0);
+  return `a lag of ${short(lag)} in ${listed(partitions.map(of => `${of.topic} ${of.number}`))}`;
+}
+
+/** @param {string[]} names */
+function listed(names) {
+  const rest = names.length - MOST_NAMES;
+  return names.slice(0, MOST_NAMES).join(', ') + (rest > 0 ? ` and ${count(rest)} more` : '');
+}
