@@ -13,7 +13,7 @@ const RESTARTING_MS: i64 = 10_000;
 /// How long a message that was dropped without a reply is reported.
 const UNANSWERED_MS: i64 = 60_000;
 /// The part of its time from which an actor counts as saturated.
-const SATURATED: f64 = 0.9;
+pub(super) const SATURATED: f64 = 0.9;
 /// The mean response time from which a server counts as slow.
 const SLOW_SECONDS: f64 = 0.25;
 

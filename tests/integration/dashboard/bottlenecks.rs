@@ -58,6 +58,7 @@ async fn thirty_two_saturated_streams_are_one_line_on_the_first_screen() {
     });
     let config = cluster.config("billing").consumer_id("one").build().unwrap();
     let member = cluster.builder(config).subscription(orders).start().await.unwrap();
+    cluster.group("billing").until_settled("orders", 1).await;
     member.pause((0..4).map(|partition| TopicPartition::new("orders", partition))).await.unwrap();
 
     let server = Server::start(Dashboard::new([member.clone()]), None);
@@ -106,7 +107,7 @@ fn share_one_actor(details: &mut StatusDetails) {
     shared.busy_time = elapsed;
     shared.unanswered = elapsed.as_secs() / 5 % 1_000_000;
 
-    details.actor_metrics = vec![actor("consumer-system"), actor("broker-fetcher-1-0")];
+    details.actor_metrics = vec![actor("consumer-system"), actor("broker-fetcher/1")];
     for stream in 0..4 {
         let mut handler = actor(&format!("handler/orders-{stream}"));
         handler.messages = elapsed.as_secs() * 50;

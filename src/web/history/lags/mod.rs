@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::actors::SATURATED;
 use crate::web::picture::{Actor, Group, LagCause, Mark, Member, Partition, State};
 
 const LASTING_MS: i64 = 10_000;
@@ -36,7 +37,7 @@ impl LastingLags {
             let patience = LASTING_MS.saturating_add(delay);
 
             for (number, partition) in partitions {
-                let reader = partition.reader().and_then(|id| group.members.get(id));
+                let reader = partition.reader().and_then(|id| group.members.get_mut(id));
                 let Some(member) = reader.filter(|member| member.here && !member.is_silent()) else {
                     continue;
                 };
@@ -50,6 +51,10 @@ impl LastingLags {
 
                 let overdue_end = former_end.filter(|former_end| end.saturating_sub(lag) < *former_end);
                 partition.lag_cause = overdue_end.and_then(|end| cause_of(partition, end, member));
+
+                if partition.lag_cause == Some(LagCause::Unknown) {
+                    blame_busy_handlers(partition, member);
+                }
             }
         }
     }
@@ -84,6 +89,10 @@ fn cause_of(partition: &Partition, overdue_end: i64, member: &Member) -> Option<
     match partition.state {
         State::Active => {}
         State::Delayed => return None,
+        // a long throttle time stalls the fetches
+        State::Waiting | State::Stalled if is_throttled(member) && !has_undelivered_records(partition) => {
+            return Some(LagCause::Throttled);
+        }
         _ => return Some(LagCause::State),
     }
 
@@ -93,20 +102,48 @@ fn cause_of(partition: &Partition, overdue_end: i64, member: &Member) -> Option<
     Some(cause.unwrap_or(LagCause::Unknown))
 }
 
-fn cause_in_handlers(partition: &Partition, member: &Member) -> Option<LagCause> {
+/// The names of the actors that handle the partition's records. A shared actor stands for its streams.
+fn handlers_of(partition: &Partition, member: &Member) -> Vec<String> {
     let own_stream = partition.delivery.as_ref().map(|delivery| delivery.stream.as_str());
     // in a share group, any stream may get a record
     let streams = member.streams.keys().filter(|stream| own_stream.is_none_or(|own| own == *stream));
 
-    streams.filter_map(|stream| member.handler_of(stream)).find_map(|handler| {
-        let shared = handler.shared.as_ref().and_then(|name| member.actors.get(name));
+    let name_of = |stream: &String| {
+        let shared = member.handler_of(stream)?.shared.clone();
+        Some(shared.unwrap_or_else(|| format!("handler/{stream}")))
+    };
+    streams.filter_map(name_of).collect()
+}
 
-        match shared.unwrap_or(handler).mark()? {
-            Mark::Restarting => Some(LagCause::Restarting),
-            Mark::Saturated if shared.is_some() => Some(LagCause::SaturatedActor),
-            Mark::Saturated => Some(LagCause::SaturatedHandler),
-        }
+fn cause_in_handlers(partition: &Partition, member: &Member) -> Option<LagCause> {
+    handlers_of(partition, member).iter().find_map(|name| match member.actors.get(name)?.mark()? {
+        Mark::Restarting => Some(LagCause::Restarting),
+        Mark::Saturated if name.starts_with("handler/") => Some(LagCause::SaturatedHandler),
+        Mark::Saturated => Some(LagCause::SaturatedActor),
     })
+}
+
+/// Marks the partition's handlers that are always busy, although no fetched record waits for them.
+///
+/// A member of a share group fetches only what its handlers can begin, so its records wait at the broker.
+fn blame_busy_handlers(partition: &mut Partition, member: &mut Member) {
+    for name in handlers_of(partition, member) {
+        let load = member.actors.get_mut(&name).and_then(|handler| handler.load.as_mut());
+
+        if let Some(load) = load.filter(|load| f64::from(load.busy_percent) >= SATURATED * 100.0) {
+            load.mark = Some(Mark::Saturated);
+        }
+    }
+
+    partition.lag_cause = cause_in_handlers(partition, member).or(partition.lag_cause);
+}
+
+fn has_undelivered_records(partition: &Partition) -> bool {
+    partition.delivery.as_ref().is_some_and(|delivery| delivery.delivered < delivery.fetched)
+}
+
+fn is_throttled(member: &Member) -> bool {
+    member.brokers.values().any(|broker| broker.throttles)
 }
 
 fn cause_in_delivery(partition: &Partition, overdue_end: i64, member: &Member) -> Option<LagCause> {
@@ -116,13 +153,12 @@ fn cause_in_delivery(partition: &Partition, overdue_end: i64, member: &Member) -
     }
 
     let is_pulled = member.handler_of(&delivery.stream).is_none();
-    let has_waiting_records = delivery.delivered < delivery.fetched;
-    (is_pulled && has_waiting_records).then_some(LagCause::SlowPulling)
+    (is_pulled && has_undelivered_records(partition)).then_some(LagCause::SlowPulling)
 }
 
 fn cause_in_fetching(member: &Member) -> Option<LagCause> {
     // a broker before Kafka 2.0 throttles by delaying its response, so it also looks slow
-    if member.brokers.values().any(|broker| broker.throttles) {
+    if is_throttled(member) {
         return Some(LagCause::Throttled);
     }
 

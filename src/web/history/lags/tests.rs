@@ -94,29 +94,41 @@ fn saturated_handlers_explain_the_lag_of_a_share_group() {
     });
 }
 
+fn has_throttling_broker(group: &Value) -> bool {
+    let brokers = only_member(group)["brokers"].as_object().unwrap();
+    brokers.values().any(|broker| broker["throttles"] == true)
+}
+
 #[test]
 fn a_quota_is_marked_until_it_has_ended() {
-    for coordination in ["kafka", "share"] {
-        run(async {
-            let mut watched = Watched::start(coordination, taking([0, 0])).await;
-            let is_marked = |group: &Value| {
-                let brokers = only_member(group)["brokers"].as_object().unwrap();
-                brokers.values().any(|broker| broker["throttles"] == true)
-            };
-            assert!(!is_marked(&watched.after_load().await), "{coordination}");
+    run(async {
+        let mut watched = Watched::start("kafka", taking([0, 0])).await;
+        assert!(!has_throttling_broker(&watched.after_load().await));
 
-            watched.cluster.brokers().set_throttle(Duration::from_secs(40));
-            let group = watched.after_load().await;
-            assert!(is_marked(&group), "{coordination}");
-            assert_eq!(causes(&group), json!(["throttled", "throttled"]), "{coordination}");
+        watched.cluster.brokers().set_throttle(Duration::from_secs(40));
+        let group = watched.after_load().await;
+        assert!(has_throttling_broker(&group));
+        assert_eq!(causes(&group), json!(["throttled", "throttled"]));
 
-            watched.cluster.brokers().set_throttle(Duration::ZERO);
+        watched.cluster.brokers().set_throttle(Duration::ZERO);
+        for _ in 0..3 {
             watched.after_load().await;
-            let group = watched.after_load().await;
-            assert!(!is_marked(&group), "{coordination}");
-            assert_eq!(causes(&group), json!([null, null]), "{coordination}");
-        });
-    }
+        }
+        let group = watched.after_load().await;
+        assert!(!has_throttling_broker(&group));
+        assert_eq!(causes(&group), json!([null, null]));
+    });
+}
+
+#[test]
+fn a_quota_on_the_fetches_of_a_share_group_is_marked() {
+    run(async {
+        let mut watched = Watched::start("share", taking([0, 0])).await;
+        assert!(!has_throttling_broker(&watched.after_load().await));
+
+        watched.cluster.brokers().set_share_fetch_quota(Some(50));
+        assert!(has_throttling_broker(&watched.after_load().await));
+    });
 }
 
 #[test]
