@@ -524,6 +524,10 @@ impl ShareFetcher {
             self.member.set_problem(Subject::Broker(self.id), None);
         }
 
+        if response.throttle_ms > 0 {
+            self.member.fetcher_meter(self.id).kept::<Throttling>().note(response.throttle_ms);
+        }
+
         if let Request::Fetch(fetch, purpose) = request {
             if !lock_duration.is_zero() {
                 self.member.state().lock_duration = Some(lock_duration);
@@ -622,10 +626,6 @@ impl ShareFetcher {
         let largest = sizes.max().unwrap_or(0);
         if largest > 0 {
             self.largest_partition_bytes = largest;
-        }
-
-        if response.throttle_ms > 0 {
-            self.member.fetcher_meter(self.id).kept::<Throttling>().note(response.throttle_ms);
         }
 
         let is_withheld = response.throttle_ms > 0 && bytes == 0;
