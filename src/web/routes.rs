@@ -17,6 +17,7 @@ use super::history::{GetReport, Samples};
 use super::peers::REPORT_ROUTE;
 use super::response::{Body, JSON, Response, error, json, ok, response};
 use super::source::{Observation, Source};
+use crate::StatusSnapshot;
 use crate::metrics::{CONTENT_TYPE, render_with};
 
 const PAGE: &str = "index.html";
@@ -150,21 +151,21 @@ fn file(index: usize) -> Response {
 /// 200 when all systems and producers are `well`. The details include handlers' errors, which may quote records.
 async fn health(dashboard: &Dashboard, well: impl Fn(&Health) -> bool, with_details: bool) -> Response {
     let systems = observe_all(&dashboard.sources).await;
+    let of_ended = StatusSnapshot::default();
     let all: Vec<_> = systems
         .iter()
         .map(|system| match system {
-            Some(system) => {
-                (system.health(), system.status.group.as_str(), system.status.consumer_id.as_str())
-            }
-            None => (Health::Ended, "", ""),
+            Some(system) => (system.health(), &system.status),
+            None => (Health::Ended, &of_ended),
         })
         .collect();
     let producers: Vec<_> =
         dashboard.producers.iter().map(|it| (it.health(), it.status().client_id)).collect();
     let mut states = all.iter().map(|it| &it.0).chain(producers.iter().map(|it| &it.0)).peekable();
     let is_well = states.peek().is_some() && states.all(well);
-    let systems = all.iter().map(|(health, group, consumer_id)| {
-        json!({ "group": group, "consumer_id": consumer_id, "health": health.as_str(), "why": faults(health) })
+    let systems = all.iter().map(|(health, status)| {
+        let why = health.clone().explained_by(status).why;
+        json!({ "group": status.group, "consumer_id": status.consumer_id, "health": health.as_str(), "why": why })
     });
     let mut body = json!({ "well": is_well });
     if with_details {

@@ -51,7 +51,7 @@ const ofActors = (state, advice) => ({
 const KINDS = new Map(Object.entries(/** @type {Record<string, Kind>} */ ({
   restarting: ofActors('restarting', 'The table of actors has the last panic.'),
   dropping: ofActors('dropping messages without a reply', 'A panic or a stop has ended their calls.'),
-  saturated_actor: ofActors('saturated', 'All its streams share it. Shorten its calls, send it batches, give each stream an actor of its own, or add members.'),
+  saturated_actor: ofActors('saturated', 'All its streams share it. Shorten its calls, send it batches, give each stream an actor of its own, or add members. More calls at once help only if they await, or if it is a pool.'),
   saturated_handler: ofActors('saturated', 'Add streams or members, raise in_flight, or use batches.'),
   saturated_fetcher: ofActors('saturated', 'Add members.'),
   saturated_troupe: ofActors('saturated', 'Give the member fewer partitions.'),

@@ -347,7 +347,7 @@ pub(super) fn health(system: &Observed<'_>, status: &StatusSnapshot) -> (&'stati
     }
     let health = system.observation.health_of(status);
     let word = health.as_str();
-    (word, if let Health::Failing { why } = health { why } else { Vec::new() })
+    (word, health.explained_by(status).why)
 }
 
 /// One rebalance of a member.

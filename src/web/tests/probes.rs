@@ -66,6 +66,9 @@ fn probes_wait_for_no_server_and_metrics_show_skipped_records_and_the_age_of_the
             sleep(Duration::from_secs(1)).await;
         }
         assert_eq!(get!(app, "/group").status(), StatusCode::SERVICE_UNAVAILABLE, "the last view is stale");
+
+        let readiness = String::from_utf8(test::read_body(get!(app, "/readyz")).await.to_vec()).unwrap();
+        assert!(readiness.contains("ZooKeeper"), "{readiness}");
     });
 }
 
