@@ -16,6 +16,7 @@ use troupe_ways::Way;
 use super::Choice::*;
 use super::journal::Excuse;
 use super::lookups::Prices;
+use super::plan::Response;
 use super::standstill::Stall;
 use super::subscribing::consume;
 use super::{
@@ -31,6 +32,14 @@ pub const WIDTH: usize = 4;
 const HANG: Duration = Duration::from_secs(7);
 /// The number, in each of two partitions, of the record whose output the topic rejects.
 pub const REJECTED_RECORD: i64 = 17;
+/// The record whose calls return a permanent error.
+pub const REFUSED_RECORD: Id = Id(0, 13);
+/// The record whose calls end an actor that streams share.
+pub const FATAL_RECORD: Id = Id(2, 7);
+
+pub fn has_rejected_output(Id(partition, offset): Id) -> bool {
+    offset == REJECTED_RECORD && partition < 2
+}
 
 pub struct Application {
     pub scene: Arc<Scene>,
@@ -70,7 +79,7 @@ impl Attempt {
         let scene = &self.app.scene;
         for record in self.records.iter().filter(|_| scene.has(Emits)) {
             let id = Id::of(record);
-            if id.1 == REJECTED_RECORD && id.0 < 2 && scene.meets(RejectedWrites) {
+            if has_rejected_output(id) && scene.meets(RejectedWrites) {
                 if scene.has(SettledRejections) {
                     scene.journal().failed.insert(id);
                     if [Batches, GatheredBatches, PartitionActor, Transactions]
@@ -91,23 +100,33 @@ impl Attempt {
         Ok(())
     }
 
-    /// Does the work. Two records always fail if the run has their fault.
-    pub async fn work(&self, is_actor: bool) -> HandlerResult {
+    /// Waits as for a server.
+    async fn take_time(&self) {
         let scene = &self.app.scene;
-        let strikes = |fault, times| scene.is_troubled() && scene.chance.once_in(times) && scene.meets(fault);
-        let has = |id, fault| self.records.iter().any(|it| Id::of(it) == id) && scene.meets(fault);
-        if strikes(HungCalls, 40) {
+
+        if scene.strikes(HungCalls, 40) {
             sleep(HANG).await;
-        } else if strikes(SlowCalls, 8) {
+        } else if scene.strikes(SlowCalls, 8) {
             sleep(scene.chance.millis(50, 900)).await;
         } else if scene.chance.once_in(2) {
-            sleep(scene.chance.millis(1, 5)).await;
+            // the ends of a shared actor must find calls to cancel
+            let longest = if scene.has(SharedActor) { 400 } else { 5 };
+            sleep(scene.chance.millis(1, longest)).await;
+        }
+    }
+
+    /// Does the work. Three records always fail if the run has their choice.
+    pub async fn work(&self, is_actor: bool) -> HandlerResult {
+        let scene = &self.app.scene;
+        let has = |id, fault| self.records.iter().any(|it| Id::of(it) == id) && scene.meets(fault);
+        if scene.plan.response != Response::Direct {
+            self.take_time().await;
         }
         if let Some(mirror) = scene.mirror.get() {
             mirror.send(self.number).await?;
         }
         self.app.prices.iter().try_for_each(|prices| prices.look_up(scene))?;
-        if has(Id(1, 11), PanickingCalls) || strikes(PanickingCalls, 50) {
+        if has(Id(1, 11), PanickingCalls) || scene.strikes(PanickingCalls, 50) {
             if is_actor {
                 scene.journal().excuse(Excuse::Redelivery, Instant::now(), Duration::ZERO);
             }
@@ -115,9 +134,10 @@ impl Attempt {
         }
         let error = match () {
             () if scene.is_stalled_by(Stall::OutageWithRestarts) => HandlerError::transient("a long outage"),
-            () if has(Id(0, 13), FailingCalls) => HandlerError::permanent("a bad record"),
-            () if strikes(FailingCalls, 25) => HandlerError::transient("an outage"),
-            () if strikes(FailingCalls, 25) => "an unmarked error".into(),
+            () if has(FATAL_RECORD, SharedActor) => "a fatal record".into(),
+            () if has(REFUSED_RECORD, FailingCalls) => HandlerError::permanent("a bad record"),
+            () if scene.strikes(FailingCalls, 25) => HandlerError::transient("an outage"),
+            () if scene.strikes(FailingCalls, 25) => "an unmarked error".into(),
             () => return Ok(()),
         };
         if scene.has(Emits) && scene.chance.once_in(4) {
@@ -207,9 +227,13 @@ impl Application {
             (DeadLetter, Then::DeadLetter(DEAD_LETTERS.into())),
         ];
         let (_, then) = endings.into_iter().find(|(choice, _)| self.scene.has(*choice))?;
-        let retries = FailurePolicy::retry(self.scene.chance.draw(|rng| rng.u32(..3)));
-        let mut policy =
-            retries.backoff(Duration::from_millis(50), Duration::from_secs(1)).then(then.clone());
+
+        let retries = self.scene.chance.draw(|rng| rng.u32(..3));
+        self.scene.journal().note_retries(retries);
+
+        let mut policy = FailurePolicy::retry(retries)
+            .backoff(Duration::from_millis(50), Duration::from_secs(1))
+            .then(then.clone());
         if self.scene.has(SettledRejections) {
             policy = policy.rejected_output(if then == Then::Skip {
                 then

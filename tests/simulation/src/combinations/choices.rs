@@ -79,6 +79,12 @@ pub enum Choice {
     RebalanceClosures,
     /// A stream's actor or closure has several partitions at once.
     ByPartition,
+    /// Several streams share an actor of the application, and one record always ends it.
+    SharedActor,
+    /// Actix's `Supervisor` restarts that actor after a stop.
+    Supervised,
+    /// That actor also panics and stops outside any call.
+    UnrelatedEnds,
 
     SlowCalls,
     HungCalls,
@@ -160,6 +166,7 @@ impl Choice {
             TransientTimeouts => Some(Timeouts),
             KeepRetrying => Some(StopPartition),
             Aborts => Some(Transactions),
+            Supervised | UnrelatedEnds => Some(SharedActor),
             _ => None,
         }
     }
@@ -186,6 +193,7 @@ impl Choice {
             // the retry topic has fewer partitions than the input, which the member reports
             (RetryTopics, CoPartitioned) => true,
             (DurableState, RetryTopics | NoGroup | Replies | RebalanceClosures | ByPartition) => true,
+            (Closure | GatheredBatches | PartitionActor | Pull | DurableState | Replies, SharedActor) => true,
             (delivery, DurableState) => DELIVERIES.contains(&delivery),
             _ => {
                 self != other

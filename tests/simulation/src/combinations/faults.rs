@@ -16,16 +16,18 @@ use tokio::time::{Instant, sleep_until};
 use troupe_ways::CHANGELOG;
 
 use super::Choice::{self, *};
+use super::existing::Ending;
 use super::journal::Excuse;
 use super::lookups::Prices;
 use super::standstill::Stall;
 use super::{DEAD_LETTERS, INPUT, PARTITIONS, REBALANCE, RETRIES, Scene, TROUBLED};
 
 /// A hand-over repeats nothing unless one of these leaves a record, its output or a flush unfinished.
-const DELAYS: [Choice; 10] = [
+const DELAYS: [Choice; 11] = [
     ByKey,
     StartAt,
     Timers,
+    SharedActor,
     HungCalls,
     FailingCalls,
     PanickingCalls,
@@ -53,6 +55,14 @@ pub fn add(run: &Run, scene: &Arc<Scene>) {
     if scene.has(DurableState) {
         repeat(run, scene, "compaction", Duration::from_secs(4), async |scene, _| {
             scene.cluster.compact(CHANGELOG);
+        });
+    }
+    if scene.has(UnrelatedEnds) {
+        repeat(run, scene, "actor-end", Duration::from_millis(1_200), async |scene, chance| {
+            let ending = chance.one_of(&Ending::ALL).expect("there are endings");
+
+            // this fails if no actor is running
+            let _ = scene.unrelated_ends.send(ending);
         });
     }
     if scene.has(Retention) {

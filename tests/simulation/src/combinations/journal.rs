@@ -13,6 +13,7 @@ use tracing_subscriber::layer::{Context, Layer};
 use troupe_ways::Way;
 
 use super::Choice::{self, *};
+use super::existing::verdict::Evidence;
 use super::{DEAD_LETTERS, INPUT, Id, LIMIT, OUTPUT, Scene};
 use crate::advice::partition_named;
 
@@ -46,7 +47,12 @@ pub struct Journal {
     /// The inputs that a seek has asked for again, because the record that the operator meant had finished meanwhile.
     rewound: BTreeSet<Id>,
     /// How often the policy has skipped each input.
-    skipped: BTreeMap<Id, usize>,
+    pub skipped: BTreeMap<Id, usize>,
+    /// The inputs at which the policy has stopped a partition or a stream.
+    pub stopped: BTreeSet<Id>,
+    /// The retries of the least patient policy. Each process draws its own.
+    pub fewest_retries: Option<u32>,
+    pub evidence: Evidence,
     pub excuses: Vec<(Excuse, RangeInclusive<Instant>)>,
 }
 
@@ -54,6 +60,10 @@ impl Journal {
     /// Notes an event that takes effect between `began` and a time `lasts` from now.
     pub fn excuse(&mut self, excuse: Excuse, began: Instant, lasts: Duration) {
         self.excuses.push((excuse, began..=Instant::now() + lasts));
+    }
+
+    pub fn note_retries(&mut self, retries: u32) {
+        self.fewest_retries = Some(self.fewest_retries.map_or(retries, |fewest| fewest.min(retries)));
     }
 
     /// Whether the policy, the operator or an offset reset may have skipped this input.
@@ -145,6 +155,15 @@ pub fn check(scene: &Scene) -> Result<(), String> {
 /// The layer that journals what the members report in their logs.
 pub struct Reports(pub Arc<Scene>);
 
+impl Reports {
+    /// The input of a failure such as `orders-1@11, tried once: ...`.
+    fn input_of(&self, failure: &str) -> Option<Id> {
+        let (partition, offset) = failure.split(',').next()?.split_once('@')?;
+
+        self.0.id_at(&partition_named(partition)?, offset.parse().ok()?)
+    }
+}
+
 impl<S: Subscriber> Layer<S> for Reports {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut fields = BTreeMap::new();
@@ -169,11 +188,13 @@ impl<S: Subscriber> Layer<S> for Reports {
                 }
             }
             "the record is skipped by the failure policy" => {
-                let place = text("failure").split(',').next().and_then(|it| it.split_once('@'));
-                let id = place.and_then(|(key, at)| self.0.id_at(&partition_named(key)?, at.parse().ok()?));
-                if let Some(id) = id {
+                if let Some(id) = self.input_of(text("failure")) {
                     *self.0.journal().skipped.entry(id).or_default() += 1;
                 }
+            }
+            "the partition is stopped" | "the stream is stopped" => {
+                let id = self.input_of(text("failure"));
+                self.0.journal().stopped.extend(id);
             }
             "the transaction was aborted; its inputs are delivered again" => {
                 // the member rewinds before the transaction coordinator has confirmed the abort

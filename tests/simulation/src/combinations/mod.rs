@@ -29,6 +29,7 @@ use kafka_troupe::testkit::{Process, Run, TestCluster};
 use kafka_troupe_actors::Record;
 use kafka_troupe_actors::testkit::{Generation, MemoryBrokers, StoredRecord};
 use kafka_troupe_proto::TopicPartition;
+use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing_subscriber::filter::LevelFilter;
 use troupe_ways::Group;
@@ -39,6 +40,7 @@ use crate::findings::Findings;
 use crate::member_log::MemberLog;
 use Choice::*;
 pub use choices::{Choice, unmet_pairs};
+use existing::Ending;
 use journal::{Journal, Reports};
 use lookups::Prices;
 use mirror::Mirror;
@@ -101,6 +103,8 @@ pub struct Scene {
     mirror: OnceLock<Mirror>,
     stall: Mutex<Option<Stall>>,
     newest_process: Mutex<Option<Process>>,
+    /// Ends the running actors of the application.
+    unrelated_ends: broadcast::Sender<Ending>,
 }
 
 /// The choices of a seed that combines features, without running it. Other seeds have none.
@@ -151,6 +155,7 @@ async fn play(run: &Run, scene: &Arc<Scene>) -> Result<(), String> {
     if scene.has(DurableState) {
         durable_state::check(scene)?;
     }
+    existing::verdict::check(scene)?;
     journal::check(scene)
 }
 
@@ -181,6 +186,10 @@ impl Scene {
         let chance = Chance::new(seed, 0);
         let plan = Plan::draw(seed, &chance);
         run.trace().log(format_args!("{:?}", plan.choices));
+        if plan.choices.contains(&SharedActor) {
+            run.trace()
+                .log(format_args!("{} streams share an actor: Response::{:?}", plan.streams, plan.response));
+        }
 
         let mut journal = Journal::default();
         journal.met.extend(plan.choices.iter().filter(|choice| !choices::FAULTS.contains(choice)));
@@ -196,6 +205,7 @@ impl Scene {
             mirror: OnceLock::new(),
             stall: Mutex::default(),
             newest_process: Mutex::default(),
+            unrelated_ends: broadcast::Sender::new(1),
         })
     }
 
@@ -237,6 +247,11 @@ impl Scene {
     fn meets(&self, fault: Choice) -> bool {
         self.journal().met.extend(self.plan.choices.get(&fault));
         self.has(fault)
+    }
+
+    /// Whether a fault of the run hits now, as it does once in `times` while the run is troubled.
+    fn strikes(&self, fault: Choice, times: u32) -> bool {
+        self.is_troubled() && self.chance.once_in(times) && self.meets(fault)
     }
 
     fn is_troubled(&self) -> bool {

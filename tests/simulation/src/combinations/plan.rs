@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use kafka_troupe::testkit::internals::{Chance, chooses, hash_of};
+use kafka_troupe::testkit::internals::{Chance, chooses, hash_of, picks};
 use troupe_ways::{Group, Method, Way};
 
 use super::COMBINATION_SEEDS;
-use super::choices;
 use super::choices::Choice::{self, *};
+use super::choices::{self, ATTACHED_ACTOR};
 
 /// Earlier seeds lack the choices that are drawn apart.
 const CHOICES_APART: u64 = COMBINATION_SEEDS + 5_000;
@@ -27,37 +27,89 @@ const CHOICES_OF_CLOSURES: u64 = COMBINATION_SEEDS + 100_000;
 
 /// The combinations from this number on can have every choice, way to consume and kind of group.
 pub const ALL_CHOICES: u64 = 2_000_000_000;
+/// The first few of those lack an actor that several streams share.
+const CHOICES_OF_SHARED_ACTORS: u64 = COMBINATION_SEEDS + ALL_CHOICES + 30_000;
+
+/// What an actor of the application returns for a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// `HandlerResult`.
+    Direct,
+    /// `ResponseFuture`.
+    Future,
+    /// `ResponseActFuture`.
+    ActFuture,
+    /// `ActorResponse`.
+    Spawned,
+    /// `AtomicResponse`.
+    Atomic,
+}
 
 pub struct Plan {
     pub choices: BTreeSet<Choice>,
     /// If this is `None`, each process derives its way from the choices.
     pub way: Option<Way>,
     pub group: Group,
+    pub streams: u32,
+    pub response: Response,
 }
 
 impl Plan {
     pub fn draw(seed: u64, chance: &Chance) -> Self {
-        // the other half favours partition actors, which have the most features
-        if seed >= COMBINATION_SEEDS + ALL_CHOICES && chooses(seed, "WayFirst", 2) {
+        if seed >= CHOICES_OF_SHARED_ACTORS && chooses(seed, "SharedActor", 6) {
+            Self::draw_shared_actor(seed)
+        } else if seed >= COMBINATION_SEEDS + ALL_CHOICES && chooses(seed, "WayFirst", 2) {
             Self::draw_way_first(seed)
         } else {
+            // this half favours partition actors, which have the most features
             Self::draw_choices_first(seed, chance)
+        }
+    }
+
+    fn draw_shared_actor(seed: u64) -> Self {
+        let existing = Way::ALL.into_iter().filter(|way| way.uses_existing_actor());
+        let way = if chooses(seed, ATTACHED_ACTOR, 4) { Way::Attached } else { pick_by_name(seed, existing) };
+
+        let has_window = way == Way::Mailbox && chooses(seed, "Window", 3);
+        let delivery = if has_window { &[Window] } else { choices_for(way) };
+        // the backlog keeps every stream busy
+        let plan = Self::complete(seed, way, &[delivery, &[SharedActor, Backlog]].concat());
+
+        let responses: &[_] = if plan.choices.contains(&Timeouts) {
+            // a timeout cannot cancel the others
+            &[Response::Future, Response::ActFuture]
+        } else if plan.choices.contains(&SecondCluster) {
+            &[Response::Future, Response::ActFuture, Response::Spawned, Response::Atomic]
+        } else {
+            &[Response::Direct, Response::Future, Response::ActFuture, Response::Spawned, Response::Atomic]
+        };
+
+        // with two streams, one has two partitions, and with four, one is idle
+        Self {
+            streams: picks(seed, "Streams", &[2, 3, 4]),
+            response: picks(seed, "Response", responses),
+            ..plan
         }
     }
 
     fn draw_way_first(seed: u64) -> Self {
         let way = if chooses(seed, "DurableState", 5) { Way::State } else { pick_by_name(seed, Way::ALL) };
 
+        Self::complete(seed, way, choices_for(way))
+    }
+
+    /// Adds a kind of group and further choices to a way and the choices that it implies.
+    fn complete(seed: u64, way: Way, implied: &[Choice]) -> Self {
         let groups = Group::ALL.into_iter().filter(|group| is_combined(*group) && way.works_in(*group));
         let group = pick_by_name(seed, groups);
 
-        let mut choices = BTreeSet::from_iter(choices_for(way).iter().copied());
+        let mut choices = BTreeSet::from_iter(implied.iter().copied());
         if group == Group::None {
             choices.insert(NoGroup);
         }
         choices::complete_by_name(&mut choices, seed, |choice| may_add(choice, way, group));
 
-        Self { choices, way: Some(way), group }
+        Self { choices, way: Some(way), group, streams: 1, response: Response::Future }
     }
 
     fn draw_choices_first(seed: u64, chance: &Chance) -> Self {
@@ -84,7 +136,7 @@ impl Plan {
             1 => Group::Cooperative,
             _ => Group::Consumer,
         };
-        Self { choices, way: None, group }
+        Self { choices, way: None, group, streams: 1, response: Response::Future }
     }
 }
 
@@ -123,7 +175,7 @@ fn choices_for(way: Way) -> &'static [Choice] {
 fn may_add(choice: Choice, way: Way, group: Group) -> bool {
     match choice {
         // these stand for a way or a group
-        Replies | PullsWithAcks | NoGroup => false,
+        Replies | PullsWithAcks | SharedActor | NoGroup => false,
         Transactions => group.is_broker_group(),
         CoPartitioned => group != Group::Bridge,
         // a timeout cannot cancel an `AtomicResponse`

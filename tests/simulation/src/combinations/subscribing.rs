@@ -14,11 +14,11 @@ use super::application::{Application, WIDTH, Worker};
 use super::existing::Existing;
 use super::{PARTITIONS, Scene, durable_state, summing};
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub fn consume(app: Arc<Application>, topic: Subscription, member: PendingHandle) -> Subscribed {
     let scene = Arc::clone(&app.scene);
-    let topic = with_options(&app, topic);
+    let topic = with_options(&app, topic.streams(scene.plan.streams));
 
     let way = scene.plan.way.unwrap_or_else(|| way_from_choices(&scene));
     scene.journal().ways.insert(way);

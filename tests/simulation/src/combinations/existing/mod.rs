@@ -1,0 +1,126 @@
+//! A handler actor that the application starts itself, and replaces some time after it has ended.
+//!
+//! | File | Has |
+//! |---|---|
+//! | `actor` | The actor, with each type of response |
+//! | `calls` | Its calls, and which of them may count as failed attempts |
+//! | `verdict` | The checks of the records that the failure policy has given up |
+
+mod actor;
+mod calls;
+pub mod verdict;
+
+use std::sync::Arc;
+
+use actix::prelude::*;
+use kafka_troupe::testkit::internals::chooses;
+use kafka_troupe_actors::consumer_system::{PendingHandle, Subscribed};
+use kafka_troupe_actors::{Record, RecordBatch, Subscription};
+use tokio::time::timeout;
+use troupe_ways::Way;
+
+use super::Choice::*;
+use super::application::{Application, WIDTH};
+use super::choices::ATTACHED_ACTOR;
+use super::plan::{CHOICES_BY_NAME, Response};
+use super::{INPUT, Scene};
+use actor::{ExistingActor, Respond, Stop, responses};
+pub use calls::Ending;
+use calls::{Calls, Lineage};
+
+/// How records reach the application's actor.
+#[derive(Clone, Copy, Debug)]
+pub enum Existing {
+    Attached,
+    Mailbox,
+    BatchMailbox,
+}
+
+impl Existing {
+    /// The way of an application that starts its own actor, in place of those that Troupe would create.
+    pub fn chosen_in(scene: &Scene) -> Option<Way> {
+        let is_chosen = |name| scene.seed >= CHOICES_BY_NAME && chooses(scene.seed, name, 2);
+
+        if scene.has(StreamActor) && is_chosen(ATTACHED_ACTOR) {
+            Some(Way::Attached)
+        } else {
+            let way = if scene.has(ByKey) { Way::MailboxByKey } else { Way::Mailbox };
+
+            // a timeout cannot cancel a message
+            (!scene.has(Timeouts) && is_chosen("MailboxActor")).then_some(way)
+        }
+    }
+
+    pub fn subscribe(self, app: Arc<Application>, topic: Subscription, member: PendingHandle) -> Subscribed {
+        let response = app.scene.plan.response;
+        let lineage = Arc::new(Lineage::new(app, Calls::new(self.hides_calls(response))));
+
+        match response {
+            Response::Direct => self.subscribe_as::<responses::Direct>(lineage, topic, member),
+            Response::Future => self.subscribe_as::<responses::Future>(lineage, topic, member),
+            Response::ActFuture => self.subscribe_as::<responses::ActFuture>(lineage, topic, member),
+            Response::Spawned => self.subscribe_as::<responses::Spawned>(lineage, topic, member),
+            Response::Atomic => self.subscribe_as::<responses::Atomic>(lineage, topic, member),
+        }
+    }
+
+    /// Whether the actor's end cancels calls in which Troupe cannot see a panic or a stop.
+    fn hides_calls(self, response: Response) -> bool {
+        match response {
+            // a direct call is never pending, and the future of a message outlives the actor
+            Response::Direct | Response::Future => false,
+            Response::ActFuture => !matches!(self, Self::Attached),
+            Response::Spawned | Response::Atomic => true,
+        }
+    }
+
+    fn subscribe_as<R: Respond>(
+        self,
+        lineage: Arc<Lineage>,
+        topic: Subscription,
+        member: PendingHandle,
+    ) -> Subscribed {
+        let actor = ExistingActor::<R>::launch(&lineage);
+        actix::spawn(self.keep_replacing(lineage, actor.clone(), member));
+
+        match self {
+            Self::Attached => topic.attach_to(actor),
+            Self::Mailbox => topic.send_to(actor.recipient()),
+            Self::BatchMailbox => topic.send_batches_to(WIDTH, actor.recipient()),
+        }
+    }
+
+    async fn keep_replacing<R: Respond>(
+        self,
+        lineage: Arc<Lineage>,
+        mut actor: Addr<ExistingActor<R>>,
+        member: PendingHandle,
+    ) {
+        let scene = &lineage.app.scene;
+
+        loop {
+            let _ = timeout(scene.chance.millis(10, 600), lineage.replace_at_once.notified()).await;
+            let Ok(member) = member.get() else { continue };
+            if !member.address().connected() {
+                return;
+            }
+            if actor.connected() {
+                // the ends of a shared actor are faults of the story
+                if !scene.has(SharedActor) && scene.strikes(PanickingCalls, 8) {
+                    actor.do_send(Stop);
+                }
+                continue;
+            }
+
+            actor = ExistingActor::launch(&lineage);
+            let replaced = match self {
+                Self::Attached => member.replace_actor(INPUT, actor.clone()).await,
+                Self::Mailbox => member.replace_recipient(INPUT, actor.clone().recipient::<Record>()).await,
+                Self::BatchMailbox => {
+                    member.replace_recipient(INPUT, actor.clone().recipient::<RecordBatch>()).await
+                }
+            };
+            scene.trace.log(format_args!("the application replaces its {self:?} actor: {replaced:?}"));
+        }
+    }
+}
