@@ -2,7 +2,8 @@
 //! at <http://127.0.0.1:8080/totals/NAME>, and the diagram of its actors at <http://127.0.0.1:8080/troupe/>. Set `PORT` to
 //! use another port. `docs/actors.md` explains each part.
 //!
-//! An order of 0 cents makes the actor panic. The application replaces it, and the order goes to `sales.dead`.
+//! Eight streams share the actor. An order of 0 cents makes it panic. The application replaces it, and only that
+//! order goes to `sales.dead`.
 //!
 //! Run: `ZOOKEEPER=host:2181 cargo run --features web --example actors`, or set `BROKERS=host:9092` for a broker group.
 //! Dependencies: kafka-troupe (feature `web`), actix, actix-web, anyhow, prost, tokio, tracing-subscriber.
@@ -56,6 +57,7 @@ impl Handler<Record<Order>> for Ledger {
         let order = record.into_decoded();
         assert!(order.cents > 0, "an order of {} is free", order.customer);
 
+        println!("{} has paid {} cents", order.customer, order.cents);
         *self.0.entry(order.customer).or_default() += order.cents;
         Ok(())
     }
@@ -117,6 +119,7 @@ async fn main() -> anyhow::Result<()> {
 
     let ledger = Ledger::default().start();
     let orders = Subscription::topic(TOPIC)
+        .streams(8)
         .decoder(Protobuf::<Order>::new())
         .on_failure(FailurePolicy::retry(1).then(Then::DeadLetter("sales.dead".into())))
         .attach_to(ledger.clone());

@@ -7,5 +7,6 @@ mod listener;
 mod modes;
 mod own_actors;
 mod runtimes;
+mod shared_actor;
 mod shutdown;
 mod streams;

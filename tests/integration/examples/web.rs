@@ -1,9 +1,10 @@
 //! The actix-web examples.
 
-use troupe_cluster::until;
+use prost::Message as _;
 use troupe_http::get;
 
 use crate::examples::process::{Example, cluster};
+use crate::support::*;
 
 #[test]
 fn web_serves_its_own_route_health_metrics_and_the_dashboard_and_leaves_its_group() {
@@ -63,4 +64,55 @@ fn actors_replaces_its_actor_until_the_order_that_ends_it_is_a_dead_letter() {
     example.terminate();
     assert_eq!(cluster().zookeeper_offsets("ledger", "sales").unwrap()[&0], 3);
     assert_eq!(cluster().client().unwrap().log_end_offsets("sales.dead").unwrap(), [1]);
+}
+
+/// An order of the example `actors`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Order {
+    #[prost(string, tag = "1")]
+    customer: String,
+    #[prost(uint64, tag = "2")]
+    cents: u64,
+}
+
+#[test]
+fn actors_gives_up_only_the_order_that_panics_while_eight_streams_have_a_backlog() {
+    const PARTITIONS: i32 = 8;
+    const ORDERS_PER_PARTITION: i64 = 500;
+    const FREE_ORDER: (i32, i64) = (3, 200);
+
+    // the cluster of the other examples has the three sample orders in this topic
+    let cluster = Cluster::shared(V1_1_1);
+    let sales = Group::without_topic(cluster, "ledger").on("sales").create(PARTITIONS);
+    cluster.create_topic("sales.dead", 1, 1).unwrap();
+
+    let mut records = Vec::new();
+    let mut expected_lines = BTreeSet::new();
+    for partition in 0..PARTITIONS {
+        for offset in 0..ORDERS_PER_PARTITION {
+            let is_free = (partition, offset) == FREE_ORDER;
+            let order =
+                Order { customer: format!("{partition}-{offset}"), cents: if is_free { 0 } else { 5 } };
+
+            records.push(ProduceRecord {
+                partition: Some(partition),
+                ..ProduceRecord::value(order.encode_to_vec())
+            });
+            if !is_free {
+                expected_lines.insert(format!("{} has paid 5 cents", order.customer));
+            }
+        }
+    }
+    cluster.produce("sales", records).unwrap();
+
+    let mut example = Example::start("actors", &[("PORT", "0"), ("ZOOKEEPER", &cluster.zookeeper_connect())]);
+    example.wait_until("every other order is handled", |lines| {
+        let printed = BTreeSet::from_iter(lines.iter().cloned());
+        expected_lines.difference(&printed).next().map_or(Ok(()), |line| Err(format!("it lacks {line:?}")))
+    });
+    assert_eq!(BTreeSet::from_iter(sales.owners()).len(), 8, "each partition has its own stream");
+    example.terminate();
+
+    assert_eq!(sales.in_zookeeper(), sales.ends());
+    assert_eq!(sales.on("sales.dead").dead_letters(), [FREE_ORDER]);
 }

@@ -4,6 +4,9 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use kafka_troupe::DeadLetter;
+use prost::Message as _;
+
 use super::history::Journal;
 use super::load::Load;
 use super::zk_log::{Follower, Node};
@@ -151,6 +154,15 @@ impl<'a> Group<'a> {
 
     pub fn ends(&self) -> Offsets {
         (0..).zip(self.cluster.log_end_offsets(&self.topic).unwrap()).collect()
+    }
+
+    /// The partition and the offset of the source of each dead letter in the topic.
+    pub fn dead_letters(&self) -> Vec<(i32, i64)> {
+        let records = self.cluster.java_consume(&self.topic, &[]).unwrap();
+        let letters =
+            records.iter().map(|record| DeadLetter::decode(record.value.as_deref().unwrap()).unwrap());
+
+        letters.map(|letter| (letter.partition, letter.offset)).collect()
     }
 
     pub fn in_zookeeper(&self) -> Offsets {
