@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use actix::prelude::*;
-use kafka_troupe::{Attach, FailurePolicy, HandlerResult, Subscription, Then};
+use kafka_troupe::{Attach, ConsumerHandle, FailurePolicy, HandlerResult, Subscription, Then};
 use tokio::sync::Barrier;
 
 use crate::support::*;
@@ -80,6 +80,20 @@ impl Handler<Record> for Ledger {
     }
 }
 
+/// Replaces an actor as soon as it has ended, before its streams have stopped and so forgotten their cancelled calls.
+async fn replace_at_once(
+    member: &ConsumerHandle,
+    topic: &str,
+    actor: &Addr<Ledger>,
+    successor: Addr<Ledger>,
+) {
+    while actor.connected() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+
+    member.replace_actor(topic, successor).await.unwrap();
+}
+
 #[test]
 fn a_panic_uses_up_no_retry_of_the_calls_that_it_cancels() {
     let group = Group::shared(V3_9_1, "shared-actor", STREAMS as i32);
@@ -99,9 +113,9 @@ fn a_panic_uses_up_no_retry_of_the_calls_that_it_cancels() {
     let member = group.builder("m", &[]).subscription(subscription).started();
 
     for _ in 0..=RETRIES {
-        until("the actor has ended", || !ledger.connected());
-        ledger = Ledger::start_on(&arbiter, &calls);
-        member.replace_actor(&group.topic, ledger.clone()).wait().unwrap();
+        let successor = Ledger::start_on(&arbiter, &calls);
+        replace_at_once(&member, &group.topic, &ledger, successor.clone()).wait();
+        ledger = successor;
     }
 
     group.wait_for_ends(Group::in_zookeeper);

@@ -38,7 +38,7 @@ fn web_stays_live_while_no_server_responds_to_its_start() {
     let address = example.wait_for_line("its address", |line| line.starts_with("http://"));
     let server = address.trim_start_matches("http://").trim_end_matches("/troupe/");
     // the first connect fails after 6 s
-    std::thread::sleep(std::time::Duration::from_secs(9));
+    std::thread::sleep(Duration::from_secs(9));
     assert_eq!(get(server, "/troupe/livez").status, 200);
     assert_eq!(get(server, "/troupe/readyz").status, 503);
     example.terminate();

@@ -104,6 +104,26 @@ fn an_application_replaces_its_ended_actors_and_loses_no_record() {
     check_story(118_586, Story::Line(line), "replaces its Mailbox actor: Ok");
 }
 
+/// The backlog has a record that ends the actor, while the calls of other streams await.
+#[test]
+fn a_record_that_ends_a_shared_actor_takes_no_other_with_it() {
+    let attached = ALL_CHOICES + 30_183;
+    check_story(attached, Story::Line(NO_FAULTS), "replaces its Attached actor: Ok");
+
+    let attached_and_supervised = ALL_CHOICES + 30_121;
+    check_story(attached_and_supervised, Story::Line(NO_FAULTS), "2@7 ends the actor");
+
+    let supervised_mailbox = ALL_CHOICES + 30_190;
+    check_story(supervised_mailbox, Story::Line(NO_FAULTS), "the supervisor restarts the actor");
+}
+
+#[test]
+fn an_end_outside_any_call_of_an_attached_actor_blames_no_record() {
+    let line = "v1 seed=1 members=1 inputs= own:actor-end/at/700/1 own:actor-end/at/1400/2 \
+        own:actor-end/at/2100/3";
+    check_story(ALL_CHOICES + 30_002, Story::Line(line), "the actor ends outside any call");
+}
+
 #[test]
 fn a_call_that_times_out_after_closing_a_window_repeats_its_records_and_loses_none() {
     // the seed has no other way for a call to fail
@@ -147,7 +167,9 @@ fn many_more_combinations_pass() {
     let with = |choice| {
         (first + 2_000..).filter(move |seed| choices_of(COMBINATION_SEEDS + seed).contains(&choice)).take(300)
     };
-    let rare = [Choice::Reordering, Choice::Replies, Choice::DurableState].into_iter().flat_map(with);
+    let rare = [Choice::Reordering, Choice::Replies, Choice::DurableState, Choice::SharedActor]
+        .into_iter()
+        .flat_map(with);
 
     assert_all_meet((first..).take(2_000).chain(rare));
 }

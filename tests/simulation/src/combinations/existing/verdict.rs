@@ -45,9 +45,9 @@ pub fn note_failure(scene: &Scene, inputs: &[Id]) {
 pub fn note_fatal_call(scene: &Scene, inputs: &[Id]) -> Result<(), String> {
     let mut journal = scene.journal();
 
-    // A record that has stopped its partition is tried again for as long as the operator likes. A stop names only the
+    // Without a policy or after a stop, a record is tried again until the operator skips it. A stop names only the
     // first record of a batch.
-    if inputs.iter().any(|input| journal.stopped.contains(input)) {
+    if scene.has(NoPolicy) || inputs.iter().any(|input| journal.stopped.contains(input)) {
         return Ok(());
     }
 
