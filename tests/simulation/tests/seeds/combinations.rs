@@ -58,8 +58,13 @@ fn fixed_combinations_pass_and_meet_every_way_group_and_supported_pair() {
         2343, 2402, 2720, 10018, 10024, 10034, 10046, 10090, 20080, 20359, 20378, 20406, 20544, 20581, 20617,
         20653, 20728, 20749, 20825, 20880, 20881, 20910, 20930, 20996, 21033,
     ];
+    let with_shared_actor = [
+        30099, 30109, 30117, 30121, 30146, 30177, 30186, 30199, 30203, 30248, 30295, 30350, 30360, 30394,
+        30426,
+    ];
 
-    assert_all_meet(low.into_iter().chain(with_all_choices.map(|number| ALL_CHOICES + number)));
+    let high = with_all_choices.into_iter().chain(with_shared_actor).map(|number| ALL_CHOICES + number);
+    assert_all_meet(low.into_iter().chain(high));
 }
 
 /// These seeds meet no pair that the default run lacks.
