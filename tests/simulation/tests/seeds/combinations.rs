@@ -122,6 +122,12 @@ fn a_record_that_ends_a_shared_actor_takes_no_other_with_it() {
     check_story(supervised_mailbox, Story::Line(NO_FAULTS), "the supervisor restarts the actor");
 }
 
+/// A supervised actor of `send_to` stops by itself three times during the calls of a record that has two retries.
+#[test]
+fn the_end_that_makes_a_record_one_of_several_suspects_uses_up_no_retry() {
+    check(COMBINATION_SEEDS + ALL_CHOICES + 30_292);
+}
+
 #[test]
 fn an_end_outside_any_call_of_an_attached_actor_blames_no_record() {
     let line = "v1 seed=1 members=1 inputs= own:actor-end/at/700/1 own:actor-end/at/1400/2 \
