@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use kafka_troupe_proto::health::Health;
 use kafka_troupe_proto::schemas::group::v1::GroupView;
 use kafka_troupe_proto::schemas::rebalance::v1::RebalanceTrace;
 use kafka_troupe_proto::schemas::status::v1::{self as status, StatusSnapshot};

@@ -36,11 +36,8 @@ pub(super) fn to<M: Forwarded>(
     target: Arc<Target<Recipient<M>>>,
     handling: &Handling,
 ) -> impl AsyncFn(M) -> HandlerResult + Send + Sync + use<M> {
-    let judge = Judge {
-        actor: Arc::clone(target.shared()),
-        policy: handling.on_failure.clone(),
-        log: handling.log.clone(),
-    };
+    let Handling { on_failure, log, .. } = handling.clone();
+    let judge = Judge { actor: Arc::clone(target.shared()), policy: on_failure, log };
     let mailer = Mailer::new(target);
 
     async move |message: M| {
