@@ -1,5 +1,6 @@
 //! The page while members join and leave.
 
+use futures_util::StreamExt as _;
 use kafka_troupe::testkit::TestCluster;
 use kafka_troupe::web::Dashboard;
 use kafka_troupe::{ConsumerConfig, ConsumerHandle, ConsumerSystem, Subscription};
@@ -56,20 +57,25 @@ async fn a_rebalance_is_seen_as_it_happens_with_its_reason_and_its_new_owners() 
 
 #[actix::test]
 async fn a_group_without_zookeeper_shows_each_member_once_with_its_membership() {
-    // nobody pulls, which must not be reported while the first test of a machine installs the browser
+    // the other members do not pull, which must not be reported while the first test of a machine installs the browser
     let cluster = TestCluster::without_zookeeper(1)
         .topic("orders", 2)
         .property("heartbeat.interval.ms", "200")
         .property("troupe.handler.stuck.ms", "3600000");
-    for number in 0..84 {
-        cluster.produce("orders", format!("order {number}"));
-    }
     let mut members = Vec::new();
     for client in ["here", "<b>elsewhere</b>", "spare"] {
         let config = cluster.config("billing").property("client.id", client).build().unwrap();
         members.push(cluster.builder(config).pull("orders", 1).start().await.unwrap());
         cluster.group("billing").until_settled("orders", members.len()).await;
     }
+    for number in 0..84 {
+        cluster.produce("orders", format!("order {number}"));
+    }
+
+    // The page would report a lasting lag in this process as a problem.
+    let mut stream = members[0].streams("orders").remove(0);
+    actix::spawn(async move { while stream.next().await.is_some() {} });
+
     let server = Server::start(Dashboard::new([members[0].clone(), members[2].clone()]), None);
     let browser = Browser::visit(&server).await;
     browser.until_text("#tiles", &["healthy", "2 of 2", "2 in this process"]).await;
