@@ -78,7 +78,7 @@ fn a_topic_that_is_deleted_between_two_sessions_leaves_no_watch(version: KafkaVe
     let deleted = group.on("unwatched-deleted").create(2);
     let zookeeper = group.cluster.zookeeper();
 
-    let proxy = Proxy::start(&zookeeper.connect()).unwrap();
+    let proxy = Proxy::start(zookeeper.connect()).unwrap();
     let connect = format!("zookeeper.connect={}{}", proxy.address(), Cluster::CHROOT);
     let member = group.start_matching("unwatched.*", "m", 1, &[&connect, SHORT_SESSION]);
     deleted.wait_for_owners(&["m-0"; 2]);
