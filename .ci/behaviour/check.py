@@ -43,8 +43,11 @@ class Suite:
     includes_ignored: bool = False
 
     def target(self) -> str:
-        """The name of its target for Cargo, which differs from those of today's tests."""
-        return f"released_{self.name}"
+        """The name of its target for Cargo, which differs from those of today's tests.
+
+        It begins with the released name, because some tests enable their own spans by that prefix.
+        """
+        return f"{self.name}_released"
 
 
 @dataclass(frozen=True)
