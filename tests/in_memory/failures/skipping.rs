@@ -8,6 +8,7 @@ use kafka_troupe::{Gather, Outgoing, SkipError};
 
 use crate::harness::*;
 use crate::producing::progress::emitted;
+use crate::state::counter::{Count, Counter, Store};
 
 const LETTER_TOPIC: Property = ("troupe.actions.dead.letter.topic", DEAD);
 
@@ -195,4 +196,106 @@ fn a_record_that_has_succeeded_can_be_skipped_once_its_redelivery_fails() {
         failing.lock().unwrap().remove(&0);
         assert_eq!(emitted(cluster).await, [0, 2]);
     });
+}
+
+/// A partition's actor that counts its records, and rebuilds that count from offset 0 under transactions.
+struct Replay {
+    member: ConsumerHandle,
+    store: Store,
+}
+
+impl Replay {
+    /// Returns once record 1 has failed and then succeeded in the replay of the committed records 0 to 2.
+    async fn past_a_failure(cluster: &TestCluster) -> Self {
+        produce_batch(cluster, &["first", "flaky", "last"]);
+        group(cluster).commit("orders", 0, 3);
+
+        let store = Store { defers: false, ..Store::default() };
+        store.set("flaky", Action::Fail);
+        let subscribed = topic().on_failure(retry(1_000)).handle_partitions({
+            let store = store.clone();
+            async move |claim| {
+                store.loaded(claim.partition()).await?;
+                claim.start_at(0);
+                Ok::<_, HandlerError>(store.counter(claim))
+            }
+        });
+        let member = start(cluster, &[EXACTLY_ONCE, LETTER_TOPIC], subscribed).await;
+
+        store.handled.reaches(1).await;
+        sleep(secs(5)).await;
+        store.set("flaky", Action::Succeed);
+        store.handled.reaches(3).await;
+
+        Self { member, store }
+    }
+
+    /// Ends the actor with a panic in a question.
+    async fn end_actor(&self) {
+        self.store.set("ask", Action::Panic);
+        self.member.ask_partition::<Counter>("orders", 0).send(Count).await.unwrap_err();
+        self.store.set("ask", Action::Succeed);
+    }
+
+    async fn count(&self) -> u64 {
+        sleep(secs(10)).await;
+
+        let (_partition, count) =
+            self.member.ask_partition::<Counter>("orders", 0).send(Count).await.unwrap();
+        count
+    }
+}
+
+#[test]
+fn a_record_that_has_succeeded_in_a_replay_stays_in_later_replays() {
+    for is_between_actors in [false, true] {
+        on_brokers(async |cluster| {
+            let replay = Replay::past_a_failure(cluster).await;
+            if is_between_actors {
+                replay.store.set("load", Action::Block);
+                replay.end_actor().await;
+            }
+
+            assert_skip_fails(&replay.member, 1).await;
+            let letter = replay.member.act(orders(0), Click::DeadLetter(1)).await;
+            assert!(matches!(letter, Err(ActionError::Refused(_))), "{letter:?}");
+
+            if is_between_actors {
+                replay.store.unblocked.send_replace(true);
+            } else {
+                replay.end_actor().await;
+            }
+            assert_eq!(replay.count().await, 3, "between two actors: {is_between_actors}");
+        });
+    }
+}
+
+#[test]
+fn a_seek_past_a_record_that_has_succeeded_in_a_replay_neither_gives_it_up_nor_moves() {
+    on_brokers(async |cluster| {
+        let replay = Replay::past_a_failure(cluster).await;
+
+        replay.member.pause_topic("orders").await.unwrap();
+        replay.member.seek("orders", 0, 2).await.unwrap();
+        assert_eq!(committed(cluster, 0), Some(3));
+
+        replay.member.resume_topic("orders").await.unwrap();
+        assert_eq!(replay.count().await, 3);
+    });
+}
+
+#[test]
+fn a_record_that_has_succeeded_in_a_replay_can_be_skipped_once_a_later_replay_fails() {
+    for failure in [Action::Fail, Action::Panic] {
+        on_brokers(async |cluster| {
+            let replay = Replay::past_a_failure(cluster).await;
+
+            replay.store.set("flaky", failure);
+            replay.end_actor().await;
+            sleep(secs(10)).await;
+
+            replay.member.skip("orders", 0, 1).await.unwrap();
+            assert_eq!(replay.count().await, 2);
+        });
+    }
 }

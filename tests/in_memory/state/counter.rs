@@ -65,6 +65,15 @@ impl Store {
         }
     }
 
+    /// Notes a load of this partition, and does what is [set](Self::set) for it.
+    pub async fn loaded(&self, partition: i32) -> HandlerResult {
+        let event = format!("load {partition}");
+        self.events.push(event.clone());
+
+        self.act("load".to_owned()).await?;
+        self.act(event).await
+    }
+
     /// An actor that has loaded nothing.
     pub fn counter(&self, claim: PartitionClaim) -> Counter {
         Counter { store: self.clone(), claim, state: (0, 0) }
@@ -73,10 +82,7 @@ impl Store {
     pub fn subscribe(&self, subscription: Subscription) -> Subscribed {
         let store = self.clone();
         subscription.handle_partitions(async move |claim| {
-            let event = format!("load {}", claim.partition());
-            store.events.push(event.clone());
-            store.act("load".to_owned()).await?;
-            store.act(event).await?;
+            store.loaded(claim.partition()).await?;
             let saved = store.saved(claim.partition()).inspect(|(_, next)| claim.start_at(*next));
             Ok::<_, HandlerError>(Counter { store: store.clone(), claim, state: saved.unwrap_or_default() })
         })

@@ -54,6 +54,9 @@ struct StartFacts {
     sought: Option<i64>,
     /// The actor's factory has answered under this claim. A renewed copy of the claim begins with `false`.
     has_loaded: bool,
+    /// The acknowledged position is that of an actor's state. It is not while a replay has yet to begin: between two
+    /// actors, the position is at the committed offset.
+    is_at_position: bool,
     /// What `auto.offset.reset` chose while the factory was running.
     postponed_reset: Option<i64>,
     /// The incarnation of the topic whose records an actor has last flushed.
@@ -77,7 +80,7 @@ pub(crate) enum ActorStep {
 impl PartitionActor {
     /// A copy without the running actor.
     pub(super) fn renewed(&self) -> Self {
-        let start = StartFacts { has_loaded: false, ..*lock(&self.start) };
+        let start = StartFacts { has_loaded: false, is_at_position: false, ..*lock(&self.start) };
         let failure = lock(&self.failure).clone();
         let state = match self.state.get() {
             Some(report) => OnceLock::from(Box::new(Mutex::new(lock(report).renewed()))),
@@ -92,7 +95,17 @@ impl PartitionActor {
     }
 
     pub(crate) fn set_loaded(&self) {
-        lock(&self.start).has_loaded = true;
+        let mut start = lock(&self.start);
+        start.has_loaded = true;
+        start.is_at_position = true;
+    }
+
+    pub(super) fn is_at_position(&self) -> bool {
+        lock(&self.start).is_at_position
+    }
+
+    pub(super) fn leave_position(&self) {
+        lock(&self.start).is_at_position = false;
     }
 
     pub(crate) fn postponed_reset(&self) -> Option<i64> {

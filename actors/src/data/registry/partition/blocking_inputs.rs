@@ -31,6 +31,8 @@ pub(crate) struct BlockingInput {
     /// The record's leader epoch. After a truncation, another record can have the same offset.
     epoch: Option<i32>,
     stage: FailedStage,
+    /// The record has succeeded after its failure, and the partition was then rewound.
+    has_succeeded: bool,
 }
 
 impl BlockingInput {
@@ -41,11 +43,9 @@ impl BlockingInput {
 
     /// Notes if the record has succeeded under `claim`, which is about to forget that.
     pub(crate) fn note_success_under(&mut self, claim: &OwnedPartition) {
-        let has_finished = self.stage == FailedStage::Delivery && !claim.is_unacknowledged(&self.offsets);
+        let has_finished = self.stage != FailedStage::Output && !claim.is_held_up_by(self);
 
-        if has_finished && claim.omits(self.offsets.start).is_none() {
-            self.stage = FailedStage::Overcome;
-        }
+        self.has_succeeded |= has_finished && claim.omits(self.offsets.start).is_none();
     }
 }
 
@@ -63,8 +63,6 @@ pub(crate) struct Rejection {
 enum FailedStage {
     /// The record could not be read or handled.
     Delivery,
-    /// The record has succeeded after its failure, and the partition was then rewound.
-    Overcome,
     /// The record is already committed, and has failed while it rebuilt an actor's state.
     Replay,
     /// The record's output could not be stored.
@@ -109,8 +107,8 @@ impl NamedInputs {
         let mut partitions = lock(&self.0);
 
         for named in partitions.get_mut(partition).into_iter().flatten() {
-            if named.input.offsets == *offsets && named.input.stage == FailedStage::Delivery {
-                named.input.stage = FailedStage::Overcome;
+            if named.input.offsets == *offsets && named.input.stage != FailedStage::Output {
+                named.input.has_succeeded = true;
             }
         }
     }
@@ -126,7 +124,7 @@ impl OwnedPartition {
     pub(crate) fn blocking_input(&self, offsets: Range<i64>, why: &str, attempts: u32) -> BlockingInput {
         let stage = if self.is_replayed(offsets.start) { FailedStage::Replay } else { FailedStage::Delivery };
         let epoch = self.leader_epoch_of(offsets.start);
-        BlockingInput { offsets, why: why.to_owned(), attempts, epoch, stage }
+        BlockingInput { offsets, why: why.to_owned(), attempts, epoch, stage, has_succeeded: false }
     }
 
     /// The leader epoch of the record at `offset`, if it is known.
@@ -156,7 +154,7 @@ impl OwnedPartition {
         // These are copies, so that the claim's locks are not taken under that of the whole member.
         for NamedInput { mut input, .. } in named.of(&self.topic_partition) {
             input.note_success_under(self);
-            if input.stage == FailedStage::Overcome {
+            if input.has_succeeded {
                 named.overcome(&self.topic_partition, &input.offsets);
             }
         }
@@ -201,12 +199,13 @@ impl OwnedPartition {
     /// The reported record that a seek to `offset` is meant to skip.
     ///
     /// It may have succeeded meanwhile. If 6 has succeeded while 5 is being retried, a seek to 7 must still
-    /// count as a skip of 6, which gives up nothing. As a plain seek it would lose both records.
+    /// count as a skip of 6, which gives up nothing. As a plain seek it would lose both records. Past a replayed record,
+    /// a plain seek would repeat committed output.
     pub(crate) fn input_before(&self, offset: i64) -> Option<BlockingInput> {
         let is_ahead = self.positions.acked() < offset;
+        let is_meant = |input: &BlockingInput| is_ahead || input.is_replayed() || self.is_held_up_by(input);
 
-        self.reported_inputs()
-            .find(|input| input.offsets.end == offset && (is_ahead || self.is_held_up_by(input)))
+        self.reported_inputs().find(|input| input.offsets.end == offset && is_meant(input))
     }
 
     /// The records that the status names now, or that were named lately.
@@ -259,12 +258,28 @@ impl OwnedPartition {
     /// Whether the record has not passed the stage at which it failed.
     pub(crate) fn is_held_up_by(&self, input: &BlockingInput) -> bool {
         let offsets = &input.offsets;
+        if input.has_succeeded {
+            return self.unacknowledged(offsets.start).is_some();
+        }
+
         match input.stage {
             FailedStage::Delivery => self.is_unacknowledged(offsets),
-            FailedStage::Overcome => self.unacknowledged(offsets.start).is_some(),
-            FailedStage::Replay => true,
+            FailedStage::Replay => !self.has_replayed(offsets),
             FailedStage::Output => self.positions.settled() < offsets.end || self.has_refused_output(offsets),
         }
+    }
+
+    /// Whether the partition's actor has passed these committed offsets while it rebuilds its state.
+    ///
+    /// Record 5 panics in a replay up to 8. Until the next actor has loaded, the acknowledged position is 8 again,
+    /// which says nothing of 5.
+    fn has_replayed(&self, offsets: &Range<i64>) -> bool {
+        let stopped_at = self.gate.halted_for(HaltReason::Failed).and_then(|halt| halt.offset);
+        if stopped_at == Some(offsets.start) {
+            return false;
+        }
+
+        self.actor.is_at_position() && !self.is_unacknowledged(offsets)
     }
 
     fn has_refused_output(&self, offsets: &Range<i64>) -> bool {

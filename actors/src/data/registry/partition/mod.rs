@@ -401,6 +401,13 @@ impl OwnedPartition {
         })
     }
 
+    /// Drops all that the partition's actor has not finished, and moves to where its successor may start.
+    pub(crate) fn actor_ended(&self) {
+        self.remember_successes();
+        self.actor.leave_position();
+        self.positions.actor_ended();
+    }
+
     /// Ends the claim's output, because a successor or another member takes over the partition.
     pub(super) fn retire(&self) {
         self.remember_successes();

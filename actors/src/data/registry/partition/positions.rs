@@ -270,7 +270,7 @@ impl Positions {
     }
 
     /// See [`Progress::actor_ended`].
-    pub(crate) fn actor_ended(&self) {
+    pub(super) fn actor_ended(&self) {
         self.progress(|progress| {
             progress.actor_ended();
             self.jump_to_acked(progress);

@@ -116,7 +116,7 @@ impl PartitionHost {
             return false;
         }
 
-        positions.actor_ended();
+        self.claim.actor_ended();
         true
     }
 }
