@@ -13,6 +13,7 @@ import { count, counted, short } from './dom.js';
  * @property {string} kind A key of `KINDS`.
  * @property {string} name The actor or the server.
  * @property {string} member
+ * @property {boolean} isBlocked The application's actor or handler is saturated, and its calls do not move.
  */
 /**
  * @typedef {object} Kind
@@ -23,6 +24,9 @@ import { count, counted, short } from './dom.js';
 
 /** How many of its actors, servers or partitions a line names. */
 const MOST_NAMES = 3;
+
+/** The advice that replaces that for a saturated handler or actor, if it gets through no call. */
+const BLOCKED_ADVICE = 'No call has ended lately: one hangs, blocks its thread or is very slow. Health names its record after troupe.handler.stuck.ms.';
 
 /** Each cause of a lasting lag, in the words of a table. */
 const CAUSES = new Map([
@@ -49,8 +53,8 @@ const ofActors = (state, advice) => ({
 
 /** The kinds of bottleneck, the worst first. One that can explain a lag has the name of that cause. */
 const KINDS = new Map(Object.entries(/** @type {Record<string, Kind>} */ ({
-  restarting: ofActors('restarting', 'The table of actors has the last panic.'),
-  dropping: ofActors('dropping messages without a reply', 'A panic or a stop has ended their calls.'),
+  restarting: ofActors('restarting', 'It has panicked or stopped. The table of actors has the message of a panic.'),
+  dropping: ofActors('dropping messages without a reply', 'A panic or a stop has ended their calls, so those records run alone while the streams wait. A SyncArbiter loses a thread to each panic: replace it with replace_recipient.'),
   saturated_actor: ofActors('saturated', 'All its streams share it. Shorten its calls, send it batches, give each stream an actor of its own, or add members. More calls at once help only if they await, or if it is a pool.'),
   saturated_handler: ofActors('saturated', 'Add streams or members, raise in_flight, or use batches.'),
   saturated_fetcher: ofActors('saturated', 'Add members.'),
@@ -95,7 +99,8 @@ export function bottlenecksOf({ members, partitions }) {
 
     const lagging = laggingFrom(key);
     const effect = lagging.length > 0 ? `This causes ${lagOfAll(lagging)}. ` : '';
-    entries.push({ is: 'warn', key, words: describe(kind, found), to: '#actors', note: effect + kind.advice });
+    const advice = found.every(finding => finding.isBlocked) ? BLOCKED_ADVICE : kind.advice;
+    entries.push({ is: 'warn', key, words: describe(kind, found), to: '#actors', note: effect + advice });
   }
 
   const pulled = laggingFrom('slow_pulling');
@@ -121,15 +126,16 @@ export function bottlenecksOf({ members, partitions }) {
 function findingsOf(id, member) {
   /** @type {Finding[]} */
   const findings = [];
-  const add = (/** @type {string} */ kind, /** @type {string} */ name) => findings.push({ kind, name, member: id });
+  const add = (/** @type {string} */ kind, /** @type {string} */ name, isBlocked = false) => findings.push({ kind, name, member: id, isBlocked });
 
   for (const [name, actor] of member.get('actors')) {
     // the actor that this stream shares with others stands for it
     if (actor.has('shared')) continue;
 
     const load = actor.get('load');
+    const hasCalls = isSharedActor(name) || name.startsWith('handler/');
     if (load?.get('mark') === 'restarting') add('restarting', shownName(name));
-    if (load?.get('mark') === 'saturated') add(kindOfSaturated(name), shownName(name));
+    if (load?.get('mark') === 'saturated') add(kindOfSaturated(name), shownName(name), hasCalls && load.get('rate') === 0);
     if (load?.get('drops_messages')) add('dropping', name);
 
     if (throttles(member, name)) add('throttled', serverOf(name));

@@ -176,6 +176,7 @@ function sharedActor(member, name, isShare) {
   const [mailbox, actor] = mailboxAndActor(member, name);
   const unanswered = member.get('actors').get(name).get('unanswered');
   if (streams.length > 1) actor.lines.push(`shared by ${count(streams.length)} streams`);
+  if (chains.length < queues.length) actor.lines.push(`${count(chains.length)} of their queues are shown`);
   if (unanswered > 0) actor.lines.push(`${count(unanswered)} unanswered`);
 
   return chains.length > 0 ? [{ kind: 'feeders', name, lines: [], mark: '', chains }, mailbox, actor] : [mailbox, actor];

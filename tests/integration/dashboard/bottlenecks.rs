@@ -139,6 +139,23 @@ async fn an_actor_that_streams_share_is_one_box() {
 }
 
 #[actix::test]
+async fn an_actor_that_ends_no_call_gets_no_advice_on_its_speed() {
+    let server = serve([behind(|details| {
+        share_one_actor(details);
+        for actor in &mut details.actor_metrics {
+            actor.messages = 0;
+        }
+    })]);
+    let browser = Browser::visit(&server).await;
+
+    let lines = ["actor/orders of billing_a is saturated", "No call has ended", "replace_recipient"];
+    let attention = browser.until_text("#attention", &lines).await;
+    assert!(!attention.contains("Shorten its calls"), "{attention}");
+
+    browser.end(server).await;
+}
+
+#[actix::test]
 async fn a_lasting_lag_has_a_quota_as_its_cause_or_none_that_is_known() {
     let unexplained = serve([behind(|_| {})]);
     let throttled = serve([behind(|details| {
