@@ -81,7 +81,7 @@ impl OffsetTracker {
     }
 
     /// Marks a record as finished. Returns `false` if it was not in flight.
-    #[inline]
+    #[inline(always)]
     pub fn finish(&mut self, offset: i64) -> bool {
         if self.runs.front().is_some_and(|run| run.first == offset) {
             self.runs.pop_front();
@@ -108,12 +108,14 @@ impl OffsetTracker {
     ///
     /// If the records 5, 8 and 9 are in flight, this is `None` for 5, `6..9` for 8, and `9..10` for 9.
     #[doc(hidden)]
-    #[inline]
+    #[inline(always)]
     pub fn overtaking(&self, first: i64) -> Option<Range<i64>> {
-        if first <= self.acked() {
-            return None;
-        }
+        if first <= self.acked() { None } else { self.offsets_up_to_end_of(first) }
+    }
 
+    /// The offsets from the end of the previous run to the end of the unfinished one at `first`, which is not the front.
+    #[inline(never)]
+    fn offsets_up_to_end_of(&self, first: i64) -> Option<Range<i64>> {
         let at = self.index_of_unfinished(first)?;
         Some(self.runs[at - 1].end..self.runs[at].end)
     }

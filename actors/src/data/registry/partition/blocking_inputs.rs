@@ -140,6 +140,7 @@ impl OwnedPartition {
     }
 
     /// Notes that these offsets have finished before an earlier record.
+    #[inline(never)]
     pub(crate) fn overtook(&self, offsets: Range<i64>) {
         self.overtakers.add(offsets, self.positions.acked());
     }

@@ -254,7 +254,7 @@ impl Claims {
     }
 
     /// Checks whether records of this claim may be read now.
-    #[inline]
+    #[inline(always)]
     pub(super) fn check_gate(&mut self, origin: Origin) -> GateCheck {
         let Some(tracked) = self.current(origin) else {
             return GateCheck { gate: Gate::Halted, now: Tick::default() };
@@ -268,7 +268,7 @@ impl Claims {
     }
 
     /// Starts tracking the next records, which end before `next`. Returns `false` for a stale round.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn take(&mut self, extent: Extent, next: i64, on_drain: OnDrain) -> bool {
         let Some(tracked) = self.current(extent.origin) else { return false };
 
@@ -315,7 +315,7 @@ impl Claims {
     }
 
     /// Like [`open`](Self::open), directly after [`check_gate`](Self::check_gate) has found the claim's gate open.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn called(&mut self, extent: Extent) {
         self.claims[extent.origin.key as usize].running += extent.records as usize;
         self.running.store(self.running.load(Relaxed) + extent.records, Relaxed);
@@ -336,7 +336,7 @@ impl Claims {
     }
 
     /// Marks records as finished, unless their result is stale. Returns how many records that acknowledges.
-    #[inline]
+    #[inline(always)]
     pub(super) fn finish(&mut self, extent: Extent, bytes: u64) -> u32 {
         let Some(tracked) = self.current(extent.origin) else { return 0 };
         let acked_before = tracked.tracker.acked_records();

@@ -155,7 +155,7 @@ impl Intake {
     }
 
     /// Waits for the lease, and returns whether a record may be taken now. Otherwise the turn may have ended.
-    #[inline]
+    #[inline(always)]
     pub(super) fn poll_gate(&mut self, task: &mut Task<'_>) -> Poll<bool> {
         if let Some(fenced) = &mut self.fenced {
             ready!(fenced.as_mut().poll(task));
@@ -197,7 +197,7 @@ impl Intake {
     }
 
     /// Marks records as finished, unless their result is stale. `bytes` are those of their keys and values.
-    #[inline]
+    #[inline(always)]
     pub(super) fn finish(&mut self, extent: Extent, bytes: u64) {
         let acknowledged = self.claims.finish(extent, bytes);
         self.commit_tally.add_all(acknowledged);
